@@ -158,7 +158,7 @@ $(UNIT_OBJS): $(UNIT)/%.o: $(TOP)/%.cpp $(CORE_HEADERS) $(wildcard $(TOP)/test/u
 .PHONY: chaos
 chaos: build/chaos/run build/chaos/clock.so
 CHAOS_OBJS = $(patsubst $(TOP)/%.cpp,build/%.o,$(wildcard $(TOP)/test/chaos/*.cpp))
-# The holders of test/tap/017_failovers.pl use the same connections.
+# The holders of test/server/recovery/017_failovers.pl use the same connections.
 HOLDER_OBJS = build/test/failover/holder.o build/test/chaos/server.o build/test/chaos/telling.o
 CHAOS_CXXFLAGS = $(filter-out -I$(TOP)/src,$(UNIT_CXXFLAGS)) -I$(includedir)
 build/chaos/run: $(CHAOS_OBJS)

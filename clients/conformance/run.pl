@@ -4,7 +4,7 @@
 use strict;
 use warnings;
 use FindBin;
-use lib "$FindBin::Bin/lib", "$FindBin::Bin/../../test/tap/lib";
+use lib "$FindBin::Bin/lib", "$FindBin::Bin/../../test/harness/lib";
 
 use Conformance::Languages;
 use Conformance::Scenarios;

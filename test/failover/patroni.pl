@@ -5,7 +5,7 @@
 use strict;
 use warnings;
 use FindBin;
-use lib "$FindBin::Bin/../tap/lib";
+use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Network;    # comes first: the machines have this test's own network
 use Lease::Ctl;

@@ -5,7 +5,7 @@
 use strict;
 use warnings;
 use FindBin;
-use lib "$FindBin::Bin/../tap/lib";
+use lib "$FindBin::Bin/../harness/lib";
 
 use File::Basename;
 use File::Path qw(make_path);

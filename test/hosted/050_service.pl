@@ -3,7 +3,7 @@
 use strict;
 use warnings;
 use FindBin;
-use lib "$FindBin::Bin/../tap/lib";
+use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
 use Lease::Node;

@@ -1,5 +1,5 @@
 -- The recovery period. ALTER SEQUENCE .. RESTART resets the register as a recovery does. With a setting of one day, the
--- period that follows lasts longer than this test. tap/015_recovery has crashes, promotions and backups.
+-- period that follows lasts longer than this test. server/recovery/015_recovery has crashes, promotions and backups.
 CREATE EXTENSION lease;
 SET client_min_messages = error;
 SELECT lease_try('held', 'me', '1 h'), lease_try('mine', 'me', '1 h'), lease_try('broken', 'me', '1 h'), lease_recovery_end();

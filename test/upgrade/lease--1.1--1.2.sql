@@ -1,5 +1,5 @@
 -- A version that is never released. It shows what a script to the next version may do. Only
--- test/tap/065_upgrade.pl installs it.
+-- test/server/upgrade/065_upgrade.pl installs it.
 \echo Use "ALTER EXTENSION lease UPDATE TO '1.2'" to load this file. \quit
 
 ALTER TABLE dist_lock ADD COLUMN note text COLLATE "C" DEFAULT 'none';

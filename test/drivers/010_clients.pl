@@ -1,0 +1,46 @@
+# Runs the same scenario with each client of PostgreSQL in its usual code, directly and through pgbouncer.
+# There all of them share the connections to the server.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Clients;
+use Lease::Node;
+use Lease::Pages;
+use Lease::Pooler;
+use Lease::Session;
+use Test::More;
+
+my ($table) = map { $_->[1] } grep { $_->[0] eq 'Settings of each driver' } sections('doc/drivers.md');
+my @programs = grep { !/\.pl$|expected$/ } glob "$FindBin::Bin/*.* $FindBin::Bin/*/main.go";
+is_deeply([ grep { $table !~ m{^\| \[[^]]+\]\(\.\./test/drivers/\Q$_\E\) \| }m } map { s{^\Q$FindBin::Bin/}{}r } @programs ], [],
+	'each program is in the table of doc/drivers.md');
+
+my $node = Lease::Node::make('clients', listen_addresses => '127.0.0.1');
+my $look = Lease::Session->connect($node);
+my @clients = clients();
+build($node->basedir . '/built', @clients);
+
+my %env = (PGHOST => '127.0.0.1', PGPORT => $node->port, PGDATABASE => 'postgres', PGUSER => scalar getpwuid $>);
+run_all($look, 'directly', \%env, @clients);
+
+SKIP:
+{
+	if (!Lease::Clients::works('pgbouncer', '--version'))
+	{
+		diag('!!! pgbouncer CANNOT BE HAD HERE, and is not tested.');
+		skip 'pgbouncer cannot be had here', 1;
+	}
+	my $pooler = Lease::Pooler->start($node, session => 3, transaction => 1);
+	# The last round uses a server connection that an earlier round has used.
+	for my $mode (qw(session transaction transaction))
+	{
+		run_all($look, "in $mode mode", { %env, PGPORT => $pooler->port, PGDATABASE => $mode, POOLED => 1 }, @clients);
+	}
+	$pooler->stop;
+}
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();

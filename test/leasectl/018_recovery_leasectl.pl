@@ -1,0 +1,44 @@
+# leasectl in a recovery period: a run without --wait waits for its end, so that not all machines skip the job. Messages
+# say when leases are granted again.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Ctl;
+use Lease::Node;
+use PostgreSQL::Test::Utils;
+use Test::More;
+use Time::HiRes qw(time);
+
+my $node = Lease::Node::make('recovered', 'lease.recovery_grace' => '5s', fsync => 'on');
+sub leasectl { return Lease::Ctl::run($node, @_) }
+
+like((leasectl('doctor'))[1], qr/^ok +durability +after a crash, the server grants no lease for 5 ?s\n.*^ok +recovery +leases are granted$/ms, 'doctor: the setting');
+$node->stop('immediate');
+my $stopped = time;
+$node->start;
+my $message = qr/the database has just recovered; leases are granted again at \d{4}-\d\d-\d\d \d\d:\d\d:\d\d[+-]\d\d/;
+
+my @machines = map { Lease::Ctl::start($node, 'run', 'job', '--keep', '1min', 'echo', 'runs') } 1 .. 3;
+my ($status, $out, $err) = leasectl('run', 'job', '--wait', '1s', 'echo', 'runs');
+is("$status$out", 75, 'a run with a shorter --wait: status 75');
+like($err, qr/^leasectl: $message\n\z/, 'with the reason');
+like((leasectl('doctor'))[1], qr/^warning +recovery +$message$/m, 'doctor: the period');
+is(join(' ', sort map { $_->status } @machines), '0 75 75', 'of three runs without --wait, one gets the lease');
+cmp_ok(time - $stopped, '>=', 5, 'after the period');
+is(join('', map { $_->out } @machines), "runs\n", 'and runs the command');
+like($_->err, qr/^leasectl: $message\n\z/, 'each run says why it waits') for @machines;
+
+my $waiting = Lease::Ctl::start($node, 'run', 'other', 'true');
+is($waiting->status, 0, 'later runs do not wait');
+is($waiting->err, '', 'and say nothing');
+
+# Version 1.0 has no recovery period.
+$node->safe_psql('postgres', q{DROP EXTENSION lease; CREATE EXTENSION lease VERSION '1.0'; SELECT lease_try('job', 'me', '1 h')});
+is_deeply([ leasectl('run', 'job', 'true') ], [ 75, '', '' ], 'version 1.0: a run that does not get the lease says nothing');
+unlike(slurp_file($node->logfile), qr/ERROR/, 'and causes no error');
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();

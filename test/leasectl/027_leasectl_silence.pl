@@ -1,0 +1,87 @@
+# leasectl run with a server that does not answer: the report about renewals, a wait behind a pooler, and a
+# grant whose answer is lost.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Ctl;
+use Lease::Node;
+use Lease::Pooler;
+use Lease::Relay;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $node = Lease::Node::make('silence');
+my $dir = $node->basedir;
+
+sub sql { return $node->safe_psql('postgres', $_[0]) }
+
+# The server is silent before the first renewal.
+my ($silent, $silent_port) = Lease::Relay::start($node);
+my $frozen = Lease::Ctl::start($node, 'run', 'frozen', '--ttl', '9s', Lease::Ctl::ticker("$dir/frozen"),
+	{ PGHOST => '127.0.0.1', PGPORT => $silent_port });
+Lease::Ctl::ticks("$dir/frozen") or die $frozen->err;
+kill USR1 => $silent;
+
+# Two runs wait behind a pooler whose connections to the server become silent. The server has ended the
+# session of one run, and grants the lease to the session of the other.
+my $has_pooler = grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
+my ($nat, $nat_port) = Lease::Relay::start($node);
+my ($pooler, %pooled);
+if ($has_pooler)
+{
+	$pooler = Lease::Pooler->start($node, transaction => 5, relay => $nat_port);
+	for my $name ('forgotten', 'unheard')
+	{
+		sql("SELECT lease_try('$name', 'other', '1 h')");
+		$pooled{$name} = Lease::Ctl::start($node, 'run', $name, '--wait', 'forever', '--ttl', '5min', 'sh', '-c', 'echo $LEASE_TOKEN',
+			{ PGPORT => $pooler->port, PGDATABASE => 'transaction' });
+		$node->poll_query_until('postgres', "SELECT count(*) = 1 FROM lease_waiters WHERE name = '$name'");
+	}
+	kill USR2 => $nat;
+	sql(q{SELECT pg_terminate_backend(pid) FROM lease_waiters WHERE name = 'forgotten'});
+	sql(q{SELECT lease_release('unheard', 'other')});
+}
+my $fell_silent = time;
+
+# The answer to a grant is lost. The next request returns the same tenure. If other runs may have the same
+# owner, the tenure has to expire first.
+my (@relays, %lost);
+for my $case ([ 'granted', '--wait', '1min' ], [ 'shared', '--owner', 'me', '--wait', '1min', '--ttl', '3s' ], [ 'unsure', '--owner', 'me' ])
+{
+	push @relays, my $relay = Lease::Relay->new($node);
+	$relay->order('swallow CALL');
+	$lost{ $case->[0] } = Lease::Ctl::start($node, 'run', @$case, 'sh', '-c', 'echo $LEASE_TOKEN', { PGHOST => '127.0.0.1', PGPORT => $relay->{port} });
+}
+is($lost{granted}->status, 0, 'a grant whose answer is lost is no conflict');
+is($lost{granted}->out, sql(q{SELECT token FROM leases WHERE name = 'granted' AND grants = 1}) . "\n", 'it is the same tenure');
+is($lost{unsure}->status, 69, 'with --owner, and without --wait, it ends with status 69');
+is(sql(q{SELECT state FROM leases WHERE name = 'unsure'}), 'held', 'and does not end a tenure that may be of another run');
+is($lost{shared}->status, 0, 'with both the run gets the lease');
+is($lost{shared}->out, sql(q{SELECT token FROM leases WHERE name = 'shared' AND grants = 2 AND takeovers = 1}) . "\n", 'in the tenure after it');
+
+is($frozen->status, 76, 'a server that is silent from the first renewal on: status 76');
+like($frozen->err, qr/^leasectl: no renewal succeeded, \d+ attempts? had no answer\n\z/m, 'and no figures about renewals');
+
+SKIP:
+{
+	skip 'no pgbouncer', 6 if !$has_pooler;
+	ok($node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM lease_waiters WHERE name = 'forgotten'}),
+		'behind a pooler: a run whose session is lost waits in a new one');
+	sql(q{SELECT lease_release('forgotten', 'other')});
+	for my $name (sort keys %pooled)
+	{
+		is($pooled{$name}->status(60), 0, "$name: the run gets the lease");
+		is($pooled{$name}->out, sql("SELECT token FROM leases WHERE name = '$name' AND grants = 2") . "\n", "$name: in its first tenure");
+	}
+	cmp_ok(time - $fell_silent, '<', 60, 'within a minute');
+	$pooler->stop;
+}
+
+kill TERM => $silent, $nat;
+waitpid $_, 0 for $silent, $nat;
+$_->stop for @relays;
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();

@@ -1,0 +1,112 @@
+# Messages of leasectl on standard error. All lines are its own, regular runs print none, and a blocked
+# standard error does not cost a lease.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use IO::Select;
+use Lease::Ctl;
+use Lease::Node;
+use PostgreSQL::Test::Utils;
+use Test::More;
+use Time::HiRes qw(time sleep);
+
+my $node = Lease::Node::make('messages');
+my $dir = $node->basedir;
+
+sub sql { return $node->safe_psql('postgres', $_[0]) }
+sub leasectl { return Lease::Ctl::run($node, @_) }
+
+# The collations of the system have changed, and the server warns each session.
+sql(q{CREATE DATABASE moved TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'und'});
+$node->safe_psql('moved', 'CREATE EXTENSION lease');
+sql(q{UPDATE pg_database SET datcollversion = '1.0' WHERE datname = 'moved'});
+is_deeply([ leasectl('run', '-d', 'moved', 'job', 'true') ], [ 0, '', '' ], 'a collation version mismatch: no message');
+is((leasectl('ls', '-d', 'moved'))[2], '', 'nor from ls');
+my ($status, $out, $err) = leasectl('run', '-v', '-d', 'moved', 'job', 'true');
+like($err, qr/\Aleasectl: WARNING: +database "moved" has a collation version mismatch; DETAIL: .*\n/, 'with --verbose a line');
+is_deeply([ grep { !/^leasectl: / } split /\n/, $err ], [], 'all lines are messages of leasectl');
+is((leasectl('run', '-v', '-d', 'moved', 'job', 'sh', '-c', 'echo the command >&2'))[2] =~ /^the command\n/m, 1,
+	'the standard error of the command is as it was');
+
+# The settings of a role make the server send more messages.
+sql(q{CREATE ROLE chatty SUPERUSER LOGIN; ALTER ROLE chatty SET client_min_messages = 'debug1'; ALTER ROLE chatty SET log_min_duration_statement = 0});
+is_deeply([ leasectl('run', '-U', 'chatty', 'job', 'true') ], [ 0, '', '' ], 'client_min_messages = debug1: no message');
+
+# libpq ignores a password file that other users may read.
+sql(q{CREATE ROLE typist LOGIN PASSWORD 'open sesame'});
+my $rules = $node->data_dir . '/pg_hba.conf';
+my $others = slurp_file($rules);
+unlink $rules;
+append_to_file($rules, "local all typist scram-sha-256\n$others");
+$node->reload;
+append_to_file("$dir/passwords", "*:*:*:*:open sesame\n");
+chmod 0644, "$dir/passwords";
+($status, $out, $err) = leasectl('run', '-w', '-U', 'typist', 'job', 'true', { PGPASSFILE => "$dir/passwords" });
+is($status, 69, 'no password');
+like($err, qr/\Aleasectl: .*no password supplied; WARNING: password file "\S+" has group or world access.*\n\z/,
+	'one line says so, and why the file was not read');
+chmod 0600, "$dir/passwords";
+is_deeply([ leasectl('run', '-w', '-U', 'typist', 'job', 'true', { PGPASSFILE => "$dir/passwords" }) ], [ 0, '', '' ], 'a good one');
+
+# Starts leasectl with a standard error that is blocked.
+sub mute
+{
+	my ($output, @args) = @_;
+	my $pid = fork // die $!;
+	return bless { pid => $pid, began => time }, 'Lease::Ctl' if $pid;
+	setpgrp; # what does not end is killed as a group
+	@ENV{qw(PGHOST PGPORT PGDATABASE PGAPPNAME)} = ($node->host, $node->port, 'moved', 'mute');
+	open STDERR, '>&', $output or die $!;
+	exec 'leasectl', 'run', @args or POSIX::_exit(99);
+}
+
+# Fills a pipe or terminal that no process reads.
+sub fill
+{
+	my ($output, $piece) = @_;
+	$output->blocking(0);
+	1 while syswrite $output, $piece;
+	$output->blocking(1);
+	return;
+}
+
+# A terminal has some room, but less than the line needs, because leasectl prints four characters for each
+# character of the name.
+my ($pty, $narrow);
+if (eval { require IO::Pty; 1 })
+{
+	$pty = IO::Pty->new;
+	my $slave = $pty->slave;
+	$slave->set_raw;
+	fill($slave, 'x' x 64);
+	sysread $pty, my $byte, 1 while !IO::Select->new($slave)->can_write(0.01);
+	$narrow = mute($slave, "\x01" x 255, '-v', '--ttl', '3s', 'sh', '-c', 'sleep 4; exit 7');
+}
+
+# A full pipe. leasectl loses its session, and the server sends a warning to the next one.
+pipe my $reader, my $writer or die $!;
+fill($writer, 'x' x 4096);
+my $mute = mute($writer, 'mute', '--ttl', '3s', 'sh', '-c', 'sleep 4; exit 7');
+ok(Lease::Ctl::wait_for(sub { $node->safe_psql('moved', q{SELECT state FROM leases WHERE name = 'mute'}) eq 'held' }), 'a full pipe');
+sql(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'mute'});
+is($mute->status(15), 7, 'the lease is renewed over a new connection');
+close $_ for $reader, $writer;
+
+SKIP:
+{
+	skip 'no IO::Pty', 2 if !$pty;
+	is($narrow->status(15), 7, 'a terminal that is nearly full: the lease is renewed');
+	# If the reader continues, it gets the whole line.
+	$mute = mute($pty->slave, "\x01" x 255, '-v', 'sleep', '1');
+	$pty->blocking(0);
+	my $seen = '';
+	ok(Lease::Ctl::wait_for(sub { sysread $pty, $seen, 65536, length $seen; $seen =~ /acquired "(?:\\x01){255}" as "\S+", token \d+\r?\n/ }),
+		'a reader that continues gets the whole line');
+	$mute->status;
+}
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
