@@ -203,8 +203,8 @@ build/clients/go/probe: $(wildcard $(addprefix $(TOP)/clients/go/lease/,*.go */*
 java-probe:
 	$(MAKE) -C $(TOP)/clients/java test BUILD=$(CURDIR)/build/clients/java
 # The times of leasectl, with which those of the libraries are compared
-LEASECTL_PARTS = $(patsubst $(TOP)/src/%.cpp,build/%.o,$(filter-out %/main.cpp,$(wildcard $(TOP)/src/leasectl/*.cpp)))
-build/clients/leasectl: $(TOP)/clients/conformance/leasectl.cpp $(wildcard $(TOP)/src/leasectl/*.?pp) | leasectl
+LEASECTL_PARTS = $(patsubst $(TOP)/src/%.cpp,build/%.o,$(wildcard $(TOP)/src/leasectl/*/*.cpp))
+build/clients/leasectl: $(TOP)/clients/conformance/leasectl.cpp $(wildcard $(TOP)/src/leasectl/*/*.?pp) | leasectl
 	@$(MKDIR_P) $(@D)
 	$(CXX) -std=c++17 -Wall -Wextra $(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage) $(LEASECTL_SANITIZE:%=-fsanitize=%) \
 		-I$(TOP)/src -I$(includedir) -o $@ $< $(LEASECTL_PARTS) -L$(libdir) -lpq -pthread

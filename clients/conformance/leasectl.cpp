@@ -1,7 +1,7 @@
 // leasectl.cpp: prints the times that leasectl uses for a ttl, as a probe does in the mode
 // `numbers`.
-#include "leasectl/run.hpp"
-#include "leasectl/tenure.hpp"
+#include "leasectl/run/run.hpp"
+#include "leasectl/run/tenure.hpp"
 
 #include <cstdlib>
 #include <iostream>

@@ -25,8 +25,9 @@ CXXFLAGS ?= -O2 -g
 FLAGS := $(CXXFLAGS) -std=c++17 -Wall -Wextra -pthread \
 	$(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage -fprofile-update=atomic) \
 	$(LEASECTL_SANITIZE:%=-fno-sanitize-recover=all -fsanitize=% -fno-sanitize=vptr)
-DEFINES := $(CPPFLAGS) -I$(includedir) -DLEASE_VERSION='"$(VERSION)"'
-OBJECTS := $(patsubst $(TOP)/src/leasectl/%.cpp,$(OUT)/%.o,$(wildcard $(TOP)/src/leasectl/*.cpp))
+DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) -DLEASE_VERSION='"$(VERSION)"'
+SOURCES := $(wildcard $(TOP)/src/leasectl/*.cpp $(TOP)/src/leasectl/*/*.cpp)
+OBJECTS := $(SOURCES:$(TOP)/src/leasectl/%.cpp=$(OUT)/%.o)
 FILES := $(OUT)/leasectl $(if $(SCDOC),$(OUT)/leasectl.1)
 
 .PHONY: leasectl install-leasectl uninstall-leasectl FORCE
@@ -35,8 +36,11 @@ leasectl: $(FILES)
 
 $(OUT)/leasectl: $(OBJECTS)
 	$(CXX) $(FLAGS) -o $@ $^ $(if $(COVERAGE),$(TOP)/test/coverage/flush.cpp) $(LDFLAGS) -L$(libdir) -lpq
-$(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(wildcard $(TOP)/src/leasectl/*.hpp) $(OUT)/.flags
-	$(CXX) $(FLAGS) $(DEFINES) -c -o $@ $<
+$(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
+	@mkdir -p $(@D)
+	$(CXX) $(FLAGS) $(DEFINES) -MMD -MP -c -o $@ $<
+-include $(OBJECTS:.o=.d)
+
 # No name may be divided at the end of a line, because users copy names. scdoc switches hyphenation off too
 # early: .TH switches it on again. A line may also end after "-", but not after "\-".
 $(OUT)/leasectl.1: $(TOP)/doc/leasectl.1.scd $(OUT)/.flags

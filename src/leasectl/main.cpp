@@ -1,12 +1,13 @@
 // leasectl: the command-line program of the extension lease.
-#include "background.hpp"
-#include "exit_status.hpp"
-#include "guard.hpp"
-#include "inspect.hpp"
-#include "log.hpp"
-#include "output.hpp"
-#include "run.hpp"
-#include "signals.hpp"
+#include "leasectl/commands/inspect.hpp"
+#include "leasectl/doctor/doctor.hpp"
+#include "leasectl/os/background.hpp"
+#include "leasectl/os/exit_status.hpp"
+#include "leasectl/os/guard.hpp"
+#include "leasectl/os/signals.hpp"
+#include "leasectl/run/run.hpp"
+#include "leasectl/text/log.hpp"
+#include "leasectl/text/output.hpp"
 
 #include <clocale>
 #include <csignal>

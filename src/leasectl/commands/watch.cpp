@@ -1,0 +1,134 @@
+// leasectl watch: prints a line and runs a command for each change of a lease's holder.
+#include "leasectl/commands/inspect.hpp"
+#include "leasectl/db/client.hpp"
+#include "leasectl/os/environment.hpp"
+#include "leasectl/os/exit_status.hpp"
+#include "leasectl/text/duration.hpp"
+#include "leasectl/text/log.hpp"
+#include "leasectl/text/output.hpp"
+
+#include <cerrno>
+#include <system_error>
+
+#include <sys/wait.h>
+#include <unistd.h>
+
+namespace leasectl {
+
+namespace {
+
+constexpr Usec stretch = 30 * second; // length of one wait in the server
+constexpr Usec slack = 10 * second;   // time for the answer after it, else the connection is lost
+// The error if a statement_timeout shorter than the stretch ends the wait.
+constexpr const char *query_canceled = "57014";
+
+const std::vector<Column> columns = {{"time", Kind::text},  {"name", Kind::text},
+                                     {"state", Kind::text}, {"token", Kind::number},
+                                     {"owner", Kind::text}, {"note", Kind::text}};
+
+struct WatchOptions {
+    ConnectionOptions connection;
+    std::string name;
+    bool json = false;
+    std::optional<std::string> command;
+};
+
+// Returns a row of `columns`. It has an owner and a note only if the current tenure has this token.
+Row describe(Client &client, const std::string &name, const Value &token) {
+    const std::vector<Row> rows = client.query(
+        "SELECT pg_catalog.to_json(c.now) OPERATOR(pg_catalog.#>>) '{}',"
+        " CASE WHEN $2::pg_catalog.int8 IS NOT NULL THEN 'held'"
+        "      WHEN l.state OPERATOR(pg_catalog.=) 'held' OR l.state IS NULL THEN 'free'"
+        "      ELSE l.state END,"
+        " CASE WHEN l.token OPERATOR(pg_catalog.=) $2::pg_catalog.int8 THEN l.owner END,"
+        " CASE WHEN l.token OPERATOR(pg_catalog.=) $2::pg_catalog.int8"
+        "      THEN pg_catalog.to_jsonb(l) OPERATOR(pg_catalog.->>) 'note' END"
+        " FROM (SELECT pg_catalog.clock_timestamp() AS now) AS c"
+        " LEFT JOIN @.leases AS l ON l.name OPERATOR(pg_catalog.=) $1",
+        {name, token}, boot_now() + slack);
+    return {rows[0][0], name, rows[0][1], token, rows[0][2], rows[0][3]};
+}
+
+void execute(const std::string &command, const Row &change) {
+    const std::vector<std::string> added = {
+        "LEASE_NAME=" + change[1].value_or(""), "LEASE_STATE=" + change[2].value_or(""),
+        "LEASE_TOKEN=" + change[3].value_or(""), "LEASE_OWNER=" + change[4].value_or(""),
+        "LEASE_NOTE=" + change[5].value_or("")};
+    const std::vector<char *> environment = environment_with(added);
+    const pid_t child = fork();
+    if (child == 0) { // only system calls, because leasectl may have threads
+        execle("/bin/sh", "sh", "-c", command.c_str(), static_cast<char *>(nullptr),
+               environment.data());
+        _exit(exit_not_found);
+    }
+    if (child < 0)
+        throw std::system_error(errno, std::generic_category(), "could not start a process");
+    int status = 0;
+    while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
+    }
+    if (status != 0)
+        say("the command of --exec failed" +
+            (WIFEXITED(status) ? " with status " + std::to_string(WEXITSTATUS(status))
+                               : " by signal " + std::to_string(WTERMSIG(status))));
+}
+
+void tell(const WatchOptions &options, const Row &change) {
+    if (options.json) {
+        print(json_object(columns, change) + "\n");
+    } else {
+        std::string line = *change[0] + " " + printable(*change[1]) + " " + *change[2];
+        if (change[3])
+            line += " token " + *change[3];
+        if (change[4])
+            line += " owner " + printable(*change[4]);
+        if (change[5])
+            line += " note " + printable(*change[5]);
+        print(line + "\n");
+    }
+    if (options.command)
+        execute(*options.command, change);
+}
+
+Value wait_for_change(Client &client, const std::string &name, const Value &known, Usec wait) {
+    const Answer answer =
+        client.ask("CALL @.lease_watch($1, $2, $3::pg_catalog.interval, NULL)",
+                   {name, known, interval_literal(wait)}, boot_now() + wait + slack);
+    if (answer.sqlstate == query_canceled && wait > 0)
+        return known;
+    if (!answer.fine)
+        throw Refusal(answer);
+    return answer.rows[0][0];
+}
+
+[[noreturn]] void watch(Client &client, const WatchOptions &options) {
+    Row last =
+        describe(client, options.name, wait_for_change(client, options.name, std::nullopt, 0));
+    tell(options, last);
+    Usec look_at = boot_now() + stretch; // a new note does not end the wait
+    client.repeat([&] {
+        const Value token = wait_for_change(client, options.name, last[3], stretch);
+        if (token == last[3] && boot_now() < look_at)
+            return;
+        const Row now = describe(client, options.name, token);
+        const bool has_changed = token != last[3] || now[5] != last[5];
+        last = now;
+        look_at = boot_now() + stretch;
+        if (has_changed)
+            tell(options, now);
+    });
+}
+
+} // namespace
+
+int watch_lease(int argc, char **argv) {
+    WatchOptions options;
+    std::vector<Option> known = connection_options(options.connection);
+    known.push_back(flag_option("json", 0, options.json));
+    known.push_back(text_option("exec", 0, options.command));
+    options.name = parse_operands(argc, argv, known, {lease_operand}).front();
+    Client client(options.connection);
+    client.connect();
+    watch(client, options);
+}
+
+} // namespace leasectl

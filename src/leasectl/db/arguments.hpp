@@ -1,0 +1,16 @@
+// Makes arguments for the lease functions.
+#pragma once
+
+#include <string>
+#include <vector>
+
+namespace leasectl {
+
+// Returns an owner that is unique for each call. The random number distinguishes hosts with the
+// same name and processes with the same ID.
+std::string unique_owner();
+
+// Returns an array literal of PostgreSQL.
+std::string array_literal(const std::vector<std::string> &elements);
+
+} // namespace leasectl

@@ -1,0 +1,105 @@
+#include "leasectl/db/explain.hpp"
+
+#include "leasectl/text/log.hpp"
+
+#include <cstdlib>
+
+namespace leasectl {
+
+namespace {
+
+constexpr Usec patience = 2 * second; // short, because the exit status does not need the answer
+
+constexpr const char *lease_query =
+    "SELECT l.state, CASE l.state WHEN 'held' THEN l.owner ELSE l.last_owner END, l.role,"
+    " pg_catalog.to_char(l.acquired_at, 'YYYY-MM-DD HH24:MI:SSOF'),"
+    " pg_catalog.to_char(l.expiry, 'YYYY-MM-DD HH24:MI:SSOF')"
+    " FROM @.leases AS l WHERE l.name OPERATOR(pg_catalog.=) $1";
+
+constexpr const char *recovery_query =
+    "SELECT pg_catalog.to_char(r.until, 'YYYY-MM-DD HH24:MI:SSOF'),"
+    " pg_catalog.ceil(pg_catalog.date_part('epoch', r.until OPERATOR(pg_catalog.-)"
+    "  pg_catalog.clock_timestamp()) OPERATOR(pg_catalog.*) $1::pg_catalog.float8)"
+    " FROM @.lease_recovery_end() AS r (until) WHERE r.until IS NOT NULL";
+
+constexpr const char *grants_query =
+    "SELECT pg_catalog.format('GRANT USAGE ON SCHEMA %I TO %I', n.nspname, current_user)"
+    " FROM pg_catalog.pg_namespace AS n"
+    " WHERE pg_catalog.quote_ident(n.nspname) OPERATOR(pg_catalog.=) $2"
+    " AND NOT pg_catalog.has_schema_privilege(n.oid, 'USAGE')"
+    " UNION ALL "
+    "SELECT pg_catalog.format('GRANT EXECUTE ON ROUTINE %I.%I TO %I', n.nspname, p.proname,"
+    " current_user)"
+    " FROM pg_catalog.pg_namespace AS n"
+    " JOIN pg_catalog.pg_proc AS p ON p.pronamespace OPERATOR(pg_catalog.=) n.oid"
+    " WHERE pg_catalog.quote_ident(n.nspname) OPERATOR(pg_catalog.=) $2"
+    " AND p.proname OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.name[])"
+    " AND NOT pg_catalog.has_function_privilege(p.oid, 'EXECUTE')";
+
+// Returns no rows if the server does not answer in time, or with an error.
+std::vector<Row> ask(Session &session, const std::string &sql,
+                     const std::vector<Value> &parameters) {
+    if (session.state() != Session::State::idle)
+        return {};
+    session.send(sql, parameters, boot_now() + patience);
+    Poller poller;
+    for (;;) {
+        if (const std::optional<Answer> answer = session.advance())
+            return answer->rows;
+        poller.wait({session.wanted()}, session.due());
+    }
+}
+
+// Describes the holder. The view hides the owner from roles that may not see it.
+std::string holder(const Row &lease) {
+    const std::string role = lease[2] ? "role " + quoted(*lease[2]) : "";
+    if (!lease[1])
+        return role.empty() ? "an unknown role" : role;
+    return "owner " + quoted(*lease[1]) + (role.empty() ? "" : ", " + role);
+}
+
+// Returns false if the lease is available now.
+bool explain_conflict(Session &session, const std::string &name) {
+    const std::vector<Row> rows = ask(session, lease_query, {name});
+    const std::string state = rows.empty() ? "" : rows[0][0].value_or("");
+    if (state == "held") {
+        say(quoted(name) + " is held by " + holder(rows[0]) + ", since " +
+            rows[0][3].value_or("an unknown time"));
+    } else if (state == "cooling") {
+        say(quoted(name) + " is cooling until " + rows[0][4].value_or("infinity") +
+            ", acquired at " + rows[0][3].value_or("an unknown time") + " by " + holder(rows[0]));
+        say("to make it available now, run: leasectl reopen " + quoted(name));
+    } else {
+        return false;
+    }
+    return true;
+}
+
+} // namespace
+
+void explain_conflict(Session &session, const std::vector<std::string> &names) {
+    bool is_explained = false;
+    for (const std::string &name : names)
+        is_explained = explain_conflict(session, name) || is_explained;
+    if (!is_explained)
+        say(quoted(names.front()) + (names.size() > 1 ? " or another lease" : "") +
+            " was in use by another session");
+}
+
+std::optional<RecoveryPeriod> find_recovery_period(Session &session) {
+    if (!session.has("lease_recovery_end"))
+        return std::nullopt;
+    const std::vector<Row> rows = ask(session, recovery_query, {std::to_string(second)});
+    if (rows.empty())
+        return std::nullopt;
+    return RecoveryPeriod{std::strtoll(rows[0][1].value_or("").c_str(), nullptr, 10),
+                          "the database has just recovered; leases are granted again at " +
+                              rows[0][0].value_or("")};
+}
+
+void suggest_grants(Session &session, const std::string &functions) {
+    for (const Row &each : ask(session, grants_query, {functions, session.schema()}))
+        say("to allow this, an administrator can run: " + each[0].value_or(""));
+}
+
+} // namespace leasectl

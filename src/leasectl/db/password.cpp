@@ -1,0 +1,127 @@
+#include "leasectl/db/password.hpp"
+
+#include "leasectl/os/exit_status.hpp"
+
+#include <cerrno>
+#include <utility>
+
+#include <fcntl.h>
+#include <termios.h>
+#include <unistd.h>
+
+namespace leasectl {
+
+namespace {
+
+constexpr char prompt[] = "Password: ";
+constexpr std::size_t longest_line = 4096; // the limit of a terminal
+
+// Invariant: the echo of the terminal is on whenever leasectl is stopped or has ended.
+class Question {
+public:
+    Question(int terminal, const Signals &signals) : terminal_(terminal), signals_(signals) {}
+    ~Question() {
+        hide();
+        close(terminal_);
+    }
+    Question(const Question &) = delete;
+    Question &operator=(const Question &) = delete;
+
+    std::optional<std::string> ask(Usec until);
+
+private:
+    bool is_in_foreground() const { return tcgetpgrp(terminal_) == getpgrp(); }
+    bool show();
+    void hide();
+    void heed_signals();
+    std::optional<std::string> take_line() const;
+
+    int terminal_;
+    const Signals &signals_;
+    termios before_ = {};
+    bool is_shown_ = false;
+};
+
+std::optional<std::string> Question::ask(Usec until) {
+    Poller poller;
+    for (;;) {
+        if (!is_shown_ && !show())
+            return std::nullopt;
+        poller.wait({{terminal_, POLLIN, 0}, {signals_.fd(), POLLIN, 0}}, until);
+        heed_signals();
+        if (!is_shown_)
+            continue;
+        if (std::optional<std::string> line = take_line())
+            return line;
+        if (boot_now() >= until)
+            throw Failure(exit_unavailable, "no password was given within the time of --wait");
+    }
+}
+
+// Returns false if leasectl is in the background and no shell can bring it to the foreground.
+bool Question::show() {
+    heed_signals();
+    while (!is_in_foreground()) {
+        if (!stop_as_job(0))
+            return false;
+        heed_signals();
+    }
+    tcgetattr(terminal_, &before_);
+    termios silent = before_;
+    silent.c_lflag &= ~static_cast<tcflag_t>(ECHO);
+    tcsetattr(terminal_, TCSAFLUSH, &silent);
+    is_shown_ = true;
+    return write(terminal_, prompt, sizeof prompt - 1) > 0;
+}
+
+// Restores the terminal, unless a shell has taken it back.
+void Question::hide() {
+    const bool was_shown = std::exchange(is_shown_, false);
+    if (!was_shown || !is_in_foreground())
+        return;
+    tcsetattr(terminal_, TCSAFLUSH, &before_);
+    if (write(terminal_, "\n", 1) < 0)
+        return; // the terminal was closed
+}
+
+void Question::heed_signals() {
+    for (const int each : signals_.take()) {
+        if (signals_.asks_to_end(each))
+            throw Failure(ended_by(each), "no password was given");
+        if (each == SIGTSTP || each == SIGCONT)
+            hide(); // a shell may have changed the terminal, so ask() shows the question again
+        if (each == SIGTSTP)
+            stop_as_job(0);
+    }
+}
+
+// Returns nothing while the line is incomplete, and an empty line if the terminal was closed.
+std::optional<std::string> Question::take_line() const {
+    char line[longest_line];
+    const ssize_t size = read(terminal_, line, sizeof line);
+    if (size < 0 && (errno == EAGAIN || errno == EINTR))
+        return std::nullopt;
+    std::string answer(line, size > 0 ? static_cast<std::size_t>(size) : 0);
+    if (!answer.empty() && answer.back() == '\n')
+        answer.pop_back();
+    return answer;
+}
+
+} // namespace
+
+bool ask_password(ConnectionOptions &options, const Signals &signals, Usec until) {
+    const int terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
+    if (terminal < 0)
+        return false;
+    options.password = Question(terminal, signals).ask(until);
+    return options.password.has_value();
+}
+
+bool ask_password(ConnectionOptions &options) {
+    const Signals signals;
+    const bool was_given = ask_password(options, signals, never);
+    signals.restore();
+    return was_given;
+}
+
+} // namespace leasectl

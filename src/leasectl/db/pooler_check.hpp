@@ -1,0 +1,33 @@
+// Checks over a second connection whether the server still works on a statement. If a pooler loses
+// the server, its connection to the client stays open, and the client would wait forever.
+#pragma once
+
+#include "leasectl/db/session.hpp"
+
+namespace leasectl {
+
+class PoolerCheck {
+public:
+    explicit PoolerCheck(ConnectionOptions &options);
+
+    // Starts the check of the next statement. Returns a comment to append to the statement, by
+    // which the check finds it in pg_stat_activity.
+    std::string start();
+    void stop();
+
+    // Does the work that is due, and never waits. Returns true if the server does not run the
+    // statement or does not answer. A failure to connect does not show that the first connection is
+    // lost.
+    bool has_lost();
+
+    // The descriptor and the time to wait for before the next call.
+    pollfd wanted() const { return session_.wanted(); }
+    Usec next() const;
+
+private:
+    Session session_;
+    std::string mark_;
+    Usec check_at_ = never;
+};
+
+} // namespace leasectl

@@ -1,0 +1,352 @@
+#include "leasectl/db/session.hpp"
+
+#include "leasectl/text/duration.hpp"
+#include "leasectl/text/log.hpp"
+
+#include <system_error>
+#include <utility>
+
+namespace leasectl {
+
+namespace {
+
+// Finds the schema of the extension. On a server that cannot load the extension, a script may have
+// created the functions, and search_path leads to them. An SQL_ASCII database may contain bytes
+// that the server would refuse to send as UTF-8.
+constexpr const char *schema_query =
+    "SELECT pg_catalog.quote_ident(n.nspname),"
+    " CASE WHEN pg_catalog.current_setting('server_encoding') OPERATOR(pg_catalog.=) 'SQL_ASCII'"
+    " THEN pg_catalog.set_config('client_encoding', 'SQL_ASCII', false) END,"
+    " pg_catalog.pg_backend_pid(), e.extnamespace IS NOT NULL,"
+    " (SELECT pg_catalog.string_agg(f.proname::pg_catalog.text, ' ') FROM pg_catalog.pg_proc AS f"
+    "  WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid"
+    "  AND f.proname OPERATOR(pg_catalog.~~) 'lease%')"
+    " FROM (SELECT 1) AS one LEFT JOIN pg_catalog.pg_extension AS e"
+    "  ON e.extname OPERATOR(pg_catalog.=) 'lease'"
+    " LEFT JOIN pg_catalog.pg_proc AS p ON p.oid OPERATOR(pg_catalog.=)"
+    "  pg_catalog.to_regprocedure('lease_try(text,text,interval)')"
+    " JOIN pg_catalog.pg_namespace AS n"
+    "  ON n.oid OPERATOR(pg_catalog.=) COALESCE(e.extnamespace, p.pronamespace)";
+
+constexpr const char *undefined_function = "42883";
+constexpr const char *undefined_table = "42P01";
+
+// Prints warnings (for example about a late release) and notices (for example the processes that a
+// break waits for). A role can have settings that add LOG and DEBUG messages. They need --verbose.
+void tell_notice(void *connection_options, const PGresult *result) {
+    const auto *options = static_cast<const ConnectionOptions *>(connection_options);
+    const char *severity = PQresultErrorField(result, PG_DIAG_SEVERITY_NONLOCALIZED);
+    const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+    const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
+    const std::string kind = severity != nullptr ? severity : "NOTICE";
+    const bool matters = kind == "WARNING" || kind == "NOTICE" || kind == "INFO";
+    if (options->quiet || (!matters && !options->verbose))
+        return;
+    std::string line = one_line(message);
+    if (kind == "WARNING")
+        line = "warning: " + line;
+    if (detail != nullptr)
+        line += ": " + one_line(detail);
+    say(line);
+}
+
+bool reports_synchronization([[maybe_unused]] const PGresult *result) {
+#ifdef LIBPQ_HAS_PIPELINING
+    return PQresultStatus(result) == PGRES_PIPELINE_SYNC;
+#else
+    return false;
+#endif
+}
+
+Answer read_result(const PGresult *result) {
+    Answer answer;
+    const ExecStatusType status = PQresultStatus(result);
+    answer.fine = status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK;
+    if (!answer.fine) {
+        const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+        const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+        const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
+        answer.sqlstate = sqlstate != nullptr ? sqlstate : "";
+        answer.error = one_line(message != nullptr ? message : PQresultErrorMessage(result));
+        if (detail != nullptr)
+            answer.error += ": " + one_line(detail);
+    }
+    for (int i = 0; i < PQntuples(result); i++) {
+        Row row;
+        for (int j = 0; j < PQnfields(result); j++) {
+            if (PQgetisnull(result, i, j))
+                row.emplace_back();
+            else
+                row.emplace_back(std::string(PQgetvalue(result, i, j),
+                                             static_cast<std::size_t>(PQgetlength(result, i, j))));
+        }
+        answer.rows.push_back(std::move(row));
+    }
+    return answer;
+}
+
+} // namespace
+
+Session::Session(ConnectionOptions &options, Usec patience, bool needs_functions)
+    : options_(options), patience_(patience), needs_functions_(needs_functions) {}
+
+Session::~Session() {
+    close();
+}
+
+void Session::open() {
+    close();
+    wants_password_ = false;
+    state_ = State::opening;
+    try {
+        dialing_.emplace(options_);
+    } catch (const std::system_error &error) { // reported like any other failed connection
+        dialing_failed_ = error.what();
+        answer_by_ = boot_now();
+    }
+}
+
+void Session::close() {
+    dialing_.reset();
+    if (connection_ != nullptr) {
+        if (state_ == State::idle || PQstatus(connection_) != CONNECTION_OK)
+            PQfinish(connection_);
+        else
+            abandon(connection_);
+    }
+    connection_ = nullptr;
+    has_pending_ = false;
+    dialing_failed_.clear();
+    broken_ = false;
+    is_committing_ = false;
+    answer_by_ = never;
+    state_ = State::closed;
+}
+
+void Session::cancel_request() {
+    if (connection_ != nullptr && state_ == State::busy)
+        cancel(connection_);
+}
+
+bool Session::has(const std::string &function) const {
+    return functions_.find(" " + function + " ") != std::string::npos;
+}
+
+void Session::send(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by,
+                   Commit commit) {
+    std::string qualified = sql;
+    for (std::size_t at = 0; (at = qualified.find("@.", at)) != std::string::npos;
+         at += schema_.size())
+        qualified.replace(at, 1, schema_);
+    statement_ = sql;
+    transmit(qualified, parameters, answer_by, commit);
+    state_ = State::busy;
+}
+
+void Session::transmit(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by,
+                       Commit commit) {
+    std::vector<const char *> values;
+    values.reserve(parameters.size());
+    for (const Value &each : parameters)
+        values.push_back(each ? each->c_str() : nullptr);
+    has_pending_ = false;
+    pending_ = Answer();
+    asked_at_ = boot_now();
+    answer_by_ = answer_by;
+#ifdef LIBPQ_HAS_PIPELINING
+    // In a pipeline, the server commits only when the client synchronizes.
+    if (commit == Commit::after_next)
+        PQenterPipelineMode(connection_);
+#endif
+    // The next advance() reports a failure.
+    broken_ = PQsendQueryParams(connection_, sql.c_str(), static_cast<int>(values.size()), nullptr,
+                                values.data(), nullptr, nullptr, 0) == 0;
+#ifdef LIBPQ_HAS_PIPELINING
+    if (commit == Commit::after_next)
+        broken_ = broken_ || PQsendFlushRequest(connection_) == 0;
+    else if (PQpipelineStatus(connection_) != PQ_PIPELINE_OFF)
+        synchronize();
+#endif
+    flushed_ = broken_ || PQflush(connection_) == 0;
+}
+
+std::optional<Answer> Session::advance() {
+    if (state_ == State::closed)
+        return std::nullopt;
+    if (dialing_) {
+        const Dialed made = dialing_->result();
+        if (made.connection == nullptr)
+            return std::nullopt;
+        dialing_.reset();
+        return connected(made);
+    }
+    if (!dialing_failed_.empty())
+        return lost();
+    if (!flushed_)
+        flushed_ = PQflush(connection_) == 0;
+    if (broken_ || PQconsumeInput(connection_) == 0 || PQstatus(connection_) != CONNECTION_OK)
+        return lost();
+    std::optional<Answer> answer = collect();
+    if (!answer)
+        return boot_now() < answer_by_ ? std::nullopt : std::optional<Answer>(unanswered());
+    answer_by_ = never;
+    if (state_ == State::opening)
+        return looked_up(*answer);
+    explain_missing(*answer);
+    if (answer->sqlstate.compare(0, 3, "57P") == 0) { // the server has ended the session
+        answer->disconnected = true;
+        close();
+    }
+    return answer;
+}
+
+std::optional<Answer> Session::connected(const Dialed &made) {
+    connection_ = made.connection;
+    if (PQstatus(connection_) != CONNECTION_OK) {
+        wants_password_ = PQconnectionNeedsPassword(connection_) == 1 && !options_.never_ask &&
+                          !options_.password;
+        Answer failure = lost();
+        if (!made.notices.empty()) // for example about a password file that other users may read
+            failure.error += "; " + made.notices;
+        return failure;
+    }
+    if (options_.verbose && !made.notices.empty())
+        say(made.notices);
+    PQsetnonblocking(connection_, 1);
+    PQsetNoticeReceiver(connection_, tell_notice, &options_);
+    transmit(schema_query, {}, boot_now() + patience_, Commit::at_once);
+    return std::nullopt;
+}
+
+std::optional<Answer> Session::looked_up(const Answer &schema) {
+    Answer failure = schema;
+    if (schema.fine && (!schema.rows.empty() || !needs_functions_)) {
+        if (!schema.rows.empty()) {
+            const Row &found = schema.rows[0];
+            schema_ = *found[0];
+            // A pooler does not tell its clients the process ID of the server.
+            is_pooled_ = *found[2] != std::to_string(PQbackendPID(connection_));
+            is_extension_ = found[3] == "t";
+            functions_ = " " + found[4].value_or("") + " ";
+        }
+        state_ = State::idle;
+        return std::nullopt;
+    }
+    if (schema.fine) {
+        failure = Answer();
+        failure.sqlstate = "42704"; // undefined_object
+        failure.error = "the extension lease is not installed in database " +
+                        quoted(PQdb(connection_)) + ": " + how_to_install;
+    }
+    state_ = State::idle;
+    close();
+    failure.disconnected = true;
+    failure.fine = false;
+    return failure;
+}
+
+// Names the function or view that the database lacks, and what the user can do about it.
+void Session::explain_missing(Answer &answer) const {
+    const bool is_function = answer.sqlstate == undefined_function;
+    if (!is_function && answer.sqlstate != undefined_table)
+        return;
+    for (std::size_t at = 0; (at = statement_.find("@.", at)) != std::string::npos;) {
+        at += 2;
+        const std::size_t end = statement_.find_first_not_of("abcdefghijklmnopqrstuvwxyz_", at);
+        const std::string name = statement_.substr(at, end - at);
+        const bool is_call = end != std::string::npos && statement_[end] == '(';
+        if (is_call != is_function || has(name))
+            continue;
+        const std::string lack = (is_function ? " has no function " : " has no view ") + name;
+        answer.error = is_extension_
+                           ? "the extension lease of this database" + lack +
+                                 ": run ALTER EXTENSION lease UPDATE"
+                           : "schema " + schema_ + lack + ": run the current lease-hosted.sql";
+        return;
+    }
+}
+
+// Returns the answer when libpq reports that no more results follow.
+std::optional<Answer> Session::collect() {
+    while (PQisBusy(connection_) == 0) {
+        PGresult *result = PQgetResult(connection_);
+        const bool is_synchronized = reports_synchronization(result);
+        if (result != nullptr && !is_synchronized) {
+            if (!has_pending_ || pending_.fine)
+                pending_ = read_result(result);
+            has_pending_ = true;
+            PQclear(result);
+            continue;
+        }
+        PQclear(result);
+        if (!has_pending_)
+            return std::nullopt; // no statement was sent
+        if (PQstatus(connection_) != CONNECTION_OK || is_complete(is_synchronized))
+            return finish();
+    }
+    return std::nullopt;
+}
+
+Answer Session::finish() {
+    has_pending_ = false;
+    if (broken_ || PQstatus(connection_) != CONNECTION_OK)
+        return lost();
+    if (state_ == State::busy)
+        state_ = State::idle;
+    return std::move(pending_);
+}
+
+#ifdef LIBPQ_HAS_PIPELINING
+// Returns false if results of the same transaction follow. An error ends the transaction at once.
+bool Session::is_complete(bool is_synchronized) {
+    if (is_synchronized) {
+        is_committing_ = false;
+        PQexitPipelineMode(connection_);
+    } else if (!is_committing_ && !pending_.fine &&
+               PQpipelineStatus(connection_) != PQ_PIPELINE_OFF) {
+        synchronize();
+    }
+    return broken_ || !is_committing_;
+}
+
+void Session::synchronize() {
+    is_committing_ = true;
+    broken_ = broken_ || PQpipelineSync(connection_) == 0;
+}
+#else
+bool Session::is_complete(bool) {
+    return true;
+}
+#endif
+
+Answer Session::unanswered() {
+    Answer answer;
+    answer.disconnected = true;
+    answer.in_vain = boot_now() - asked_at_;
+    answer.error = "no answer for " + format_duration(answer.in_vain);
+    close();
+    return answer;
+}
+
+Answer Session::lost() {
+    Answer answer;
+    answer.disconnected = true;
+    if (has_pending_ && !pending_.error.empty())
+        answer.error = pending_.error;
+    else
+        answer.error =
+            one_line(connection_ ? PQerrorMessage(connection_) : dialing_failed_.c_str());
+    state_ = State::idle; // nothing to cancel
+    close();
+    return answer;
+}
+
+pollfd Session::wanted() const {
+    if (dialing_)
+        return {dialing_->fd(), POLLIN, 0};
+    if (connection_ == nullptr)
+        return {-1, 0, 0};
+    return {PQsocket(connection_), static_cast<short>(flushed_ ? POLLIN : POLLIN | POLLOUT), 0};
+}
+
+} // namespace leasectl

@@ -1,0 +1,123 @@
+#include "leasectl/doctor/conformance.hpp"
+
+#include "leasectl/db/arguments.hpp"
+#include "leasectl/db/explain.hpp"
+#include "leasectl/doctor/promises.hpp"
+#include "leasectl/doctor/server_clock.hpp"
+#include "leasectl/text/log.hpp"
+
+namespace leasectl {
+
+namespace {
+
+constexpr std::size_t session_count = 8;
+constexpr const char *duration = "about 5 seconds";
+constexpr Usec patience = 10 * second;
+
+Row verdict(const char *name, const std::string &promise, const std::string &violation) {
+    if (violation.empty())
+        return {name, "ok", promise};
+    return {name, "broken", promise + ": " + violation};
+}
+
+class Conformance {
+public:
+    Conformance(ConnectionOptions &options, Client &client, unsigned seed)
+        : options_(options), client_(client), chance_(seed), prefix_("doctor " + unique_owner()) {}
+    ~Conformance() { clean_up(); }
+    Conformance(const Conformance &) = delete;
+    Conformance &operator=(const Conformance &) = delete;
+
+    std::vector<Row> run();
+
+private:
+    std::string find_violation(const Promise &promise);
+    void read_clock();
+    void clean_up();
+
+    ConnectionOptions &options_;
+    Client &client_;
+    Signals signals_;
+    std::mt19937 chance_;
+    std::string prefix_; // of the names of all leases
+    std::vector<std::string> leases_;
+    std::optional<Crowd> crowd_;
+    ServerClock clock_;
+    std::string clock_violation_;
+};
+
+std::vector<Row> Conformance::run() {
+    std::vector<Row> verdicts;
+    for (const Promise &promise : promises) {
+        if (promise.function != nullptr && !client_.session().has(promise.function))
+            verdicts.push_back({promise.name, "skipped",
+                                std::string("the database has no function ") + promise.function});
+        else
+            verdicts.push_back(verdict(promise.name, promise.text, find_violation(promise)));
+    }
+    verdicts.push_back(verdict("clock", "the clock of the server does not jump", clock_violation_));
+    return verdicts;
+}
+
+// Returns an empty text if the promise holds.
+std::string Conformance::find_violation(const Promise &promise) {
+    if (!crowd_)
+        crowd_.emplace(options_, signals_, session_count);
+    Trial trial(*crowd_, chance_, prefix_ + " " + promise.name);
+    for (const std::string &lease : trial.leases())
+        leases_.push_back(lease);
+    try {
+        read_clock();
+        (trial.*promise.prove)();
+        read_clock();
+        return "";
+    } catch (const Violation &violation) {
+        crowd_.reset(); // some sessions may still wait, or be in a transaction
+        return violation.what();
+    }
+}
+
+void Conformance::read_clock() {
+    try {
+        clock_.read(*crowd_);
+    } catch (const Violation &violation) {
+        clock_violation_ = violation.what();
+    }
+}
+
+void Conformance::clean_up() {
+    crowd_.reset();
+    if (leases_.empty())
+        return;
+    std::vector<std::string> owners;
+    for (std::size_t i = 0; i < session_count; i++)
+        owners.push_back(Trial::owner(i));
+    const std::vector<Value> all = {array_literal(leases_), array_literal(owners)};
+    try {
+        client_.query("SELECT @.lease_release(n, o) FROM pg_catalog.unnest($1::pg_catalog.text[])"
+                      " AS n CROSS JOIN pg_catalog.unnest($2::pg_catalog.text[]) AS o"
+                      " WHERE @.lease_token(n, o) IS NOT NULL",
+                      all, boot_now() + patience);
+        client_.query("DELETE FROM @.dist_lock"
+                      " WHERE name OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.text[])",
+                      {all[0]}, boot_now() + patience);
+    } catch (const std::exception &error) {
+        say("could not delete the leases whose names begin with " + quoted(prefix_) + ": " +
+            error.what());
+    }
+}
+
+} // namespace
+
+std::vector<Row> try_promises(ConnectionOptions &options, unsigned seed) {
+    options.quiet = true;
+    Client client(options);
+    client.connect();
+    if (const std::optional<RecoveryPeriod> period = find_recovery_period(client.session()))
+        throw Failure(exit_unavailable, period->message);
+    say("trying the promises with " + std::to_string(session_count) + " sessions and --seed " +
+        std::to_string(seed) + ", which takes " + duration);
+    return Conformance(options, client, seed).run();
+}
+
+} // namespace leasectl

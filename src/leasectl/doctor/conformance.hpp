@@ -1,0 +1,15 @@
+// Tries out what a server promises about leases, with several sessions at the same time. So a user
+// can check a hosted service or another engine before relying on it.
+#pragma once
+
+#include "leasectl/db/session.hpp"
+
+#include <vector>
+
+namespace leasectl {
+
+// Uses new lease names, and deletes their rows at the end. The seed selects the order of the calls.
+// Returns a row for each promise: its name, "ok", "broken" or "skipped", and a message.
+std::vector<Row> try_promises(ConnectionOptions &options, unsigned seed);
+
+} // namespace leasectl

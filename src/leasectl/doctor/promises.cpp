@@ -1,0 +1,240 @@
+#include "leasectl/doctor/promises.hpp"
+
+#include "leasectl/db/arguments.hpp"
+#include "leasectl/text/duration.hpp"
+
+#include <algorithm>
+#include <cstdlib>
+#include <numeric>
+
+namespace leasectl {
+
+const std::vector<Promise> promises = {
+    {"one-holder", "at most one owner holds a lease", &Trial::one_holder},
+    {"tokens", "each new holder gets a larger token", &Trial::tokens},
+    {"failed-try", "a failed try waits for no transaction", &Trial::failed_try},
+    {"expiry", "an expired lease is available, and its old holder cannot renew it", &Trial::expiry},
+    {"fence", "no other owner gets a fenced lease before the transaction ends", &Trial::fence},
+    {"release", "a release or break waits for fenced transactions", &Trial::release},
+    {"rollback", "a rollback undoes a grant", &Trial::rollback},
+    {"all-or-none", "several leases are taken together or not at all", &Trial::all_or_none,
+     "lease_try_all"}};
+
+namespace {
+
+// Long enough for slow servers. Before a lease has to expire, a renewal shortens its time to live.
+constexpr Usec ttl = minute;
+constexpr Usec last_moment = 100 * millisecond;
+
+// Rounds go on for this time, but there are at least so many.
+constexpr Usec contention = 2 * second;
+constexpr int fewest_rounds = 20;
+
+// A call that waits for a transaction is not answered within this time.
+constexpr Usec glance = 300 * millisecond;
+
+constexpr const char *renew_query = "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval)";
+constexpr const char *fence_query = "SELECT @.lease_fence($1, $2::pg_catalog.int8)";
+
+void expect(bool holds, const std::string &otherwise) {
+    if (!holds)
+        throw Violation(otherwise);
+}
+
+} // namespace
+
+std::vector<std::string> Trial::leases() const {
+    return {lease_, lease_ + " a", lease_ + " b", lease_ + " c"};
+}
+
+void Trial::start_try(std::size_t member) {
+    crowd_.send(member, "SELECT @.lease_try($1, $2, $3::pg_catalog.interval)",
+                {lease_, owner(member), interval_literal(ttl)});
+}
+
+bool Trial::has_got(std::size_t member) {
+    return first_value(crowd_.answer(member)) == "t";
+}
+
+bool Trial::takes(std::size_t member) {
+    start_try(member);
+    return has_got(member);
+}
+
+// Takes the free lease, and returns its token.
+std::string Trial::take(std::size_t member) {
+    start_try(member);
+    expect(has_got(member), "nobody held the lease, but a try failed");
+    const Value token = crowd_.ask(member, "SELECT @.lease_token($1, $2)", {lease_, owner(member)});
+    expect(token.has_value(), "the holder has no token");
+    return *token;
+}
+
+bool Trial::renews(std::size_t member) {
+    return crowd_.ask(member, renew_query, {lease_, owner(member), interval_literal(ttl)}) == "t";
+}
+
+// Lets the lease expire. The renewal goes over another session, because that of the holder may be
+// in a transaction.
+void Trial::let_expire(std::size_t member) {
+    expect(crowd_.ask(crowd_.size() - 1, renew_query,
+                      {lease_, owner(member), interval_literal(last_moment)}) == "t",
+           "the holder could not renew the lease");
+    crowd_.pause(last_moment + 50 * millisecond);
+}
+
+void Trial::release_by(std::size_t member) {
+    expect(crowd_.ask(member, "SELECT @.lease_release($1, $2)", {lease_, owner(member)}) == "t",
+           "the holder could not release the lease");
+}
+
+// Lets these owners try at the same time, and returns those who got the lease. With `is_open`, the
+// first one commits only after it has got its answer.
+std::vector<std::size_t> Trial::find_holders(const std::vector<std::size_t> &members,
+                                             bool is_open) {
+    const std::size_t first = members.front();
+    if (is_open)
+        crowd_.ask(first, "BEGIN");
+    for (const std::size_t each : members)
+        start_try(each);
+    bool first_has_got = has_got(first);
+    if (is_open) {
+        crowd_.send(first, "COMMIT");
+        first_has_got = crowd_.answer(first).fine && first_has_got;
+    }
+    std::vector<std::size_t> holders;
+    for (const std::size_t each : members)
+        if (each == first ? first_has_got : has_got(each))
+            holders.push_back(each);
+    return holders;
+}
+
+void Trial::one_holder() {
+    const Usec end = boot_now() + contention;
+    int grants = 0;
+    for (int round = 1; round <= fewest_rounds || boot_now() < end; round++) {
+        std::vector<std::size_t> members(crowd_.size());
+        std::iota(members.begin(), members.end(), 0);
+        std::shuffle(members.begin(), members.end(), chance_);
+        members.resize(2 + chance_() % (members.size() - 1));
+        const std::vector<std::size_t> holders = find_holders(members, chance_() % 2 == 0);
+        expect(holders.size() <= 1, std::to_string(holders.size()) +
+                                        " owners got the lease together in round " +
+                                        std::to_string(round));
+        for (const std::size_t each : holders)
+            release_by(each);
+        grants += static_cast<int>(holders.size());
+    }
+    expect(grants > 0, "no owner got the free lease");
+}
+
+void Trial::tokens() {
+    long long last = 0;
+    for (std::size_t member = 0; member < crowd_.size(); member++) {
+        const long long token = std::strtoll(take(member).c_str(), nullptr, 10);
+        expect(token > last,
+               "token " + std::to_string(token) + " came after token " + std::to_string(last));
+        last = token;
+        release_by(member);
+    }
+}
+
+void Trial::failed_try() {
+    crowd_.ask(0, "BEGIN");
+    take(0);
+    for (std::size_t i = 1; i < crowd_.size(); i++)
+        start_try(i);
+    for (std::size_t i = 1; i < crowd_.size(); i++)
+        expect(!has_got(i), "another owner got the lease beside an uncommitted grant");
+    crowd_.ask(0, "COMMIT");
+}
+
+void Trial::expiry() {
+    take(0);
+    let_expire(0);
+    expect(!renews(0), "the old holder renewed the expired lease");
+    expect(takes(1), "no other owner got the expired lease");
+    expect(!renews(0), "the old holder renewed the lease of the next one");
+}
+
+void Trial::fence() {
+    const std::string token = take(0);
+    crowd_.ask(0, "BEGIN");
+    crowd_.ask(0, fence_query, {lease_, token});
+    let_expire(0);
+    for (std::size_t i = 1; i < crowd_.size(); i++)
+        expect(!takes(i), "another owner got the expired lease while the transaction was open");
+    crowd_.ask(0, "COMMIT");
+    expect(takes(1), "no other owner got the expired lease after the transaction");
+    crowd_.send(0, fence_query, {lease_, token});
+    expect(crowd_.answer(0).sqlstate == "LEASE",
+           "the token of the old holder still passes a fence");
+}
+
+void Trial::release() {
+    wait_for_fence("lease_release", "($1, $2)", {lease_, owner(0)});
+    wait_for_fence("lease_break", "($1)", {lease_});
+}
+
+void Trial::wait_for_fence(const std::string &function, const std::string &arguments,
+                           const std::vector<Value> &parameters) {
+    const std::string token = take(0);
+    crowd_.ask(1, "BEGIN");
+    crowd_.ask(1, fence_query, {lease_, token});
+    crowd_.send(2, "SELECT @." + function + arguments, parameters);
+    const bool waits = !crowd_.answers_within(2, glance);
+    crowd_.ask(1, "COMMIT");
+    const Answer answer = crowd_.answer(2);
+    if (answer.sqlstate == insufficient_privilege) // usual for lease_break
+        return;
+    expect(first_value(answer) == "t", function + " did not end the tenure");
+    expect(waits, function + " ended the tenure while a fenced transaction was open");
+}
+
+void Trial::rollback() {
+    crowd_.ask(0, "BEGIN");
+    take(0);
+    crowd_.ask(0, "ROLLBACK");
+    expect(!renews(0), "the owner still held the lease after the rollback");
+    expect(takes(1), "no other owner got the lease after the rollback");
+}
+
+void Trial::all_or_none() {
+    const Usec end = boot_now() + contention / 2;
+    bool was_granted = false;
+    for (int round = 1; round <= fewest_rounds || boot_now() < end; round++)
+        was_granted = compete_for_several() || was_granted;
+    expect(was_granted, "no owner got several free leases");
+}
+
+// Each owner tries to take some of the leases, in any order, at the same time. Returns true if an
+// owner got them.
+bool Trial::compete_for_several() {
+    std::vector<std::vector<Value>> wanted;
+    for (std::size_t i = 0; i < crowd_.size(); i++) {
+        std::vector<std::string> names = leases();
+        std::shuffle(names.begin(), names.end(), chance_);
+        names.resize(2 + chance_() % (names.size() - 1));
+        wanted.push_back({array_literal(names), owner(i)});
+    }
+    const std::vector<Answer> tries = crowd_.ask_all(
+        "SELECT pg_catalog.array_length(@.lease_try_all($1, $2, '1 min'), 1)", wanted);
+    const std::vector<Answer> held =
+        crowd_.ask_all("SELECT pg_catalog.count(@.lease_token(n, $2))"
+                       " FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n",
+                       wanted);
+    bool was_granted = false;
+    for (std::size_t i = 0; i < crowd_.size(); i++) {
+        const std::string granted = first_value(tries[i]).value_or("0");
+        const std::string found = first_value(held[i]).value_or("0");
+        expect(found == granted, "an owner does not hold exactly the leases that it has got");
+        was_granted = was_granted || granted != "0";
+    }
+    crowd_.ask_all(
+        "SELECT @.lease_release(n, $2) FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n"
+        " WHERE @.lease_token(n, $2) IS NOT NULL",
+        wanted);
+    return was_granted;
+}
+
+} // namespace leasectl

@@ -1,0 +1,18 @@
+// The environment of the programs that leasectl runs.
+#pragma once
+
+#include <string>
+#include <vector>
+
+namespace leasectl {
+
+// Sets a variable for leasectl and its libraries, unless the user has set it. The programs that
+// leasectl runs do not get it.
+void default_variable(const std::string &name, const std::string &value);
+
+// Returns the environment that leasectl was started with and the variables of `added`, which
+// replace others of the same name. A null pointer ends the list. The pointers refer to `added` and
+// to the environment.
+std::vector<char *> environment_with(const std::vector<std::string> &added);
+
+} // namespace leasectl

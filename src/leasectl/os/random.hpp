@@ -1,0 +1,9 @@
+// Random numbers of the kernel.
+#pragma once
+
+namespace leasectl {
+
+// Throws Failure if the kernel has none.
+unsigned long long random_number();
+
+} // namespace leasectl

@@ -1,0 +1,49 @@
+#include "leasectl/run/report.hpp"
+
+#include "leasectl/text/duration.hpp"
+#include "leasectl/text/log.hpp"
+
+namespace leasectl {
+
+namespace {
+
+std::string counted(std::uint64_t count, const std::string &noun) {
+    return std::to_string(count) + " " + noun + (count == 1 ? "" : "s");
+}
+
+// The latencies include renewals without an answer, with the time that leasectl waited for one.
+std::string figures(const Renewals &renewals, const Tenure &tenure, bool lost) {
+    const Latency &latency = renewals.latency();
+    const std::uint64_t unanswered = latency.count() - renewals.succeeded();
+    std::string line = counted(renewals.succeeded(), "renewal");
+    if (unanswered > 0)
+        line += " and " + counted(unanswered, "attempt") + " without an answer";
+    line += ", p50 " + format_duration(latency.percentile(50)) + ", p99 " +
+            format_duration(latency.percentile(99));
+    if (!lost) // a lost lease had no time left
+        line += ", at least " + format_duration(std::max<Usec>(renewals.least_left(), 0)) + " of " +
+                format_duration(tenure.ttl) + " were left";
+    return line;
+}
+
+} // namespace
+
+void report_renewals(const Renewals &renewals, const Tenure &tenure, bool lost, bool verbose) {
+    const Latency &latency = renewals.latency();
+    if (renewals.succeeded() == 0) {
+        if (latency.count() > 0)
+            say("no renewal succeeded, " + counted(latency.count(), "attempt") + " had no answer");
+        else if (verbose)
+            say(renewals.trouble().empty() ? "no renewals: the command ended before the first one"
+                                           : "no renewal succeeded: " + renewals.trouble());
+        return;
+    }
+    if (verbose || lost || renewals.least_left() < tenure.ttl / 3)
+        say(figures(renewals, tenure, lost));
+    const Usec p99 = latency.percentile(99);
+    if (tenure.ttl < 10 * p99)
+        say("warning: the TTL of " + format_duration(tenure.ttl) +
+            " is less than ten times the latency of renewals (p99 " + format_duration(p99) + ")");
+}
+
+} // namespace leasectl

@@ -1,0 +1,25 @@
+#include "leasectl/run/tenure.hpp"
+
+#include "leasectl/db/arguments.hpp"
+#include "leasectl/text/log.hpp"
+
+namespace leasectl {
+
+std::string Tenure::label() const {
+    std::string label;
+    for (const std::string &name : names)
+        label += (label.empty() ? "" : ", ") + quoted(name);
+    return label;
+}
+
+std::string for_each_lease(const std::string &call) {
+    return "SELECT pg_catalog.bool_and(" + call +
+           ") FROM ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[]),"
+           " pg_catalog.unnest($2::pg_catalog.int8[])) AS l (name, token)";
+}
+
+std::vector<Value> lease_parameters(const Tenure &tenure, const Value &value) {
+    return {array_literal(tenure.names), array_literal(tenure.tokens), tenure.owner, value};
+}
+
+} // namespace leasectl

@@ -1,0 +1,53 @@
+// The leases of a run as their holder knows them, with the times for renewals and signals.
+// Invariant: deadline() is never later than the expiry in the database if both clocks run at the
+// same rate. It counts from the time when leasectl *sent* the last successful grant or renewal.
+#pragma once
+
+#include "leasectl/db/session.hpp"
+#include "leasectl/os/clock.hpp"
+#include "leasectl/os/guard.hpp"
+
+#include <algorithm>
+#include <string>
+#include <vector>
+
+namespace leasectl {
+
+struct Tenure {
+    std::vector<std::string> names;  // sorted, so that all transactions lock in the same order
+    std::vector<std::string> tokens; // decimal, in the order of the names; empty: unknown
+    std::string owner;
+    Usec ttl = 0;
+    Usec grace = 0; // time between TERM and KILL
+    Usec counted_from = 0;
+
+    Usec deadline() const { return counted_from + ttl; }
+
+    // Time between KILL and the deadline. It allows for a late scheduler, clocks that run at
+    // different rates, and requests that the command has already sent.
+    Usec margin() const { return std::clamp(ttl / 50, 20 * millisecond, 500 * millisecond); }
+
+    Deadline deadlines() const {
+        const Usec kill_at = deadline() - margin();
+        return {kill_at - grace, kill_at};
+    }
+
+    Usec renew_at() const { return counted_from + ttl / 3; }
+
+    // If a request has no answer for so long, the connection counts as lost.
+    Usec patience() const { return ttl / 6; }
+
+    bool is_joint() const { return names.size() > 1; }
+
+    // Returns the names as in messages.
+    std::string label() const;
+};
+
+// Returns a statement that calls a function for each lease, and returns true if all calls do. The
+// call can use l.name and l.token, and $3 is the owner.
+std::string for_each_lease(const std::string &call);
+
+// Returns the parameters of such a statement. `value` is $4.
+std::vector<Value> lease_parameters(const Tenure &tenure, const Value &value);
+
+} // namespace leasectl

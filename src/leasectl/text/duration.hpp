@@ -1,0 +1,20 @@
+// Reads durations of the command line, such as 30s, 1.5min, 1h30m, 250ms or 2 (seconds).
+#pragma once
+
+#include "leasectl/os/clock.hpp"
+
+#include <optional>
+#include <string>
+
+namespace leasectl {
+
+// Returns nothing if the text is not a duration, or if the duration is longer than a hundred years.
+std::optional<Usec> parse_duration(const std::string &text);
+
+// Returns the duration as in messages: 250 ms, 2.5 s, 3 min 20 s, 2 d 4 h.
+std::string format_duration(Usec duration);
+
+// Returns an interval literal that does not depend on the settings of the server.
+std::string interval_literal(Usec duration);
+
+} // namespace leasectl

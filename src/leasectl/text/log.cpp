@@ -1,0 +1,168 @@
+#include "leasectl/text/log.hpp"
+
+#include "leasectl/os/background.hpp"
+
+#include <cerrno>
+#include <chrono>
+#include <condition_variable>
+#include <cstdio>
+#include <deque>
+#include <mutex>
+
+#include <poll.h>
+#include <unistd.h>
+
+namespace leasectl {
+
+namespace {
+
+constexpr std::chrono::milliseconds reader_patience{50};
+constexpr std::chrono::seconds farewell{1};
+constexpr std::size_t most_lines = 100;
+
+// Writes the line in one call if there is room, so that the lines of several programs do not mix.
+// Returns when the line is written or when standard error has failed.
+void write_line(const std::string &line) {
+    for (std::size_t done = 0; done < line.size();) {
+        const ssize_t written = write(STDERR_FILENO, line.data() + done, line.size() - done);
+        pollfd output = {STDERR_FILENO, POLLOUT, 0};
+        if (written > 0)
+            done += static_cast<std::size_t>(written);
+        else if (errno != EAGAIN || poll(&output, 1, -1) < 0)
+            return;
+    }
+}
+
+// A queue of lines for standard error. A thread writes them, and ends when the queue is empty.
+class Lines {
+public:
+    // Waits until the line is written, so that it precedes the caller's next output, but only for
+    // `reader_patience`. Drops the line if the queue is full.
+    void add(const std::string &line) {
+        std::unique_lock<std::mutex> lock(mutex_);
+        if (lines_.size() >= most_lines)
+            return;
+        lines_.push_back(line);
+        if (!has_writer_)
+            has_writer_ = run_in_background([this] { write_all(); });
+        if (has_writer_ && !is_stuck_)
+            is_stuck_ = !empty_.wait_for(lock, reader_patience, [this] { return lines_.empty(); });
+    }
+
+    void finish() {
+        std::unique_lock<std::mutex> lock(mutex_);
+        if (has_writer_) {
+            empty_.wait_for(lock, farewell, [this] { return lines_.empty(); });
+            return;
+        }
+        lock.unlock();
+        write_all(); // in case the system could not start a thread
+    }
+
+private:
+    void write_all() {
+        std::unique_lock<std::mutex> lock(mutex_);
+        while (!lines_.empty()) {
+            const std::string line = lines_.front();
+            lock.unlock();
+            write_line(line);
+            lock.lock();
+            lines_.pop_front();
+        }
+        has_writer_ = false;
+        is_stuck_ = false;
+        empty_.notify_all();
+    }
+
+    std::mutex mutex_;
+    std::condition_variable empty_;
+    std::deque<std::string> lines_;
+    bool has_writer_ = false;
+    bool is_stuck_ = false; // standard error is blocked, and callers do not wait for it
+};
+
+Lines &lines() {
+    static Lines all;
+    return all;
+}
+
+thread_local std::string *overheard = nullptr;
+
+// Receives what libraries write to the stream `stderr`. leasectl itself does not use the stream.
+ssize_t hear(void *, const char *text, std::size_t size) {
+    if (overheard != nullptr)
+        overheard->append(text, size);
+    else if (write(STDERR_FILENO, text, size) < 0)
+        return 0;
+    return static_cast<ssize_t>(size);
+}
+
+// Replaces the stream, which only glibc allows. With other C libraries, messages of libpq go
+// directly to standard error.
+void replace_stderr() {
+#ifdef __GLIBC__
+    cookie_io_functions_t functions = {};
+    functions.write = hear;
+    FILE *const stream = fopencookie(nullptr, "w", functions);
+    if (stream == nullptr)
+        return;
+    std::setvbuf(stream, nullptr, _IONBF, 0);
+    stderr = stream;
+#endif
+}
+
+std::once_flag replaced;
+
+} // namespace
+
+void say(const std::string &message) {
+    lines().add("leasectl: " + message + "\n");
+}
+
+void finish_saying() {
+    lines().finish();
+}
+
+Overheard::Overheard() {
+    std::call_once(replaced, replace_stderr);
+    overheard = &text_;
+}
+
+Overheard::~Overheard() {
+    overheard = nullptr;
+}
+
+std::string one_line(const char *message) {
+    std::string line(message != nullptr ? message : "");
+    while (!line.empty() && line.back() == '\n')
+        line.pop_back();
+    // A line that begins with a tab continues the line before.
+    for (std::size_t at = line.find('\n'); at != std::string::npos; at = line.find('\n'))
+        line.compare(at, 2, "\n\t") == 0 ? line.replace(at, 2, " ") : line.replace(at, 1, "; ");
+    return printable(line);
+}
+
+std::string printable(const std::string &text) {
+    std::string out;
+    for (std::size_t i = 0; i < text.size(); i++) {
+        const auto byte = static_cast<unsigned char>(text[i]);
+        // C1 controls are c2 80 to c2 9f in UTF-8.
+        const bool c1 =
+            byte == 0xc2 && i + 1 < text.size() && static_cast<unsigned char>(text[i + 1]) < 0xa0;
+        if (byte >= 0x20 && byte != 0x7f && !c1) {
+            out += text[i];
+            continue;
+        }
+        char escaped[8];
+        const unsigned code = c1 ? static_cast<unsigned char>(text[++i]) : byte;
+        std::snprintf(escaped, sizeof escaped, "\\x%02x", code);
+        out += escaped;
+    }
+    return out;
+}
+
+std::string quoted(const std::string &text) {
+    return "\"" + printable(text) + "\"";
+}
+
+} // namespace leasectl
