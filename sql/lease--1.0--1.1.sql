@@ -42,7 +42,7 @@ SELECT pg_catalog.setval('dist_lock_recovery'::pg_catalog.regclass,
         OPERATOR(pg_catalog.*) 1000000.0::pg_catalog.float8)::pg_catalog.int8);
 
 -- Sessions that have used the objects of version 1.0 look for new ones when the table changes.
-REVOKE ALL ON TABLE dist_lock FROM PUBLIC;
+ALTER TABLE dist_lock SET (vacuum_truncate = off);
 
 CREATE FUNCTION lease_recovery_end()
 RETURNS timestamptz

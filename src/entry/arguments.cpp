@@ -53,8 +53,12 @@ void refuse_duration(DurationError error, const char *what) {
     }
 }
 
+bool exceeds_max_ttl(Usec length) {
+    return max_ttl() > 0 && length > max_ttl();
+}
+
 void refuse_beyond_max_ttl(Usec length, const char *what) {
-    if (max_ttl() > 0 && length > max_ttl())
+    if (exceeds_max_ttl(length))
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("%s exceeds \"lease.max_ttl\"", what),
                         errdetail("The maximum is %.15g s.", (double)max_ttl() / 1000000.0)));
@@ -116,22 +120,42 @@ std::optional<std::int64_t> token_argument(FunctionCallInfo fcinfo, int number) 
     return PG_GETARG_INT64(number);
 }
 
-Names names_argument(FunctionCallInfo fcinfo, int number) {
-    refuse_null(fcinfo, number, "names");
+Elements array_argument(FunctionCallInfo fcinfo, int number, const char *what) {
+    refuse_null(fcinfo, number, what);
     ArrayType *array = PG_GETARG_ARRAYTYPE_P(number);
-    Datum *elements = nullptr;
-    bool *nulls = nullptr;
-    int count = 0;
-    deconstruct_array(array, TEXTOID, -1, false, TYPALIGN_INT, &elements, &nulls, &count);
+    int16 length = 0;
+    bool by_value = false;
+    char alignment = 0;
+    get_typlenbyvalalign(ARR_ELEMTYPE(array), &length, &by_value, &alignment);
+    Elements elements = {};
+    deconstruct_array(array, ARR_ELEMTYPE(array), length, by_value, alignment, &elements.values,
+                      &elements.nulls, &elements.count);
+    return elements;
+}
 
-    auto *names = (std::string_view *)palloc(count * sizeof(std::string_view));
-    for (int i = 0; i < count; i++) {
-        if (nulls[i])
+Names checked_texts(const Elements &elements, const char *what) {
+    auto *texts = (std::string_view *)palloc(elements.count * sizeof(std::string_view));
+    for (int i = 0; i < elements.count; i++) {
+        if (elements.nulls[i])
             ereport(ERROR,
-                    (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("name must not be null")));
-        names[i] = checked_text(elements[i], "name");
+                    (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("%s must not be null", what)));
+        texts[i] = checked_text(elements.values[i], what);
     }
-    return {count, names};
+    return {elements.count, texts};
+}
+
+Names names_argument(FunctionCallInfo fcinfo, int number) {
+    return checked_texts(array_argument(fcinfo, number, "names"), "name");
+}
+
+std::optional<Usec> acceptable_ttl(const Elements &ttls, int place) {
+    if (ttls.nulls[place])
+        return std::nullopt;
+    const Duration ttl = ttl_from(interval_fields(ttls.values[place]));
+    if (ttl.error != DurationError::none || exceeds_max_ttl(ttl.usec) ||
+        !instant_after(GetCurrentTimestamp(), ttl.usec))
+        return std::nullopt;
+    return ttl.usec;
 }
 
 Datum inout_record(const char *parameter, Oid type, std::optional<Datum> value) {

@@ -35,6 +35,20 @@ std::optional<std::int64_t> token_argument(FunctionCallInfo fcinfo, int number);
 // Returns a token. Errors: 22004 for NULL.
 std::int64_t required_token_argument(FunctionCallInfo fcinfo, int number);
 
+// Returns the elements of an array. Errors: 22004 if the array is NULL.
+struct Elements {
+    int count;
+    Datum *values;
+    bool *nulls;
+};
+Elements array_argument(FunctionCallInfo fcinfo, int number, const char *what);
+
+// Returns the elements as names or owners. Errors: those of text_argument().
+Names checked_texts(const Elements &elements, const char *what);
+
+// Returns an element as a ttl, or nothing if a renewal with it would raise an error.
+std::optional<Usec> acceptable_ttl(const Elements &ttls, int place);
+
 // Returns an array of names. Errors: 22004 if the array is or contains NULL, 22023 as for a name.
 Names names_argument(FunctionCallInfo fcinfo, int number);
 

@@ -36,6 +36,13 @@ bool calls_others(const PlannedStmt *statement, Oid fence) {
     return false;
 }
 
+void require_right_to_call(Oid called, const char *name, std::initializer_list<Oid> arguments) {
+    const Oid function = function_beside(called, name, arguments);
+    if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function),
+                                          CStringGetTextDatum("EXECUTE"))))
+        aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, name);
+}
+
 } // namespace
 
 bool is_statement_of_its_own() {
@@ -53,10 +60,11 @@ bool is_query_of_its_own(Oid fence) {
 }
 
 void require_right_to_try(Oid called) {
-    const Oid function = function_beside(called, "lease_try", {TEXTOID, TEXTOID, INTERVALOID});
-    if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function),
-                                          CStringGetTextDatum("EXECUTE"))))
-        aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "lease_try");
+    require_right_to_call(called, "lease_try", {TEXTOID, TEXTOID, INTERVALOID});
+}
+
+void require_right_to_renew(Oid called) {
+    require_right_to_call(called, "lease_renew", {TEXTOID, TEXTOID, INTERVALOID, INT8OID});
 }
 
 } // namespace lease

@@ -20,6 +20,9 @@ bool is_query_of_its_own(Oid fence);
 // gets no leases after an update. `called` is the OID of the function. Errors: 42501.
 void require_right_to_try(Oid called);
 
+// Does the same for lease_renew().
+void require_right_to_renew(Oid called);
+
 } // namespace lease
 
 #endif

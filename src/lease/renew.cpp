@@ -17,6 +17,27 @@ bool renew_lease(Table &table, const Request &request) {
         [&](LeaseTuple &lease, Usec now) { return extend_tenure(lease, request, now); });
 }
 
+std::optional<bool> renew_unless_locked(Table &table, const Request &request) {
+    prepare_asynchronous_tenures(table);
+    for (;;) {
+        CHECK_FOR_INTERRUPTS();
+        LeaseTuple lease = find_tuple(table, request.name);
+        if (claim_status(lease, request.claim, read_clock()) != ClaimStatus::holder) {
+            release_tuple(lease);
+            return false;
+        }
+        const RowStatus status = prepare_change(lease, Step::renewal);
+        const Usec now = read_clock();
+        if (status == RowStatus::ready &&
+            claim_status(lease, request.claim, now) == ClaimStatus::holder &&
+            extend_tenure(lease, request, now))
+            return true;
+        release_tuple(lease);
+        if (status == RowStatus::locked)
+            return std::nullopt;
+    }
+}
+
 bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now) {
     const Usec ttl = request.ttl;
     const Usec expiry = expiry_after(now, ttl);

@@ -12,6 +12,9 @@ namespace lease {
 // represent the expiry; 55P03, 40P01, 57014 while it waits.
 bool renew_lease(Table &table, const Request &request);
 
+// Does the same, but returns nothing if it would have to wait for another transaction.
+std::optional<bool> renew_unless_locked(Table &table, const Request &request);
+
 // Extends a tenure whose row is ready for the change. Returns false if another transaction has
 // changed the row first.
 bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now);

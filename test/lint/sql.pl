@@ -11,7 +11,7 @@ my %word = map { $_ => 1 } qw(
   all and any array as by case check coalesce conflict else exists filter from greatest group
   grouping having in index insert into is join key lateral least not null nullif on or order over
   partition primary references returns row select set some table then unique using values
-  when where with within);
+  begin when where with within);
 my $bad = 0;
 
 sub complain
@@ -30,14 +30,14 @@ sub check_sql
 	$text =~ s/'(?:[^']|'')*'/''/g;                       # literals
 	$text =~ s/OPERATOR\(pg_catalog\.[^)]*\)/ /g;         # operators that are named
 	$text =~ s/\bMINVALUE -\d+//g;                         # a sign, not an operator
-	$text =~ s/\bDO UPDATE SET \w+ =//g;                  # an assignment
+	$text =~ s/\bDO UPDATE SET \w+ =|:= \(?//g;               # an assignment
 	$text =~ s/\bFOR UPDATE SKIP LOCKED\b//g;             # of rows, not of a table
 	return if $is_script && $text =~ /^\s*(?:COMMENT|GRANT|REVOKE)\b/;
 	my $own = '';
 
 	# What is defined here is not called, and its parameters are no calls either.
 	$text =~ s/\bCREATE\s+(?:FUNCTION|PROCEDURE|TABLE|VIEW|SEQUENCE|INDEX|TRIGGER)\s+\w+(?:\s+ON\s+\w+)?//g;
-	$text =~ s/\bWITH\s*\([^)]*=[^)]*\)//g;               # storage parameters
+	$text =~ s/\b(?:WITH|SET)\s*\([^)]*=[^)]*\)//g;       # storage parameters
 	$text =~ s/\bINSERT\s+INTO\s+%s\s*\(//g;
 	while ($text =~ /([\w.%]+)\s*\(/g)
 	{
@@ -76,6 +76,7 @@ for my $file (@ARGV)
 	{
 		$text =~ s/^\\.*$//mg;
 		$text =~ s/--.*$//mg;
+		$text =~ s/^SET LOCAL search_path = pg_catalog, pg_temp;.*//ms;    # the rest finds nothing of others
 		# An update adds columns to views. The server refuses this for views of others.
 		$text =~ s/\bOR REPLACE VIEW\b/VIEW/g if $file =~ /--.*--/;
 		check_sql($file, $_, 1) for split /;\s*$/m, $text;

@@ -20,6 +20,8 @@ INSERT INTO listed_functions VALUES
     ('lease_reopen',    'name text', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_renew',     'name text, owner text, ttl interval, token bigint DEFAULT NULL::bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_renew_all', 'names text[], owner text, ttl interval', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
+    ('lease_renew_each', 'names text[], owners text[], ttls interval[], tokens bigint[]', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
+    ('lease_release_nowait', 'name text, owner text, keep interval DEFAULT NULL::interval, token bigint DEFAULT NULL::bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, '{lock_timeout=10ms}'),
     ('lease_set_note',  'name text, owner text, note text, token bigint DEFAULT NULL::bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_token',     'name text, owner text', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_try',       'name text, owner text, ttl interval', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
