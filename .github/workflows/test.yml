@@ -1,4 +1,4 @@
-# Runs `make test` on each supported major of PostgreSQL, with the packages of apt.postgresql.org.
+# Runs `make test-all` on each supported major of PostgreSQL, with the packages of apt.postgresql.org.
 name: test
 
 on:
@@ -14,7 +14,7 @@ jobs:
   test:
     name: PostgreSQL ${{ matrix.major }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -49,4 +49,4 @@ jobs:
 
       # Installs the server and all that the tests need.
       - name: Run all tests
-        run: make test test-hosted
+        run: make test-all

@@ -53,13 +53,34 @@ add_counts() {
 # clean_copy REPOSITORY DIRECTORY: the sources, also those that are not committed, and nothing that was built.
 clean_copy() {
     mkdir -p "$2"
-    tar -C "$1" --exclude=./.git --exclude=./build --exclude='*.o' --exclude='*.so' --exclude='*.gc??' \
+    tar -C "$1" --exclude=./.git --exclude=./build --exclude=node_modules --exclude='*.o' --exclude='*.so' --exclude='*.gc??' \
         -cf - . | tar -C "$2" -xf -
 }
 
-# add_released_sources REPOSITORY TREE: the sources of version 1.0, which the test of updates builds.
-# Without the history of the repository it adds none.
+# add_released_sources REPOSITORY TREE: puts the sources of each released version into build/VERSION, for the
+# tests of updates. Without the history of the repository it adds none.
 add_released_sources() {
-    mkdir -p "$2/build/1.0"
-    git -c safe.directory="$1" -C "$1" archive 52c47f6 2>/dev/null | tar -C "$2/build/1.0" -xf - 2>/dev/null || true
+    local release
+    for release in 1.0:52c47f6 1.1:470f2f5; do
+        mkdir -p "$2/build/${release%:*}"
+        git -c safe.directory="$1" -C "$1" archive "${release#*:}" 2>/dev/null |
+            tar -C "$2/build/${release%:*}" -xf - 2>/dev/null || true
+    done
+}
+
+# wanted SUITE...: succeeds if SUITES names one of these.
+wanted() {
+    local suite
+    for suite; do
+        [[ " ${SUITES:-} " != *" $suite "* ]] || return 0
+    done
+    return 1
+}
+
+# Prints the languages that LANGS selects. A variant of the conformance suite, such as go_pq, selects its language.
+languages() {
+    local names=${LANGS:-all} name
+    for name in ${names/#all/cpp go java node python}; do
+        echo "${name%%_*}"
+    done | sort -u
 }

@@ -9,10 +9,12 @@ if [ "${1:-}" != running ]; then
     # The encoding of a cluster that was made without a locale, as in a container.
     SERVER_ENCODING=SQL_ASCII exec test/harness/with-server "$0" running
 fi
+# The suites regress and isolation run all tests. These depend on the encoding, on includes and on roles.
+some=(REGRESS='names rights errors' ISOLATION=loser)
 tree=$dir/tree # where the suite regress does not write
 copy_tree "$tree"
 cd "$tree" || exit
-ok 'make installcheck' make installcheck
+ok 'make installcheck' make installcheck "${some[@]}"
 cd "$dir" || exit
-ok 'make -f elsewhere installcheck, on the same server' make -f "$tree/Makefile" installcheck
+ok 'make -f elsewhere installcheck, on the same server' make -f "$tree/Makefile" installcheck "${some[@]}"
 done_testing

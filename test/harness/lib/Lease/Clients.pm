@@ -71,12 +71,12 @@ sub clients
 	my @wanted = @_ ? @_ : sort keys %clients;
 	my @here;
 
-	chomp(my $global = qx(npm root -g 2>/dev/null) // '');
-	$ENV{NODE_PATH} = join ':', '/usr/share/nodejs', $global || ();
+	$ENV{NODE_PATH} = "$dir/../../build/drivers/node_modules";
 	for my $client (@wanted)
 	{
 		if ($clients{$client}{has}->()) { push @here, $client; next }
 		diag("!!! $client CANNOT BE HAD HERE, and is not tested.");
+		if ($ENV{CI}) { fail("$client is installed"); next }
 	  SKIP: { skip "$client cannot be had here", 1 }
 	}
 	return @here;

@@ -1,0 +1,118 @@
+# What each target of make needs, for `deps`. The functions print the Debian packages that are missing.
+# They ask for files, not for packages, so that a program from elsewhere serves as well.
+# shellcheck disable=SC2154 # `deps` sets $here and $major
+
+# programs PROGRAM[:PACKAGE]...
+programs() {
+    local program
+    for program; do
+        has "${program%:*}" || echo "${program#*:}"
+    done
+}
+
+missing_server() {
+    local bindir pgxs headers
+    bindir=$("$PG_CONFIG" --bindir 2>/dev/null) || bindir=/usr/lib/postgresql/${major:-none}/bin
+    # Of libpq-dev alone, pg_config knows the client's directories only.
+    [ -z "$major" ] || [ -x "$bindir/postgres" ] || bindir=/usr/lib/postgresql/$major/bin
+    pgxs=$("$PG_CONFIG" --pgxs 2>/dev/null) || pgxs=
+    headers=$("$PG_CONFIG" --includedir-server 2>/dev/null) || headers=
+    has c++ || echo g++
+    [ -e "$("$PG_CONFIG" --includedir 2>/dev/null)/libpq-fe.h" ] || echo libpq-dev
+    # Debian's client package has pg_config and the makefiles, too.
+    [ -e "$pgxs" ] && [ -e "$headers/postgres.h" ] || echo "postgresql-server-dev-${major:-default}"
+    if ! [ -x "$bindir/initdb" ] || ! [ -x "$bindir/postgres" ] || ! [ -x "$bindir/psql" ]; then
+        echo "postgresql-${major:-default}"
+    fi
+}
+
+missing_for_suites() {
+    if wanted unit chaos tap server; then
+        # The preprocessor knows where headers are, if there is a compiler yet.
+        echo '#include <boost/test/unit_test.hpp>' | c++ -E -x c++ - >/dev/null 2>&1 ||
+            [ -e /usr/include/boost/test/unit_test.hpp ] || echo libboost-test-dev
+    fi
+    if wanted tap server leasectl examples drivers hosted conformance patroni citus; then
+        perl -MIPC::Run -e 1 2>/dev/null || echo libipc-run-perl
+        programs git ps:procps ip:iproute2 nft:nftables
+    fi
+    ! wanted tap leasectl pgxs || programs scdoc
+    ! wanted pgxs || programs git pgxn:pgxnclient
+    ! wanted patroni || programs patroni etcd:etcd-server
+}
+
+missing_for_peers() {
+    programs redis-server redis-benchmark:redis-tools etcd:etcd-server gnuplot:gnuplot-nox \
+        protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc pkg-config:pkgconf
+    [ -e "${GOCODE:-/usr/share/gocode/src}/go.etcd.io/etcd/etcdserver/etcdserverpb/rpc.proto" ] || echo golang-etcd-server-dev
+    local library
+    for library in protobuf grpc++ hiredis; do
+        pkg-config --exists "$library" 2>/dev/null || echo "lib$library-dev"
+    done
+}
+
+# missing TARGET: what it cannot do without
+missing() {
+    case $1 in
+        fuzz)
+            programs clang++:clang
+            compgen -G '/usr/lib/llvm-*/lib/clang/*/lib/*/libclang_rt.fuzzer-*.a' >/dev/null || echo libclang-rt-dev
+            ;;
+        test-majors | test-package | test-upgrade | test-readme) programs debootstrap git ;;
+        pictures) programs dot:graphviz ;;
+        *) missing_server ;;
+    esac
+    case $1 in
+        test) missing_for_suites ;;
+        test-faults) SUITES='server chaos' missing_for_suites ;;
+        lint) programs clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils ;;
+        test-memory) programs valgrind bzip2 ;;
+        coverage) programs gcovr ;;
+        bench | bench-instructions) programs valgrind ;;
+        bench-clients) programs redis-server ;;
+        bench-peers) missing_for_peers ;;
+    esac
+}
+
+# missing_languages VERB
+missing_languages() {
+    local language
+    for language in $(languages); do
+        [ -x "$here/../clients/$language" ] || die "There is no language \"$language\"."
+        (cd "$here/../.." && "test/clients/$language" missing "$1")
+    done
+}
+
+missing_drivers() {
+    local module
+    programs prometheus promtool:prometheus prometheus-postgres-exporter javac:default-jdk-headless npm
+    for module in psycopg2 psycopg; do
+        /usr/bin/python3 -c "import $module" 2>/dev/null || echo "python3-$module"
+    done
+    [ -e /usr/share/java/postgresql.jar ] || echo libpostgresql-jdbc-java
+    [ -e /usr/include/pqxx/pqxx ] || echo libpqxx-dev
+    LANGS=go missing_languages probe
+}
+
+missing_repack() { [ -x "$("$PG_CONFIG" --bindir)/pg_repack" ] || echo "postgresql-$major-repack"; }
+
+# missing_optional TARGET: what only some of its tests need
+missing_optional() {
+    case $1 in
+        lint) missing_languages lint ;;
+        bench-clients) missing_languages bench ;;
+        test-faults) missing_repack ;;
+    esac
+    [ "$1" = test ] || return 0
+    ! wanted tap server chaos || missing_repack
+    ! wanted tap server leasectl hosted drivers conformance || programs pgbouncer
+    ! wanted drivers || missing_drivers
+    ! wanted conformance || missing_languages probe
+    ! wanted libraries || missing_languages test
+    ! wanted packages || missing_languages package
+    ! wanted migrations || "$here/../hosted/migrations/run" missing
+    # One major is enough for the linter of PL/pgSQL.
+    if wanted hosted && [ -n "${HOSTED:-}" ]; then
+        [ -e "$("$PG_CONFIG" --pkglibdir)/plpgsql_check.so" ] || echo "postgresql-$major-plpgsql-check"
+    fi
+}
