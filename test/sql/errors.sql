@@ -2,12 +2,12 @@
 CREATE EXTENSION lease;
 SELECT lease_try('held', 'a', '1 h'), lease_try('free', 'a', '1 h'), lease_release('free', 'a');
 SET client_min_messages = error;
--- The view would prevent changes of the columns.
-\set without_view 'ALTER EXTENSION lease DROP VIEW leases; DROP VIEW leases;'
 
 \getenv srcdir PG_ABS_SRCDIR
 \set include :srcdir '/sql/include/outcome.sql'
 \i :include
+-- The views would prevent changes of the columns.
+\set drop_views :srcdir '/sql/include/drop_views.sql'
 \set drop_table :srcdir '/sql/include/drop_table.sql'
 CREATE FUNCTION outcomes() RETURNS TABLE (call text, outcome text) LANGUAGE sql AS $$
     SELECT call, outcome('SELECT ' || call) FROM (VALUES
@@ -43,24 +43,24 @@ ROLLBACK;
 
 -- A column is dropped, renamed, moved, or has another type.
 BEGIN;
-:without_view
+\i :drop_views
 ALTER TABLE dist_lock DROP COLUMN ttl;
 SELECT * FROM outcomes();
 ALTER TABLE dist_lock ADD COLUMN ttl interval;
 SELECT * FROM outcomes();
 ROLLBACK;
 BEGIN;
-:without_view
+\i :drop_views
 ALTER TABLE dist_lock DROP COLUMN last_end;
 SELECT * FROM outcomes();
 ROLLBACK;
 BEGIN;
-:without_view
+\i :drop_views
 ALTER TABLE dist_lock ALTER COLUMN grants TYPE integer;
 SELECT * FROM outcomes();
 ROLLBACK;
 BEGIN;
-:without_view
+\i :drop_views
 ALTER TABLE dist_lock ALTER COLUMN last_owner TYPE integer USING NULL;
 SELECT * FROM outcomes();
 ROLLBACK;
@@ -69,7 +69,7 @@ ALTER TABLE dist_lock RENAME COLUMN expiry TO until;
 SELECT * FROM outcomes();
 ROLLBACK;
 BEGIN;
-:without_view
+\i :drop_views
 ALTER TABLE dist_lock ALTER COLUMN name TYPE text COLLATE "POSIX";
 SELECT * FROM outcomes();
 ROLLBACK;

@@ -45,7 +45,7 @@ sub arrived
 }
 
 $old->safe_psql('postgres', 'CREATE PUBLICATION everything FOR ALL TABLES');
-is($old->safe_psql('postgres', q{SELECT string_agg(tablename, ',' ORDER BY tablename) FROM pg_publication_tables}), 'dist_lock,dist_lock_note', 'FOR ALL TABLES has the tables of leases, and no sequence');
+is($old->safe_psql('postgres', q{SELECT string_agg(tablename, ',' ORDER BY tablename) FROM pg_publication_tables}), 'dist_lock,dist_lock_note,dist_lock_run', 'FOR ALL TABLES has the tables of leases, and no sequence');
 
 # The new server does not have the extension, and refuses the subscription.
 my $connection = $old->connstr('postgres') =~ s/'/''/gr;
@@ -92,7 +92,7 @@ my $last = granted($new, 'added', 'b');
 cmp_ok($last, '>', $highest, 'moved: also that of a row that was copied');
 
 # The way back. The old server receives the current rows, and its sequence is behind.
-$old->safe_psql('postgres', 'TRUNCATE dist_lock, dist_lock_note');
+$old->safe_psql('postgres', 'TRUNCATE dist_lock, dist_lock_note, dist_lock_run');
 subscribe($new, $old, 'back');
 arrived($new, $old, 'back');
 is($old->safe_psql('postgres', $rows), $new->safe_psql('postgres', $rows), 'back: the rows are copied');

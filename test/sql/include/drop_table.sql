@@ -1,7 +1,7 @@
 \set ECHO none
 -- Drops the table, and what is made of it, out of the extension. For \i, like outcome.sql.
-ALTER EXTENSION lease DROP VIEW leases;
-DROP VIEW leases;
+\ir drop_views.sql
+\set ECHO none
 -- From 17 on a table leaves its extension only with its row type, which the script took out.
 SELECT current_setting('server_version_num')::int >= 170000 AS with_type \gset
 \if :with_type

@@ -1,0 +1,74 @@
+# Runs beside old snapshots, crashes, dumps and moves between the two forms.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../../harness/lib";
+
+use Lease::Node;
+use Lease::Queue qw(waiting);
+use Lease::Session;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $node = Lease::Node::make('runs', restart_after_crash => 'on', synchronous_commit => 'off', autovacuum => 'off');
+my ($holder, $late) = map { Lease::Session->connect($node) } 1 .. 2;
+sub sql { my ($query, $database) = @_; return $node->safe_psql($database // 'postgres', $query) }
+sub try_once { my ($name, $owner, $attempts) = @_; return "SELECT lease_try_once('$name', '$owner', '1 h', 'key', $attempts)" }
+sub finish { my ($name) = @_; return "SELECT lease_run_finish('$name', lease_token('$name', 'a'))" }
+sub states { my ($name) = @_; return sql("SELECT string_agg(state, ' ' ORDER BY attempt) FROM lease_runs WHERE name = '$name'") }
+
+for my $level ('REPEATABLE READ', 'SERIALIZABLE')
+{
+	for my $moment (qw(before during))
+	{
+		my $name = "$level $moment";
+		$holder->must(try_once($name, 'a', 3)) if $moment eq 'during';
+		$late->must("BEGIN ISOLATION LEVEL $level; SELECT 1");
+		$holder->must($_) for try_once($name, 'a', 3), finish($name), "SELECT lease_release('$name', 'a')";
+		is($late->query(try_once($name, 'b', 3)), '40001', "$level: a try with a snapshot from $moment a successful run gets 40001");
+		$late->must('ROLLBACK');
+	}
+
+	$holder->must(try_once($level, 'a', 1));
+	$late->must("BEGIN ISOLATION LEVEL $level; SELECT 1");
+	$holder->must("SELECT lease_release('$level', 'a')");
+	$late->query($_) for try_once($level, 'b', 1), 'COMMIT';
+	is(states($level), 'lost', "$level: a snapshot in which the last attempt still runs allows no further attempt");
+	is(sql("SELECT state FROM leases WHERE name = '$level'"), 'free', "$level: a try that starts no run keeps no lease");
+}
+
+$holder->must($_) for try_once('twice', 'a', 1), 'BEGIN', finish('twice');
+waiting(Lease::Session->connect($node), $late, finish('twice'));
+$holder->must('COMMIT');
+is($late->got, '55000', 'of two transactions that finish one run, the second fails');
+
+# Returns the state of the run after the call and a crash that loses each asynchronous commit.
+sub after_crash
+{
+	my ($call) = @_;
+	my $writer = Lease::Node::stop_wal_writer($node);
+	sql("SET lease.recovery_grace = '2 h'; $call");
+	Lease::Node::crash_backend($node, $writer);
+	return states('crash');
+}
+
+my $runs = 'SELECT * FROM lease_runs ORDER BY name, key, attempt';
+my $before = sql($runs);
+my $dump = $node->basedir . '/dump';
+sql('CREATE DATABASE copy');
+system_or_bail('pg_dump', '-Fc', '-f', $dump, '-d', $node->connstr('postgres'));
+system_or_bail('pg_restore', '--exit-on-error', '-d', $node->connstr('copy'), $dump);
+is(sql($runs, 'copy'), $before, 'a restored database has all runs');
+for my $form ($ENV{HOSTED} ? qw(extension hosted) : qw(hosted extension))
+{
+	is(Lease::Hosted::script($node, 'copy', "move-to-$form"), '', "move-to-$form.sql succeeds with runs");
+	is(sql($runs, 'copy'), $before, "move-to-$form.sql keeps all runs");
+	is(sql(try_once('twice', 'a', 3), 'copy'), '', "a finished key stays finished after move-to-$form.sql");
+}
+
+is(after_crash(try_once('crash', 'a', 1)), 'running', 'a start survives a crash, although other commits are asynchronous');
+is(after_crash(finish('crash')), 'succeeded', 'a finish survives a crash, although other commits are asynchronous');
+
+Lease::Node::unhurt($node, killed => 1);
+$node->stop;
+done_testing();
