@@ -1,58 +1,63 @@
-"""What leases have in common for threads and for asyncio."""
+"""A lease as the work sees it: the form for threads, and what asyncio shares with it."""
 
+import inspect
+import threading
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from contextvars import ContextVar
+from functools import partial
+from types import TracebackType
+from typing import Any, Protocol, Self
 
-from ._holder import Holder, Names
-from ._session import Error, Sessions, one_line, sqlstate
-from ._times import Seconds, Times
+from ._errors import Error, Lost, log, mark_as_loss, one_line, sqlstate, with_detail
+from ._fence import Link, cutter, link_for, require_autocommit, require_transaction
+from ._holding import Holding
+from ._release import release
+from ._statements import HAND_OVER, IS_HELD, RUN_FINISH
+from ._times import Seconds, clock, seconds
 
 # After these SQLSTATEs a statement has certainly changed nothing. Other errors can follow a commit.
 _ROLLED_BACK = ("22", "42", "0A", "25006", "40001", "40P01", "55P03")
 
 
-class Lost(Error):
-    """The lease is lost. The work has to stop, because another owner can take the lease."""
+class Connection(Protocol):
+    """A connection of psycopg 3 or psycopg2."""
 
-    __module__ = "pg_lease"
+    @property
+    def autocommit(self) -> bool: ...
 
+    @property
+    def info(self) -> Any: ...
 
-class NotAcquired(Error):
-    """The lease was not available within the wait."""
-
-    __module__ = "pg_lease"
-
-
-def _is_in_transaction(db: Any) -> bool:
-    """Returns false if the next statement on a connection would be a transaction of its own."""
-    if hasattr(db, "is_in_transaction"):  # asyncpg
-        return bool(db.is_in_transaction())
-    return bool(not db.autocommit or db.info.transaction_status != 0)
-
-
-def require_autocommit(db: Any) -> None:
-    # A pipeline of psycopg commits at its end.
-    if _is_in_transaction(db) or (hasattr(db, "pgconn") and db.pgconn.pipeline_status):
-        raise Error("hand_over() needs a connection in autocommit mode, outside of a transaction")
-
-
-def require_transaction(db: Any) -> None:
-    if not _is_in_transaction(db):
-        raise Error("fence() needs a transaction, but the connection is in autocommit mode")
+    def cursor(self) -> Any: ...
 
 
 class BaseLease:
-    def __init__(self, holder: Holder) -> None:
-        self._holder = holder
+    _current: ContextVar[Any]
+
+    def __init__(self, holding: Holding) -> None:
+        self._holding = holding
 
     def __del__(self) -> None:
-        holder = self._holder
-        if holder.is_held and holder.is_here and not holder.is_stopped:
-            message = f'{holder.title} was not released: use "with"'
-            warnings.warn(message, ResourceWarning, source=self)
-        holder.stop()
+        holding = self._holding
+        if holding.is_stopped or not holding.is_here:
+            return
+        # The garbage collector can run while this thread has a lock that the release needs.
+        holding.parts.clock.set(partial(release, holding), 0)
+        log.warning(
+            '%s protects no work, because its object was dropped: use "with"', holding.title
+        )
+        message = f'{holding.title} was not released: use "with"'
+        warnings.warn(message, ResourceWarning, stacklevel=1, source=self)
+
+    @classmethod
+    def current(cls) -> Self:
+        """Returns the lease of the innermost `run()` or decorated function that is running."""
+        lease: Self | None = cls._current.get(None)
+        if not lease:
+            raise Error("current() needs to be called inside run() or a decorated function")
+        return lease
 
     @property
     def name(self) -> str:
@@ -61,7 +66,7 @@ class BaseLease:
     @property
     def owner(self) -> str:
         """The owner in the view `leases`. Each lease that is taken has its own."""
-        return self._holder.owner
+        return self._holding.owner
 
     @property
     def token(self) -> int:
@@ -71,7 +76,7 @@ class BaseLease:
     @property
     def tokens(self) -> dict[str, int]:
         """The fencing token of each lease, by its name."""
-        return self._holder.tokens
+        return self._holding.tokens
 
     def _single(self) -> tuple[str, int]:
         leases = list(self.tokens.items())
@@ -80,9 +85,21 @@ class BaseLease:
         return leases[0]
 
     @property
+    def run_key(self) -> str | None:
+        """The key of the run, with `once` or `once_per`."""
+        return self._holding.run.key if self._holding.run else None
+
+    @property
+    def run_attempt(self) -> int | None:
+        """The number of the run for its key, from 1."""
+        return self._holding.run.attempt if self._holding.run else None
+
+    @property
     def lost(self) -> bool:
         """Whether the work has to stop. Reads the clock, and does not wait."""
-        return self._holder.is_lost or self._holder.is_stopped or not self._holder.is_here
+        holding = self._holding
+        holding.threads.add(threading.get_ident())
+        return holding.is_lost() or holding.is_stopped or not holding.is_here
 
     def check(self) -> None:
         """Raises Lost if the work has to stop. Reads the clock, and does not wait."""
@@ -92,19 +109,37 @@ class BaseLease:
     def on_lost(self, call: Callable[[], object]) -> None:
         """Runs `call` once, in a thread of its own, if the lease is lost before the work ends.
 
-        This can end a long statement: `lease.on_lost(db.cancel)`.
+        This can end a long statement: `lease.on_lost(db.cancel_safe)`. Before psycopg 3.2 there is
+        only `db.cancel`. In psycopg2 and `psycopg[c]`, that stops all threads until the server
+        answers.
         """
-        self._holder.on_lost(call)
+        if not callable(call) or inspect.iscoroutinefunction(call):
+            raise TypeError("on_lost() needs a plain function")
+        self._holding.on_lost(call)
 
     def _loss(self) -> Lost:
-        holder = self._holder
-        ended = "it was handed over" if holder.is_handed_over else "it was released"
-        why = holder.why or (ended if holder.is_here else "another process holds it")
-        return Lost(f"lost {holder.title}: {why}")
+        holding = self._holding
+        ended = "it was handed over" if holding.is_handed_over else "it was released"
+        why = holding.why or (ended if holding.is_here else "another process holds it")
+        return Lost(f"lost {holding.title}: {why}")
 
     def _loss_of_claim(self) -> Lost:
-        self._holder.lose("it has ended, or belongs to another role")
+        self._holding.lose("it has ended, or belongs to another role")
         return self._loss()
+
+    def _stop(self, error: BaseException | None, in_this_thread: bool) -> None:
+        """Begins the release, after work that has ended with that error or normally."""
+        holding = self._holding
+        if error and holding.run and not holding.is_stopped:
+            holding.run.fail(error)
+        release(holding, in_this_thread)
+
+    def _report_loss(self, error: BaseException | None) -> None:
+        """Raises Lost after a loss, unless the work has an error of its own."""
+        if self._holding.why and self._holding.is_here:
+            if error is None:
+                raise self._loss()
+            mark_as_loss(error)
 
     @contextmanager
     def _asking(self) -> Iterator[None]:
@@ -115,45 +150,162 @@ class BaseLease:
         except Exception as error:
             if sqlstate(error) != "LEASE":
                 raise
-            self._holder.lose(one_line(error))
+            self._holding.lose(with_detail(error))
             raise self._loss() from error
 
+    def _ask(self, link: Link, statement: str, **arguments: object) -> bool:
+        with self._asking():
+            return link.ask(statement, self._holding.schema, self._holding.parameters | arguments)
+
+    def _fence(self, db: Any) -> None:
+        link = link_for(db)
+        require_transaction(link.is_in_transaction(), "fence")
+        self._ask(link, self._holding.statements.fence)
+
+    def _finish(self, db: Any, detail: str | None) -> None:
+        link = link_for(db)
+        self._begin_finish(link.is_in_transaction())
+        self._ask(link, RUN_FINISH, succeeded=True, detail=detail)
+
+    def _begin_finish(self, is_in_transaction: bool) -> None:
+        if not self._holding.run:
+            raise Error("finish() needs a run with once or once_per")
+        require_transaction(is_in_transaction, "finish")
+        self._holding.run.is_finished_by_work = True
+
+    def _set_note(self, db: Any, note: str | None) -> None:
+        if not self._ask(link_for(db), self._holding.statements.set_note, note=note):
+            raise self._loss_of_claim()
+
+    def _hand_over(self, db: Any, successor: str | None) -> bool:
+        link = link_for(db)
+        with self._time_limit(link.of_driver):
+            require_autocommit(link.is_in_transaction(), link.of_driver)
+            with self._handing_over():
+                self._note_hand_over(self._ask(link, HAND_OVER, successor=successor))
+            if not self._holding.is_handed_over and not self._ask(link, IS_HELD):
+                raise self._loss_of_claim()
+        return self._holding.is_handed_over
+
+    def _note_hand_over(self, is_done: bool) -> None:
+        """Ends the renewals without a release, unless the lease was lost before."""
+        if is_done and not self._holding.why:
+            self._holding.is_handed_over = True
+            release(self._holding)
+
     @contextmanager
-    def _handing_over(self, db: Any) -> Iterator[None]:
-        """Surrounds the statement of a hand-over. An unknown outcome is a loss."""
-        holder = self._holder
-        if len(holder.names) != 1:
+    def _time_limit(self, db: Any) -> Iterator[None]:
+        """Surrounds a hand-over. If it takes too long, loses the lease and ends the connection."""
+        holding = self._holding
+        if not holding.is_single:
             raise Error("hand_over() needs a single lease")
-        require_autocommit(db)
         self.check()
-        holder.begin_hand_over()
+
+        def give_up() -> None:
+            holding.lose("it may have been handed over: no answer in time")
+            cut()
+
+        with cutter(db) as cut:
+            holding.parts.clock.set(give_up, clock() + holding.times.answer)
+            try:
+                yield
+            except Exception as error:
+                if holding.why and not isinstance(error, Lost):
+                    raise self._loss() from error
+                raise
+            finally:
+                holding.parts.clock.clear(give_up)
+
+    @contextmanager
+    def _handing_over(self) -> Iterator[None]:
+        """Surrounds the statement of a hand-over. An unknown outcome is a loss."""
+        holding = self._holding
+        holding.begin_hand_over()
         try:
             yield
         except BaseException as error:
             if not sqlstate(error).startswith(_ROLLED_BACK):
-                holder.lose(f"it may have been handed over: {one_line(error)}")
-                if isinstance(error, Exception):
-                    raise self._loss() from error
+                holding.lose(f"it may have been handed over: {one_line(error)}")
             raise
         finally:
-            holder.end_hand_over()
+            holding.end_hand_over()
 
 
-class BaseLeases:
-    """Takes leases in one database.
+class Lease(BaseLease):
+    """A lease that is held, or several. `with lease:` releases them at the end.
 
-    `dsn` is a connection string of libpq. Without one, PGHOST, PGDATABASE and so on count.
+    The argument `db` of its methods is a connection of psycopg 3 or psycopg2,
+    `django.db.connection`, or a Session or Connection of SQLAlchemy.
     """
 
-    def __init__(self, dsn: str = "") -> None:
-        self._sessions = Sessions(dsn)
+    __module__ = "pg_lease"
+    _current = ContextVar("pg_lease.Lease")
 
-    def _prepare(
+    def __enter__(self) -> "Lease":
+        self._holding.threads.add(threading.get_ident())
+        return self
+
+    def __exit__(
         self,
-        name: Names,
-        ttl: Seconds,
-        wait: Seconds | None,
-        keep: Seconds | None,
-        grace: Seconds | None,
-    ) -> Holder:
-        return Holder(self._sessions, name, Times.checked(ttl, wait, keep, grace))
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        """Releases the lease. Raises Lost if it was lost and the work has raised no error.
+
+        An error of the work passes through. If the loss has caused it in a driver or framework,
+        for example by a fence in SQL or by a cancel, `except Lost` catches it, too.
+        """
+        self._stop(error, in_this_thread=True)
+        self._holding.left.wait()
+        self._report_loss(error)
+
+    def release(self) -> None:
+        """Releases the lease, as the normal end of `with` does. A second call releases nothing.
+
+        If a fenced transaction is still open, the call returns after 0.2 s. The lease is then
+        released in the background, after that transaction.
+        """
+        self.__exit__(None, None, None)
+
+    def sleep(self, time: Seconds) -> None:
+        """Waits for that time, in seconds. Raises Lost as soon as the lease is lost."""
+        until = clock() + seconds(time)
+        self.check()
+        while clock() < until:
+            self._holding.lost.wait(min(until, clock() + 1))
+            self.check()
+
+    def fence(self, db: Any) -> None:
+        """Lets the transaction of `db` commit only before the next owner gets the lease.
+
+        Call it first in the transaction that writes. Raises Lost if the lease is lost, and Error
+        if `db` has no transaction.
+        """
+        self._fence(db)
+
+    def finish(self, db: Any, detail: str | None = None) -> None:
+        """Fences the transaction of `db`, and records the success of the run in it.
+
+        So the writes of that transaction commit at most once for the key. If the transaction is
+        rolled back, the run does not count as a success.
+        """
+        self._finish(db, detail)
+
+    def set_note(self, db: Any, note: str | None) -> None:
+        """Sets a text of at most 1000 bytes that all roles can read until the lease ends.
+
+        It is in the view `leases`. None removes it. `db` needs the role that has taken the lease.
+        Raises Lost if the lease is lost.
+        """
+        self._set_note(db, note)
+
+    def hand_over(self, db: Any, successor: str | None = None) -> bool:
+        """Gives the lease to the successor, or to the first in the queue.
+
+        Call it between two steps of the work. `db` needs autocommit mode, and the role that has
+        taken the lease. Returns true if the tenure is over, which is no loss. Returns false if the
+        lease is still held. Raises Lost if the tenure had ended, or if the outcome is unknown.
+        Without an answer for the ttl, or at most 10 s, the call ends the connection of `db`.
+        """
+        return self._hand_over(db, successor)

@@ -1,326 +1,141 @@
-"""Talks to PostgreSQL through psycopg 3 or psycopg2.
+"""One connection of the library, which one thread uses at a time.
 
-Invariant: only the thread of a session calls the driver, because such a call lasts as long as the
-network is silent.
+Invariant: no statement outlasts its limit, because the clock then shuts the socket down.
 """
 
-import ctypes
-import importlib
-import os
-import selectors
+import math
+import select
 import socket
-import sys
 import threading
-from collections import deque
-from collections.abc import Callable
-from concurrent.futures import Future
-from contextlib import closing, suppress
-from queue import Empty, SimpleQueue
-from typing import Any
+from contextlib import suppress
 
+from ._clock import Clock
+from ._drivers import Arguments, driver_for
+from ._errors import Error, Unanswered, is_of_database, one_line, sqlstate
+from ._sources import Loan
+from ._statements import FIND_SCHEMA
 from ._times import clock
+from ._workers import Workers
 
-try:
-    _driver = importlib.import_module("psycopg")
-    _parse, _make_dsn = _driver.conninfo.conninfo_to_dict, _driver.conninfo.make_conninfo
-except ImportError:
-    _driver = importlib.import_module("psycopg2")
-    _parse, _make_dsn = _driver.extensions.parse_dsn, _driver.extensions.make_dsn
-
-# A connection ends within a minute after the server has vanished.
-_SETTINGS = {
-    "keepalives_idle": 30,
-    "keepalives_interval": 10,
-    "keepalives_count": 3,
-    "tcp_user_timeout": 60000,
-    "fallback_application_name": "pg_lease",
-}
-
-_Job = tuple[Future[Any], str, dict[str, object]]
+_CANCEL_TIME = 2  # for the answer to a statement that is given up
+# The server is a standby now, or the functions have moved.
+_OUTDATED = ("25006", "42883", "3F000")
 
 
-class Error(Exception):
-    """An error of this library. Errors of the server are those of the driver."""
-
-    __module__ = "pg_lease"
-
-    def __init__(self, message: str, sqlstate: str = "") -> None:
-        super().__init__(message)
-        self.sqlstate = sqlstate
+def copy_of_socket(descriptor: int) -> socket.socket:
+    """Returns a socket that is safe to shut down after the driver has closed its own."""
+    return socket.fromfd(descriptor, socket.AF_UNIX, socket.SOCK_STREAM)
 
 
-class Unconnected(Error):
-    """There is no connection, so the server was not asked."""
-
-
-class Unanswered(Unconnected):
-    """The connection was lost before the answer. The server may have done what it was asked."""
-
-
-def sqlstate(error: BaseException) -> str:
-    """Returns the SQLSTATE of an error of any driver, or an empty text."""
-    return getattr(getattr(error, "diag", error), "sqlstate", None) or ""
-
-
-def one_line(error: BaseException) -> str:
-    """Returns the message of an error, without the details and hints below it."""
-    return str(error).strip().partition("\n")[0] or type(error).__name__
-
-
-def qualified(statement: str, schema: str) -> str:
-    """Replaces @ by the quoted schema of the functions, in a statement with parameters."""
-    return statement.replace("@.", schema.replace("%", "%%") + ".")
-
-
-def start_thread(work: Callable[..., object], *arguments: object) -> threading.Thread:
-    thread = threading.Thread(target=work, args=arguments, name="pg_lease", daemon=True)
-    thread.start()
-    return thread
-
-
-class Waker:
-    """Wakes a thread that waits."""
-
-    def __init__(self) -> None:
-        self._reader, self._writer = socket.socketpair()
-        self._reader.setblocking(False)
-        self._writer.setblocking(False)
-
-    def __del__(self) -> None:
-        self._reader.close()
-        self._writer.close()
-
-    def wake(self, _: object = None) -> None:
-        """Takes no lock, so a __del__ may call it."""
-        with suppress(OSError):  # the buffer is full, or the interpreter ends
-            self._writer.send(b"!")
-
-    def wait(self, seconds: float, connection: socket.socket | None = None) -> bool:
-        """Waits for `wake`, or for input on a connection. Returns whether there is input."""
-        with selectors.DefaultSelector() as selector:
-            selector.register(self._reader, selectors.EVENT_READ)
-            if connection:
-                selector.register(connection, selectors.EVENT_READ)
-            ready = [key.fileobj for key, _ in selector.select(seconds)]
-        if self._reader in ready:
-            self._reader.recv(4096)
-        return connection in ready
-
-
-def _libpq() -> ctypes.CDLL:
-    """Returns the driver's libpq. Calls through ctypes do not keep the interpreter's lock."""
-    if _driver.__name__ == "psycopg2":
-        return ctypes.CDLL(_driver._psycopg.__file__)
-    if _driver.pq.__impl__ == "python":
-        return ctypes.CDLL(_driver.pq.misc.find_libpq_full_path())
-    # This also has the symbols of the libraries of the module.
-    return ctypes.CDLL(sys.modules[_driver.pq.PGconn.__module__].__file__)
-
-
-class _CancelRequest:
-    """Asks the server to end the current statement of a connection.
-
-    psycopg2 and the C module of psycopg keep the interpreter's lock until the server has answered.
-    """
-
-    def __init__(self, libpq: ctypes.CDLL, pgconn: int) -> None:
-        self._libpq = libpq
-        self._libpq.PQgetCancel.restype = ctypes.c_void_p
-        self._request = ctypes.c_void_p(self._libpq.PQgetCancel(ctypes.c_void_p(pgconn)))
-
-    def __call__(self) -> None:
-        self._libpq.PQcancel(self._request, ctypes.create_string_buffer(256), 256)
-
-    def __del__(self) -> None:
-        self._libpq.PQfreeCancel(self._request)
-
-
-def _cancel_request(db: Any) -> Any:
-    """Returns a function that cancels the statement of `db`, even if `db` lost the connection."""
-    libpq = _libpq()
-    pgconn = db.pgconn_ptr if _driver.__name__ == "psycopg2" else db.pgconn.pgconn_ptr
-    return _CancelRequest(libpq, pgconn) if hasattr(libpq, "PQgetCancel") else db.cancel
-
-
-def _is_refused(dsn: str) -> bool:
-    """Connects once more, and returns whether the role, its password or the database is wrong.
-
-    The drivers do not tell. libpq has the SQLSTATE in messages of this verbosity only.
-    """
-    libpq = _libpq()
-    if not hasattr(libpq, "PQreset"):
-        return False
-    libpq.PQconnectStart.restype = ctypes.c_void_p
-    libpq.PQerrorMessage.restype = ctypes.c_char_p
-    db = ctypes.c_void_p(libpq.PQconnectStart(dsn.encode()))
-    libpq.PQsetErrorVerbosity(db, 3)  # PQERRORS_SQLSTATE
-    libpq.PQreset(db)
-    message = libpq.PQerrorMessage(db).strip()
-    needs_password = libpq.PQconnectionNeedsPassword(db)
-    libpq.PQfinish(db)
-    return bool(needs_password or message.endswith((b"28P01", b"28000", b"3D000")))
-
-
-def _complete(dsn: str, timeout: int) -> str:
-    """Adds the settings of this library to those of the caller."""
-    settings: dict[str, object] = {
-        **_SETTINGS,
-        "connect_timeout": os.environ.get("PGCONNECT_TIMEOUT", timeout),
-        **_parse(dsn),
-        "client_encoding": "UTF8",  # has each character that the name of a lease may have
-    }
-    return str(_make_dsn(**settings))
-
-
-def _connect(dsn: str) -> Any:
-    db = _driver.connect(dsn)
-    db.autocommit = True
-    if _driver.__name__ == "psycopg":
-        db.prepare_threshold = None  # a pooler may pass the next statement to another session
-    return db
-
-
-def _first_value(db: Any, statement: str, arguments: dict[str, object]) -> Any:
-    """Returns the first value of the first row, or None if there is no row."""
-    with db.cursor() as cursor:
-        cursor.execute(statement, arguments)
-        row = cursor.fetchone()
-    return row and row[0]
-
-
-def _wrapped(kind: type[Unconnected], error: Exception) -> Unconnected:
-    wrapped = kind(one_line(error), sqlstate(error))
-    wrapped.__cause__ = error
-    return wrapped
+def cut(copy: socket.socket) -> None:
+    """Ends a connection and each wait for it, even if the server does not answer."""
+    with suppress(OSError):  # it has ended already
+        copy.shutdown(socket.SHUT_RDWR)
 
 
 class Session:
-    """A connection, and the thread that uses it. No method waits."""
-
-    def __init__(self, dsn: str, is_first: bool) -> None:
-        self.opened: Future[None] = Future()
-        self.schema = ""  # of the functions, quoted; set by the user of the session
-        self.socket: socket.socket | None = None  # a copy, to watch and to shut down
-        self._jobs: SimpleQueue[_Job | None] = SimpleQueue()
-        self._pid = os.getpid()
-        self._cancel: Callable[[], object] | None = None
-        self._is_dropped = False
-        self._is_over = False
-        start_thread(self._serve, dsn, is_first)
+    def __init__(self, loan: Loan, alarms: Clock, threads: Workers) -> None:
+        self._db, self._end = loan
+        try:
+            self.driver = driver_for(self._db)
+            self._socket = copy_of_socket(self._db.fileno())
+        except Exception:
+            with suppress(Exception):
+                self._end(False)
+            raise
+        self.schema = ""  # of the functions, quoted
+        self.is_1_2 = False  # or a later version
+        self.is_good = True  # for another user
+        self.is_outdated = False  # and so are probably all connections to that server
+        self.idle_since = 0.0
+        self._clock = alarms
+        self._threads = threads
+        self._lock = threading.Lock()  # keeps a cut or a cancel from hitting the next user
+        self._until: float | None = None  # limit of the current statement
+        self._is_cut = False
 
     @property
-    def is_usable(self) -> bool:
-        """Whether this process has the connection, and it was not lost when it was last used."""
-        return self.opened.done() and not self._is_over and self._pid == os.getpid()
+    def has_ended(self) -> bool:
+        """The server sends something between two statements when it ends the connection."""
+        poll = select.poll()
+        poll.register(self._socket, select.POLLIN)
+        return bool(poll.poll(0))
 
-    def ask(self, statement: str, arguments: dict[str, object]) -> Future[Any]:
-        """Sends a statement after those before it. The result is its first value."""
-        answer: Future[Any] = Future()
-        self._jobs.put((answer, statement, arguments))
-        if self._is_over:
-            self._refuse()
-        return answer
+    def keep_alive(self) -> None:
+        """Notices a vanished server within a minute, unless the application has set a time."""
+        with suppress(OSError, AttributeError):  # not TCP, or a system without these options
+            if self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) >= 7200:
+                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 30)
+                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10)
+                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
 
-    def cancel(self) -> Future[None]:
-        """Asks the server to end the current statement. The result comes after the request."""
-        done: Future[None] = Future()
+    def find_schema(self, until: float) -> None:
+        answer = self.ask(FIND_SCHEMA, {}, until)
+        if not answer:
+            why = "run CREATE EXTENSION lease, or the script lease-hosted.sql"
+            raise Error(f"the database has no leases: {why}", "42704")
+        new_functions, _, self.schema = answer.partition(" ")
+        self.is_1_2 = new_functions == "2"
 
-        def request() -> None:
-            try:
-                if self._cancel:
-                    self._cancel()
-            finally:
-                done.set_result(None)
+    def ask(self, statement: str, arguments: Arguments, until: float) -> str | None:
+        """Returns the first value of the answer. Raises Unanswered if there is none in time."""
+        sent = clock()
+        try:
+            self._until = until
+            self._clock.set(self._cut_if_late, until)
+            return self.driver.ask(statement, self.schema, arguments)
+        except BaseException as error:
+            self._note_failure(error, sent)
+            raise
+        finally:
+            with self._lock:
+                self._until = None
+                self._clock.clear(self._cut_if_late)
 
-        start_thread(request)
-        return done
+    def hurry(self, until: float) -> None:
+        """Shortens the limit of the current statement, from any thread."""
+        with self._lock:
+            if self._until is not None and until < self._until:
+                self._until = until
+                self._clock.set(self._cut_if_late, until)
+
+    def cancel(self) -> None:
+        """Asks the server to end the current statement, from any thread."""
+        with self._lock:
+            if self._until is None:
+                return
+            self.is_good = False  # the request may arrive late
+        self.hurry(clock() + _CANCEL_TIME)
+        self._threads.submit(self.driver.cancel)
 
     def close(self) -> None:
-        """Ends the connection after the statements that were sent."""
-        self._jobs.put(None)
+        """Ends the connection, or gives it back to its pool."""
+        self._socket.close()
+        with suppress(Exception):  # the application has closed its pool
+            if self.is_good:
+                self.driver.restore()
+            self._end(self.is_good)
 
-    def drop(self) -> None:
-        """Ends the connection and its statement, even if the server does not answer."""
-        self._is_dropped = True
-        self.close()
-        if self.socket:
-            with suppress(OSError):  # the other side has ended the connection
-                self.socket.shutdown(socket.SHUT_RDWR)
+    def _note_failure(self, error: BaseException, sent: float) -> None:
+        """Raises Unanswered if the connection has ended."""
+        if not is_of_database(error) and self._db.info.transaction_status:
+            # A signal handler has raised. A release before the answer would miss a late grant.
+            self.cancel()
+            with suppress(self._db.Error):
+                self.driver.drain()
+            return
+        state = sqlstate(error)
+        is_over = self._is_cut or self._db.closed or state.startswith(("57P", "08"))
+        if is_over or state in _OUTDATED:
+            self.is_good, self.is_outdated = False, True
+        if self._is_cut:
+            self._threads.submit(self.driver.cancel)  # the statement may still wait for a lock
+            raise Unanswered(f"no answer in time, after {clock() - sent:.1f} s") from None
+        if is_over:
+            raise Unanswered(one_line(error), state) from error
 
-    def _serve(self, dsn: str, is_first: bool) -> None:
-        """Connects, and answers until the connection ends.
-
-        If the first connection is refused for good, the driver's error comes through as it is.
-        """
-        began = clock()
-        try:
-            with (
-                closing(_connect(dsn)) as db,
-                socket.fromfd(db.fileno(), socket.AF_UNIX, socket.SOCK_STREAM) as self.socket,
-            ):
-                if self._is_dropped:
-                    return
-                self._cancel = _cancel_request(db)
-                self.opened.set_result(None)
-                self._answer(db)
-        except Exception as error:
-            self._is_over = True
-            # A server that refuses a connection answers at once.
-            is_refused = is_first and clock() - began < 1 and _is_refused(dsn)
-            self.opened.set_exception(error if is_refused else _wrapped(Unconnected, error))
-        self._refuse()
-
-    def _answer(self, db: Any) -> None:
-        while job := self._jobs.get():
-            answer, statement, arguments = job
-            try:
-                answer.set_result(_first_value(db, statement, arguments))
-            except Exception as error:
-                self._is_over = bool(db.closed) or sqlstate(error).startswith("57P")
-                if not self._is_over:
-                    answer.set_exception(error)
-                    continue
-                answer.set_exception(_wrapped(Unanswered, error))
-                if self._is_dropped and self._cancel:
-                    self._cancel()  # the statement may still wait for a lock
-                return
-        self._is_over = True
-
-    def _refuse(self) -> None:
-        """Fails what was sent after the end of the connection."""
-        with suppress(Empty):
-            while True:
-                if job := self._jobs.get_nowait():
-                    job[0].set_exception(Unconnected("the connection has ended"))
-
-
-class Sessions:
-    """Connects to a database. Keeps one connection, which makes the next try faster."""
-
-    def __init__(self, dsn: str) -> None:
-        self._kept: deque[Session] = deque()
-        self._dsn = dsn
-        self.was_reached = False  # a connection has succeeded
-        _parse(dsn)  # raises the driver's error
-
-    def __del__(self) -> None:
-        while self._kept:
-            self._kept.pop().close()
-
-    def open(self, connect_timeout: int) -> Session:
-        return Session(_complete(self._dsn, connect_timeout), is_first=not self.was_reached)
-
-    def reuse(self) -> Session | None:
-        """Returns the session that was kept, if there is one."""
-        with suppress(IndexError):
-            session = self._kept.pop()
-            if session.is_usable:
-                return session
-        return None
-
-    def keep(self, session: Session) -> None:
-        """Takes over an idle session."""
-        if session.is_usable and not self._kept:
-            self._kept.append(session)
-        else:
-            session.close()
+    def _cut_if_late(self) -> None:
+        with self._lock:
+            if clock() >= (self._until or math.inf):
+                self.is_good, self._is_cut = False, True
+                cut(self._socket)

@@ -8,6 +8,9 @@ from datetime import timedelta
 
 Seconds = float | timedelta
 
+RELEASE_TIME = 5  # limit for the answer to a release
+_LONGEST_WAIT = 100 * 365 * 86400  # a longer one has no limit
+
 if sys.platform == "linux":
 
     def clock() -> float:
@@ -22,7 +25,12 @@ def seconds(value: Seconds) -> float:
     return value.total_seconds() if isinstance(value, timedelta) else float(value)
 
 
-@dataclass(frozen=True)
+def interval(value: float | None) -> str | None:
+    """Returns seconds as a text for the server."""
+    return None if value is None or value == math.inf else f"{value:.6f} s"
+
+
+@dataclass(slots=True)
 class Times:
     ttl: float
     grace: float  # from the signal to the last moment at which the work should end
@@ -43,6 +51,7 @@ class Times:
         patience = math.inf if wait is None else seconds(wait)
         if not patience >= 0:
             raise ValueError("wait must not be negative")
+        patience = math.inf if patience > _LONGEST_WAIT else patience
         return cls(limit, early, None if keep is None else seconds(keep), patience)
 
     @property
@@ -69,3 +78,13 @@ class Times:
     def connect(self) -> int:
         """Limit for a connection, in whole seconds."""
         return math.ceil(min(max(self.ttl / 6, 2), 10))
+
+    @property
+    def answer(self) -> float:
+        """Limit for the answer to a try or a hand-over."""
+        return min(self.ttl, 10)
+
+    @property
+    def doubt(self) -> float:
+        """To learn whether a try got the lease, after its answer was lost."""
+        return min(self.ttl, 5)

@@ -4,45 +4,90 @@ Threads renew the leases, so an event loop that is busy does not lose them.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import functools
+import inspect
+import sys
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import suppress
+from contextvars import ContextVar
 from types import TracebackType
-from typing import Any
+from typing import Any, Self, Unpack
 
-from ._holder import HAND_OVER, IS_HELD, Holder, Names, release_all
-from ._lease import BaseLease, BaseLeases, Lost, NotAcquired, require_transaction
-from ._session import Error, qualified
-from ._times import Seconds
+from ._clock import Job, Latch
+from ._errors import Error, Lost, NotAcquired
+from ._fence import (
+    is_async,
+    is_in_transaction,
+    is_of_django,
+    require_autocommit,
+    require_transaction,
+    unsuitable,
+)
+from ._holding import Holding, Names
+from ._lease import BaseLease
+from ._leases import BaseLeases, P, R, RunOptions, checked, naming, required
+from ._runs import Run
+from ._statements import HAND_OVER, IS_HELD, RUN_FINISH, numbered, qualified
+from ._times import Seconds, Times
 
 __all__ = ["Error", "Lease", "Leases", "Lost", "NotAcquired"]
 
 
-class _Places(dict[str, str]):
-    """Numbers the parameters of a statement in the order of their first use."""
+def _in_loop(job: Job) -> Job:
+    """Returns a function with which any thread runs the job in the current event loop."""
+    loop = asyncio.get_running_loop()
 
-    def __missing__(self, name: str) -> str:
-        self[name] = f"${len(self) + 1}"
-        return self[name]
+    def schedule() -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(job)
+
+    return schedule
+
+
+async def _wait(latch: Latch) -> None:
+    if not latch.is_set:
+        event = asyncio.Event()
+        latch.then(_in_loop(event.set))
+        await event.wait()
+
+
+def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
+    """Returns how a framework runs a blocking function of `db`. Returns None for a driver."""
+    if is_of_django(db):
+        to_async = sys.modules["asgiref.sync"].sync_to_async
+        return lambda function, *arguments: to_async(function)(db, *arguments)
+    if hasattr(db, "session_factory"):  # an async_scoped_session
+        db = db()
+    if hasattr(db, "run_sync"):
+        return functools.partial(db.run_sync)
+    if hasattr(db, "is_in_transaction") or is_async(db):
+        return None
+    raise unsuitable(db)
 
 
 class Lease(BaseLease):
     """A lease that is held, or several. `async with lease:` releases them at the end.
 
     If the lease is lost meanwhile, the body is cancelled, and the statement raises Lost.
+
+    The methods are those of `pg_lease.Lease`. Their argument `db` is an AsyncConnection of psycopg,
+    a connection of asyncpg, or an AsyncSession or AsyncConnection of SQLAlchemy. Django has
+    transactions only in plain functions. There, call `async_to_sync(lease.fence)(connection)`.
     """
 
-    def __init__(self, holder: Holder) -> None:
-        super().__init__(holder)
+    _current = ContextVar("pg_lease.aio.Lease")
+
+    def __init__(self, holding: Holding) -> None:
+        super().__init__(holding)
         self._task: asyncio.Task[Any] | None = None
         self._cancels = 0  # requests to cancel the task that are not ours
-        self._is_cancelled = False
+        self._cancelled: asyncio.Task[Any] | None = None
 
     async def __aenter__(self) -> "Lease":
-        loop = asyncio.get_running_loop()
         self._task = asyncio.current_task()
         assert self._task
         self._cancels = self._task.cancelling()
-        self.on_lost(lambda: loop.call_soon_threadsafe(self._cancel))
+        self._holding.lost.then(_in_loop(self._cancel))
         return self
 
     async def __aexit__(
@@ -51,16 +96,62 @@ class Lease(BaseLease):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        task, self._task = self._task, None
-        if task and self._is_cancelled:
-            if task.uncancel() <= self._cancels and kind is asyncio.CancelledError:
-                kind = None
-        if await asyncio.wrap_future(self._holder.stop()) and not kind:
-            raise self._loss()
+        task, self._task, self._cancelled = self._cancelled, None, None
+        if task and task.uncancel() <= self._cancels and kind is asyncio.CancelledError:
+            error = None
+        await self._leave(error)
+
+    async def release(self) -> None:
+        """Releases the lease, as `pg_lease.Lease.release`."""
+        self._task = None
+        await self._leave(None)
+
+    async def fence(self, db: Any) -> None:
+        """Lets the transaction of `db` commit only before the next owner gets the lease.
+
+        Call it first in the transaction that writes. Raises Lost if the lease is lost.
+        """
+        if bridge := _bridge(db):
+            await bridge(self._fence)
+        else:
+            require_transaction(is_in_transaction(db), "fence")
+            await self._ask_driver(db, self._holding.statements.fence)
+
+    async def finish(self, db: Any, detail: str | None = None) -> None:
+        """Records the success of the run in the transaction, as `pg_lease.Lease.finish`."""
+        if bridge := _bridge(db):
+            await bridge(self._finish, detail)
+        else:
+            self._begin_finish(is_in_transaction(db))
+            await self._ask_driver(db, RUN_FINISH, succeeded=True, detail=detail)
+
+    async def set_note(self, db: Any, note: str | None) -> None:
+        """Sets a note, as `pg_lease.Lease.set_note`."""
+        if bridge := _bridge(db):
+            await bridge(self._set_note, note)
+        elif not await self._ask_driver(db, self._holding.statements.set_note, note=note):
+            raise self._loss_of_claim()
+
+    async def hand_over(self, db: Any, successor: str | None = None) -> bool:
+        """Hands the lease over, as `pg_lease.Lease.hand_over`. A cancelled call loses the lease."""
+        if bridge := _bridge(db):
+            return bool(await bridge(self._hand_over, successor))
+        require_autocommit(is_in_transaction(db), db)
+        with self._time_limit(db):
+            with self._handing_over():
+                self._note_hand_over(await self._ask_driver(db, HAND_OVER, successor=successor))
+            if not self._holding.is_handed_over and not await self._ask_driver(db, IS_HELD):
+                raise self._loss_of_claim()
+        return self._holding.is_handed_over
+
+    async def _leave(self, error: BaseException | None) -> None:
+        self._stop(error, in_this_thread=False)
+        await _wait(self._holding.left)
+        self._report_loss(error)
 
     def _cancel(self) -> None:
         if self._task:
-            self._is_cancelled = True
+            self._cancelled = self._task
             self._task.cancel()
 
     def _loss(self) -> Lost:
@@ -69,60 +160,118 @@ class Lease(BaseLease):
                 self._task = None  # gets an error, so a cancel would only disturb its cleanup
         return super()._loss()
 
-    async def fence(self, db: Any) -> None:
-        """Lets the transaction of `db` commit only before the next owner gets the lease.
-
-        `db` is an AsyncConnection of psycopg, or a connection of asyncpg. Call it first in the
-        transaction that writes. Raises Lost if the lease is lost.
-        """
-        require_transaction(db)
-        await self._ask(db, self._holder.statements.fence)
-
-    async def set_note(self, db: Any, note: str | None) -> None:
-        """Sets a note, as `pg_lease.Lease.set_note`, over a connection of psycopg or asyncpg."""
-        if not await self._ask(db, self._holder.statements.set_note, note=note):
-            raise self._loss_of_claim()
-
-    async def hand_over(self, db: Any, successor: str | None = None) -> bool:
-        """Hands the lease over, as `pg_lease.Lease.hand_over`. A cancelled call loses the lease."""
-        with self._handing_over(db):
-            if await self._ask(db, HAND_OVER, successor=successor):
-                self._holder.note_hand_over()
-        if not self._holder.is_handed_over and not await self._ask(db, IS_HELD):
-            raise self._loss_of_claim()
-        return self._holder.is_handed_over
-
-    async def _ask(self, db: Any, statement: str, **arguments: object) -> bool:
+    async def _ask_driver(self, db: Any, statement: str, **arguments: object) -> bool:
         """Returns whether the answer has a row."""
-        statement = qualified(statement, self._holder.schema)
-        arguments |= self._holder.parameters
+        arguments |= self._holding.parameters
         with self._asking():
-            if hasattr(db, "is_in_transaction"):  # asyncpg
-                places = _Places()
-                statement %= places
-                return await db.fetchrow(statement, *(arguments[key] for key in places)) is not None
-            return await (await db.execute(statement, arguments)).fetchone() is not None
+            if hasattr(db, "fetchrow"):  # asyncpg
+                text, names = numbered(statement, self._holding.schema)
+                return await db.fetchrow(text, *(arguments[name] for name in names)) is not None
+            cursor = await db.execute(qualified(statement, self._holding.schema), arguments)
+            return await cursor.fetchone() is not None
+
+
+class Acquiring(Coroutine[Any, Any, Lease]):
+    """The result of `Leases.acquire`: a coroutine that also works in `async with`."""
+
+    def __init__(self, call: Coroutine[Any, Any, Lease]) -> None:
+        self._call = call
+
+    def send(self, value: Any) -> Any:
+        return self._call.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._call.throw(*error)
+
+    def close(self) -> None:
+        self._call.close()
+
+    def __await__(self) -> Generator[Any, None, Lease]:
+        return self._call.__await__()
+
+    async def __aenter__(self) -> Lease:
+        self._lease = await self._call
+        return await self._lease.__aenter__()
+
+    async def __aexit__(self, *outcome: Any) -> None:
+        await self._lease.__aexit__(*outcome)
+
+
+def _enterable(function: Callable[P, Coroutine[Any, Any, Lease]]) -> Callable[P, Acquiring]:
+    @functools.wraps(function)
+    def call(*args: P.args, **kwargs: P.kwargs) -> Acquiring:
+        return Acquiring(function(*args, **kwargs))
+
+    # Mocks and async_to_sync still have to see a coroutine function.
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(call)
+    else:
+        vars(call)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return call
 
 
 class Leases(BaseLeases):
+    """Takes leases in one database, as `pg_lease.Leases`. Also takes an AsyncConnectionPool."""
+
+    _has_loop = True
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
     async def run(
         self,
         name: Names,
         work: Callable[[Lease], Awaitable[object]],
         ttl: Seconds = 30,
         wait: Seconds | None = 0,
-        *,
-        keep: Seconds | None = None,
-        grace: Seconds | None = None,
+        **options: Unpack[RunOptions],
     ) -> bool:
         """Runs `await work(lease)` while this process holds the lease, as `pg_lease.Leases.run`."""
-        try:
-            lease = await self.acquire(name, ttl, wait, keep=keep, grace=grace)
-        except NotAcquired:
+        if not callable(work):
+            raise TypeError(f"the work must be an async function, not {type(work).__name__}")
+        holding = await self._take(name, *checked(ttl, wait, **options))
+        if not holding.is_held:
             return False
-        async with lease:
-            await work(lease)
+        async with Lease(holding) as lease:
+            outer = Lease._current.set(lease)
+            try:
+                await work(lease)
+            finally:
+                Lease._current.reset(outer)
         return True
+
+    def exclusive(
+        self,
+        name: Names | Callable[..., Names],
+        ttl: Seconds = 30,
+        wait: Seconds | None = 0,
+        **options: Unpack[RunOptions],
+    ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Coroutine[Any, Any, R | None]]]:
+        """Decorates an async function, as `pg_lease.Leases.exclusive`."""
+        name_of = naming(name)
+        checked(ttl, wait, **options)
+
+        def decorate(
+            function: Callable[P, Awaitable[R]],
+        ) -> Callable[P, Coroutine[Any, Any, R | None]]:
+            if not inspect.iscoroutinefunction(function):
+                raise TypeError("pg_lease.aio decorates only async functions")
+
+            @functools.wraps(function)
+            async def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
+                async def work(_: Lease) -> None:
+                    results.append(await function(*args, **kwargs))
+
+                results: list[R] = []
+                has_run = await self.run(name_of(*args, **kwargs), work, ttl, wait, **options)
+                return results[0] if has_run else None
+
+            return call
+
+        return decorate
 
     async def try_acquire(
         self,
@@ -133,11 +282,10 @@ class Leases(BaseLeases):
         grace: Seconds | None = None,
     ) -> Lease | None:
         """Takes the lease if it is available now. Else returns None."""
-        try:
-            return await self.acquire(name, ttl, 0, keep=keep, grace=grace)
-        except NotAcquired:
-            return None
+        holding = await self._take(name, *checked(ttl, 0, keep, grace))
+        return Lease(holding) if holding.is_held else None
 
+    @_enterable
     async def acquire(
         self,
         name: Names,
@@ -147,21 +295,31 @@ class Leases(BaseLeases):
         keep: Seconds | None = None,
         grace: Seconds | None = None,
     ) -> Lease:
-        """Waits in the queue for the lease, as `pg_lease.Leases.acquire`. A cancel ends it."""
-        await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
-        lease = Lease(self._prepare(name, ttl, wait, keep, grace))
-        holder = lease._holder
-        holder.start()
-        try:
-            is_held = await asyncio.wrap_future(holder.acquired)
-        except asyncio.CancelledError:
-            await asyncio.wrap_future(holder.stop())
-            raise
-        if not is_held:
-            raise NotAcquired(f"not available: {holder.title}")
-        return lease
+        """Waits in the queue for the lease, as `pg_lease.Leases.acquire`. A cancel ends it.
+
+        Await the result, or use it in `async with`.
+        """
+        return Lease(required(await self._take(name, *checked(ttl, wait, keep, grace))))
 
     async def release_all(self, owner: str) -> list[str]:
         """Releases all leases of an owner, as `pg_lease.Leases.release_all`."""
         await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
-        return await asyncio.to_thread(release_all, self._sessions, owner)
+        self._source.note_caller()
+        return await asyncio.to_thread(self._release_all, owner)
+
+    async def close(self) -> None:
+        """Ends all waits and work, as `pg_lease.Leases.close`."""
+        await asyncio.to_thread(self._close)
+
+    async def _take(self, name: Names, times: Times, run: Run | None) -> Holding:
+        await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
+        take = self._prepare(name, times, run, asyncio.current_task())
+        try:
+            take.holding.parts.waits.enter(take, in_this_thread=False)
+            await _wait(take.done)
+        except BaseException as error:
+            self._abandon(take)
+            if isinstance(error, asyncio.CancelledError):
+                await _wait(take.holding.left)
+            raise
+        return self._outcome(take)

@@ -12,6 +12,7 @@ our @EXPORT = qw(languages);
 
 my $top = "$FindBin::Bin/../..";
 my $python = '/usr/bin/python3';    # Debian's, which has the drivers
+my @python_probe = ('env', "PYTHONPATH=$top/build/clients/python", $python);
 my $java = "$top/build/clients/java";
 
 # has: a command that succeeds if the language is installed
@@ -28,11 +29,11 @@ my %languages = (
 	java => { has => [ 'test', '-e', "$java/test/pg_lease/Probe.class" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData),
 			'-cp', "$java/pg-lease.jar:$java/test:/usr/share/java/postgresql.jar", 'pg_lease.Probe' ] },
 	node => { has => [ 'node', "$top/clients/node/probe.js", 'numbers', '-', 30 ], run => [ 'node', "$top/clients/node/probe.js" ], blocks => 1 },
-	python => { has => [ $python, '-c', 'import psycopg' ], run => [ $python, "$top/clients/python/probe.py" ], forks => 1 },
+	python => { has => [ $python, '-c', 'import psycopg' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ], forks => 1 },
 	python_psycopg2 => {
-		variant => 1, has => [ $python, '-c', 'import psycopg2' ], run => [ $python, "$top/clients/python/probe.py" ],
+		variant => 1, has => [ $python, '-c', 'import psycopg2' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
 		env => { PROBE_DRIVER => 'psycopg2' }, forks => 1 },
-	python_asyncio => { variant => 1, has => [ $python, '-c', 'import psycopg' ], run => [ $python, "$top/clients/python/probe_aio.py" ] });
+	python_asyncio => { variant => 1, has => [ $python, '-c', 'import psycopg' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe_aio.py" ] });
 
 # languages(NAME...): the entries of the languages that are installed, and the names of the others. Without a name: all
 # but variants. "all": variants, too.

@@ -6,13 +6,14 @@ PROBE_DRIVER=psycopg2 selects that driver.
 import importlib
 import logging
 import os
+import queue
 import select
 import signal
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 if os.environ.get("PROBE_DRIVER") == "psycopg2":
@@ -40,7 +41,8 @@ class Child(BaseException):
 
 
 def tell(*words: object) -> None:
-    print(f"{time.time():.6f}", *words, flush=True)
+    """Writes a line in one piece, because many threads tell."""
+    os.write(1, f"{time.time():.6f} {' '.join(map(str, words))}\n".encode())
 
 
 class Input:
@@ -225,6 +227,68 @@ def outcome(hold: Callable[[], bool]) -> str:
         return f"error {getattr(error, 'sqlstate', None) or getattr(error, 'pgcode', None)}"
 
 
+def options_in(words: list[str]) -> dict[str, Any]:
+    kinds: dict[str, Any] = {"zone": str, "once": str, "attempts": int}
+    pairs = (word.split("=", 1) for word in words)
+    return {"ttl": ttl} | {key: kinds.get(key, float)(value) for key, value in pairs}
+
+
+def limits() -> dict[str, int]:
+    values = {key: os.environ.get(f"PROBE_{key.upper()}") for key in ("connections", "waits")}
+    return {key: int(value) for key, value in values.items() if value}
+
+
+def tell_of_job(job: str, lease: BaseLease) -> None:
+    lease.on_lost(lambda: tell("told", job))
+    run = (lease.run_key, lease.run_attempt) if lease.run_key else ()
+    tell("held", job, ",".join(map(str, lease.tokens.values())), *run)
+
+
+def obey(order: str, lease: Lease) -> None:
+    if order == "fail":
+        raise OwnError("the work failed")
+    if order == "release":
+        lease.release()
+    elif order == "nest":
+        leases.run(lease.name, lambda _: None, ttl, 1)
+    else:
+        with closing(driver.connect("")) as db:
+            if order == "hand_over":
+                db.autocommit = True
+                lease.hand_over(db)
+            else:
+                db.cursor().execute("INSERT INTO written VALUES (%s)", (lease.token,))
+                lease.finish(db)
+                db.commit()
+
+
+def many() -> None:
+    def run(job: str, name: str, *options: str) -> None:
+        def work(lease: Lease) -> None:
+            tell_of_job(job, lease)
+            while (order := orders[job].get()) != "return":
+                obey(order, lease)
+                tell("did", job)
+
+        tell(
+            "end", job, outcome(lambda: leases.run(names_in(name), work, **options_in([*options])))
+        )
+
+    def close() -> None:
+        leases.close()
+        tell("closed")
+
+    orders: dict[str, queue.SimpleQueue[str]] = {}
+    for order, *words in map(str.split, sys.stdin):
+        if order == "run":
+            orders[words[0]] = queue.SimpleQueue()
+            threading.Thread(target=run, args=words).start()
+        elif order == "close":
+            threading.Thread(target=close).start()
+        else:
+            orders[words[0]].put(order)
+
+
 def numbers() -> str:
     times = Times.checked(ttl, None, None, None)
     each = (times.grace, times.margin, times.renewal, times.silence, times.connect)
@@ -237,11 +301,15 @@ def main(modes: dict[str, Any], hold: Callable[[Any, str | None, Any, float | No
         tell("numbers", numbers())
         return
     logging.basicConfig(format="%(created).6f %(message)s")
+    if mode == "many":
+        tell("ready")
+        modes[mode]()
+        os._exit(0)
     keep = float(os.environ["PROBE_KEEP"]) if "PROBE_KEEP" in os.environ else None
     with suppress(Child):
         tell(outcome(lambda: hold(names_in(name), wait[0] if wait else None, modes[mode], keep)))
 
 
 if __name__ == "__main__":
-    leases = Leases()
+    leases = Leases(**limits())
     main(globals(), hold)

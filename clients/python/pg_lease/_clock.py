@@ -1,0 +1,118 @@
+"""Runs functions at given times, and lets threads wait for events.
+
+Invariant: nothing here holds a lock, so signal handlers and `__del__` may interrupt or use it.
+Timers stand still while the machine is suspended, so no wait is longer than a second.
+"""
+
+import math
+import queue
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+
+from ._errors import log
+from ._times import clock
+
+Job = Callable[[], object]
+
+
+def start_thread(work: Job) -> None:
+    threading.Thread(target=work, name="pg_lease", daemon=True).start()
+
+
+def run_safely(job: Job) -> None:
+    """Runs a job in a thread that no error may end."""
+    try:
+        job()
+    except BaseException:
+        log.exception("a function in the background has failed")
+
+
+class Latch:
+    """An event that happens once."""
+
+    __slots__ = ("_jobs", "is_set")
+
+    def __init__(self) -> None:
+        self.is_set = False
+        self._jobs: list[Job] = []
+
+    def set(self) -> None:
+        self.is_set = True
+        while self._jobs:
+            try:
+                job = self._jobs.pop(0)
+            except IndexError:  # another thread has taken it
+                return
+            job()
+
+    def then(self, job: Job) -> None:
+        """Runs a job at the event, or at once after it. The job must not wait."""
+        self._jobs.append(job)
+        if self.is_set:
+            self.set()
+
+    def wait(self, until: float = math.inf) -> bool:
+        """Returns false if that time has come first."""
+        if self.is_set:
+            return True
+        gate = threading.Lock()
+        gate.acquire()
+        self.then(gate.release)
+        while (left := until - clock()) > 0:
+            if gate.acquire(timeout=min(left, 1)):
+                return True
+        with suppress(ValueError):
+            self._jobs.remove(gate.release)
+        return self.is_set
+
+
+class Clock:
+    """A thread with alarms. An alarm can ring although it was cleared or moved at that moment."""
+
+    def __init__(self) -> None:
+        self._alarms: dict[Job, float] = {}
+        self._next = math.inf  # the thread looks at the alarms by then
+        self._wakes: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._is_stopped = False
+        start_thread(self._run)
+
+    def set(self, job: Job, at: float) -> None:
+        """Runs the job at that time. Replaces an earlier alarm with the same job."""
+        self._alarms[job] = at
+        if at < self._next:
+            self._next = at
+            self._wakes.put(None)
+
+    def clear(self, job: Job) -> None:
+        self._alarms.pop(job, None)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self._wakes.put(None)
+
+    def _run(self) -> None:
+        while not self._is_stopped:
+            wanted, self._next = self._next, math.inf
+            self._ring()
+            # Most alarms are cleared early. Keeping their time saves a wake-up for the next ones.
+            wanted = wanted if wanted > clock() else math.inf
+            self._next = until = min([wanted, *self._alarms.copy().values()])
+            self._sleep(until)
+
+    def _ring(self) -> None:
+        now = clock()
+        for job in [job for job, at in self._alarms.copy().items() if at <= now]:
+            at = self._alarms.pop(job, math.inf)
+            if at <= now:
+                run_safely(job)
+            elif at < math.inf:
+                self._alarms.setdefault(job, at)
+
+    def _sleep(self, until: float) -> None:
+        while (left := until - clock()) > 0:
+            with suppress(queue.Empty):
+                self._wakes.get(timeout=None if left == math.inf else min(left, 1))
+                break
+        while not self._wakes.empty():
+            self._wakes.get()

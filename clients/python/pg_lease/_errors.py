@@ -1,0 +1,115 @@
+"""The errors of the library, and what those of drivers and frameworks mean."""
+
+import logging
+from contextlib import suppress
+from functools import cache
+from typing import Any
+
+log = logging.getLogger("pg_lease")
+
+_DATABASE_MODULES = ("psycopg", "asyncpg", "django.db", "sqlalchemy")
+# A fence, a cancel, a statement after these, and the end of a connection
+_SIGNS_OF_LOSS = ("LEASE", "57014", "25P02", "57P", "08")
+
+
+class Error(Exception):
+    """An error of this library. Errors of the server are those of the driver."""
+
+    __module__ = "pg_lease"
+    sqlstate = ""
+
+    def __init__(self, message: str, sqlstate: str = "") -> None:
+        super().__init__(message)
+        self.sqlstate = sqlstate
+
+
+class Lost(Error):
+    """The lease is lost. The work has to stop, because another owner can take the lease."""
+
+    __module__ = "pg_lease"
+
+
+class NotAcquired(Error):
+    """The lease was not available within the wait."""
+
+    __module__ = "pg_lease"
+
+
+class Unconnected(Error):
+    """There is no connection, so the server was not asked."""
+
+
+class Unanswered(Unconnected):
+    """The connection was lost before the answer. The server may have done what it was asked."""
+
+
+def is_of_database(error: BaseException) -> bool:
+    """Returns false for errors of the application, such as that of a signal handler."""
+    return isinstance(error, Error) or type(error).__module__.startswith(_DATABASE_MODULES)
+
+
+def _fields(error: BaseException) -> Any:
+    """Returns the object with the fields of the server's message. Frameworks wrap that."""
+    while type(error).__module__.startswith(("django.db", "sqlalchemy")) and error.__cause__:
+        error = error.__cause__
+    return getattr(error, "diag", error)
+
+
+def sqlstate(error: BaseException) -> str:
+    """Returns the SQLSTATE of an error of any driver, or an empty text."""
+    return getattr(_fields(error), "sqlstate", None) or ""
+
+
+def one_line(error: BaseException) -> str:
+    """Returns the message of an error, without the details and hints below it."""
+    return str(error).strip().partition("\n")[0] or type(error).__name__
+
+
+def with_detail(error: BaseException) -> str:
+    """Returns the message and the server's detail in one line."""
+    fields = _fields(error)
+    detail = getattr(fields, "message_detail", None) or getattr(fields, "detail", None)
+    return f"{one_line(error)} ({detail})" if detail else one_line(error)
+
+
+def is_final(error: BaseException) -> bool:
+    """Returns whether the same statement would fail again.
+
+    Without a SQLSTATE, the driver has refused it, for example because of a character in the name,
+    or the server has refused the first connection.
+    """
+    finals = ("", "22", "42", "0A", "28", "3D")
+    return not isinstance(error, Unconnected) and sqlstate(error)[:2] in finals
+
+
+def for_caller(error: BaseException) -> BaseException:
+    """Returns the driver's error instead of an internal one."""
+    return (error.__cause__ or Error(str(error))) if isinstance(error, Unconnected) else error
+
+
+def _can_come_from_loss(error: BaseException) -> bool:
+    if isinstance(error, ExceptionGroup):
+        return all(isinstance(each, Lost) or _can_come_from_loss(each) for each in error.exceptions)
+    if isinstance(error, Error) or not is_of_database(error):
+        return False
+    if state := sqlstate(error):
+        return state.startswith(_SIGNS_OF_LOSS)
+    return type(error).__name__ in ("OperationalError", "InterfaceError")
+
+
+@cache
+def _with_lost(kind: type[BaseException]) -> type[BaseException]:
+    def reduce(error: BaseException) -> tuple[Any, ...]:
+        """Pickles the error with its first class, which has a name that can be imported."""
+        return (kind, *kind.__reduce__(error)[1:])
+
+    members = {"__module__": kind.__module__, "__slots__": (), "__reduce__": reduce}
+    return type(kind.__name__, (kind, Lost), members)
+
+
+def mark_as_loss(error: BaseException) -> None:
+    """Makes the error a kind of Lost, too, if a loss can cause it. Old handlers still match."""
+    if not isinstance(error, Lost) and _can_come_from_loss(error):
+        kind: Any = type(error)
+        with suppress(TypeError):  # a class that is written in C stays as it is
+            error.__class__ = _with_lost(kind)

@@ -1,0 +1,319 @@
+"""The object that takes leases: the form for threads, and what asyncio shares with it."""
+
+import functools
+import inspect
+import json
+import math
+import os
+import threading
+from collections.abc import Callable
+from typing import Any, ParamSpec, Self, TypedDict, TypeVar, Unpack
+
+from ._errors import Error, NotAcquired, Unconnected, for_caller
+from ._holding import Holding, Names, checked_names
+from ._lease import Lease
+from ._parts import Parts, exiting
+from ._release import release
+from ._runs import Period, Run
+from ._session import Session
+from ._sources import source_for
+from ._statements import RELEASE_ALL
+from ._take import Take
+from ._times import RELEASE_TIME, Seconds, Times, clock
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_CLOSED = "the Leases object is closed"
+_starting: dict[int, Any] = {}  # a lock for each process, because fork() can copy a locked one
+
+
+class RunOptions(TypedDict, total=False):
+    """The keyword arguments of `Leases.run`."""
+
+    keep: Seconds | None
+    grace: Seconds | None
+    once_per: Period | None
+    zone: str | None
+    start: Period | None
+    once: str | None
+    attempts: int | None
+
+
+def checked(
+    ttl: Seconds,
+    wait: Seconds | None,
+    keep: Seconds | None = None,
+    grace: Seconds | None = None,
+    **of_run: Any,
+) -> tuple[Times, Run | None]:
+    return Times.checked(ttl, wait, keep, grace), Run.checked(**of_run) if of_run else None
+
+
+def required(holding: Holding) -> Holding:
+    if not holding.is_held:
+        raise NotAcquired(f"not available: {holding.title}")
+    return holding
+
+
+def naming(name: Names | Callable[..., Names]) -> Callable[..., Names]:
+    """Returns the function that names the leases for each call of a decorated function."""
+    if callable(name):
+        return name
+    names = checked_names(name)  # an iterator would be empty at the second call
+    return lambda *args, **kwargs: names
+
+
+class BaseLeases:
+    _has_loop = False
+
+    def __init__(self, dsn: Any = "", *, connections: int = 4, waits: int | None = None) -> None:
+        """Connects at the first call, and again in a child of fork().
+
+        dsn: One of these:
+            - A connection string of libpq. Without one, PGHOST, PGDATABASE and so on count.
+            - A function that returns a new connection of psycopg 3 or psycopg2.
+            - A pool of psycopg_pool, or a ThreadedConnectionPool of psycopg2.
+            - An engine from `create_engine()` of SQLAlchemy.
+            - `django.db.connection`, or another of `connections`. Only its settings are used.
+        connections: At most so many tries and releases run at a time. Renewals use one more.
+        waits: At most so many names are awaited on the server, each with a connection. Others
+            are tried every 0.1 s, without a place in the queue of the server. The default is no
+            limit, or with a pool, less than half of its size.
+        """
+        if not isinstance(connections, int) or connections < 1:
+            raise ValueError("connections must be a whole number, at least 1")
+        if waits is not None and (not isinstance(waits, int) or waits < 0):
+            raise ValueError("waits must be None or a whole number, at least 0")
+        self._source = source_for(dsn)
+        if self._source.needs_loop and not self._has_loop:
+            raise TypeError("an AsyncConnectionPool needs pg_lease.aio.Leases")
+        self._connections = connections
+        self._waits = (self._source.pool_size or math.inf) / 2 - 1 if waits is None else waits
+        self._is_closed = False
+        self._by_process: dict[int, Parts] = {}  # a child must not close those of its parent
+
+    def _parts(self) -> Parts:
+        if self._is_closed:
+            raise Error(_CLOSED)
+        pid = os.getpid()
+        if parts := self._by_process.get(pid):
+            return parts
+        with _starting.setdefault(pid, threading.RLock()):
+            if pid not in self._by_process:
+                self._by_process[pid] = Parts(self._source, self._connections, self._waits)
+            return self._by_process[pid]
+
+    def _prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Take:
+        self._source.note_caller()
+        parts = self._parts()
+        holding = Holding(parts, name, times, run)
+        holding.taker = taker
+        holding.threads.add(threading.get_ident())
+        if times.wait:
+            parts.warn_of_deadlock(holding)
+        parts.holdings.add(holding)
+        return Take(holding)
+
+    def _abandon(self, take: Take) -> None:
+        """Ends a call whose caller was interrupted. `left` of its holding tells the end."""
+
+        def release_late_grant() -> None:
+            if holding.is_held:
+                holding.is_held = False  # no work has run, so `keep` does not count
+                release(holding)
+
+        holding = take.holding
+        holding.parts.waits.give_up(take)
+        take.done.then(release_late_grant)
+
+    def _outcome(self, take: Take) -> Holding:
+        """Returns the holding of a call that is done, or raises its error."""
+        holding = take.holding
+        if holding.is_held:
+            holding.parts.note_held(holding)
+            if self._is_closed:
+                holding.lose(_CLOSED)
+        elif take.is_given_up:
+            if exiting.is_set():
+                raise SystemExit  # ends a daemon thread without a message
+            raise Error(_CLOSED)
+        elif take.error:
+            raise take.error
+        return holding
+
+    def _call(self, job: Callable[[Session, float], R]) -> R:
+        """Runs statements that belong to no holding. The job gets the limit for their answers."""
+        until = clock() + RELEASE_TIME
+        parts, times = self._parts(), Times.checked(30, 0, None, None)
+        try:
+            return parts.calls.use(lambda session: job(session, until), times, until)
+        except Unconnected as error:
+            raise for_caller(error) from None
+
+    def _release_all(self, owner: str) -> list[str]:
+        """Is not repeated after an error, because the second answer could miss released names."""
+        names = self._call(lambda session, until: session.ask(RELEASE_ALL, {"owner": owner}, until))
+        return list(json.loads(names or "[]"))
+
+    def _close(self) -> None:
+        self._is_closed = True
+        self._end_parts(_CLOSED)
+
+    def _end_parts(self, why: str) -> None:
+        if parts := self._by_process.pop(os.getpid(), None):
+            parts.close(why)
+
+
+def _require_plain(work: object) -> None:
+    """Refuses a function whose body would run after the release."""
+    if not callable(work):
+        raise TypeError(f"the work must be a function, not {type(work).__name__}")
+    flags = getattr(getattr(work, "__code__", None), "co_flags", 0)
+    if flags & (inspect.CO_COROUTINE | inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
+        raise TypeError("the work must be a plain function: async functions need pg_lease.aio")
+
+
+class Leases(BaseLeases):
+    """Takes leases in one database. One object serves all threads of a program."""
+
+    __module__ = "pg_lease"
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def run(
+        self,
+        name: Names,
+        work: Callable[[Lease], object],
+        ttl: Seconds = 30,
+        wait: Seconds | None = 0,
+        **options: Unpack[RunOptions],
+    ) -> bool:
+        """Runs `work(lease)` while this process holds the lease.
+
+        Returns false if the lease was not available within `wait`, else true. Raises Lost if the
+        lease was lost before the work ended. `acquire` describes `ttl`, `wait`, `keep` and `grace`.
+
+        With `once_per` or `once`, the call also returns false if the work is done, or if its
+        attempts are used up. The view `lease_runs` shows each run. An error of the work is a
+        failed run, with its text as the detail.
+
+        once_per: The length of a period: seconds, a timedelta, or an interval such as "1 month".
+        zone: The time zone of periods over an hour, such as "Europe/Berlin".
+        start: Moves the beginning of the periods, for example by "3 hours".
+        once: The key of work that is done only once, such as "release-42".
+        attempts: So many runs may start for a key or period. The default is 1.
+        """
+        _require_plain(work)
+        holding = self._take(name, *checked(ttl, wait, **options))
+        if not holding.is_held:
+            return False
+        with Lease(holding) as lease:
+            outer = Lease._current.set(lease)
+            try:
+                result = work(lease)
+            finally:
+                Lease._current.reset(outer)
+            if inspect.iscoroutine(result):
+                result.close()
+                raise TypeError("the work has returned a coroutine, which needs pg_lease.aio")
+        return True
+
+    def exclusive(
+        self,
+        name: Names | Callable[..., Names],
+        ttl: Seconds = 30,
+        wait: Seconds | None = 0,
+        **options: Unpack[RunOptions],
+    ) -> Callable[[Callable[P, R]], Callable[P, R | None]]:
+        """Decorates a function, so that each call goes through `run`.
+
+        The call returns the result of the function, or None if the function has not run. `name`
+        may be a function of the same arguments. `Lease.current()` returns the lease.
+        """
+        name_of = naming(name)
+        checked(ttl, wait, **options)
+
+        def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
+            _require_plain(function)
+
+            @functools.wraps(function)
+            def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
+                def work(_: Lease) -> R:
+                    results.append(function(*args, **kwargs))
+                    return results[0]
+
+                results: list[R] = []
+                has_run = self.run(name_of(*args, **kwargs), work, ttl, wait, **options)
+                return results[0] if has_run else None
+
+            return call
+
+        return decorate
+
+    def try_acquire(
+        self,
+        name: Names,
+        ttl: Seconds = 30,
+        *,
+        keep: Seconds | None = None,
+        grace: Seconds | None = None,
+    ) -> Lease | None:
+        """Takes the lease if it is available now. Else returns None.
+
+        Use the result in `with`. A lease whose object is dropped is released, with a warning.
+        """
+        holding = self._take(name, *checked(ttl, 0, keep, grace))
+        return Lease(holding) if holding.is_held else None
+
+    def acquire(
+        self,
+        name: Names,
+        ttl: Seconds = 30,
+        wait: Seconds | None = None,
+        *,
+        keep: Seconds | None = None,
+        grace: Seconds | None = None,
+    ) -> Lease:
+        """Waits in the queue for the lease. Raises NotAcquired after `wait`.
+
+        All times are in seconds or a timedelta.
+
+        name: With several names, the call takes all of these leases, or none.
+        ttl: If this process dies, the lease expires after that time.
+        wait: None waits without limit, also while the server restarts. An exception of a signal
+            handler ends the wait.
+        keep: No other owner gets the lease until that time after the grant.
+        grace: The time that a step of the work needs to end. The loss is told so much earlier.
+        """
+        return Lease(required(self._take(name, *checked(ttl, wait, keep, grace))))
+
+    def release_all(self, owner: str) -> list[str]:
+        """Releases all leases of an owner, and returns their names.
+
+        This does not stop the work of that owner. Fails after five seconds without an answer.
+        """
+        return self._release_all(owner)
+
+    def close(self) -> None:
+        """Refuses new calls, ends the waits with Error, and tells running work of a loss.
+
+        Waits at most five seconds for releases in the background. A lease stays held until its
+        work has ended. After the last release, the object has no thread and no connection.
+        """
+        self._close()
+
+    def _take(self, name: Names, times: Times, run: Run | None) -> Holding:
+        take = self._prepare(name, times, run, threading.current_thread())
+        try:
+            take.holding.parts.waits.enter(take, in_this_thread=True)
+            take.done.wait()
+        except BaseException:
+            self._abandon(take)
+            take.holding.left.wait(clock() + RELEASE_TIME)
+            raise
+        return self._outcome(take)

@@ -1,0 +1,123 @@
+"""The SQL of the library. `@.` stands for the schema of the functions.
+
+Invariant: no statement depends on search_path, or leaves a setting behind.
+"""
+
+import re
+from functools import cache
+from typing import NamedTuple
+
+# Answers the number of usable functions of version 1.2, and the schema. Looks for the extension,
+# then for the hosted script, and then in search_path.
+FIND_SCHEMA = (
+    "SELECT pg_catalog.concat((SELECT pg_catalog.count(*) FROM pg_catalog.pg_proc AS f"
+    " WHERE f.pronamespace = n.oid AND f.proname = ANY ('{lease_renew_each,lease_release_nowait}')"
+    " AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')),"
+    " ' ', pg_catalog.quote_ident(n.nspname))"
+    " FROM pg_catalog.pg_namespace AS n WHERE n.oid = COALESCE("
+    "(SELECT e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname = 'lease'),"
+    " (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p"
+    " JOIN pg_catalog.pg_namespace AS i ON i.nspowner = p.proowner"
+    " WHERE i.nspname = 'lease_internal' AND p.proname = 'lease_try'"
+    " AND 'search_path=lease_internal, pg_temp' = ANY (p.proconfig) LIMIT 1),"
+    " (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p WHERE p.oid = pg_catalog.to_regprocedure("
+    "'lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
+).replace(" = ", " OPERATOR(pg_catalog.=) ")
+
+# Ends a statement that must not wait for a lock. RDS Proxy pins the connection after set_config.
+NO_WAIT = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
+
+_TTL = "%(ttl)s::pg_catalog.interval"
+_WAIT = "%(wait)s::pg_catalog.interval"
+_KEEP = "%(keep)s::pg_catalog.interval"
+_NAMES = "%(name)s::pg_catalog.text[]"
+_TOKENS = "%(token)s::pg_catalog.int8[]"
+
+
+class Statements(NamedTuple):
+    """The statements about one lease, or about several with a list of names and of tokens.
+
+    `fence` and `set_note` return a row if they succeed.
+    """
+
+    take: str
+    wait: str
+    renew: str
+    release: str
+    fence: str
+    set_note: str
+
+    def release_for(self, is_1_2: bool) -> str:
+        if is_1_2:
+            return self.release
+        return self.release.replace("lease_release_nowait", "lease_release") + NO_WAIT
+
+
+ONE = Statements(
+    take="SELECT @.lease_token(%(name)s, %(owner)s)"
+    f" WHERE @.lease_try(%(name)s, %(owner)s, {_TTL})",
+    wait=f"CALL @.lease_acquire(%(name)s, %(owner)s, {_TTL}, {_WAIT}, NULL)",
+    renew=f"SELECT @.lease_renew(%(name)s, %(owner)s, {_TTL}, %(token)s)",
+    release=f"SELECT @.lease_release_nowait(%(name)s, %(owner)s, {_KEEP}, %(token)s)",
+    fence="SELECT @.lease_fence(%(name)s, %(token)s)",
+    set_note="SELECT 1 WHERE @.lease_set_note(%(name)s, %(owner)s, %(note)s, %(token)s)",
+)
+# The parser qualifies UNNEST itself.
+_EACH = f"FROM UNNEST({_NAMES}, {_TOKENS}) AS l (name, token)"
+SEVERAL = Statements(
+    take=f"SELECT @.lease_try_all({_NAMES}, %(owner)s, {_TTL})",
+    wait=f"CALL @.lease_acquire_all({_NAMES}, %(owner)s, {_TTL}, {_WAIT}, NULL)",
+    renew=f"SELECT {_NAMES} OPERATOR(pg_catalog.<@) @.lease_renew_all({_NAMES}, %(owner)s, {_TTL})",
+    release="SELECT pg_catalog.bool_and("
+    f"@.lease_release_nowait(l.name, %(owner)s, {_KEEP}, l.token)) IS NOT FALSE {_EACH}",
+    fence=f"SELECT @.lease_fence(l.name, l.token) {_EACH}",
+    set_note=f"SELECT 1 {_EACH} HAVING pg_catalog.bool_and("
+    "@.lease_set_note(l.name, %(owner)s, %(note)s, l.token)) IS NOT FALSE",
+)
+
+# For leases of many owners. Each answers an array.
+_CLAIMS = f"{_NAMES}, %(owner)s::pg_catalog.text[], {_TTL}[]"
+RENEW_EACH = f"SELECT @.lease_renew_each({_CLAIMS}, {_TOKENS})"
+TRY_EACH = (
+    "SELECT pg_catalog.array_agg(CASE WHEN @.lease_try(l.name, l.owner, l.ttl)"
+    " THEN @.lease_token(l.name, l.owner) END ORDER BY l.place)"
+    f" FROM UNNEST({_CLAIMS}) WITH ORDINALITY AS l (name, owner, ttl, place)"
+)
+RELEASE_ALL = "SELECT pg_catalog.array_to_json(@.lease_release_all(%(owner)s))::pg_catalog.text"
+
+# These two return a row for true.
+HAND_OVER = "SELECT 1 WHERE @.lease_hand_over(%(name)s, %(owner)s, %(successor)s, %(token)s)"
+IS_HELD = "SELECT 1 WHERE @.lease_token(%(name)s, %(owner)s) OPERATOR(pg_catalog.=) %(token)s"
+
+PERIOD = (
+    "SELECT @.lease_period(%(every)s::pg_catalog.interval, %(zone)s,"
+    " %(start)s::pg_catalog.interval)"
+)
+RUN_DUE = "SELECT @.lease_run_due(%(name)s, %(key)s, %(attempts)s)"
+RUN_START = "SELECT @.lease_run_start(%(name)s, %(owner)s, %(key)s, %(attempts)s)"
+RUN_FINISH = "SELECT @.lease_run_finish(%(name)s, %(token)s, %(succeeded)s, %(detail)s)"
+
+_PARAMETER = re.compile(r"%\((\w+)\)s")
+
+
+def qualified(statement: str, schema: str) -> str:
+    """Returns the statement for a cursor of psycopg."""
+    return statement.replace("@.", schema.replace("%", "%%") + ".")
+
+
+@cache
+def numbered(statement: str, schema: str) -> tuple[str, list[str]]:
+    """Returns the statement with $1, $2 and so on, and the names of these parameters."""
+    names = list(dict.fromkeys(_PARAMETER.findall(statement)))
+    places = {name: f"${place}" for place, name in enumerate(names, 1)}
+    return qualified(statement, schema) % places, names
+
+
+def with_colons(statement: str, schema: str) -> str:
+    """Returns the statement for `text()` of SQLAlchemy."""
+    return _PARAMETER.sub(r"(:\1)", statement).replace("@.", schema.replace(":", r"\:") + ".")
+
+
+def elements(array: str | None) -> list[str | None]:
+    """Splits an answer that is an array of numbers or booleans."""
+    return [None if each == "NULL" else each for each in re.findall(r"[^{,}]+", array or "")]

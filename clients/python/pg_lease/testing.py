@@ -1,0 +1,59 @@
+"""Aids for the tests of an application.
+
+The library commits on its own connections, so the ROLLBACK of a test frees no lease.
+"""
+
+from ._errors import Error
+from ._leases import BaseLeases
+from ._session import Session
+
+__all__ = ["free_all", "lose"]
+
+_FREE = (
+    "SELECT pg_catalog.count(CASE WHEN l.owner IS NULL THEN @.lease_reopen(l.name)"
+    " ELSE @.lease_release(l.name, l.owner) END) FROM (SELECT name, owner FROM @.leases"
+    " WHERE state OPERATOR(pg_catalog.=) ANY ('{held,cooling}') AND pg_catalog.pg_has_role("
+    "pg_catalog.to_regrole(pg_catalog.quote_ident(role)), 'USAGE') LIMIT 250) AS l"
+)
+_FORGET = (
+    "SELECT pg_catalog.count(@.lease_run_forget(r.name, r.key))"
+    " FROM (SELECT DISTINCT name, key FROM @.lease_runs WHERE owner IS NOT NULL) AS r"
+)
+
+
+def free_all(leases: BaseLeases) -> None:
+    """Frees all held and cooling leases of the role in the database, and forgets its runs.
+
+    This includes the leases of other processes, so use it only in a test database. Work of `leases`
+    that still runs is told of its loss. Then `leases` has no idle connection, so a test runner can
+    drop the database. The next call connects again.
+
+    With an AsyncConnectionPool, give this function a `Leases` with a connection string.
+    """
+
+    def free(session: Session, until: float) -> None:
+        while session.ask(_FREE, {}, until) != "0":
+            pass
+        if session.is_1_2:
+            session.ask(_FORGET, {}, until)
+
+    if leases._source.needs_loop:
+        raise TypeError("free_all() cannot wait for an AsyncConnectionPool")
+    why = "a test has freed all leases"
+    leases._end_parts(why)
+    try:
+        leases._call(free)
+    finally:
+        leases._end_parts(why)
+
+
+def lose(leases: BaseLeases, name: str) -> None:
+    """Tells the work that holds this lease through `leases` of a loss, as a silent server would.
+
+    The lease is released when the work ends. Raises Error if `leases` does not hold it.
+    """
+    holdings = [holding for holding in leases._parts().working() if name in holding.names]
+    if not holdings:
+        raise Error(f'lease "{name}" is not held through this Leases object')
+    for holding in holdings:
+        holding.lose("a test has asked for the loss")
