@@ -94,10 +94,12 @@ class Run:
         try:
             session.ask(statement, outcome, until)
         except Exception as error:
-            if sqlstate(error) != "22P05" and not isinstance(error, UnicodeError):
+            is_of_encoding = sqlstate(error) == "22P05" or isinstance(error, UnicodeError)
+            if is_of_encoding and self._failure and not self._failure.isascii():
+                self._failure = self._failure.encode("ascii", "backslashreplace").decode()
+                self.finish(session, claim, until)
+            elif sqlstate(error) != "55000":  # the work or an unanswered call has finished it
                 raise
-            # The encoding of the database lacks a character of the detail.
-            session.ask(statement, outcome | {"detail": ascii(self._failure)[1:-1]}, until)
         self._is_recorded = True
 
     def _ask(self, session: Session, statement: str, claim: Arguments, until: float) -> str | None:
