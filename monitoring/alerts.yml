@@ -13,16 +13,18 @@ groups:
           summary: "No process holds the lease {{ $labels.name }}"
           description: "Check that the processes that can lead are running and try to take the lease."
 
+      # A job that records runs needs a success. For other jobs, a grant is enough.
       - alert: LeaseJobMissed
         expr: |
           (lease_job_interval_seconds unless on (name)
-            time() - lease_acquired_timestamp_seconds < on (name) group_left () lease_job_interval_seconds)
+            time() - (lease_run_success_timestamp_seconds or lease_acquired_timestamp_seconds)
+              < on (name) group_left () lease_job_interval_seconds)
           and on () lease_activity_sessions
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "No process has taken the lease {{ $labels.name }} in the last {{ $value | humanizeDuration }}"
-          description: "Check the timer and the log of the job. If a purge deletes the row of the lease between two runs, purge later."
+          summary: "No process has done the job {{ $labels.name }} in the last {{ $value | humanizeDuration }}"
+          description: "Check leasectl runs, the timer and the log of the job. If a purge deletes the row of the lease between two runs, purge later."
 
       - alert: LeaseLost
         expr: increase(lease_lost_total[15m]) > 0

@@ -72,8 +72,23 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, name: job}
             exp_annotations:
-              summary: No process has taken the lease job in the last 1d 2h 0m 0s
-              description: Check the timer and the log of the job. If a purge deletes the row of the lease between two runs, purge later.
+              summary: No process has done the job job in the last 1d 2h 0m 0s
+              description: Check leasectl runs, the timer and the log of the job. If a purge deletes the row of the lease between two runs, purge later.
+
+  - name: a job that takes its lease but always fails is missed, and a job that succeeds is not
+    interval: 1m
+    input_series:
+      - {series: 'lease_job_interval_seconds{name="fails"}', values: '600x30'}
+      - {series: 'lease_job_interval_seconds{name="succeeds"}', values: '600x30'}
+      - {series: 'lease_acquired_timestamp_seconds{name="fails"}', values: '0+60x30'}
+      - {series: 'lease_run_success_timestamp_seconds{name="fails"}', values: '0x30'}
+      - {series: 'lease_run_success_timestamp_seconds{name="succeeds"}', values: '0+60x30'}
+      - {series: 'lease_activity_sessions{kind="acquire"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname, name) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LeaseJobMissed", name="fails"}', value: 1}
 
   - name: the holder dies, and another process takes the lease
     interval: 1m

@@ -55,3 +55,22 @@ lease_recovery:
     SELECT COALESCE(extract(epoch FROM lease_recovery_end() - clock_timestamp()), 0) AS seconds
   metrics:
     - seconds: {usage: GAUGE, description: "Time until the server grants leases again after a recovery, or 0"}
+
+# Needs version 1.2.
+lease_run:
+  query: |
+    SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN encode(convert_to(name, 'SQL_ASCII'), 'escape') ELSE name END AS name,
+           COALESCE(extract(epoch FROM max(finished_at) FILTER (WHERE state = 'succeeded')), 0) AS success_timestamp_seconds,
+           count(*) FILTER (WHERE state = 'succeeded' AND finished_at > hour_ago) AS succeeded,
+           count(*) FILTER (WHERE state = 'failed' AND finished_at > hour_ago) AS failed,
+           count(*) FILTER (WHERE state = 'lost' AND started_at > hour_ago - interval '23 h') AS lost,
+           count(*) FILTER (WHERE state = 'running') AS running
+      FROM lease_runs, (SELECT now() - interval '1 h') AS t (hour_ago)
+     GROUP BY lease_runs.name
+  metrics:
+    - name: {usage: LABEL, description: "Name of the lease"}
+    - success_timestamp_seconds: {usage: GAUGE, description: "End of the last successful run, in seconds since 1970, or 0"}
+    - succeeded: {usage: GAUGE, description: "Runs that succeeded in the last hour"}
+    - failed: {usage: GAUGE, description: "Runs that failed in the last hour"}
+    - lost: {usage: GAUGE, description: "Runs that started in the last 24 hours, and whose tenure ended first"}
+    - running: {usage: GAUGE, description: "1 during a run, else 0"}
