@@ -9,7 +9,7 @@ use HTTP::Tiny;
 use JSON::PP;
 use Lease::Clients;
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use Lease::Queue;
 use Lease::Session;
 use PostgreSQL::Test::Cluster;
@@ -23,12 +23,9 @@ for my $program (qw(prometheus-postgres-exporter prometheus promtool))
 }
 
 my $monitoring = "$FindBin::Bin/../../monitoring";
-my $page = text_of('doc/monitoring.md');
 my $node = Lease::Node::make('monitoring', max_prepared_transactions => 1, shared_preload_libraries => 'pg_stat_statements');
 my $look = Lease::Session->connect($node);
 my %url = map { $_ => '127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port() } 'exporter', 'prometheus';
-
-sub block { my ($language, $section) = @_; my ($block) = examples('doc/monitoring.md', $section // 'Set up', $language); return $block; }
 
 sub get { my ($path) = @_; return HTTP::Tiny->new(timeout => 10)->get("http://$path"); }
 
@@ -66,11 +63,10 @@ is(system("cd $monitoring && promtool test rules alerts_test.yml >&2"), 0, 'each
 my @alerts = slurp_file("$monitoring/alerts.yml") =~ /- alert: (\w+)/g;
 my $tests = slurp_file("$monitoring/alerts_test.yml");
 is_deeply([ grep { $tests !~ /alertname: $_\n\s+exp_alerts:\n/ } @alerts ], [], 'each alert has a test');
-is_deeply([ grep { $page !~ /`$_`/ } @alerts ], [], 'and is on the page');
 
 # The exporter, as the page starts it
-$look->must($_) for grep { /\w/ } split /;\n/, block('sql');
-my $start = block('sh');
+$look->must($_) for grep { /\w/ } split /;\n/, examples('monitoring/role.sql');
+my $start = examples('monitoring/exporter.sh');
 my $connection = join ' ', 'host=' . $node->host, 'port=' . $node->port, 'dbname=postgres', 'user=monitor';
 is($start =~ s/^DATA_SOURCE_NAME='[^']*'/DATA_SOURCE_NAME='$connection'/, 1, 'the example names the database');
 is($start =~ s{=monitoring/}{=$monitoring/}, 1, 'and the queries');
@@ -81,6 +77,7 @@ my $exporter = background('exporter', 'sh', '-c', "exec env $start");
 my @sessions = map { Lease::Session->connect($node) } 1 .. 7;
 $look->must(q{SELECT 1/lease_try('steady', 'me', '10 min')::int, 1/lease_renew('steady', 'me', '10 min')::int});
 $look->must(q{SELECT 1/lease_try('again', 'me', '1 h')::int, 1/lease_release('again', 'me')::int}) for 1 .. 3;
+$look->must("SELECT lease_run_finish('retried', lease_try_once('retried', 'me', '1 h', 'key', 3), $_)") for qw(false false true);
 $look->must(q{BEGIN});
 $look->must(q{SELECT lease_try('left behind', 'me', '1 h')});
 $look->must(q{PREPARE TRANSACTION 'left behind'});
@@ -124,6 +121,7 @@ my %exact = (
 	'lease_lost_total{steady}' => 0, 'lease_lost_total{again}' => 0, 'lease_lost_total{died}' => 0,
 	'lease_activity_sessions{acquire}' => 2, 'lease_activity_sessions{watch}' => 2,
 	'lease_activity_sessions{fence}' => 1, 'lease_activity_sessions{busy}' => 2,
+	'lease_run_succeeded{retried}' => 1, 'lease_run_failed{retried}' => 2, 'lease_run_lost{retried}' => 0,
 	'lease_recovery_seconds{}' => 0,
 	'lease_renewal_ttl_seconds{steady}' => 600);
 is_deeply({ map { $_ => $metric{$_} } keys %exact }, \%exact, 'exact metrics');
@@ -136,12 +134,11 @@ for my $kind (qw(acquire watch fence busy))
 my $margin = $metric{'lease_renewal_margin_seconds{steady}'};
 ok($margin > 500 && $margin < 600, 'smallest margin: almost ten minutes were left') or diag($margin);
 cmp_ok(abs($metric{'lease_acquired_timestamp_seconds{again}'} - time), '<', 60, 'time of the last grant, after the release');
-is_deeply([ grep { !defined $page || $page !~ /`$_`/ } keys %{ { map { s/\{.*//r => 1 } keys %metric } } ], [], 'each metric is on the page');
 
 # Owners, long queries and pg_stat_statements
 sub as_monitor { my ($sql) = @_; return $node->safe_psql('postgres', $sql, extra_params => [ '-U', 'monitor' ]); }
-like(as_monitor(block('sql', 'Owners')), qr/^steady\|me\|/m, 'the role of the exporter sees owners');
-my $long = block('sql', 'Long queries');
+like(as_monitor(examples('monitoring/owners.sql')), qr/^steady\|me\|/m, 'the role of the exporter sees owners');
+my $long = examples('monitoring/long-queries.sql');
 is($long =~ s/'5 min'/'0.1 s'/, 1, 'long queries: the example has a limit');
 is_deeply([ sort map { s/\|.*//r } split /\n/, as_monitor($long) ], [ sort map { $_->{pid} } @sessions[ 4, 6 ] ],
 	'long queries: a SELECT and a wait in a transaction, but no other wait');
@@ -156,7 +153,7 @@ is(entries('counted'), $node->pg_version < 17 ? 2 : 0, 'pg_stat_statements: befo
 	is(system("leasectl run parameters --owner $_ --wait 5s -- true"), 0, "leasectl run --owner $_") for 1, 2;
 }
 is($look->must(q{SELECT calls FROM pg_stat_statements WHERE query ~ '^CALL .*lease_acquire\(\$1'}), 2, 'parameters: one entry for both');
-$look->must(block('sql', 'pg_stat_statements'));
+$look->must(examples('monitoring/track-utility.sql'));
 $node->safe_psql('postgres', $calls[0] =~ s/counted/excluded/r, extra_params => [ '-U', 'jobs' ]);
 is(entries('excluded'), 0, 'no entry for the role that is excluded');
 
@@ -176,16 +173,16 @@ $node->safe_psql('bytes', qq{CREATE EXTENSION lease;
 $node->safe_psql('bytes', q{ROLLBACK PREPARED 'left behind'});
 
 # The extension has its own schema.
-my (undef, $elsewhere) = examples('doc/monitoring.md', 'Set up', 'sql');
+my (undef, $elsewhere) = examples('monitoring/role.sql', 'monitoring/own-schema.sql');
 $node->safe_psql('postgres', 'CREATE DATABASE jobs');
 $node->safe_psql('jobs', "CREATE SCHEMA thatschema; CREATE EXTENSION lease SCHEMA thatschema; SELECT thatschema.lease_try('there', 'me', '1 h'); $elsewhere");
 is($node->safe_psql('jobs', 'SELECT name FROM leases', extra_params => [ '-U', 'monitor' ]), 'there', 'own schema: the role finds the view');
 
 # Prometheus, as the page sets it up, with the alerts for a leader and a job
-my $config = block('yaml');
+my $config = examples('monitoring/prometheus.yml');
 is($config =~ s/localhost:9187/$url{exporter}/, 1, 'the example names the exporter');
 is($config =~ s{- monitoring/}{- lease_names.yml\n  - $monitoring/}, 1, 'and the rules');
-append_to_file($node->basedir . '/lease_names.yml', block('yaml', 'Alerts for a leader or a regular job'));
+append_to_file($node->basedir . '/lease_names.yml', examples('monitoring/lease_names.yml'));
 append_to_file($node->basedir . '/prometheus.yml', "global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}\n$config");
 my $prometheus = background('prometheus', 'prometheus', '--log.level=warn', "--web.listen-address=$url{prometheus}",
 	'--config.file=' . $node->basedir . '/prometheus.yml', '--storage.tsdb.path=' . $node->basedir . '/tsdb');

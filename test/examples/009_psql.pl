@@ -6,7 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(sleep);
@@ -16,7 +16,7 @@ my $dir = $node->basedir;
 
 sub sql { return $node->safe_psql('postgres', @_) }
 
-my ($script) = examples('doc/recipes.md', 'From psql', 'sql');
+my ($script) = examples('psql/exclusive.sql');
 like($script, qr/\\gset\n\\if :got\n/, 'the page shows a psql script');
 append_to_file("$dir/nightly.sql", $script);
 # This job runs until all other machines have been refused.

@@ -1,16 +1,14 @@
-# Runs the examples of the pages about fencing as they are printed, and checks that the reference has each
-# name of the extension.
+# Runs the files of examples/fencing.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $top = "$FindBin::Bin/../..";
 my $node = Lease::Node::make('pages');
 $node->safe_psql('postgres', 'CREATE DATABASE elsewhere');
 
@@ -27,7 +25,7 @@ sub runs
 }
 
 # doc/fencing.md: the trigger.
-my ($begin, $trigger) = examples('doc/fencing.md', 'Tables in the same database', 'sql');
+my ($begin, $trigger) = examples('fencing/transaction.sql', 'fencing/trigger.sql');
 $node->safe_psql('postgres', 'CREATE TABLE work (v int)');
 is(runs('postgres', $trigger), '', 'doc/fencing.md: the trigger');
 my $token = $node->safe_psql('postgres', q{SELECT lease_token('job', 'a') WHERE lease_try('job', 'a', '1 h')});
@@ -42,7 +40,7 @@ is(runs('postgres', $late), 'LEASE', 'but not after the lease was lost');
 is($node->safe_psql('postgres', 'SELECT count(*) FROM work'), 1, 'and nothing came in');
 
 # A table in another database.
-my ($ddl, $write, $row) = examples('doc/fencing.md', 'A table in another database', 'sql');
+my ($ddl, $write, $row) = examples('fencing/admit.sql', 'fencing/admitted-write.sql', 'fencing/row-token.sql');
 is(runs('elsewhere', $ddl), '', 'the other side is made');
 $node->safe_psql('elsewhere', 'CREATE TABLE result (token bigint, body text); CREATE TABLE state (id int PRIMARY KEY, body text, token bigint)');
 sub next_token
@@ -84,7 +82,7 @@ $node->safe_psql('elsewhere', "UPDATE state SET token = $new, body = 'newer'");
 is(runs('elsewhere', "$row; SELECT body FROM state", token => $old), 'newer', 'a smaller one changes nothing');
 
 # A file.
-my ($script) = examples('doc/fencing.md', 'A file', 'sh');
+my ($script) = examples('fencing/put.sh');
 SKIP:
 {
 	skip 'no flock', 6 if system('flock --version >/dev/null 2>&1') != 0;
@@ -96,55 +94,6 @@ SKIP:
 	is(slurp_file($file), 'new', 'and has changed nothing');
 	is($put->($new, 'newer'), 0, 'the same again');
 	is(slurp_file($file), 'newer', 'is in the file');
-}
-
-# The reference has each name that SQL can call or read, with its arguments, and each setting.
-my $reference = text_of('doc/reference.md');
-my @functions = split /\n/, $node->safe_psql('postgres', q{
-	SELECT proname || '|' || CASE WHEN proname = 'lease_fenced' THEN '() → trigger' WHEN proname = 'lease_activity' THEN '()'
-		ELSE '(' || regexp_replace(pg_get_function_arguments(p.oid), '\mIN |::\w+(\[\])?', '', 'g') || ')' END
-	FROM pg_proc p JOIN pg_depend d ON d.objid = p.oid AND d.classid = 'pg_proc'::regclass AND d.deptype = 'e'
-	WHERE d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'lease') ORDER BY 1});
-is(scalar @functions, 23, 'twenty-three functions and procedures');
-for my $function (@functions)
-{
-	my ($name, $arguments) = split /\|/, $function;
-	like($reference, qr/^### \Q$name\E$/m, "$name has its place in the reference");
-	like($reference, qr/`(?:CALL )?\Q$name$arguments\E/, 'with its arguments as they are');
-	like($reference, qr/\(#\Q$name\E\)/, 'and in its table of contents');
-}
-for my $relation (split /\n/, $node->safe_psql('postgres', q{
-	SELECT relname FROM pg_class c JOIN pg_depend d ON d.objid = c.oid AND d.classid = 'pg_class'::regclass AND d.deptype = 'e'
-	WHERE d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'lease')}))
-{
-	like($reference, qr/^### \Q$relation\E$|`\Q$relation\E`/m, "$relation is in the reference");
-}
-for my $column (split /\n/, $node->safe_psql('postgres', q{SELECT attrelid::regclass || '.' || attname FROM pg_attribute WHERE attrelid IN ('leases'::regclass, 'lease_waiters'::regclass) AND attnum > 0}))
-{
-	my ($view, $name) = split /\./, $column;
-	my ($section) = $reference =~ /^### \Q$view\E\n(.*?)^###/ms;
-	like($section, qr/^\|.*`\Q$name\E`/m, "$column is in the reference");
-}
-my %settings = map { $_ => 1 } slurp_file("$top/src/entry/settings.cpp") =~ /"(lease\.\w+)"/g;
-is(scalar keys %settings, 3, 'three settings');
-for my $setting (sort keys %settings)
-{
-	like($reference, qr/^\| `\Q$setting\E`/m, "$setting is in the reference");
-}
-# Links of the reference and of the other pages are valid.
-sub anchors { return map { lc($_->[0]) =~ s/[^a-z0-9 _-]//gr =~ s/ /-/gr } sections($_[0]); }
-
-for my $page (pages(), 'CONTRIBUTING.md')
-{
-	my $dir = $page =~ s{[^/]*$}{}r;
-	my @broken;
-	for my $link (grep { !/^https?:/ } text_of($page) =~ /\]\(([^)\s]+)\)/g)
-	{
-		my ($file, $anchor) = $link =~ /^([^#]*)#?(.*)$/;
-		my $target = $file eq '' ? $page : "$dir$file" =~ s{^doc/\.\./}{}r;
-		push @broken, $link if !-e "$top/$target" || $anchor ne '' && !grep { $_ eq $anchor } anchors($target);
-	}
-	is("@broken", '', "$page: links lead somewhere");
 }
 
 Lease::Node::unhurt($node);

@@ -6,7 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Keeper;
-use Lease::Pages;
+use Lease::Examples;
 use Lease::Queue qw(acquire queued);
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -16,7 +16,7 @@ my $look = Lease::Session->connect($node);
 my $log = new_log($node);
 my $file = $node->basedir . '/maintenance.sql';
 
-my ($script) = examples('doc/attached.md', 'Maintenance script', 'sql');
+my ($script) = examples('psql/maintenance.sql');
 like($script, qr/lease_acquire.*lease_attach/s, 'the page shows a maintenance script');
 is($script =~ s/'30 s'/'1 s'/, 1, 'with a ttl, which is short here');
 append_to_file($file, $script);

@@ -5,7 +5,7 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use Lease::Queue;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
@@ -18,8 +18,6 @@ mkdir $dir or die $!;
 
 local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
 delete @ENV{qw(PGUSER PGAPPNAME)};
-
-sub recipe { my ($title, $language) = @_; return examples('doc/recipes.md', $title, $language); }
 
 # Creates a file for the recipes. It is executable if it begins like a program.
 sub file
@@ -73,8 +71,7 @@ sub until_true
 
 # A migration. One node builds the index while the others wait, although an earlier run has left a part of it.
 {
-	my $title = 'Migration by one node';
-	my ($every_node, $migrate) = recipe($title, 'sh');
+	my ($every_node, $migrate) = examples('migration/start.sh', 'migration/migrate');
 	file('migrate', $migrate);
 	$look->must($_) for 'CREATE TABLE events (at timestamptz NOT NULL, what text)', 'CREATE INDEX events_at ON events (at)',
 	  q{UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'events_at'::regclass};
@@ -106,7 +103,7 @@ sub until_true
 	is($look->must(q{SELECT indisvalid FROM pg_index WHERE indrelid = 'events'::regclass}), 't', 'and it is valid');
 
 	my $program = Lease::Session->connect($node);
-	my ($acquire, $attach) = split /\n/, (recipe($title, 'sql'))[0];
+	my ($acquire, $attach) = split /\n/, (examples('migration/attach.sql'))[0];
 	like($program->must($acquire), qr/^\d+$/, 'from a program: the lease');
 	is($program->must($attach), 't', 'bound to its connection');
 	$program->quit;
@@ -115,8 +112,7 @@ sub until_true
 
 # A leader, its successor, and a follower.
 {
-	my $title = 'Leader election';
-	my ($leader, $follower) = recipe($title, 'sh');
+	my ($leader, $follower) = examples('leader/leader.sh', 'leader/follow.sh');
 	file('lead', "#!/bin/sh\nhostname >>led\necho held \$LEASE_OWNER >>owners\nexec sleep 1000\n");
 	file('follow', "#!/bin/sh\necho \"\$1 \$2\" >>followed\n");
 	file('leader.sh', $leader);
@@ -133,7 +129,7 @@ sub until_true
 	  or diag(join "\n", lines('followed'));
 	queued($look, 1);
 	is(join(' ', lines('led')), 'node-a node-b', 'once, though it runs there twice');
-	my ($watch, $owner) = split /\n/, (recipe($title, 'sql'))[0];
+	my ($watch, $owner) = split /\n/, (examples('leader/watch.sql'))[0];
 	is($look->must($watch), $look->must(q{SELECT token FROM leases WHERE name = 'leader'}), 'so does a program');
 	is('held ' . $look->must($owner), (lines('owners'))[1], 'with the name');
 	end('node-b');
@@ -144,7 +140,7 @@ sub until_true
 
 # A follower finds the address of the leader as soon as it sees the leader. Then a new version takes over.
 {
-	my ($lead, $follow) = recipe('Address of the leader', 'sql');
+	my ($lead, $follow) = examples('leader/announce.sql', 'leader/address.sql');
 	my ($watch, $address) = $follow =~ /^([A-Z].*)$/mg;
 	my ($old, $new, $follower) = map { Lease::Session->connect($node) } 1 .. 3;
 	waiting($look, $follower, $watch);
@@ -153,9 +149,9 @@ sub until_true
 	is($follower->must($address), '10.0.0.7:8080', 'address of the leader: a follower sees it');
 	waiting($look, $follower, $watch =~ s/NULL/$token/r);
 
-	my ($wait) = text_of('doc/recipes.md') =~ /`(CALL lease_acquire\('leader', 'node-b'[^`]*)`/;
+	my $wait = q{CALL lease_acquire('leader', 'node-b', '10 s')};
 	waiting($look, $new, $wait);
-	is($old->must((recipe('Rolling deployment', 'sql'))[0]), 't', 'rolling deployment: the old version hands over');
+	is($old->must((examples('leader/hand-over.sql'))[0]), 't', 'rolling deployment: the old version hands over');
 	my $next = $new->got(10);
 	cmp_ok($next, '>', $token, 'the new version leads');
 	# The follower may see the moment between the two tenures. Its loop then waits for the next holder.
@@ -167,7 +163,7 @@ sub until_true
 
 # Worker slots. The imports run until the test has seen all of them.
 {
-	my ($script) = recipe('Worker slots', 'sql');
+	my ($script) = examples('psql/import.sql');
 	file('import.sql', $script);
 	file('import_one.sql', "INSERT INTO imports VALUES (:'slot');\nSELECT pg_advisory_lock_shared(1);\n");
 	$look->must('CREATE TABLE imports (slot text)');
@@ -188,7 +184,7 @@ sub until_true
 
 # Once a minute.
 {
-	my ($script) = recipe('A job every minute', 'sql');
+	my ($script) = examples('psql/tick.sql');
 	file('tick.sql', $script);
 	$look->must('CREATE TABLE ticks (at timestamptz DEFAULT clock_timestamp())');
 	my ($command) = $script =~ /run as: (.*)/;
@@ -200,8 +196,8 @@ sub until_true
 
 # A batch job.
 {
-	my ($tables) = recipe('Batch job with fenced writes', 'sql');
-	my ($program, $run) = recipe('Batch job with fenced writes', 'sh');
+	my ($tables) = examples('batch/tables.sql');
+	my ($program, $run) = examples('batch/send-invoices', 'batch/start.sh');
 	file('send-invoices', $program);
 	$look->must($_) for grep { /\w/ } split /;\n/, $tables;
 	my $unsent = 'SELECT count(*) FILTER (WHERE sent IS NULL), count(DISTINCT sent) > 2000 FROM invoice';
@@ -220,7 +216,7 @@ sub until_true
 
 # Maintenance.
 {
-	my ($lines) = recipe('Maintenance commands', 'sh');
+	my ($lines) = examples('psql/maintenance.sh');
 	my $good = start('node-a', $lines);
 	is(status($good), 0, 'maintenance: done');
 	like($good->{out}, qr/REINDEX/, 'to the end');

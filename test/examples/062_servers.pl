@@ -5,7 +5,7 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -18,7 +18,7 @@ for my $name (sort keys %node)
 $ENV{PGSERVICEFILE} = $services;
 delete @ENV{qw(PGHOST PGPORT PGDATABASE)};
 
-my ($recipe) = examples('doc/recipes.md', 'Over several servers', 'sh');
+my ($recipe) = examples('operations/several-servers.sh');
 my ($hash, $run) = $recipe =~ /^(.*^}\n)(.*)$/ms or die 'the recipe is a function and a line that calls it';
 my @names = map { "job $_" } 1 .. 60;
 

@@ -5,7 +5,7 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use PostgreSQL::Test::Utils;
 use Sys::Hostname;
 use Test::More;
@@ -25,7 +25,7 @@ sub shell
 }
 
 # The address on the page belongs to this server, which only this machine can reach.
-my ($server) = examples('doc/recipes.md', 'The database server', 'sh');
+my ($server) = examples('nightly/server.sh');
 ok($server =~ s/^sudo systemctl restart postgresql\n\z//m, 'the server restarts at the end');
 is($server =~ s/'\*'/'127.0.0.1'/, 1, 'and listens');
 is($server =~ s{/etc/postgresql/15/main/pg_hba.conf}{$rules}, 1, 'to those that pg_hba.conf names');
@@ -34,7 +34,7 @@ my ($status, undef, $err) = shell($server, "secret\nsecret\n", PGHOST => $node->
 is($status, 0, 'the commands for the server succeed') or diag($err);
 $node->restart;
 
-my ($machine) = examples('doc/recipes.md', 'The five machines', 'sh');
+my ($machine) = examples('nightly/machine.sh');
 $machine =~ s/db\.example\.org:5432/127.0.0.1:${\$node->port}/;
 $machine =~ s/PASSWORD/secret/;
 $machine =~ s/PGHOST=db\.example\.org/PGHOST=127.0.0.1/;

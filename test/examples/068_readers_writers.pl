@@ -6,7 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use Lease::Queue;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -21,7 +21,7 @@ my $lock = 'SELECT 1 / pg_try_advisory_lock%s(1)::int, pg_sleep(0.02), pg_adviso
 {
 	my $dir = $node->basedir . '/here';
 	mkdir $dir or die $!;
-	my ($reader, $writer) = examples('doc/recipes.md', 'Readers and writers', 'sql');
+	my ($reader, $writer) = examples('psql/reader.sql', 'psql/writer.sql');
 	my %file = (
 		'reader.sql' => $reader, 'read.sql' => sprintf("$lock \\g /dev/null\nINSERT INTO done VALUES ('read');\n", '_shared'),
 		'writer.sql' => $writer, 'write.sql' => sprintf("$lock \\g /dev/null\nINSERT INTO done VALUES ('written');\n", ''));

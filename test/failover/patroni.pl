@@ -11,7 +11,7 @@ use Lease::Network;    # comes first: the machines have this test's own network
 use Lease::Ctl;
 use Lease::Judge;
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time sleep);
@@ -118,7 +118,7 @@ my $primary = settle('');
 ask('CREATE EXTENSION lease');
 
 # The settings of the page, but with a shorter time, which passes between two faults.
-my ($settings) = examples('doc/failover.md', 'Patroni', 'yaml');
+my ($settings) = examples('failover/patroni.yml');
 $settings =~ s/90s/15s/ or die 'the example has another time';
 patronictl('edit-config', '--apply', machine_file('node1', 'settings.yml', $settings), '--force');
 

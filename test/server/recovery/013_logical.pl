@@ -7,7 +7,7 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Keeper;
-use Lease::Pages;
+use Lease::Examples;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -17,8 +17,8 @@ $bare->init(extra => [ '--encoding=UTF8', '--locale=C' ]);
 $bare->append_conf('postgresql.conf', "wal_retrieve_retry_interval = '100ms'");
 $bare->start;
 
-my ($set_forward) = examples('doc/failover.md', 'Advance the sequence', 'sql');
-my ($publish_unbound) = examples('doc/failover.md', 'Logical replication', 'sql');
+my ($set_forward) = examples('failover/advance.sql');
+my ($publish_unbound) = examples('failover/publication.sql');
 
 sub granted
 {

@@ -7,7 +7,7 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
-use Lease::Pages;
+use Lease::Examples;
 use Lease::Session;
 use PostgreSQL::Test::RecursiveCopy;
 use PostgreSQL::Test::Utils;
@@ -15,9 +15,9 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $grace = 3;
-my ($on_setting) = examples('doc/failover.md', 'Recovery period', 'ini');
+my ($on_setting) = examples('failover/postgresql.conf');
 is($on_setting =~ s/'30 s'/'$grace s'/, 1, 'the example turns the setting on');
-my ($forgotten) = examples('doc/failover.md', 'Advance the sequence', 'sql');
+my ($forgotten) = examples('failover/advance.sql');
 my $primary = Lease::Node::make('primary', streaming => 1, wal_retrieve_retry_interval => '100ms');
 
 sub token_of

@@ -6,6 +6,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
+use Lease::Examples;
 use Lease::Node;
 use Lease::Queue qw(eventually);
 use Lease::Session;
@@ -37,8 +38,8 @@ is($owner->query('REVOKE EXECUTE ON FUNCTION lease_try(text, text, interval) FRO
 	't', 'nor are the rights of others: his REVOKE does nothing');
 
 # The privileges that a superuser can grant.
-my ($grants) = slurp_file("$FindBin::Bin/../../../doc/permissions.md") =~ /^```sql\n(GRANT .*?dist_lock.*?)^```/ms;
-ok($grants, 'doc/permissions.md shows what to give him') or BAIL_OUT('no grants');
+my $grants = examples('setup/database-owner.sql');
+ok($grants, 'an example shows what to give him') or BAIL_OUT('no grants');
 $admin->must($grants =~ s/\bapp_owner\b/regress_lease_owner/gr);
 my $user = as('user');
 is($user->query(q{SELECT lease_try('stuck', 'b', '1 h'), lease_try('kept', 'b', '1 h')}), 't|t', 'a user holds leases');

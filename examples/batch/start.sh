@@ -1,0 +1,1 @@
+leasectl run invoices --ttl 1min -- ./send-invoices

@@ -1,0 +1,39 @@
+import java.lang.management.ManagementFactory;
+import java.sql.*;
+
+class SendInvoices {
+    static Connection lease; // only for the lease
+    static volatile long stopAt;
+
+    static boolean call(String function) throws SQLException {
+        try (PreparedStatement statement = lease.prepareStatement("SELECT " + function)) {
+            statement.setString(1, ManagementFactory.getRuntimeMXBean().getName()); // the owner: process ID and host
+            ResultSet row = statement.executeQuery();
+            return row.next() && row.getBoolean(1);
+        }
+    }
+
+    static void renew() {
+        try {
+            while (true) {
+                Thread.sleep(10_000);
+                long sent = System.nanoTime();
+                stopAt = call("lease_renew('invoices', ?, '30 s')") ? sent + 25_000_000_000L : sent;
+            }
+        } catch (SQLException | InterruptedException error) {
+            System.err.println(error.getMessage()); // the job stops at stopAt
+        }
+    }
+
+    public static void main(String[] args) throws Exception {
+        lease = DriverManager.getConnection(args[0]);
+        stopAt = System.nanoTime() + 25_000_000_000L;
+        if (!call("lease_try('invoices', ?, '30 s')")) return; // another process does the job
+        Thread renewals = new Thread(SendInvoices::renew);
+        renewals.setDaemon(true);
+        renewals.start();
+        while (Invoices.sendNext())
+            if (System.nanoTime() - stopAt > 0) throw new IllegalStateException("the lease is lost");
+        if (!call("lease_release('invoices', ?)")) throw new IllegalStateException("the lease was lost before the end");
+    }
+}

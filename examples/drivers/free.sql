@@ -1,0 +1,2 @@
+SELECT lease_release_all(owner) FROM leases WHERE state = 'held';
+SELECT lease_reopen(name) FROM leases WHERE state = 'cooling';

@@ -1,0 +1,1 @@
+sudo -u postgres psql -d template1 -c 'CREATE EXTENSION lease'

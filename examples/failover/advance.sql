@@ -1,0 +1,1 @@
+ALTER SEQUENCE dist_lock_recovery RESTART;

@@ -1,0 +1,3 @@
+postgresql:
+  parameters:
+    lease.recovery_grace: 90s

@@ -1,0 +1,4 @@
+BEGIN;
+SELECT admit('job', :token);
+INSERT INTO result VALUES (:token, 'what the job found');
+COMMIT;

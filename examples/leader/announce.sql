@@ -1,0 +1,5 @@
+-- Each node that can lead
+BEGIN;
+CALL lease_acquire('leader', 'node-a', '10 s');
+SELECT lease_set_note('leader', 'node-a', '10.0.0.7:8080');
+COMMIT;

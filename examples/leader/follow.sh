@@ -1,0 +1,1 @@
+leasectl watch leader --exec './follow "$LEASE_STATE" "$LEASE_OWNER"'

@@ -1,0 +1,14 @@
+-- SELECT pg_try_advisory_lock(42)
+SELECT lease_try('report', 'node-a', '30 s');
+-- SELECT pg_advisory_lock(42)
+CALL lease_acquire('report', 'node-a', '30 s');
+-- the same after SET lock_timeout = '10 s'
+CALL lease_acquire('report', 'node-a', '30 s', '10 s');
+-- The lock ends with the session.
+SELECT lease_attach('report', 'node-a');
+-- SELECT pg_advisory_unlock(42)
+SELECT lease_release('report', 'node-a');
+-- SELECT * FROM pg_locks WHERE locktype = 'advisory', for the holders
+SELECT name, owner, state, waiters FROM leases;
+-- the same, for the waiting sessions
+SELECT * FROM lease_waiters;

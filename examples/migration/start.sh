@@ -1,0 +1,2 @@
+# On every node, before it serves
+leasectl run migrations --ttl 30s --wait 10min -- ./migrate

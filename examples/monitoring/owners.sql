@@ -1,0 +1,1 @@
+SELECT name, owner, acquired_at, expiry FROM leases WHERE state = 'held' ORDER BY name;

@@ -1,0 +1,2 @@
+CREATE ROLE monitor LOGIN;
+GRANT pg_monitor TO monitor;

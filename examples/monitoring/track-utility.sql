@@ -1,0 +1,1 @@
+ALTER ROLE jobs SET pg_stat_statements.track_utility = off;

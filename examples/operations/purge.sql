@@ -1,0 +1,1 @@
+CALL lease_purge_batches('30 days');

@@ -1,0 +1,12 @@
+-- maintenance.sql, run as: psql -X -v owner="$(hostname):$$" -f maintenance.sql
+\set ON_ERROR_STOP on
+CALL lease_acquire('maintenance', :'owner', '30 s', '1 h') \gset
+\if :{?token}
+    SELECT lease_attach('maintenance', :'owner') AS attached \gset
+    \if :attached
+        VACUUM (ANALYZE) events;
+        REINDEX TABLE CONCURRENTLY events;
+    \endif
+\else
+    \echo 'another node held the lease for an hour'
+\endif

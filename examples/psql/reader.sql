@@ -1,0 +1,11 @@
+-- reader.sql, run as: psql -X -v owner="$(hostname):$$" -f reader.sql
+\set ON_ERROR_STOP on
+SELECT array_agg('files-' || i) AS slots FROM generate_series(1, 50) AS i \gset
+SELECT CASE WHEN NOT EXISTS (SELECT FROM leases WHERE name = 'files-writer' AND state = 'held')
+            THEN lease_try_any(:'slots', :'owner', '10 min') END AS slot \gset
+\if :{?slot}
+    \ir read.sql
+    SELECT lease_release(:'slot', :'owner');
+\else
+    \echo 'a writer needs the files, or all slots are taken'
+\endif

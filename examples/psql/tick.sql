@@ -1,0 +1,7 @@
+-- tick.sql, run as: psql -X -v owner="$(hostname):$$" -f tick.sql
+\set ON_ERROR_STOP on
+SELECT lease_try('tick', :'owner', '30 s') AS got \gset
+\if :got
+    INSERT INTO ticks DEFAULT VALUES;
+    SELECT lease_release('tick', :'owner', keep => '55 s');
+\endif

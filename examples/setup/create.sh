@@ -1,0 +1,1 @@
+sudo -u postgres psql -d jobs -c 'CREATE EXTENSION lease'

@@ -1,0 +1,3 @@
+CREATE ROLE operators;
+GRANT EXECUTE ON FUNCTION lease_break(text), lease_purge(interval) TO operators;
+GRANT EXECUTE ON PROCEDURE lease_purge_batches(interval, bigint) TO operators;

@@ -1,0 +1,85 @@
+# The only test that reads the pages: they quote their files truly, their links work, and they name all objects.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use File::Basename;
+use Lease::Examples;
+use Lease::Node;
+use Test::More;
+
+chdir "$FindBin::Bin/../.." or die "chdir: $!";
+my @pages = glob '*.md {doc,clients,bench}/{,*/}*.md {test,examples}/*.md';
+
+sub prose { my ($page) = @_; return text_of($page) =~ s/^ *```.*?^ *```$//gmsr }
+sub anchors { my ($page) = @_; return map { lc =~ s/[^a-z0-9 _-]//gr =~ s/ /-/gr } prose($page) =~ /^#+ (.*)$/mg }
+sub unindented { my ($text) = @_; return "\n$text" =~ s/^[ \t]+//gmr }
+
+for my $page (@pages)
+{
+	my ($text, @wrong, @broken) = text_of($page);
+	while ($text =~ /^(?: *<!-- (\S+) -->\n)? *```(\w+)\n(.*?)^ *```$/msg)
+	{
+		my ($file, $language, $block) = ($1, $2, $3);
+		if ($file) { push @wrong, $file if !-e $file || index(unindented(text_of($file)), unindented($block)) < 0 }
+		elsif ($language ne 'text' && $page =~ m{^(README|doc/[^/]+$)}) { push @wrong, $block }
+	}
+	is("@wrong", '', "$page: each example is a true quote of a file");
+	for my $link (grep { !/^https?:/ } prose($page) =~ /\]\(([^)\s]+)\)/g)
+	{
+		my ($file, $anchor) = $link =~ /^([^#]*)#?(.*)$/;
+		my $target = $file eq '' ? $page : dirname($page) . "/$file";
+		push @broken, $link if !-e $target || $anchor ne '' && !grep { $_ eq $anchor } anchors($target);
+	}
+	is("@broken", '', "$page: links lead somewhere");
+}
+
+my $manual = join '', map { text_of($_) } glob 'doc/*.md';
+my @names = text_of('monitoring/alerts.yml') =~ /- alert: (\w+)/g;
+for my $query (split /^(?=\w+:$)/m, text_of('monitoring/queries.yml'))
+{
+	my ($prefix) = $query =~ /\A(\w+):/;
+	push @names, map { "${prefix}_$_" } $query =~ /- (\w+): \{usage: (?:GAUGE|COUNTER)/g;
+}
+is_deeply([ grep { $manual !~ /`$_`/ } @names ], [], 'the manual names each alert and metric');
+my @programs = grep { !/\.(pl|mod|sum)$/ } glob 'test/drivers/*.* test/drivers/*/*.go';
+is_deeply([ grep { $manual !~ m{\]\(\.\./\Q$_\E\)} } @programs ], [], 'the manual links to the program of each driver');
+
+my $node = Lease::Node::make('manual');
+# The reference has each name that SQL can call or read, with its arguments, and each setting.
+my $reference = text_of('doc/reference.md');
+my @functions = split /\n/, $node->safe_psql('postgres', q{
+	SELECT proname || '|' || CASE WHEN proname = 'lease_fenced' THEN '() → trigger' WHEN proname = 'lease_activity' THEN '()'
+		ELSE '(' || regexp_replace(pg_get_function_arguments(p.oid), '\mIN |::\w+(\[\])?', '', 'g') || ')' END
+	FROM pg_proc p JOIN pg_depend d ON d.objid = p.oid AND d.classid = 'pg_proc'::regclass AND d.deptype = 'e'
+	WHERE d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'lease') AND proname ~ '^lease_' ORDER BY 1});
+is(scalar @functions, 32, 'the extension has 32 public functions and procedures');
+for my $function (@functions)
+{
+	my ($name, $arguments) = split /\|/, $function;
+	like($reference, qr/^### \Q$name\E$/m, "$name has its place in the reference");
+	like($reference, qr/`(?:CALL )?\Q$name$arguments\E/, 'with its arguments as they are');
+	like($reference, qr/\(#\Q$name\E\)/, 'and in its table of contents');
+}
+for my $relation (split /\n/, $node->safe_psql('postgres', q{
+	SELECT relname FROM pg_class c JOIN pg_depend d ON d.objid = c.oid AND d.classid = 'pg_class'::regclass AND d.deptype = 'e'
+	WHERE d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'lease')}))
+{
+	like($reference, qr/^### \Q$relation\E$|`\Q$relation\E`/m, "$relation is in the reference");
+}
+for my $column (split /\n/, $node->safe_psql('postgres', q{SELECT attrelid::regclass || '.' || attname FROM pg_attribute WHERE attrelid IN ('leases'::regclass, 'lease_waiters'::regclass, 'lease_runs'::regclass) AND attnum > 0}))
+{
+	my ($view, $name) = split /\./, $column;
+	my ($section) = $reference =~ /^### \Q$view\E\n(.*?)^###/ms;
+	like($section, qr/^\|.*`\Q$name\E`/m, "$column is in the reference");
+}
+my %settings = map { $_ => 1 } text_of('src/entry/settings.cpp') =~ /"(lease\.\w+)"/g;
+is(scalar keys %settings, 3, 'three settings');
+for my $setting (sort keys %settings)
+{
+	like($reference, qr/^\| `\Q$setting\E`/m, "$setting is in the reference");
+}
+
+$node->stop;
+done_testing();
