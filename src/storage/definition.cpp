@@ -2,6 +2,10 @@
 
 #include "storage/columns.hpp"
 
+extern "C" {
+#include "catalog/pg_namespace_d.h"
+}
+
 namespace lease {
 
 namespace {
@@ -39,6 +43,21 @@ bool is_session_index(Relation heap, Relation index) {
     const NullTest *test = linitial_node(NullTest, predicate);
     return test->nulltesttype == IS_NOT_NULL && IsA(test->arg, Var) &&
            castNode(Var, test->arg)->varattno == col_session_pid + 1;
+}
+
+// Returns true if a catalog of Citus has a row whose first column passes the comparison.
+bool citus_has(const char *catalog, RegProcedure comparison, Datum value) {
+    const Oid id = get_relname_relid(catalog, PG_CATALOG_NAMESPACE);
+    if (!OidIsValid(id))
+        return false;
+    ScanKeyData key;
+    ScanKeyInit(&key, 1, InvalidStrategy, comparison, value);
+    const Relation rows = table_open(id, AccessShareLock);
+    const SysScanDesc scan = systable_beginscan(rows, InvalidOid, false, SnapshotSelf, 1, &key);
+    const bool found = HeapTupleIsValid(systable_getnext(scan));
+    systable_endscan(scan);
+    table_close(rows, AccessShareLock);
+    return found;
 }
 
 } // namespace
@@ -79,6 +98,17 @@ void check_columns(Relation heap) {
             refuse_definition(
                 psprintf("Column \"%s\" was renamed or dropped, or has another type.", shape.name));
     }
+}
+
+void check_citus(Relation heap) {
+    if (citus_has(citus_group_catalog, F_INT4NE, Int32GetDatum(0)))
+        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                        errmsg("cannot use leases on a Citus worker"),
+                        errhint("Connect to the coordinator, and call the function in a statement "
+                                "without distributed tables.")));
+    if (citus_has("pg_dist_partition", F_OIDEQ, ObjectIdGetDatum(RelationGetRelid(heap))))
+        refuse_definition(
+            "Citus manages the table. To repair this, drop the extension and create it again.");
 }
 
 void check_sequence(Oid sequence) {

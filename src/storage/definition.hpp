@@ -18,6 +18,13 @@ void check_version(Oid function);
 // Checks the kind of the table and its columns.
 void check_columns(Relation heap);
 
+// Checks that the server is not a worker of Citus, and that Citus does not manage the table. Each
+// node has its own dist_lock, and would grant the same leases.
+void check_citus(Relation heap);
+
+// The table in pg_catalog that Citus changes when a server becomes a worker.
+constexpr const char *citus_group_catalog = "pg_dist_local_group";
+
 // Checks the sequence of the tokens. Tokens increase across sessions only if each session draws the
 // next value.
 void check_sequence(Oid sequence);

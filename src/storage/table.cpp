@@ -4,6 +4,10 @@
 #include "storage/definition.hpp"
 #include "storage/tid_cache.hpp"
 
+extern "C" {
+#include "catalog/pg_namespace_d.h"
+}
+
 namespace lease {
 
 namespace {
@@ -22,6 +26,7 @@ struct KnownTable {
     Oid grace_register;
     Oid recovery_register;
     Oid notes;
+    Oid citus_group;
 };
 
 KnownTable known;
@@ -40,7 +45,7 @@ FunctionSchema schema_cache[schema_cache_size];
 void on_relation_change(Datum, Oid relation) {
     if (relation == InvalidOid || relation == known.relation || relation == known.token_sequence ||
         relation == known.grace_register || relation == known.recovery_register ||
-        relation == known.notes)
+        relation == known.notes || relation == known.citus_group)
         known.valid = false;
 }
 
@@ -91,6 +96,7 @@ void find_relations(Oid schema, Oid function) {
     find_newer_relation("dist_lock_grace", schema, function, &known.grace_register);
     find_newer_relation("dist_lock_recovery", schema, function, &known.recovery_register);
     find_newer_relation("dist_lock_note", schema, function, &known.notes);
+    known.citus_group = get_relname_relid(citus_group_catalog, PG_CATALOG_NAMESPACE);
 }
 
 bool has_expected_name(Relation heap, Oid schema) {
@@ -121,6 +127,7 @@ Relation open_found(Oid schema, Oid function, LOCKMODE lock) {
         unlock_table(known.relation, lock);
         return nullptr;
     }
+    check_citus(heap);
     check_columns(heap);
     check_sequence(known.token_sequence);
     check_registers(known.grace_register, known.recovery_register);
