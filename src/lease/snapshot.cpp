@@ -3,6 +3,10 @@
 #include "lease/caller.hpp"
 #include "locks/gate.hpp"
 
+extern "C" {
+#include "utils/hsearch.h"
+}
+
 namespace lease {
 
 namespace {
@@ -14,31 +18,43 @@ enum class Hidden : std::uint8_t {
     work,      // the last tenure ended after the snapshot was taken
 };
 
-struct OwnGrant {
-    OwnGrant *next;
+struct GrantKey {
     LOCKTAG gate; // identifies the lease
     std::int64_t token;
+};
+static_assert(sizeof(GrantKey) == sizeof(LOCKTAG) + sizeof(std::int64_t), "hashed as bytes");
+
+struct OwnGrant {
+    GrantKey key;
     Hidden hidden;
 };
 
 // The grants of one transaction, in its memory context.
 struct OwnGrants {
     LocalTransactionId transaction;
-    OwnGrant *newest;
+    HTAB *by_key;
 };
 
 OwnGrants own_grants;
 
-OwnGrant *newest_grant() {
-    return own_grants.transaction == server::local_transaction_id() ? own_grants.newest : nullptr;
+const OwnGrant *own_grant_of(std::string_view name, std::int64_t token) {
+    if (own_grants.transaction != server::local_transaction_id())
+        return nullptr;
+    const GrantKey key{gate_tag(name), token};
+    return (const OwnGrant *)hash_search(own_grants.by_key, &key, HASH_FIND, nullptr);
 }
 
-const OwnGrant *own_grant_of(std::string_view name, std::int64_t token) {
-    const LOCKTAG gate = gate_tag(name);
-    for (const OwnGrant *grant = newest_grant(); grant != nullptr; grant = grant->next)
-        if (grant->token == token && is_same_lease(grant->gate, gate))
-            return grant;
-    return nullptr;
+void add_own_grant(const OwnGrant &grant) {
+    if (own_grants.transaction != server::local_transaction_id()) {
+        HASHCTL shape = {};
+        shape.keysize = sizeof(GrantKey);
+        shape.entrysize = sizeof(OwnGrant);
+        shape.hcxt = TopTransactionContext;
+        HTAB *by_key =
+            hash_create("grants of leases", 16, &shape, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+        own_grants = {server::local_transaction_id(), by_key};
+    }
+    *(OwnGrant *)hash_search(own_grants.by_key, &grant.key, HASH_ENTER, nullptr) = grant;
 }
 
 // Returns true if no transaction has ended since this transaction took its snapshot.
@@ -91,9 +107,7 @@ void note_own_grant(const LeaseTuple &lease, std::int64_t token) {
     const Row *before = lease.row_or_null();
     const OwnGrant *last = before != nullptr ? own_grant_of(lease.name, before->token) : nullptr;
     const Hidden hidden = last != nullptr ? last->hidden : hidden_before_grant(lease);
-    auto *grant = (OwnGrant *)MemoryContextAlloc(TopTransactionContext, sizeof(OwnGrant));
-    *grant = {newest_grant(), gate_tag(lease.name), token, hidden};
-    own_grants = {server::local_transaction_id(), grant};
+    add_own_grant({{gate_tag(lease.name), token}, hidden});
 }
 
 void warn_of_old_snapshot(std::string_view name, std::int64_t token) {
