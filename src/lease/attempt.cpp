@@ -19,13 +19,15 @@ Attempt foresee_change(LeaseTuple &lease, Step step, Outcome if_locked) {
 // The lease is available.
 Attempt foresee_grant(LeaseTuple &lease, QueuePlace place) {
     const LOCKTAG gate = gate_tag(lease.name);
-    if (place == QueuePlace::none && has_queue(gate))
-        return {Outcome::unavailable};
     if (is_held_by_transaction(gate, gate_exclusive))
         return attempt_behind_fences(lease);
-    if (lease.row_or_null() == nullptr)
-        return {is_being_inserted(lease) ? Outcome::unavailable : Outcome::granted};
-    return foresee_change(lease, Step::grant, Outcome::row_locked);
+    const Attempt attempt =
+        lease.row_or_null() != nullptr
+            ? foresee_change(lease, Step::grant, Outcome::row_locked)
+            : Attempt{is_being_inserted(lease) ? Outcome::unavailable : Outcome::granted};
+    if (attempt.outcome == Outcome::granted && place == QueuePlace::none && has_queue(gate))
+        return {Outcome::queued};
+    return attempt;
 }
 
 Attempt foresee_once(LeaseTuple &lease, const Request &request, QueuePlace place) {

@@ -11,6 +11,7 @@ namespace lease {
 enum class Outcome : std::uint8_t {
     granted,        // or extended
     unavailable,    // wait until `until`, or (if that is 0) for a change
+    queued,         // the lease is available, but others wait for it (only foreseen)
     gate_locked,    // the lease is available, but other transactions hold its gate
     row_locked,     // the lease is available, but `lockers` have locked its row
     own_row_locked, // the owner holds the lease until `until`, but `lockers` have locked its row

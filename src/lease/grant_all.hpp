@@ -23,7 +23,7 @@ struct JointRequest {
 bool try_leases(Table &table, const JointRequest &request, std::int64_t *tokens);
 
 // The result of one attempt: that for the first lease that is not granted, and its place among the
-// names.
+// names. The outcome is `queued` only if no lease has another obstacle.
 struct JointAttempt {
     Attempt attempt = {Outcome::granted};
     int place = 0;
@@ -32,7 +32,8 @@ struct JointAttempt {
 };
 
 // Grants or extends all leases if that is possible without waiting. The session is the first one in
-// the queue of the lease at the place `awaited`, or in no queue (-1).
+// the queue of the lease at the place `awaited`, or in no queue (-1). Errors: 53200 for more than
+// most_gates() new leases.
 JointAttempt attempt_grants(Table &table, const JointRequest &request, int awaited,
                             std::int64_t *tokens);
 

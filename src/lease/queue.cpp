@@ -29,6 +29,7 @@ void wait_for_fences(const LOCKTAG &gate, const WaitLimit &limit) {
 void wait_after(const Attempt &attempt, const LOCKTAG &gate, const WaitLimit &limit) {
     switch (attempt.outcome) {
     case Outcome::unavailable:
+    case Outcome::queued:
         sleep_until(next_round_at(attempt.until, limit.deadline));
         break;
     case Outcome::gate_locked:
@@ -182,17 +183,39 @@ JointAttempt attempt_briefly(const WaitingCall &call, const JointRequest &reques
 }
 
 // Waits in the queue of one of the leases, and attempts to get all of them when it is the first
-// there.
-Attempt attempt_all_in_queue(const WaitingCall &call, const JointRequest &request, int awaited,
-                             std::int64_t *tokens) {
+// there. Returns the last attempt, without its lockers.
+JointAttempt attempt_all_in_queue(const WaitingCall &call, const JointRequest &request, int awaited,
+                                  std::int64_t *tokens) {
     withdraw_candidacy(); // of an earlier call that has failed
-    return attempt_in_queue(call, request.at(awaited), [&]() -> Attempt {
+    JointAttempt last{{Outcome::unavailable}, awaited};
+    attempt_in_queue(call, request.at(awaited), [&]() -> Attempt {
         const JointAttempt joint = attempt_briefly(call, request, awaited, tokens);
+        last = {{joint.attempt.outcome}, joint.place};
         if (!joint.is_granted() && joint.place != awaited)
             return {Outcome::elsewhere};
         return joint.attempt;
     });
+    return last;
 }
+
+// If all leases are available, sessions gather in the first queue, so that they do not swap places
+// for ever. A session goes to a later queue only after that queue has stopped it twice in a row.
+struct QueueChoice {
+    int obstacle = 0; // the place of the lease that has stopped the last attempt
+    int times = 0;
+
+    void note(const JointAttempt &last) {
+        times = last.attempt.outcome == Outcome::queued ? times + 1 : 0;
+        obstacle = last.place;
+    }
+
+    int choose(const Attempt &attempt, int place) {
+        if (attempt.outcome != Outcome::queued || times < 2)
+            return place;
+        times = 0;
+        return obstacle;
+    }
+};
 
 } // namespace
 
@@ -215,6 +238,7 @@ std::optional<std::int64_t> acquire_lease(const WaitingCall &call, const Request
 bool acquire_leases(const WaitingCall &call, const JointRequest &request, std::int64_t *tokens) {
     const WaitLoop loop = begin_wait_loop();
     PurgeWait purge_wait;
+    QueueChoice choice;
     bool held = false;
     for (bool over = false; !held && !over;) {
         begin_round(loop);
@@ -231,7 +255,10 @@ bool acquire_leases(const WaitingCall &call, const JointRequest &request, std::i
             wait_for_own_row(call, attempt);
         } else {
             limit_silence(request.ttl);
-            held = attempt_all_in_queue(call, request, place, tokens).outcome == Outcome::granted;
+            const JointAttempt last =
+                attempt_all_in_queue(call, request, choice.choose(attempt, place), tokens);
+            choice.note(last);
+            held = last.is_granted();
         }
     }
     end_wait_loop(loop);

@@ -2,6 +2,10 @@
 
 #include "locks/as_transaction.hpp"
 
+extern "C" {
+#include "access/twophase.h"
+}
+
 namespace lease {
 
 namespace {
@@ -122,6 +126,25 @@ LeaseLock lease_lock_of(const LOCKTAG &tag) {
 
 bool is_same_lease(const LOCKTAG &one, const LOCKTAG &other) {
     return one.locktag_field2 == other.locktag_field2 && one.locktag_field3 == other.locktag_field3;
+}
+
+// The lock table can grow into spare shared memory. With the default settings of PostgreSQL 15, it
+// is made for 7,808 locks, and is full at about 12,700.
+int most_gates() {
+    constexpr int64 with_spare_memory = 10000;
+    const int64 size = (int64)max_locks_per_xact * (MaxBackends + max_prepared_xacts);
+    const int64 grown = Min(size + size / 3, with_spare_memory);
+    return (int)Min(Max(size, grown), PG_INT32_MAX);
+}
+
+void require_room_for_gates(int count) {
+    if (count > most_gates())
+        ereport(ERROR,
+                (errcode(ERRCODE_OUT_OF_MEMORY),
+                 errmsg("too many leases for one call (maximum is %d)", most_gates()),
+                 errdetail("Each grant and release holds a lock until its transaction ends."),
+                 errhint("Take or release the leases in several transactions, or increase "
+                         "\"max_locks_per_transaction\".")));
 }
 
 bool try_lock(const LOCKTAG &tag, LOCKMODE mode) {
