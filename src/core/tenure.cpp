@@ -53,7 +53,8 @@ std::optional<Usec> instant_after(Usec now, Usec length) noexcept {
 bool ends_by(const Row *row, Usec instant) noexcept {
     if (row == nullptr)
         return true;
-    if (!row->renewed_at || !row->ttl || row->expiry > instant)
+    const bool was_taken = !row->owner && row->session_start && !planted("unasked-end-lost");
+    if (was_taken || !row->renewed_at || !row->ttl || row->expiry > instant)
         return false;
     const std::optional<Usec> expiry = instant_after(*row->renewed_at, *row->ttl);
     return expiry && *expiry <= instant;
@@ -114,6 +115,12 @@ Row ended(const Row &row, TenureEnd how, Usec available_from) noexcept {
     next.expiry = available_from;
     next.session_pid.reset();
     next.session_start.reset();
+    return next;
+}
+
+Row taken_from_session(const Row &row, Usec available_from) noexcept {
+    Row next = ended(row, TenureEnd::released, available_from);
+    next.session_start = row.session_start;
     return next;
 }
 

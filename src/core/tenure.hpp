@@ -72,8 +72,8 @@ ClaimStatus claim_status_at(const Row *row, const Claim &claim, Usec now) noexce
 // Returns now + length, or nothing if no timestamp can represent it.
 std::optional<Usec> instant_after(Usec now, Usec length) noexcept;
 
-// Returns true if the row's last tenure ends by this time even if its release is undone. `row` is
-// null if the lease has no row.
+// Returns true if the row's last tenure ends by this time even if its release is undone. That is
+// not so after taken_from_session(). `row` is null if the lease has no row.
 bool ends_by(const Row *row, Usec instant) noexcept;
 
 // Returns the smallest token that the next tenure may have, or nothing if no token is left.
@@ -97,6 +97,11 @@ Row extended(const Row &row, Usec ttl, Usec expiry, Usec now) noexcept;
 Row ended(const Row &row, TenureEnd how, Usec available_from) noexcept;
 Row attached(const Row &row, std::int32_t session_pid, Usec session_start) noexcept;
 Row detached(const Row &row) noexcept;
+
+// Returns the row after another process has released an attached lease. The holder may not know of
+// this release, and would renew the tenure if a crash brought it back. So the row keeps
+// session_start, which makes the next grant durable, and with it the release.
+Row taken_from_session(const Row &row, Usec available_from) noexcept;
 
 // What the keeper must do with a row that is attached to a session.
 enum class KeeperAction : std::uint8_t {

@@ -104,7 +104,7 @@ bool write_action(LeaseTuple &lease, KeeperAction action, Usec now) {
         return change_row(lease, detached(lease.row));
     if (action == KeeperAction::release) {
         wake_at_commit(gate_tag(lease.name));
-        return change_row(lease, ended(lease.row, TenureEnd::released, now));
+        return change_row(lease, taken_from_session(lease.row, now));
     }
     choose_commit(*lease.table, &lease.row, *lease.row.ttl, now);
     const Usec expiry = *instant_after(now, *lease.row.ttl);

@@ -63,6 +63,14 @@ bool tolerate(const ErrorData &error) {
     return true;
 }
 
+bool try_attach_slots() {
+    const auto attach = [] {
+        attach_slots();
+        return true;
+    };
+    return slots != nullptr || in_subtransaction(attach, tolerate);
+}
+
 // Calls `use` with the entry of the process, and returns the result. `use` runs under a spinlock,
 // so it must only copy and compare.
 template <typename Use> auto with_entry(const PGPROC *process, Use use) {
@@ -93,11 +101,7 @@ std::optional<Candidate> candidate_of(const PGPROC *process, const LOCKTAG &gate
 } // namespace
 
 bool become_candidate(const Request &request, std::optional<Usec> deadline) {
-    const auto attach = [] {
-        attach_slots();
-        return true;
-    };
-    if (slots == nullptr && !in_subtransaction(attach, tolerate))
+    if (!try_attach_slots())
         return false;
     const Usec end = deadline.value_or(timestamp_end);
     Entry next = {MyProcPid, 0, gate_tag(request.name), request.ttl, end, 0, {}, {}};
@@ -150,6 +154,19 @@ std::optional<Candidate> find_candidate(const LOCKTAG &gate, std::string_view ow
             found = waiting;
     }
     return found;
+}
+
+const PGPROC *process_chosen_for(const LOCKTAG &gate, std::int64_t token) {
+    if (token == 0 || !try_attach_slots())
+        return nullptr;
+    for (int i = 0; i < MaxBackends; i++) {
+        const PGPROC *process = &ProcGlobal->allProcs[i];
+        if (with_entry(process, [&gate, token](const Entry &entry) {
+                return entry.token == token && is_same_tag(entry.gate, gate);
+            }))
+            return process;
+    }
+    return nullptr;
 }
 
 bool choose_candidate(const Candidate &candidate, std::int64_t token) {

@@ -41,6 +41,10 @@ std::optional<Candidate> find_candidate(const LOCKTAG &gate, std::string_view ow
 // the gate in exclusive mode.
 bool choose_candidate(const Candidate &candidate, std::int64_t token);
 
+// Returns the process that a holder has chosen for this tenure, also after it has left the queue.
+// Returns null if there is none, or if it has become a candidate again.
+const PGPROC *process_chosen_for(const LOCKTAG &gate, std::int64_t token);
+
 } // namespace lease
 
 #endif

@@ -20,6 +20,7 @@ enum class ReleaseKind : std::uint8_t {
     to_next_owner,    // the same, and begins one of `successor` or of the first candidate
     by_last_role,     // ends the cooling time after a tenure of the role
     by_administrator, // ends any tenure or cooling time
+    as_superseded,    // ends a tenure of the role with a smaller token than `later_token`
 };
 
 struct Release {
@@ -27,17 +28,23 @@ struct Release {
     const Claim *claim = nullptr;
     std::optional<Usec> keep = {};
     std::optional<std::string_view> successor = {};
+    std::int64_t later_token = 0;
+    bool may_wait = true;
 
     bool has_claim() const { return claim != nullptr; }
     bool is_hand_over() const { return kind == ReleaseKind::to_next_owner; }
 };
 
-// Raises an error unless the caller may act for the role of the last tenure. A row that was
-// inserted manually may have no role. Then only superusers may act.
+// Returns true if the caller may act for the role of the last tenure. A row that was inserted
+// manually may have no role. Then only superusers may act.
+bool has_last_role(const Row &row) {
+    return row.granted_to ? has_privileges_of(*row.granted_to) : superuser();
+}
+
 void require_last_role(const LeaseTuple &lease) {
-    const std::optional<std::string_view> &granted_to = lease.row.granted_to;
-    if (granted_to ? has_privileges_of(*granted_to) : superuser())
+    if (has_last_role(lease.row))
         return;
+    const std::optional<std::string_view> &granted_to = lease.row.granted_to;
     const char *role = granted_to ? pnstrdup(granted_to->data(), granted_to->size()) : nullptr;
     ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
                     errmsg("permission denied to reopen lease \"%s\"",
@@ -58,6 +65,9 @@ bool may_release(LeaseTuple &lease, const Release &release, Usec now) {
     const State state = state_at(lease.row_or_null(), now);
     if (release.kind == ReleaseKind::by_administrator)
         return state != State::available;
+    if (release.kind == ReleaseKind::as_superseded)
+        return state == State::held && lease.row.token < release.later_token &&
+               has_last_role(lease.row);
     if (state != State::cooling)
         return false;
     require_last_role(lease);
@@ -67,8 +77,11 @@ bool may_release(LeaseTuple &lease, const Release &release, Usec now) {
 // Returns the row after the end of the tenure or cooling time. Chooses how the commit must survive
 // a crash.
 Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
+    // The holder of a superseded tenure may work until its expiry.
     const std::optional<Usec> available_from =
-        available_after_release(lease.row, release.keep, now);
+        release.kind == ReleaseKind::as_superseded
+            ? lease.row.expiry
+            : available_after_release(lease.row, release.keep, now);
     if (!available_from)
         ereport(ERROR,
                 (errcode(ERRCODE_DATETIME_FIELD_OVERFLOW), errmsg("keep is out of range"),
@@ -77,6 +90,8 @@ Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
     if (!release.has_claim() ||
         (*available_from > *lease.row.expiry && !planted("keep-asynchronous")))
         require_durable_commit();
+    else if (lease.row.session_pid && !is_attached_here(lease.row))
+        return taken_from_session(lease.row, *available_from);
     return ended(lease.row,
                  release.kind == ReleaseKind::by_administrator ? TenureEnd::broken
                                                                : TenureEnd::released,
@@ -129,6 +144,8 @@ void report_gate_holders(std::string_view name, const LOCKTAG &gate) {
 bool release_behind_gate(LeaseTuple &lease, const Release &release) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (!try_lock(gate, gate_exclusive)) {
+        if (!release.may_wait)
+            return false;
         release_tuple(lease); // no pin during a wait
         if (release.kind == ReleaseKind::by_administrator)
             report_gate_holders(lease.name, gate);
@@ -150,7 +167,7 @@ bool release_behind_gate(LeaseTuple &lease, const Release &release) {
     // Releases the gate before waiting for the row, because the transaction that has locked the row
     // may ask for the gate next.
     release_lock(gate, gate_exclusive);
-    if (status == RowStatus::locked) {
+    if (status == RowStatus::locked && release.may_wait) {
         const Lockers lockers = lockers_of(lease);
         release_tuple(lease);
         wait_for_lockers(lockers, {std::nullopt, true});
@@ -211,6 +228,27 @@ bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,
             return false;
         }
     return release_any(table, name, {ReleaseKind::to_next_owner, &claim, std::nullopt, successor});
+}
+
+bool end_superseded_tenure(Table &table, std::string_view name, const Claim &claim, bool may_wait) {
+    if (!claim.token || knows_grants_are_allowed(table) || !find_end_of_recovery_period(table))
+        return true;
+    const Release release{ReleaseKind::as_superseded, nullptr, {}, {}, *claim.token, may_wait};
+    for (;;) {
+        CHECK_FOR_INTERRUPTS();
+        LeaseTuple lease = find_tuple(table, name);
+        const bool wanted = may_release(lease, release, read_clock());
+        const bool done = wanted && release_behind_gate(lease, release);
+        release_tuple(lease);
+        if (done)
+            ereport(
+                LOG_SERVER_ONLY,
+                (errmsg("lease \"%s\" was released because the server has forgotten a later tenure",
+                        pnstrdup(name.data(), name.size())),
+                 errdetail("A renewal had token " INT64_FORMAT ".", *claim.token)));
+        if (done || !wanted || !may_wait)
+            return done || !wanted;
+    }
 }
 
 bool break_lease(Table &table, std::string_view name) {

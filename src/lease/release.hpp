@@ -21,6 +21,12 @@ bool release_lease(Table &table, std::string_view name, const Claim &claim,
 bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,
                      std::optional<std::string_view> successor);
 
+// Ends the current tenure if the claim has a larger token, in a recovery period. Such a token
+// proves that the server has forgotten the end of this tenure. The caller needs the tenure's role.
+// The lease is cooling until the expiry. Returns false if another transaction uses the lease, and
+// the call may not wait. Errors: 55P03, 40P01, 57014 while it waits.
+bool end_superseded_tenure(Table &table, std::string_view name, const Claim &claim, bool may_wait);
+
 // Ends the tenure of any owner, or the cooling time. Returns false if the lease is available. A
 // NOTICE names the processes that the call waits for. Errors: 55P03, 40P01, 57014 while it waits.
 bool break_lease(Table &table, std::string_view name);

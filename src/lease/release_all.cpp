@@ -1,6 +1,9 @@
 #include "lease/release_all.hpp"
 
+#include "core/faults.hpp"
 #include "lease/release.hpp"
+#include "locks/gate.hpp"
+#include "storage/durability.hpp"
 
 namespace lease {
 
@@ -39,6 +42,10 @@ Names leases_of(Table &table, const Claim &claim) {
 Names release_all(Table &table, std::string_view owner) {
     const Claim claim{owner, std::nullopt};
     const Names found = sort_names(leases_of(table, claim)).names;
+    require_room_for_gates(found.count);
+    // The caller is often not the holder, who would renew a tenure that a crash brings back.
+    if (found.count > 0 && !planted("unasked-end-lost"))
+        require_durable_commit();
     Names released = {0, found.names};
     for_each_name(found, [&](int place) {
         if (release_lease(table, found.names[place], claim, std::nullopt))

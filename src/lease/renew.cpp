@@ -2,6 +2,7 @@
 
 #include "lease/candidate.hpp"
 #include "lease/recovery.hpp"
+#include "lease/release.hpp"
 #include "lease/role.hpp"
 #include "locks/session.hpp"
 #include "locks/wake.hpp"
@@ -12,9 +13,12 @@ namespace lease {
 
 bool renew_lease(Table &table, const Request &request) {
     prepare_asynchronous_tenures(table);
-    return change_as_holder(
+    const bool held = change_as_holder(
         table, request.name, request.claim, any_row,
         [&](LeaseTuple &lease, Usec now) { return extend_tenure(lease, request, now); });
+    if (!held)
+        end_superseded_tenure(table, request.name, request.claim, true);
+    return held;
 }
 
 std::optional<bool> renew_unless_locked(Table &table, const Request &request) {
@@ -24,6 +28,8 @@ std::optional<bool> renew_unless_locked(Table &table, const Request &request) {
         LeaseTuple lease = find_tuple(table, request.name);
         if (claim_status(lease, request.claim, read_clock()) != ClaimStatus::holder) {
             release_tuple(lease);
+            if (!end_superseded_tenure(table, request.name, request.claim, false))
+                return std::nullopt;
             return false;
         }
         const RowStatus status = prepare_change(lease, Step::renewal);
@@ -48,8 +54,10 @@ bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now) {
             wake_keeper_at_commit(keeper_tag(RelationGetRelid(lease.table->heap)));
     }
     Row next = renewed(lease.row, ttl, expiry, now);
-    if (was_chosen_for(request, next.token)) // accepting a hand-over is not a late renewal
-        next.min_margin.reset();
+    if (was_chosen_for(request, next.token)) {
+        next.min_margin.reset(); // accepting a hand-over is not a late renewal
+        wake_watchers_at_commit(gate_tag(lease.name));
+    }
     // Otherwise the keeper would release the lease soon after this call has told the owner that it
     // holds the lease.
     if (next.session_pid && !session_lives(next))

@@ -1,7 +1,8 @@
 #include "lease/watch.hpp"
 
+#include "lease/candidate.hpp"
 #include "locks/gate.hpp"
-#include "storage/lease_tuple.hpp"
+#include "storage/row_lock.hpp"
 
 namespace lease {
 
@@ -12,14 +13,39 @@ struct CurrentHolder {
     bool is_held = false;
     std::int64_t token = 0;
     Usec expiry = 0;
+    bool is_arriving = false; // has not yet committed its acceptance of a hand-over
+    Lockers acceptance = {};  // the transaction of this acceptance, once it has changed the row
 };
 
-CurrentHolder find_current_holder(const WaitingCall &call, std::string_view name) {
-    return read_briefly(call, [name](Table &table) {
+// A successor changes the row before it leaves the queue. So this looks at the queue first.
+void check_arrival(const LeaseTuple &lease, CurrentHolder &holder) {
+    const Row &row = lease.row;
+    if (row.last_end != TenureEnd::released ||
+        row.renewed_at.value_or(0) != row.acquired_at.value_or(0) ||
+        TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(lease.tuple.t_data)))
+        return;
+    const LOCKTAG gate = gate_tag(lease.name);
+    const PGPROC *successor = process_chosen_for(gate, row.token);
+    if (successor == nullptr)
+        return;
+    const std::optional<Candidate> first = first_candidate(gate);
+    const Lockers lockers = lockers_of(lease);
+    if (is_change_blocked(lockers))
+        holder.acceptance = lockers;
+    holder.is_arriving = holder.acceptance.count > 0 ||
+                         (first && first->process == successor && is_unchanged(lease));
+}
+
+CurrentHolder find_current_holder(const WaitingCall &call, std::string_view name,
+                                  std::int64_t known) {
+    return read_briefly(call, [name, known](Table &table) {
         CurrentHolder holder;
         LeaseTuple lease = find_tuple(table, name);
-        if (state_at(lease.row_or_null(), read_clock()) == State::held)
+        if (state_at(lease.row_or_null(), read_clock()) == State::held) {
             holder = {true, lease.row.token, *lease.row.expiry};
+            if (holder.token != known)
+                check_arrival(lease, holder);
+        }
         release_tuple(lease);
         return holder;
     });
@@ -42,13 +68,15 @@ std::optional<std::int64_t> watch_lease(const WaitingCall &call, std::string_vie
         // reads its result. An uncommitted change may not wake a session that began to watch later.
         int count = 0;
         const VirtualTransactionId *open = GetLockConflicts(&gate, gate_shared, &count);
-        holder = find_current_holder(call, name);
-        if (holder.is_held != last.is_held || holder.token != last.token || over)
+        holder = find_current_holder(call, name, last.token);
+        const bool has_changed = holder.is_held != last.is_held || holder.token != last.token;
+        if ((has_changed && !holder.is_arriving) || over)
             break;
         const Usec until = next_round_at(holder.expiry, call.deadline);
         for (int i = 0; i < count; i++)
             wait_for_transaction(open[i], {until, false, true});
-        if (count == 0)
+        wait_for_lockers(holder.acceptance, {until, false, true});
+        if (count == 0 && holder.acceptance.count == 0)
             sleep_until(until);
     }
     end_wait_loop(loop);

@@ -11,8 +11,9 @@
 namespace lease {
 
 // Waits until the current token differs from `known`, or until the deadline. `known` is empty if no
-// owner held the lease. Returns the current token, or nothing if no owner holds the lease. Errors:
-// 40P01, 57014.
+// owner held the lease. Returns the current token, or nothing if no owner holds the lease. After a
+// hand-over to a waiting session, it also waits for that session's transaction, which may set a
+// note. Errors: 40P01, 57014.
 std::optional<std::int64_t> watch_lease(const WaitingCall &call, std::string_view name,
                                         std::optional<std::int64_t> known);
 

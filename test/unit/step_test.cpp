@@ -206,6 +206,17 @@ BOOST_AUTO_TEST_CASE(keep_counts_from_the_grant) {
     BOOST_TEST(free_from(after_all_time, std::nullopt, 3000) == "3000");
 }
 
+BOOST_AUTO_TEST_CASE(a_tenure_that_was_taken_from_its_session_must_not_come_back) {
+    const Row row = attached(held_row(), 7, 50);
+    const Row released = ended(row, TenureEnd::released, 200);
+    const Row taken = taken_from_session(row, 200);
+    BOOST_TEST((state_at(&taken, 200) == State::available));
+    BOOST_TEST(!taken.session_pid.has_value());
+    BOOST_TEST(!ends_by(&taken, timestamp_end));
+    BOOST_TEST(ends_by(&released, timestamp_end));
+    BOOST_TEST(ends_by(&row, timestamp_end));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 BOOST_AUTO_TEST_SUITE(loss)
