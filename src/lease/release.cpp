@@ -86,12 +86,11 @@ Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
         ereport(ERROR,
                 (errcode(ERRCODE_DATETIME_FIELD_OVERFLOW), errmsg("keep is out of range"),
                  errdetail("The lease would become available after the last possible timestamp.")));
-    // If a crash could undo a break, the broken tenure would be current again.
-    if (!release.has_claim() ||
+    // If a crash could undo a break, the broken tenure would be current again. Its holder may not
+    // know of the end, and neither may another session that has attached the lease.
+    if (!release.has_claim() || (lease.row.session_pid && !is_attached_here(lease.row)) ||
         (*available_from > *lease.row.expiry && !planted("keep-asynchronous")))
         require_durable_commit();
-    else if (lease.row.session_pid && !is_attached_here(lease.row))
-        return taken_from_session(lease.row, *available_from);
     return ended(lease.row,
                  release.kind == ReleaseKind::by_administrator ? TenureEnd::broken
                                                                : TenureEnd::released,

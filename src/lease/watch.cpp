@@ -8,6 +8,9 @@ namespace lease {
 
 namespace {
 
+// A successor that takes longer to accept a hand-over may be stopped.
+constexpr Usec longest_wake_up = 2000000;
+
 // Has no optional token: gcc compares the unset values of empty optionals, which valgrind reports.
 struct CurrentHolder {
     bool is_held = false;
@@ -33,7 +36,8 @@ void check_arrival(const LeaseTuple &lease, CurrentHolder &holder) {
     if (is_change_blocked(lockers))
         holder.acceptance = lockers;
     holder.is_arriving = holder.acceptance.count > 0 ||
-                         (first && first->process == successor && is_unchanged(lease));
+                         (first && first->process == successor && is_unchanged(lease) &&
+                          row.acquired_at > read_clock() - longest_wake_up);
 }
 
 CurrentHolder find_current_holder(const WaitingCall &call, std::string_view name,
