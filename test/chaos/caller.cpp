@@ -68,7 +68,8 @@ void Caller::connect() {
         text("application_name=client options='-c lock_timeout=2s -c statement_timeout=5s "
              "-c idle_in_transaction_session_timeout=3s -c deadlock_timeout=100ms "
              "-c default_transaction_isolation=",
-             escaped(some_level()), " -c synchronous_commit=", dice_.one_in(2) ? "on" : "off", "'",
+             escaped(some_level()), " -c synchronous_commit=", dice_.one_in(2) ? "on" : "off",
+             " -c lease.recovery_grace=", plan_.grace, "us'",
              over_relay_ ? text(" host=", std::getenv("PGHOST"), "/relay") : "")));
     lost_ = false;
     transaction_ = {};

@@ -2,6 +2,7 @@
 
 #include "client.hpp"
 #include "server.hpp"
+#include "tenures.hpp"
 
 #include <csignal>
 #include <stdexcept>
@@ -12,6 +13,16 @@
 #include <unistd.h>
 
 namespace chaos {
+
+namespace {
+
+std::vector<Message> crash(const std::string &fault) {
+    const Usec from = now();
+    crash_server();
+    return {Message::crash({from, now()}), Message::fault(fault)};
+}
+
+} // namespace
 
 Cast::Cast(const Plan &plan, Shared &shared)
     : plan_(plan), shared_(shared), dice_(plan.seed, 1000000) {
@@ -97,12 +108,12 @@ std::vector<Message> Cast::hurt(const Message &message) {
                                                           : "client stopped")};
     const bool keeps = operation.kind == Kind::released && operation.length >= 0 &&
                        operation.transaction == 0 && yes;
-    if (plan_.nemeses.count("crash after keep") == 0 || !keeps)
-        return {};
-    const Usec from = now();
-    crash_server();
-    return {Message::crash({from, now()}),
-            Message::fault("server stopped after a release that keeps")};
+    if (keeps && plan_.nemeses.count("crash after keep") != 0)
+        return crash("server stopped after a release that keeps");
+    if (yes && is_take(operation.kind) && plan_.nemeses.count("crash after grant") != 0 &&
+        dice_.one_in(30))
+        return crash("server stopped after a grant");
+    return {};
 }
 
 void Cast::let_go_on() {

@@ -53,6 +53,16 @@ std::vector<std::string> faults_missing_in(const Report &report) {
     return missing;
 }
 
+void run_and_check(const Plan &plan, Report &report) {
+    std::cout << "SEED=" << plan.seed << std::endl; // now: it may not come to its end
+    const Run run = chaos::run(plan);
+    const std::vector<Violation> violations = report.add(run);
+    std::cout << "  " << violations.size() << " violations\n";
+    // Each is a failure of its own, so that the end of a log says which promise was broken.
+    for (const std::string &line : tell(plan, run, violations))
+        BOOST_ERROR(line);
+}
+
 } // namespace
 
 BOOST_AUTO_TEST_SUITE(runs)
@@ -67,20 +77,27 @@ BOOST_AUTO_TEST_CASE(what_is_promised_is_kept_under_chaos) {
     Report report;
     for (std::int64_t i = 0; i < runs || (i < runs + 3 && !faults_missing_in(report).empty());
          i++) {
-        const Plan plan = plan_for(seed + i);
-        std::cout << "SEED=" << plan.seed << std::endl; // now: it may not come to its end
-        const Run run = chaos::run(plan);
-        const std::vector<Violation> violations = report.add(run);
-        std::cout << "  " << violations.size() << " violations\n";
-        // Each is a failure of its own, so that the end of a log says which promise was broken.
-        for (const std::string &line : tell(plan, run, violations))
-            BOOST_ERROR(line);
+        run_and_check(plan_for(seed + i), report);
     }
     std::cout << report.in_words() << std::flush;
 
     BOOST_TEST(report.takeovers() > 20);
     for (const std::string &fault : faults_missing_in(report))
         BOOST_ERROR("did not happen: " + fault);
+}
+
+BOOST_AUTO_TEST_CASE(with_a_recovery_period_no_crash_gives_a_lease_two_holders) {
+    const std::int64_t runs = number_from_environment("MINUTES", 1);
+    const char *crash = "server stopped after a grant";
+    Plan plan;
+    plan.seed = seed_from_environment();
+    with_recovery_grace(plan);
+    Report report;
+    for (std::int64_t i = 0; i < runs || (i < runs + 3 && report.count(crash) == 0);
+         i++, plan.seed++)
+        run_and_check(plan, report);
+    std::cout << report.in_words() << std::flush;
+    BOOST_TEST(report.count(crash) > 0);
 }
 
 BOOST_AUTO_TEST_CASE(without_the_fence_the_checker_finds_what_is_written_too_late) {

@@ -214,6 +214,17 @@ BOOST_AUTO_TEST_CASE(finds_a_holder_that_is_denied) {
     story.expect({});
 }
 
+BOOST_AUTO_TEST_CASE(knows_that_a_crash_may_undo_a_grant_only_with_a_recovery_period) {
+    Story story = two_tenures();
+    story.add(1, Kind::renewed, 150, Outcome::no, 0);
+    story.history.grace = 100 * millisecond;
+    story.expect({{Promise::holder_is_told_so, 1}});
+    story.history.crashes = {{120 * millisecond, 130 * millisecond}};
+    story.expect({});
+    story.history.grace = 0;
+    story.expect({{Promise::holder_is_told_so, 1}});
+}
+
 BOOST_AUTO_TEST_CASE(knows_that_what_is_attached_may_end_with_its_session) {
     for (const bool attaches : {true, false}) {
         Story story;

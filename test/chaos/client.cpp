@@ -22,7 +22,7 @@ public:
             before = phase;
             if (watches_)
                 caller_.watch(lease(), 0);
-            else if (phase == Phase::chaos)
+            else if (phase == Phase::chaos || plan_.habit == Habit::careful)
                 live_dangerously();
             else
                 live_calmly();
@@ -66,6 +66,9 @@ private:
         case Habit::duel:
             duel(lease());
             break;
+        case Habit::careful:
+            careful_tenure(lease());
+            break;
         case Habit::renew:
             renew_on_and_on(lease());
         }
@@ -83,6 +86,35 @@ private:
         bool holds = caller_.try_lease(which, plan_.longest_ttl) == Outcome::yes;
         for (int renewals = 0; holds && renewals < 500; renewals++)
             holds = caller_.renew(which, plan_.longest_ttl, true) == Outcome::yes;
+    }
+
+    void careful_tenure(int which) {
+        const std::vector<int> leases = {which, dice_.one_in(3) ? lease() : which};
+        const Usec wait = dice_.between(0, 200 * millisecond);
+        if ((leases[1] != which ? caller_.acquire_all(leases, plan_.grace, wait)
+                                : caller_.acquire(which, plan_.grace, wait)) != Outcome::yes)
+            return;
+        think(40 * millisecond);
+        if (dice_.one_in(12))
+            be_absent(which);
+        if (caller_.renew(which, plan_.grace, true) == Outcome::yes && dice_.one_in(10))
+            write_block(which);
+        if (leases[1] != which)
+            caller_.release(leases[1], true);
+        if (dice_.one_in(10))
+            caller_.hand_over(which, plan_.grace);
+        caller_.release(which, true);
+    }
+
+    // The keeper or a supervisor releases the lease, and the holder does not know it.
+    void be_absent(int which) {
+        if (dice_.one_in(2))
+            caller_.attach(which);
+        else
+            caller_.release_all();
+        caller_.connect();
+        sleep_for(plan_.grace / 3);
+        caller_.connect();
     }
 
     void live_at_random() {

@@ -66,6 +66,7 @@ struct Write {
 
 struct History {
     int leases = 0;
+    Usec grace = 0; // lease.recovery_grace
     std::vector<Operation> operations;
     std::vector<Transaction> transactions;
     std::vector<Write> writes;

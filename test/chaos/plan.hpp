@@ -14,8 +14,9 @@ namespace chaos {
 // What clients do while things go wrong.
 enum class Habit {
     everything,
-    duel,  // they take a lease in a block, or write with what they once had
-    renew, // the holder renews its lease, again and again
+    duel,    // they take a lease in a block, or write with what they once had
+    renew,   // the holder renews its lease, again and again
+    careful, // they never use a tenure again that they have given up, as a recovery period demands
 };
 
 struct Plan {
@@ -32,7 +33,20 @@ struct Plan {
     int haste = 1;                   // how much faster than usually they strike
     int watchers = 0;                // clients that only watch, each time over a new connection
     Habit habit = Habit::everything; // of the other clients
+    Usec grace = 0;                  // lease.recovery_grace, and the ttl of careful clients
 };
+
+// Crashes undo grants. Tenures last for longer than the server takes to start again.
+inline void with_recovery_grace(Plan &plan) {
+    plan.habit = Habit::careful;
+    plan.grace = 1500 * millisecond;
+    plan.nemeses = {"crash after grant", "cancel", "terminate"};
+    plan.haste = 1;
+    plan.clients = 5;
+    plan.leases = 3;
+    plan.calm = 0;
+    plan.chaos = 10 * second;
+}
 
 // A stream of numbers of its own for each part of a run.
 class Dice {

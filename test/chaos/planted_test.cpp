@@ -59,6 +59,7 @@ const std::map<std::string, Planted> faults = {
     {"hint-not-checked", {{"purge"}, {Promise::one_holder, Promise::holder_is_told_so}}},
     {"missing-believed", {{"move", "snapshot"}, {Promise::holder_is_told_so}, rows_on_the_move}},
     {"keep-asynchronous", {{"crash after keep"}, {Promise::kept_free}, long_kept}},
+    {"unasked-end-lost", {{}, {Promise::one_holder}, with_recovery_grace}},
     {"wake-up-lost", {{}, {Promise::prompt}, in_peace}},
     {"purge-not-awaited", {{"purge"}, {Promise::free_is_granted}}},
     {"row-triggers-left-out", {{"repack"}, {Promise::one_holder, Promise::holder_is_told_so}}},
@@ -97,7 +98,7 @@ BOOST_AUTO_TEST_CASE(planted, *boost::unit_test::disabled()) {
     const Usec began = now();
     std::uint64_t seed = 0;
     int found = 0;
-    while (found == 0 && now() - began < 45 * second) {
+    while (found == 0 && now() - began < 120 * second) {
         const auto counts = broken_in_run(plan_for(fault, ++seed));
         for (const Promise promise : fault.shows)
             found += counts.count(promise) != 0 ? counts.at(promise) : 0;

@@ -217,6 +217,7 @@ Run run(const Plan &plan) {
     make_tables(plan);
     Run run;
     run.history.leases = plan.leases;
+    run.history.grace = plan.grace;
     const Usec began = now();
     {
         Stage stage(plan, run, shared);

@@ -64,6 +64,8 @@ Outcome Caller::take_all(Kind kind, const std::vector<int> &leases, Usec ttl,
     }
     if (held || !answer.ok())
         return held ? Outcome::yes : Outcome::failed;
+    if (plan_.grace > 0) // it could see a tenure whose release a crash has undone
+        return Outcome::no;
     for (const int lease : leases)
         if (const Outcome seen = look(lease); seen != Outcome::yes && seen != Outcome::no)
             return seen;

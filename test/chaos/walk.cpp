@@ -134,6 +134,11 @@ void Walk::denied(const Operation &operation) {
     if (!about_last || operation.kind == Kind::acquired || operation.kind == Kind::watched ||
         sure_.since == never || haunted_)
         return;
+    // The server may have forgotten the tenure, or be in its recovery period. That period begins a
+    // little after the server accepts connections.
+    if (history_.grace > 0 &&
+        crashed_within({sure_.since - 2 * history_.grace, operation.answered}))
+        return;
     if (const Usec left = tenures_.left_of(sure_, operation.answered, clock_); left > 0)
         found_.push_back(
             {Promise::holder_is_told_so,

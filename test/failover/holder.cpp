@@ -1,12 +1,13 @@
 // holder SEED TTL: takes leases for up to TTL seconds, works while it holds them, and prints when
 // it worked. It connects as the environment tells libpq, and again after each failure.
 // Invariant: the holder relies only on answers that it got. Each one allows work until the ttl has
-// passed since the call began.
+// passed since the call began. It never uses a tenure again that it has tried to give up.
 #include "../chaos/plan.hpp"
 #include "../chaos/server.hpp"
 #include "../chaos/telling.hpp"
 #include "../chaos/text.hpp"
 
+#include <cstdlib>
 #include <iostream>
 
 #include <unistd.h>
@@ -18,6 +19,7 @@ using namespace chaos;
 constexpr int leases = 12;
 constexpr Usec margin = 5 * millisecond; // for clocks that run at different rates
 constexpr const char *read_only = "25006";
+constexpr const char *no_keeper = "53400"; // a server that shuts down starts none
 
 // The clock of the work. It cannot be set.
 Usec steady_now() {
@@ -26,68 +28,163 @@ Usec steady_now() {
     return time.tv_sec * second + time.tv_nsec / 1000;
 }
 
+// The planted fault of this program, for test/chaos/faults.
+bool planted(const std::string &fault) {
+    const char *chosen = std::getenv("LEASE_FAULT");
+    return chosen != nullptr && chosen == fault;
+}
+
+// A durable commit also saves all earlier ones. So calls with such a commit come in bursts, and a
+// crash in between has something to lose.
+bool may_commit_durably() {
+    return steady_now() % (2 * second) < 400 * millisecond;
+}
+
+std::optional<std::string> value_of(const Answer &answer) {
+    return answer.ok() && !answer.rows.empty() ? answer.rows[0][0] : std::nullopt;
+}
+
+std::string array_of(const std::vector<std::string> &elements) {
+    std::string array;
+    for (const std::string &element : elements)
+        array += (array.empty() ? "{" : ",") + element;
+    return array + "}";
+}
+
 class Holder {
 public:
     Holder(std::uint64_t seed, Usec longest_ttl) : dice_(seed, 0), longest_ttl_(longest_ttl) {}
 
     [[noreturn]] void live() {
         for (;;) {
-            const std::string lease = text("lease ", dice_.between(1, leases));
-            const Usec ttl = some_ttl();
-            const Usec asked = steady_now();
-            const Answer answer =
-                dice_.one_in(3)
-                    ? ask("CALL lease_acquire($1, $2, $3::interval, '0.5 s', NULL)", lease, ttl)
-                    : ask("SELECT lease_token($1, $2) WHERE lease_try($1, $2, $3::interval)", lease,
-                          ttl);
-            if (answer.ok() && !answer.rows.empty() && answer.rows[0][0])
-                work(lease, answer.value(), asked + ttl - margin);
+            if (take())
+                hold();
             else
                 sleep_for(40 * millisecond);
         }
     }
 
 private:
-    // Works until it releases the lease, or until the deadline that the last answer allows.
-    void work(const std::string &lease, const std::string &token, Usec deadline) {
-        for (Usec from = steady_now(); from < deadline;) {
-            sleep_for(std::min(deadline - from, some_work()));
-            const Usec asked = steady_now();
-            const Usec ttl = some_ttl();
-            const bool releases = dice_.one_in(2);
-            const Answer answer = releases
-                                      ? ask("SELECT lease_release($1, $2)", lease)
-                                      : ask("SELECT lease_renew($1, $2, $3::interval)", lease, ttl);
-            // The work goes on during a renewal.
-            const Usec answered = steady_now();
-            const Usec to = std::min(deadline, releases ? asked : answered);
-            std::cout << lease << '\t' << owner_ << '\t' << token << '\t' << from << '\t' << to
-                      << std::endl;
-            if (releases)
-                return;
-            from = to;
-            if (answer.ok() && answer.value() == "t") {
-                from = answered;
-                deadline = asked + ttl - margin;
-            }
+    // Takes one lease or two.
+    bool take() {
+        const std::int64_t first = dice_.between(1, leases);
+        const bool waits = dice_.one_in(3);
+        const char *sql = waits
+                              ? "CALL lease_acquire($1, $2, $3::interval, '0.5 s', NULL)"
+                              : "SELECT lease_token($1, $2) WHERE lease_try($1, $2, $3::interval)";
+        names_ = {text("lease ", first)};
+        if (dice_.one_in(4)) {
+            names_.push_back(text("lease ", first % leases + 1));
+            sql = waits ? "CALL lease_acquire_all($1, $2, $3::interval, '0.5 s', NULL)"
+                        : "SELECT lease_try_all($1, $2, $3::interval)";
+        }
+        const Usec ttl = some_ttl();
+        deadline_ = steady_now() + ttl - margin;
+        const bool is_single = names_.size() == 1;
+        const auto got = value_of(
+            ask(sql, {is_single ? names_[0] : array_of(names_), owner_, text(ttl, " us")}));
+        if (!got)
+            return false;
+        tokens_.clear();
+        std::istringstream list(is_single ? *got : got->substr(1, got->size() - 2));
+        for (std::string token; std::getline(list, token, ',');)
+            tokens_.push_back(token);
+        return true;
+    }
+
+    // Works until it gives the leases up, or until the deadline that the last answer allows.
+    void hold() {
+        for (bool holds = true; holds && steady_now() < deadline_;) {
+            const Usec from = steady_now();
+            const Usec allowed = deadline_;
+            sleep_for(std::min(allowed - from, some_work()));
+            const bool goes_on = dice_.one_in(2);
+            if (goes_on)
+                renew(some_ttl()); // the work goes on during a renewal
+            const Usec to = std::min({allowed, deadline_, steady_now()});
+            for (std::size_t i = 0; i < names_.size() && from < to; i++)
+                std::cout << names_[i] << '\t' << owner_ << '\t' << tokens_[i] << '\t' << from
+                          << '\t' << to << std::endl;
+            holds = goes_on || stop_work();
         }
     }
+
+    // Returns true if the work begins again with the same tenure.
+    bool stop_work() {
+        if (names_.size() == 1 && may_commit_durably() && dice_.one_in(4) && renew(longest_ttl_))
+            return dice_.one_in(2) ? hand_over() : be_absent();
+        release();
+        return false;
+    }
+
+    void release() {
+        ask("SELECT lease_release(name, $2) FROM unnest($1::text[]) AS name",
+            {array_of(names_), owner_});
+    }
+
+    bool renew(Usec ttl) {
+        const Usec asked = steady_now();
+        if (asked >= deadline_)
+            return false;
+        const std::string length = text(ttl, " us");
+        Answer answer;
+        if (names_.size() > 1)
+            answer = ask("SELECT true = ALL (lease_renew_each($1, ARRAY[$2, $2], ARRAY[$3, "
+                         "$3]::interval[], $4))",
+                         {array_of(names_), owner_, length, array_of(tokens_)});
+        else if (dice_.one_in(2))
+            answer =
+                ask("SELECT lease_renew($1, $2, $3, $4)", {names_[0], owner_, length, tokens_[0]});
+        else
+            answer = ask("SELECT lease_renew($1, $2, $3)", {names_[0], owner_, length});
+        const bool renewed = value_of(answer) == "t";
+        // A renewal without an answer may have shortened the tenure.
+        deadline_ = std::min(asked + ttl - margin, renewed ? never : deadline_);
+        return renewed;
+    }
+
+    // Half of the answers count as lost on their way.
+    bool hand_over() {
+        const char *sql = "SELECT lease_hand_over($1, $2, NULL, $3)";
+        const auto answer = value_of(ask(sql, {names_[0], owner_, tokens_[0]}));
+        if (answer == "f")
+            return true;
+        if ((answer && dice_.one_in(2)) || !planted("hand-over-repeated"))
+            return false;
+        pause();
+        return value_of(ask(sql, {names_[0], owner_, tokens_[0]})) == "f" && renew(some_ttl());
+    }
+
+    // The keeper or a supervisor releases the lease of a holder that has lost its connection. Then
+    // the holder asks whether its tenure goes on. It asks only the same server, because an
+    // asynchronous standby can lack even a durable release.
+    bool be_absent() {
+        const auto server = value_of(ask("SHOW data_directory"));
+        const bool attaches = dice_.one_in(2);
+        if (attaches)
+            ask("SELECT lease_attach($1, $2)", {names_[0], owner_});
+        session_.reset();
+        if (!attaches)
+            ask("SELECT lease_release_all($1)", {owner_});
+        pause();
+        return server && value_of(ask("SHOW data_directory")) == server && renew(some_ttl());
+    }
+
+    // Ends early if the server fails.
+    void pause() { ask("SELECT pg_sleep_for($1::interval)", {text(longest_ttl_ / 2, " us")}); }
 
     Usec some_ttl() { return dice_.between(longest_ttl_ / 5, longest_ttl_); }
     Usec some_work() {
         return dice_.between(0, dice_.one_in(20) ? longest_ttl_ : 50 * millisecond);
     }
 
-    Answer ask(const std::string &sql, const std::string &lease, Usec ttl = 0) {
+    Answer ask(const std::string &sql, const Parameters &parameters = {}) {
         if (!session_)
             session_.emplace(connect_patiently(""));
-        Parameters parameters = {lease, owner_};
-        if (ttl != 0)
-            parameters.push_back(text(ttl, " us"));
         Answer answer = session_->ask(sql, parameters);
         if (answer.lost)
             session_.reset();
-        else if (!answer.ok() && answer.state != read_only)
+        else if (!answer.ok() && answer.state != read_only && answer.state != no_keeper)
             throw std::runtime_error(answer.state + " " + answer.message);
         return answer;
     }
@@ -96,6 +193,9 @@ private:
     const Usec longest_ttl_;
     const std::string owner_ = text("holder ", getpid());
     std::optional<Session> session_;
+    std::vector<std::string> names_; // of the leases that it holds
+    std::vector<std::string> tokens_;
+    Usec deadline_ = 0;
 };
 
 } // namespace

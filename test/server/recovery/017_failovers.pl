@@ -1,6 +1,7 @@
 # Holders take leases, and note outside the database when they work. Meanwhile sessions and servers are
 # killed, and an asynchronous standby, which lacks the last grants, takes over from a killed primary. No
-# lease has two holders at the same time, and no token comes back.
+# lease has two holders at the same time, and no token comes back. The holders also take several
+# leases together, attach them and hand them over.
 #   MINUTES=60 SEED=1     for so long, with the same faults
 #   LEASE_FAULT=name      the judge has to find this planted fault (test/chaos/faults)
 use strict;
@@ -89,21 +90,31 @@ my @holders = map {
 } 1 .. 16;
 sub work { return Lease::Judge::work_in(map { "$file$_" } 1 .. @holders) }
 
+# Returns when the work of each tenure began.
+sub first_works
+{
+	my %first;
+	$first{"@$_{qw(lease holder token)}"} //= $_->{from} for sort { $a->{from} <=> $b->{from} } @_;
+	return values %first;
+}
+
 # A planted fault does not show at each failover.
-my $shown_by = $ENV{LEASE_FAULT} && { 'no-grace-period' => qr/^two holders/, 'tokens-not-moved' => qr/^token/ }->{ $ENV{LEASE_FAULT} };
+my $shown_by = $ENV{LEASE_FAULT} && { 'no-grace-period' => qr/^two holders/, 'tokens-not-moved' => qr/^token/,
+	'unasked-end-lost' => qr/^two holders|^token fell/, 'hand-over-repeated' => qr/^two holders|^token fell/ }->{ $ENV{LEASE_FAULT} };
 my $began = time;
-fail_over() while time < $began + $seconds || $shown_by && time < $began + 120 && !grep { /$shown_by/ } Lease::Judge::violations(work());
+fail_over() while time < $began + $seconds || $shown_by && time < $began + 600 && !grep { /$shown_by/ } Lease::Judge::violations(work());
 my $last_failover = 1e6 * clock_gettime(CLOCK_MONOTONIC);
 sleep $longest_ttl + 1;
+my $patience = time + $Lease::Session::patience;
+sleep 0.5 while time < $patience && !grep { $_ > $last_failover } first_works(work());
 is(scalar(grep { $_->pump_nb; $_->pumpable } @holders), scalar @holders, 'all holders go on');
 $_->kill_kill for @holders;
 is(join('', map { slurp_file("$file$_.errors") } 1 .. @holders), '', 'and meet no surprise');
 
 my @work = work();
-my %granted;
-$granted{"@$_{qw(lease holder token)}"} //= $_->{from} for sort { $a->{from} <=> $b->{from} } @work;
-$count{grants} = keys %granted;
-ok((grep { $_ > $last_failover } values %granted), 'leases are granted after the last failover');
+my @granted = first_works(@work);
+$count{grants} = @granted;
+ok((grep { $_ > $last_failover } @granted), 'leases are granted after the last failover');
 
 my @violations = Lease::Judge::violations(@work);
 diag(join ', ', map({ "$count{$_} $_" } sort keys %count), @violations . ' violations');
