@@ -14,10 +14,10 @@ SELECT concat_ws(' | ', 'extension', extversion, extrelocatable, extconfig::regc
   FROM pg_extension WHERE extname = 'lease'
 UNION ALL
 SELECT concat_ws(' | ', 'function', p.oid::regprocedure, pg_get_function_arguments(p.oid), pg_get_function_result(p.oid), prokind, provolatile, proparallel,
-       procost, prorows, proisstrict, prosecdef, proleakproof, proconfig, prosrc, probin, prosqlbody, proacl, proowner::regrole)
+       procost, prorows, proisstrict, prosecdef, proleakproof, proconfig, prosrc, probin, pg_get_function_sqlbody(p.oid), proacl, proowner::regrole)
   FROM pg_proc p JOIN member ON classid = 'pg_proc'::regclass AND objid = p.oid
 UNION ALL
-SELECT concat_ws(' | ', 'relation', called, relkind, relpersistence, relam, reloptions, relrowsecurity, relacl, relowner::regrole, pg_get_viewdef(oid))
+SELECT concat_ws(' | ', 'relation', called, relkind, relpersistence, relam, ARRAY(SELECT unnest(reloptions) ORDER BY 1), relrowsecurity, relacl, relowner::regrole, pg_get_viewdef(oid))
   FROM relation
 UNION ALL
 SELECT concat_ws(' | ', 'column', called, attnum, attname, format_type(atttypid, atttypmod), attnotnull, attcollation::regcollation, attidentity, attgenerated,

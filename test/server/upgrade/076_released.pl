@@ -1,0 +1,151 @@
+# Takes databases of each released version, with data and changed rights, through update, dump, restore and pg_upgrade.
+# They are made by the files of release 1.1, which include the script of 1.0. 064_from_1_0.pl runs the library of 1.0.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../../harness/lib";
+
+use Lease::Node;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $repository = "$FindBin::Bin/../../..";
+my $places = slurp_file($ENV{TEMP_CONFIG});
+plan skip_all => '!!! RELEASE 1.1 CANNOT BE BUILT OR LOADED HERE' if !$places || !-e "$repository/build/1.1/Makefile";
+my $dir = PostgreSQL::Test::Utils::tempdir();
+system_or_bail('make', '-s', '-j2', '-C', "$repository/build/1.1", "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$dir/files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
+$places =~ s{\Q$ENV{LEASE_DEST}\E}{$dir/files}g;
+my $node = Lease::Node::make('released', $places =~ /^(\w+) = '(.*)'$/mg);
+sub sql { my ($database, $sql) = @_; return $node->safe_psql($database, $sql) }
+
+my $changes = q{
+	GRANT SELECT, INSERT ON dist_lock TO app, leaver;
+	GRANT UPDATE (expiry) ON dist_lock TO app, leaver;
+	GRANT REFERENCES ON dist_lock TO PUBLIC;
+	REVOKE SELECT ON leases FROM PUBLIC;
+	GRANT SELECT ON leases TO "odd ""reader" WITH GRANT OPTION;
+	REVOKE EXECUTE ON ROUTINE lease_acquire, lease_release FROM PUBLIC;
+	GRANT EXECUTE ON ROUTINE lease_acquire, lease_release, lease_purge TO app, leaver;
+	SELECT lease_try('held', 'me', '1 d'), lease_try('cooling', 'me', '1 d'), lease_release('cooling', 'me', '1 d'), lease_try('expired', 'me', '1 us');};
+my $notes = q{SELECT lease_set_note('held', 'me', 'here'); GRANT DELETE ON dist_lock_note TO app, leaver; ALTER VIEW leases SET (security_barrier)};
+my %history = (
+	v1_0 => "CREATE EXTENSION lease VERSION '1.0'; $changes",
+	v1_1 => "CREATE EXTENSION lease; $changes $notes",
+	damaged => "CREATE EXTENSION lease VERSION '1.0'; $changes ALTER EXTENSION lease UPDATE; $notes");
+my @databases = sort keys %history;
+
+# Returns a line for each row, and for each right on an object or column.
+sub contents
+{
+	my ($database) = @_;
+	my $lines = sql($database, q{
+		SELECT d FROM dist_lock AS d;
+		SELECT name, to_jsonb(l) ->> 'note' FROM leases AS l;
+		SELECT name, grantee::regrole, privilege_type, is_grantable
+		FROM (SELECT relname, coalesce(relacl, acldefault('r', relowner)) FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'v')
+		      UNION ALL SELECT proname, coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE pronamespace = 'public'::regnamespace
+		      UNION ALL SELECT attname, attacl FROM pg_attribute WHERE attrelid = 'dist_lock'::regclass) AS o (name, acl), aclexplode(acl)
+		WHERE grantee::regrole::text <> 'leaver'});
+	return [ sort split /\n/, $lines ];
+}
+
+# Returns the lines that a database has lost, and those that it has gained for objects that it had.
+sub differences
+{
+	my ($before, $database) = @_;
+	my %existed = map { (split /[|]/)[0] => 1 } @$before;
+	my %count;
+	$count{$_}++ for @$before, grep { $existed{ (split /[|]/)[0] } } @{ contents($database) };
+	return join ', ', grep { $count{$_} == 1 } sort keys %count;
+}
+
+sub copy
+{
+	my ($from, $to) = @_;
+	sql('postgres', "CREATE DATABASE $to");
+	system_or_bail('pg_dump', '-Fc', '-f', "$dir/dump", $node->connstr($from));
+	system_or_bail('pg_restore', '--exit-on-error', '-d', $node->connstr($to), "$dir/dump");
+	return $to;
+}
+
+sql('postgres', q{CREATE ROLE app LOGIN; CREATE ROLE leaver; CREATE ROLE stranger; CREATE ROLE "odd ""reader"});
+for my $database (@databases)
+{
+	sql('postgres', "CREATE DATABASE $database OWNER stranger");
+	sql($database, $history{$database});
+}
+sql('postgres', "CREATE DATABASE late_$_ TEMPLATE $_") for qw(v1_0 v1_1);
+my %released = map { $_ => contents($_) } @databases;
+my $old = Lease::Session->connect($node, database => 'v1_1');
+$old->must(q{SELECT lease_token('held', 'me')});
+
+# Replaces the files, as a package does.
+system_or_bail('cp', '-a', '--remove-destination', "$ENV{LEASE_DEST}/.", "$dir/files");
+like($old->send('ALTER EXTENSION lease UPDATE')->answer->{message}, qr/older library/, 'an update in a session with the old library names the cause');
+is(differences($released{v1_0}, copy('v1_0', 'old_1_0')), '', 'a dump of 1.0 keeps data and rights');
+is(differences($released{v1_1}, copy('v1_1', 'old_1_1')), 'dist_lock_note|pg_database_owner|INSERT|f, dist_lock_note|pg_database_owner|SELECT|f',
+	'a dump of 1.1 keeps data and rights, and the owner of the database gains what its own dumps need');
+sql('postgres', 'DROP DATABASE old_1_0; DROP DATABASE old_1_1');
+
+my %updated;
+for my $database (@databases)
+{
+	sql($database, 'ALTER EXTENSION lease UPDATE');
+	is(differences($released{$database}, $database), $database eq 'v1_0' ? '' : 'dist_lock_note|app|INSERT|f',
+		"$database: an update keeps data and rights, and adds only what a restore needs");
+	$updated{$database} = contents($database);
+}
+is($old->must(q{SELECT note, waiters, lease_try(name, 'you', '1 h') FROM leases WHERE name = 'held'}), 'here|0|f', 'the library of 1.1 works with the new objects');
+$old->end;
+is(sql('v1_1', q{SELECT reloptions FROM pg_class WHERE relname = 'leases'}), '{security_barrier=true}', 'an update keeps the options of the view');
+
+for my $use ('TABLE dist_lock_note', q{CALL lease_acquire_all('{}', 'me', '1 h')}, q{SELECT lease_release_all('nobody')},
+	q{SELECT lease_hand_over('none', 'me')}, q{SELECT lease_reopen('none')}, q{CALL lease_purge_batches('1 d')})
+{
+	is(join(',', map { (Lease::Node::answer($node, "SET ROLE $_; $use", 'v1_0'))[1] } qw(stranger app)),
+		'42501,', "only a role with the older right may run $use");
+}
+is(sql('v1_0', q{SELECT count(*) FROM pg_extension, unnest(extconfig) AS t WHERE has_table_privilege('stranger', t, 'SELECT')
+	OR NOT has_table_privilege('app', t, 'SELECT') OR NOT has_table_privilege('app', t, 'INSERT')}), 0, 'each dumped table has the rights of dist_lock');
+
+sql($_, 'DROP OWNED BY leaver') for @databases, qw(late_v1_0 late_v1_1);
+sql('postgres', 'DROP ROLE leaver');
+for my $database (@databases)
+{
+	is_deeply(contents(copy($database, 'copy')), $updated{$database}, "$database: a dump after the update and DROP ROLE keeps data and rights");
+	sql('postgres', 'DROP DATABASE copy');
+}
+
+# The owner of a database has only the grants that version 1.0 has documented.
+sql('postgres', 'CREATE DATABASE owned OWNER app');
+sql('owned', 'CREATE EXTENSION lease; GRANT SELECT, INSERT ON dist_lock TO app');
+system_or_bail('pg_dump', '-U', 'app', '-Fc', '-f', "$dir/dump", $node->connstr('v1_1'));
+command_ok([ 'pg_restore', '-U', 'app', '--data-only', '-d', $node->connstr('owned'), "$dir/dump" ], 'rights on dist_lock let the owner restore into a new database');
+is(sql('owned', q{SELECT note FROM leases WHERE state = 'held'}), 'here', 'the restore by the owner includes the notes');
+command_ok([ 'pg_dump', '-U', 'app', '-f', "$dir/dump", $node->connstr('owned') ], 'rights on dist_lock let the owner dump a new database');
+
+my $objects = slurp_file("$repository/test/upgrade/objects.sql");
+sql('owned', 'DROP EXTENSION lease; CREATE EXTENSION lease');
+sql('postgres', 'ALTER EXTENSION lease UPDATE');
+is(sql('postgres', $objects), sql('owned', $objects), 'an updated database of 1.1 has the objects of a new one');
+
+Lease::Node::unhurt($node);
+$node->stop;
+my $next = Lease::Server->new('upgraded');
+$next->init(extra => [ '--encoding=UTF8', '--locale=C' ]);
+chdir $PostgreSQL::Test::Utils::tmp_check or BAIL_OUT("chdir: $!");
+command_ok([ 'pg_upgrade', '--no-sync', '-d', $node->data_dir, '-D', $next->data_dir, '-b', $ENV{BINDIR}, '-B', $ENV{BINDIR},
+		'-s', $next->host, '-p', $node->port, '-P', $next->port ], 'pg_upgrade succeeds after the update and DROP ROLE');
+$node = $next;
+$node->start;
+is_deeply(contents($_), $updated{$_}, "$_: pg_upgrade keeps data and rights") for @databases;
+for my $database (qw(v1_0 v1_1))
+{
+	sql("late_$database", 'ALTER EXTENSION lease UPDATE');
+	is_deeply(contents("late_$database"), $updated{$database}, "$database: an update after pg_upgrade has the same result");
+}
+is(sql($_, q{SELECT lease_renew('held', 'me', '1 h'), lease_try('cooling', 'me', '1 h'), lease_try('new', 'me', '1 h'), lease_token('new', 'me') > lease_token('held', 'me')}),
+	't|f|t|t', "$_: tenures go on and tokens rise after pg_upgrade")
+  for @databases;
+$node->stop;
+done_testing();
