@@ -53,7 +53,7 @@ std::optional<Usec> instant_after(Usec now, Usec length) noexcept {
 bool ends_by(const Row *row, Usec instant) noexcept {
     if (row == nullptr)
         return true;
-    const bool was_taken = !row->owner && row->session_start && !planted("unasked-end-lost");
+    const bool was_taken = !row->owner && row->session_start;
     if (was_taken || !row->renewed_at || !row->ttl || row->expiry > instant)
         return false;
     const std::optional<Usec> expiry = instant_after(*row->renewed_at, *row->ttl);

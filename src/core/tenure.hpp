@@ -98,9 +98,8 @@ Row ended(const Row &row, TenureEnd how, Usec available_from) noexcept;
 Row attached(const Row &row, std::int32_t session_pid, Usec session_start) noexcept;
 Row detached(const Row &row) noexcept;
 
-// Returns the row after a release by the keeper. The holder may not know of this release, and would
-// renew the tenure if a crash brought it back. So the row keeps session_start, which makes the next
-// grant durable, and with it the release. The keeper itself must not wait for a standby.
+// Returns the row of an attached lease after its release. The row keeps session_start, which makes
+// the next grant durable, and with it the release.
 Row taken_from_session(const Row &row, Usec available_from) noexcept;
 
 // What the keeper must do with a row that is attached to a session.

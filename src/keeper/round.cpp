@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "core/faults.hpp"
 #include "keeper/retries.hpp"
 #include "lease/recovery.hpp"
 #include "lease/renew.hpp"
@@ -98,13 +99,25 @@ void close_opened_table(Table &table) {
     PopActiveSnapshot();
 }
 
+// The holder may not know of this release, and would renew the tenure if a crash brought it back.
+// So the release must be durable before the next grant returns, whose session may have another
+// lease.recovery_grace. A keeper whose renewals wait for no standby leaves this wait to that grant.
+Row released_row(const Row &row, Usec now) {
+    if (!planted("unasked-end-lost")) {
+        if (recovery_grace_seconds > 0)
+            return taken_from_session(row, now);
+        require_durable_commit();
+    }
+    return ended(row, TenureEnd::released, now);
+}
+
 // Writes the row after the action. Returns false if another transaction has changed the row first.
 bool write_action(LeaseTuple &lease, KeeperAction action, Usec now) {
     if (action == KeeperAction::detach)
         return change_row(lease, detached(lease.row));
     if (action == KeeperAction::release) {
         wake_at_commit(gate_tag(lease.name));
-        return change_row(lease, taken_from_session(lease.row, now));
+        return change_row(lease, released_row(lease.row, now));
     }
     choose_commit(*lease.table, &lease.row, *lease.row.ttl, now);
     const Usec expiry = *instant_after(now, *lease.row.ttl);

@@ -17,7 +17,13 @@ my %ends = (
 		my ($holder, $other) = @_;
 		$holder->must(q{SELECT lease_attach('job', 'a')});
 		$holder->end;
-		eventually($other, q{SELECT lease_token('job', 'a') IS NULL});
+	},
+	'a keeper without the setting' => sub {
+		my ($holder, $other) = @_;
+		$other->must('ALTER DATABASE postgres SET lease.recovery_grace = 0');
+		$holder->must(q{SELECT lease_attach('job', 'a')});
+		$other->must('ALTER DATABASE postgres RESET lease.recovery_grace');
+		$holder->end;
 	},
 	'lease_release in another session than the attached one' => sub {
 		my ($holder, $other) = @_;
