@@ -58,27 +58,27 @@ is(scalar @functions, 32, 'the extension has 32 public functions and procedures'
 for my $function (@functions)
 {
 	my ($name, $arguments) = split /\|/, $function;
-	like($reference, qr/^### \Q$name\E$/m, "$name has its place in the reference");
-	like($reference, qr/`(?:CALL )?\Q$name$arguments\E/, 'with its arguments as they are');
-	like($reference, qr/\(#\Q$name\E\)/, 'and in its table of contents');
+	ok(scalar($reference =~ /^### \Q$name\E$/m), "$name has its place in the reference");
+	ok(scalar($reference =~ /`(?:CALL )?\Q$name$arguments\E/), 'with its arguments as they are');
+	ok(scalar($reference =~ /\(#\Q$name\E\)/), 'and in its table of contents');
 }
 for my $relation (split /\n/, $node->safe_psql('postgres', q{
 	SELECT relname FROM pg_class c JOIN pg_depend d ON d.objid = c.oid AND d.classid = 'pg_class'::regclass AND d.deptype = 'e'
 	WHERE d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'lease')}))
 {
-	like($reference, qr/^### \Q$relation\E$|`\Q$relation\E`/m, "$relation is in the reference");
+	ok(scalar($reference =~ /^### \Q$relation\E$|`\Q$relation\E`/m), "$relation is in the reference");
 }
 for my $column (split /\n/, $node->safe_psql('postgres', q{SELECT attrelid::regclass || '.' || attname FROM pg_attribute WHERE attrelid IN ('leases'::regclass, 'lease_waiters'::regclass, 'lease_runs'::regclass) AND attnum > 0}))
 {
 	my ($view, $name) = split /\./, $column;
 	my ($section) = $reference =~ /^### \Q$view\E\n(.*?)^###/ms;
-	like($section, qr/^\|.*`\Q$name\E`/m, "$column is in the reference");
+	ok(scalar($section =~ /^\|.*`\Q$name\E`/m), "$column is in the reference");
 }
 my %settings = map { $_ => 1 } text_of('src/entry/settings.cpp') =~ /"(lease\.\w+)"/g;
 is(scalar keys %settings, 3, 'three settings');
 for my $setting (sort keys %settings)
 {
-	like($reference, qr/^\| `\Q$setting\E`/m, "$setting is in the reference");
+	ok(scalar($reference =~ /^\| `\Q$setting\E`/m), "$setting is in the reference");
 }
 
 $node->stop;

@@ -156,6 +156,9 @@ enter_system() {
     local root=$tmp/$1
     mount_all "$root"
     cp /etc/resolv.conf /etc/hosts "$root/etc/"
+    # Downloads of the libraries' tests trust what this machine trusts.
+    cp -rL /usr/local/share/ca-certificates "$root/usr/local/share/" && inside "$root" update-ca-certificates >/dev/null
+    passed_on+=({NODE_EXTRA_CA_CERTS,PIP_CERT}"=/etc/ssl/certs/ca-certificates.crt")
     copy_tree "$root/lease"
     add_released_sources "$repo" "$root/lease"
 }

@@ -1,0 +1,21 @@
+# Apply this file in each cluster. One pod does the report, and another one takes over if it fails.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: nightly-report
+spec:
+  schedule: "0 3 * * *"
+  timeZone: Europe/Berlin
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        spec:
+          restartPolicy: Never
+          containers:
+            - name: report
+              image: nightly-report # your image, built FROM leasectl
+              command: [leasectl, run, nightly-report, --once-per, 1d, --zone, Europe/Berlin, --attempts, "3", --wait, 2h, --]
+              args: [/usr/local/bin/nightly-report]
+              envFrom:
+                - secretRef: {name: jobs-database} # PGHOST, PGDATABASE, PGUSER, PGPASSWORD
