@@ -1,7 +1,5 @@
--- Creates the functions of lease in PL/pgSQL, for servers that cannot load the extension. The owner of the database
--- runs it: psql -f lease-hosted.sql. A later run updates the functions and keeps the leases. See doc/hosted.md.
+-- Runs lease-hosted-plain.sql with psql, and exits with status 3 if it fails: psql -f lease-hosted.sql
+-- For any other tool, or to copy the script, take lease-hosted-plain.sql. See doc/hosted.md.
 \set ON_ERROR_STOP on
 \set QUIET on
-BEGIN;
-\ir hosted/all.sql
-COMMIT;
+\ir lease-hosted-plain.sql

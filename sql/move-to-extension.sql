@@ -1,6 +1,5 @@
 -- Replaces the hosted script by the extension, and keeps leases and tokens. Run it with psql -f, as a superuser.
 \ir move/begin.sql
-SELECT lease_internal.public_schema() AS schema \gset
 
 -- Otherwise the move would let all roles break leases.
 DO $$ BEGIN
@@ -10,8 +9,15 @@ DO $$ BEGIN
     END IF;
 END $$;
 
--- Locks the views before the table, as queries do. This also waits for all open fences.
-ALTER VIEW :schema.leases RESET (security_barrier);
+-- Brings both forms to the same version, and locks the views.
+SELECT nspowner::regrole AS owner FROM pg_namespace WHERE nspname = 'lease_internal' \gset
+SET LOCAL client_min_messages = error;
+SET LOCAL ROLE :owner;
+\ir lease-hosted-plain.sql
+RESET ROLE;
+SELECT schema::regnamespace FROM lease_internal.home() \gset
+
+-- This also waits for all open fences.
 LOCK TABLE lease_internal.lease_row;
 
 SELECT GREATEST((SELECT max(last_token) FROM lease_internal.gate), (SELECT max(token) FROM lease_internal.purged), 0)

@@ -43,10 +43,12 @@ DROP EXTENSION lease;
 GRANT USAGE, CREATE ON SCHEMA :schema TO :owner;
 SET LOCAL ROLE :owner;
 SET LOCAL search_path = :schema;
-\ir hosted/all.sql
+\ir lease-hosted-plain.sql
+SET LOCAL search_path = pg_catalog, pg_temp;
 RESET ROLE;
 INSERT INTO lease_internal.purged VALUES (:last_token);
 INSERT INTO lease_internal.entrance SELECT name FROM saved_lease;
 INSERT INTO lease_internal.gate SELECT name FROM saved_lease;
 \ir move/restore.sql
+SELECT FROM lease_internal.share_internals() \gset
 COMMIT;

@@ -1,5 +1,25 @@
--- Includes all parts of the script. Each part uses only those before it. doc/design-hosted.md explains them.
+-- Installs or upgrades lease in PL/pgSQL, for servers that cannot load the extension. The owner of the database runs
+-- this file with psql, in a web console or as a migration. It is one statement, and leaves all settings as they were.
+--
+-- sql/hosted/generate makes lease-hosted-plain.sql from sql/hosted/all.sql. Edit the parts in that folder.
+
+-- +migrate Up
+-- +migrate StatementBegin
+DO $lease$
+DECLARE
+    script_version CONSTANT integer[] := '{1,2}';
+    installed integer[];            -- the version before this run, or NULL
+    target pg_catalog.regnamespace; -- the schema for the names that users call
+    old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
+    last_old_token bigint;          -- of an installation whose table was dropped
+    chosen_schema CONSTANT pg_catalog.name := pg_catalog.current_schema();
+    settings CONSTANT pg_catalog.jsonb := (
+        SELECT pg_catalog.jsonb_object_agg(s, pg_catalog.current_setting(s, true))
+          FROM pg_catalog.unnest(ARRAY['search_path', 'lock_timeout', 'role', 'client_min_messages',
+                                       'citus.enable_ddl_propagation']) AS s);
+BEGIN
 \ir schema.sql
+\ir names.sql
 \ir tables.sql
 \ir arguments.sql
 \ir gate.sql
@@ -16,4 +36,13 @@
 \ir purge.sql
 \ir unsupported.sql
 \ir views.sql
+SET LOCAL search_path = pg_catalog, pg_temp;
+
+\ir ../runs/period.sql
+\ir ../runs/table.sql
+\ir ../runs/calls.sql
+\ir admission.sql
 \ir rights.sql
+PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
+END $lease$;
+-- +migrate StatementEnd

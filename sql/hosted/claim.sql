@@ -21,7 +21,8 @@ END $$;
 -- Returns true after a restore without privileges, which lets all roles call all functions.
 CREATE OR REPLACE FUNCTION lease_internal.has_lost_rights() RETURNS boolean
 LANGUAGE sql STABLE AS $$
-    SELECT nspacl IS NULL FROM pg_namespace WHERE nspname = 'lease_internal'
+    SELECT nspacl IS NULL OR has_function_privilege('public', 'lease_internal.has_lost_rights()', 'EXECUTE')
+      FROM pg_namespace WHERE nspname = 'lease_internal'
 $$;
 
 -- Protects the functions for administrators in that case.
@@ -38,7 +39,7 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.require_execute(kind text, routine name) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    schema oid := public_schema();
+    schema oid := (SELECT home.schema FROM home());
 BEGIN
     IF (SELECT bool_and(has_function_privilege(caller(), oid, 'EXECUTE'))
                AND has_schema_privilege(caller(), schema, 'USAGE')

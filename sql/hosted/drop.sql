@@ -1,4 +1,4 @@
--- Drops all objects of the script.
+-- Drops all objects of the script, in any version, and also if some of them are already gone.
 -- Invariant: it fails if a view, trigger or foreign key of the user depends on one of the public objects.
 
 SET LOCAL search_path = pg_catalog, pg_temp;
@@ -6,14 +6,23 @@ SET LOCAL client_min_messages = warning;
 
 DO $$
 DECLARE
-    target regnamespace := lease_internal.public_schema();
+    target regnamespace := (
+        SELECT pronamespace FROM pg_proc JOIN pg_namespace ON nspowner = proowner AND nspname = 'lease_internal'
+         WHERE proname = 'lease_try' AND 'search_path=lease_internal, pg_temp' = ANY (proconfig));
+    callers text; -- routines that depend on views or other routines
+    routines text;
+    views text;
+    tables text;
 BEGIN
     IF EXISTS (SELECT FROM pg_extension WHERE extname = 'lease_hosted') THEN
         DROP EXTENSION lease_hosted;
         RETURN;
     END IF;
-    EXECUTE format('DROP VIEW %1$s.leases, %1$s.lease_waiters, %1$s.lease_recovery', target);
-    EXECUTE (SELECT 'DROP ROUTINE ' || string_agg(r::text, ', ') FROM lease_internal.public_routines(target) AS r);
-    DROP SCHEMA lease_internal CASCADE;
-    EXECUTE format('DROP TABLE %1$s.dist_lock, %1$s.dist_lock_note', target);
+    SELECT string_agg(r::text, ', ') FILTER (WHERE relkind = 'v'), string_agg(r::text, ', ') FILTER (WHERE relkind = 'r')
+      INTO views, tables FROM lease_internal.public_relations(target) AS r JOIN pg_class ON oid = r;
+    SELECT string_agg(r::text, ', ') FILTER (WHERE is_caller), string_agg(r::text, ', ') FILTER (WHERE NOT is_caller)
+      INTO callers, routines FROM lease_internal.public_routines(target) AS r,
+           LATERAL (SELECT prosqlbody IS NOT NULL AND pronargs > 0 FROM pg_proc WHERE oid = r) AS p (is_caller);
+    EXECUTE concat_ws('; ', 'DROP ROUTINE ' || callers, 'DROP VIEW ' || views, 'DROP ROUTINE ' || routines,
+                      'DROP SCHEMA lease_internal CASCADE', 'DROP TABLE ' || tables);
 END $$;

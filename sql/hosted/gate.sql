@@ -34,7 +34,7 @@ BEGIN
             -- The context of a wait for a row has its TID. Other waits, such as that for a new page on a slow disk,
             -- must not make the try of an available lease fail.
             GET STACKED DIAGNOSTICS context = PG_EXCEPTION_CONTEXT;
-            EXIT WHEN split_part(context, 'create_gate', 1) ~ '[0-9], ?[0-9]'; -- without the caller's statements
+            EXIT WHEN split_part(context, 'create_gate', 1) ~ '[0-9], *[0-9]'; -- without the caller's statements
             IF clock_timestamp() - began >= NULLIF(callers_timeout, '0') THEN
                 RAISE;
             END IF;

@@ -111,6 +111,11 @@ BEGIN
     RETURN end_tenure('release', lease_name, claimant, token, duration);
 END $$;
 
+CREATE OR REPLACE FUNCTION lease_release_nowait(name text, owner text, keep interval DEFAULT NULL,
+                                                token bigint DEFAULT NULL)
+RETURNS boolean LANGUAGE sql COST 10000 SET lock_timeout = '10ms'
+RETURN lease_release(name, owner, keep, token);
+
 CREATE OR REPLACE FUNCTION lease_release_all(owner text) RETURNS text[]
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE

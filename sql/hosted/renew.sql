@@ -1,37 +1,66 @@
 -- Extends tenures.
 -- Invariant: a renewal does not take the gate, so it never waits for a fence.
 
--- Extends the tenure and returns its token. Returns NULL if it has ended, or another transaction has locked the row.
+-- Extends tenures and returns their tokens. Returns NULL for a tenure that has ended, or whose row another transaction
+-- has locked. `tokens` may be NULL.
+CREATE OR REPLACE FUNCTION lease_internal.extend_all(names text[], claimants text[], tokens bigint[], duration interval)
+RETURNS bigint[] LANGUAGE plpgsql AS $$
+DECLARE
+    token_of jsonb;
+    instant timestamptz;
+    until timestamptz;
+    checks boolean[];
+BEGIN
+    SELECT array_agg(l.token), jsonb_object_agg(n, l.token) FILTER (WHERE l.token IS NOT NULL) INTO tokens, token_of
+      FROM unnest(names, claimants, tokens) AS claim (n, o, t)
+           LEFT JOIN LATERAL (SELECT token FROM lease_row AS r WHERE name = n AND holds(r, o, t, clock_timestamp())
+                                 FOR NO KEY UPDATE SKIP LOCKED) AS l ON true;
+    IF token_of IS NOT NULL THEN
+        names := ARRAY(SELECT jsonb_object_keys(token_of));
+        instant := clock_timestamp();
+        until := instant_after(instant, duration, 'expiry');
+        WITH written AS (
+            UPDATE lease_row
+               SET expiry = until, renewed_at = instant, ttl = duration,
+                   min_margin = LEAST(min_margin, CASE WHEN isfinite(expiry) THEN GREATEST(expiry - instant, '0') END)
+             WHERE name = ANY (names)
+            RETURNING owner = ANY (claimants) AND expiry = until AND token = (token_of -> name)::bigint)
+        SELECT ARRAY(TABLE written) INTO checks;
+        PERFORM confirm_writes(checks, cardinality(names));
+    END IF;
+    RETURN tokens;
+END $$;
+
 CREATE OR REPLACE FUNCTION lease_internal.extend(lease_name text, claimant text, token bigint, ttl interval)
 RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (extend_all(ARRAY[lease_name], ARRAY[claimant], ARRAY[token], ttl))[1];
+END $$;
+
+-- Tells why a tenure was not extended. Returns true if it has ended, and false if a lock was the reason.
+CREATE OR REPLACE FUNCTION lease_internal.has_lost(lease_name text, claimant text, token bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
 DECLARE
-    lease lease_internal.lease_row := try_row(lease_name);
+    lease lease_internal.lease_row := find_row(lease_name);
     instant timestamptz := clock_timestamp();
 BEGIN
-    IF NOT holds(lease, claimant, token, instant) THEN
-        RETURN NULL;
+    IF holds(lease, claimant, token, instant) THEN
+        RETURN false;
     END IF;
-    IF isfinite(lease.expiry) THEN
-        lease.min_margin := LEAST(lease.min_margin, lease.expiry - instant);
-    END IF;
-    lease.expiry := instant_after(instant, ttl, 'expiry');
-    lease.renewed_at := instant;
-    lease.ttl := ttl;
-    PERFORM write_row(lease);
-    RETURN lease.token;
+    PERFORM require_current_snapshot(lease_name);
+    RETURN true;
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_internal.renew(lease_name text, claimant text, token bigint, ttl interval)
 RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    WHILE holds(find_row(lease_name), claimant, token, clock_timestamp()) LOOP
-        IF extend(lease_name, claimant, token, ttl) IS NOT NULL THEN
-            RETURN true;
+    WHILE extend(lease_name, claimant, token, ttl) IS NULL LOOP
+        IF has_lost(lease_name, claimant, token) THEN
+            RETURN false;
         END IF;
         PERFORM wait_for_row(lease_name);
     END LOOP;
-    PERFORM require_current_snapshot(lease_name);
-    RETURN false;
+    RETURN true;
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_renew(name text, owner text, ttl interval, token bigint DEFAULT NULL) RETURNS boolean
@@ -65,4 +94,49 @@ BEGIN
         END IF;
     END LOOP;
     RETURN array_remove(renewed, NULL);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_renew_each(names text[], owners text[], ttls interval[], tokens bigint[])
+RETURNS boolean[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimants text[] COLLATE "C" := ARRAY(SELECT checked_text(o, 'owner') FROM unnest(required(owners, 'owners')) AS o);
+    answers boolean[] := array_fill(NULL::boolean, ARRAY[cardinality(lease_names)]);
+    batch record;
+    duration interval;
+    refused text;
+    place integer;
+    answer boolean;
+BEGIN
+    PERFORM required(ttls, 'ttls'), required(tokens, 'tokens'), require_execute('function', 'lease_renew'),
+            require_read_write('lease_renew_each');
+    IF cardinality(names) <> ANY (ARRAY[cardinality(owners), cardinality(ttls), cardinality(tokens)]) THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'names, owners, ttls and tokens must have the same length';
+    END IF;
+    FOR batch IN
+        SELECT min(d) AS ttl, array_agg(n) AS names, array_agg(o) AS owners, array_agg(t) AS tokens,
+               array_agg(i) AS places
+          FROM unnest(lease_names, claimants, ttls, tokens) WITH ORDINALITY AS given (n, o, d, t, i)
+         GROUP BY interval_send(d) ORDER BY min(d) -- as intervals, a month equals 30 days
+    LOOP
+        BEGIN
+            duration := checked_ttl(batch.ttl);
+            PERFORM instant_after(clock_timestamp(), duration, 'expiry');
+        EXCEPTION WHEN data_exception THEN
+            refused := format('lease "%s" was not renewed: %s', batch.names[1], SQLERRM);
+            CONTINUE;
+        END;
+        FOR place, answer IN
+            SELECT i, CASE WHEN extended IS NOT NULL THEN true WHEN has_lost(n, o, t) THEN false END
+              FROM unnest(batch.places, batch.names, batch.owners, batch.tokens,
+                          extend_all(batch.names, batch.owners, batch.tokens, duration)) AS b (i, n, o, t, extended)
+        LOOP
+            answers[place] := answer;
+        END LOOP;
+    END LOOP;
+    IF refused IS NOT NULL THEN
+        RAISE WARNING invalid_parameter_value USING MESSAGE = refused;
+    END IF;
+    RETURN answers;
 END $$;

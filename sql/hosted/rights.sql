@@ -1,55 +1,41 @@
--- Grants the same rights as the extension, and sets the planner's options for the functions.
+-- Sets the rights on new objects, and the planner's options for the functions. A new installation has the rights of the
+-- extension, unless the server has roles of a web API. Then only its owner has rights.
 -- Invariant: a later run of the script keeps the rights that an administrator has given on public objects.
 
-SET LOCAL search_path = pg_catalog, pg_temp;
+IF old_objects IS NULL OR (installed IS NOT NULL AND lease_internal.has_lost_rights()) THEN
+    old_objects := '{}';
+END IF;
 
-DO $$
-DECLARE
-    is_new boolean := current_setting('lease_internal.is_new')::boolean OR lease_internal.has_lost_rights();
-    target regnamespace := lease_internal.public_schema();
-    internal regnamespace := 'lease_internal';
-    object text;
-    role text;
-BEGIN
-    -- Some services have default privileges that give each new table and function to the roles of their web API.
-    FOR object, role IN
-        SELECT DISTINCT o.name, CASE WHEN a.grantee = 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
-          FROM (SELECT 'SCHEMA lease_internal', nspacl FROM pg_namespace WHERE is_new AND oid = internal
-                UNION ALL
-                SELECT 'TABLE ' || oid::regclass, relacl FROM pg_class
-                 WHERE is_new AND (relnamespace = internal OR oid IN (SELECT lease_internal.public_relations(target)))
-                UNION ALL
-                SELECT 'ROUTINE ' || oid::regprocedure, COALESCE(proacl, acldefault('f', proowner)) FROM pg_proc
-                 WHERE pronamespace = internal OR (is_new AND oid IN (SELECT lease_internal.public_routines(target)))
-               ) AS o (name, acl), aclexplode(o.acl) AS a
-         WHERE a.grantee <> a.grantor
-    LOOP
-        EXECUTE format('REVOKE ALL ON %s FROM %s', object, role);
-    END LOOP;
+-- Default privileges may have given each new object to other roles.
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT DISTINCT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, object, role) FROM lease_internal.rights()
+     WHERE COALESCE(name, object) <> ALL (old_objects)));
 
-    IF is_new THEN
-        EXECUTE format('GRANT SELECT ON %1$s.leases, %1$s.lease_waiters, %1$s.lease_recovery, %1$s.dist_lock_note'
-                       ' TO PUBLIC', target);
-        FOR object IN
-            SELECT r FROM lease_internal.public_routines(target) AS r JOIN pg_proc ON oid = r
-             WHERE proname NOT IN ('lease_break', 'lease_purge', 'lease_purge_batches')
-        LOOP
-            EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO PUBLIC', object);
-        END LOOP;
-    END IF;
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT format('GRANT %s ON %s %s TO %s', COALESCE(n.privileges, m.privilege), o.kind, o.object, m.role)
+      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
+           JOIN lease_internal.rights() AS m ON m.name = n.model
+     WHERE o.name <> ALL (old_objects) AND (n.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))
+    UNION ALL
+    SELECT format('GRANT %s ON %s %s TO PUBLIC', n.privileges, o.kind, o.object)
+      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
+     WHERE old_objects = '{}' AND n.privileges IS NOT NULL AND NOT EXISTS (SELECT FROM lease_internal.web_roles())));
 
-    -- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
-    FOR object IN
-        SELECT oid::regprocedure FROM pg_proc
-         WHERE prosecdef AND (pronamespace = internal OR oid IN (SELECT lease_internal.public_routines(target)))
-    LOOP
-        EXECUTE format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off'
-                       ' SET plan_cache_mode = force_generic_plan', object);
-    END LOOP;
-END $$;
+-- With this right, the schema never looks as after a restore without privileges.
+GRANT USAGE ON SCHEMA lease_internal TO pg_monitor;
+PERFORM lease_internal.share_internals();
 
--- The procedures run with the rights of their caller: see wait.sql.
-GRANT USAGE ON SCHEMA lease_internal TO PUBLIC;
-GRANT EXECUTE ON ROUTINE lease_internal.refusal_to_commit, lease_internal.may_commit, lease_internal.owns_transaction,
-    lease_internal.acquire, lease_internal.acquire_round, lease_internal.leave_queue, lease_internal.watch_round,
-    lease_internal.purge_round TO PUBLIC;
+PERFORM set_config('client_min_messages', settings ->> 'client_min_messages', true);
+IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
+    RAISE NOTICE 'only role "%" may use leases, because the server has roles of a web API', current_user USING
+        HINT = 'To admit the role of an application, run CALL lease_internal.admit(''role'').';
+END IF;
+PERFORM lease_internal.warn_of_web_roles();
+
+-- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
+                  oid::regprocedure)
+      FROM pg_proc
+     WHERE prosecdef
+       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));

@@ -58,6 +58,26 @@ BEGIN
     END;
 END $$;
 
+-- Makes the commit wait for the disk and for synchronous standbys. Returns true.
+CREATE OR REPLACE FUNCTION lease_internal.commit_durably() RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT current_setting('synchronous_commit') IN ('on', 'remote_apply')
+        OR set_config('synchronous_commit', 'on', true) IS NOT NULL
+$$;
+
+-- Completes a change of rows. `checks` tells for each written row whether its owner, expiry and token are as intended.
+-- Errors: 27000 if a trigger has changed the result.
+CREATE OR REPLACE FUNCTION lease_internal.confirm_writes(checks boolean[], expected integer) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF (cardinality(checks) = expected AND true = ALL (checks) AND commit_durably()) IS NOT TRUE THEN
+        RAISE triggered_data_change_violation USING
+            MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
+                             CASE WHEN cardinality(checks) = expected THEN 'changed' ELSE 'suppressed' END),
+            HINT = 'Check the triggers and rules on "dist_lock".';
+    END IF;
+END $$;
+
 -- Writes a row that the caller has locked, or a new row. The commit then waits for the disk and for synchronous
 -- standbys. Errors: 27000 if a trigger changes the result.
 CREATE OR REPLACE FUNCTION lease_internal.write_row(lease lease_internal.lease_row, is_new boolean DEFAULT false)

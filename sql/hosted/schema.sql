@@ -1,74 +1,96 @@
--- Chooses the schema for the names that users call, and creates the schema lease_internal for all other objects.
--- Invariant: the script adopts no object that it did not create.
+-- Checks the server, finds an earlier installation, and chooses the schema for the names that users call. All other
+-- objects go into the schema lease_internal.
+-- Invariant: the script runs no function of an installation with more rights than the owner of that installation has.
 
-DO $$ BEGIN
-    PERFORM pg_catalog.set_config('lease_internal.schema', COALESCE(pg_catalog.current_schema(), ''), true);
-END $$;
 SET LOCAL search_path = pg_catalog, pg_temp;
+PERFORM set_config('client_min_messages', 'warning', true) WHERE settings ->> 'client_min_messages' <> 'error';
 
-DO $$
+IF current_setting('server_version_num')::integer < 150000 THEN
+    RAISE feature_not_supported USING MESSAGE = 'lease needs PostgreSQL 15 or later';
+ELSIF EXISTS (SELECT FROM pg_extension WHERE extname = 'lease') THEN
+    RAISE duplicate_object USING MESSAGE = 'the database already has the extension "lease"',
+        HINT = 'To replace it and keep the leases, run move-to-hosted.sql.';
+ELSIF to_regclass('pg_catalog.pg_dist_local_group') IS NOT NULL THEN
+    IF EXISTS (SELECT FROM pg_dist_local_group WHERE groupid <> 0) THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'cannot use leases on a Citus worker',
+            HINT = 'Run the script on the coordinator.';
+    END IF;
+    SET LOCAL citus.enable_ddl_propagation = off;
+END IF;
+
+PERFORM pg_advisory_xact_lock(19525, 0); -- several instances of an application may run the script at the same time
+SET LOCAL lock_timeout = '2s';           -- calls wait behind the script's other locks
+
 DECLARE
-    installed oid := (SELECT nspowner FROM pg_namespace WHERE nspname = 'lease_internal');
-    target regnamespace := (SELECT oid FROM pg_namespace WHERE nspname = current_setting('lease_internal.schema'));
+    owner_role pg_catalog.name := (SELECT pg_get_userbyid(nspowner) FROM pg_namespace WHERE nspname = 'lease_internal');
 BEGIN
-    IF current_setting('server_version_num')::integer < 150000 THEN
-        RAISE feature_not_supported USING MESSAGE = 'lease needs PostgreSQL 15 or later';
-    ELSIF EXISTS (SELECT FROM pg_extension WHERE extname = 'lease') THEN
-        RAISE duplicate_object USING MESSAGE = 'the database already has the extension "lease"',
-            HINT = 'To replace it and keep the leases, run move-to-hosted.sql.';
-    ELSIF pg_get_userbyid(installed) <> current_user THEN
-        RAISE insufficient_privilege USING MESSAGE = 'schema "lease_internal" belongs to another role',
-            HINT = format('Run the script as role "%s".', pg_get_userbyid(installed));
-    ELSIF installed IS NOT NULL THEN
-        target := lease_internal.public_schema();
-        -- Locks this view first, as its queries do. Later queries wait for the script, so the script must not wait long.
-        SET LOCAL lock_timeout = '2s';
-        EXECUTE format('ALTER VIEW IF EXISTS %s.leases RESET (security_barrier)', target);
-    ELSIF target IS NULL THEN
-        RAISE invalid_schema_name USING MESSAGE = 'no schema has been selected to create in';
+    IF owner_role <> current_user THEN
+        IF current_setting('is_superuser') = 'on' OR NOT pg_has_role(owner_role, 'MEMBER') THEN
+            RAISE insufficient_privilege USING MESSAGE = 'schema "lease_internal" belongs to another role',
+                HINT = format('Run the script as role "%s".', owner_role);
+        END IF;
+        PERFORM set_config('role', owner_role, true);
+    END IF;
+END;
+
+IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
+    installed := '{1,1}';
+    IF to_regproc('lease_internal.script_version') IS NOT NULL THEN
+        installed := string_to_array(lease_internal.script_version(), '.');
+    END IF;
+    IF installed > script_version THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = format('the database has lease %s, which is newer than this script',
+                             array_to_string(installed, '.')),
+            HINT = 'Use the scripts of the installed version.';
+    END IF;
+    target := (SELECT pronamespace FROM pg_proc
+                WHERE proname = 'lease_try' AND pg_get_userbyid(proowner) = current_user
+                  AND 'search_path=lease_internal, pg_temp' = ANY (proconfig));
+    old_objects := ARRAY(
+        SELECT proname FROM pg_proc WHERE oid IN (SELECT lease_internal.public_routines(target))
+        UNION ALL
+        SELECT relname FROM pg_class WHERE oid IN (SELECT lease_internal.public_relations(target)));
+
+    IF to_regclass('lease_internal.lease_row') IS NULL THEN -- dist_lock was dropped, for example with its schema
+        last_old_token := GREATEST((SELECT max(last_token) FROM lease_internal.gate),
+                                   (SELECT max(token) FROM lease_internal.purged));
+        DROP SCHEMA lease_internal CASCADE;
+        installed := NULL;
     ELSE
-        CREATE SCHEMA lease_internal;
-        COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted.sql.';
+        old_objects := old_objects || ARRAY['lease_internal']
+            || ARRAY(SELECT oid::regclass::text FROM pg_class WHERE relnamespace = to_regnamespace('lease_internal'));
     END IF;
-    PERFORM set_config('lease_internal.is_new', (installed IS NULL)::text, true);
-    PERFORM set_config('lease_internal.schema', target::text, true);
-END $$;
+END IF;
 
--- Returns the routines of this schema that have one of the names that users call.
-CREATE OR REPLACE FUNCTION lease_internal.public_routines(schema regnamespace) RETURNS SETOF regprocedure
-LANGUAGE sql STABLE AS $$
-    SELECT oid FROM pg_proc
-     WHERE pronamespace = schema AND proname IN (
-        'lease_acquire', 'lease_acquire_all', 'lease_activity', 'lease_attach', 'lease_break', 'lease_detach',
-        'lease_fence', 'lease_fenced', 'lease_hand_over', 'lease_purge', 'lease_purge_batches', 'lease_recovery_end',
-        'lease_release', 'lease_release_all', 'lease_renew', 'lease_renew_all', 'lease_reopen', 'lease_set_note',
-        'lease_token', 'lease_try', 'lease_try_all', 'lease_try_any', 'lease_watch')
-$$;
-
--- Does the same for tables and views.
-CREATE OR REPLACE FUNCTION lease_internal.public_relations(schema regnamespace) RETURNS SETOF regclass
-LANGUAGE sql STABLE AS $$
-    SELECT oid FROM pg_class
-     WHERE relnamespace = schema
-       AND relname IN ('dist_lock', 'dist_lock_note', 'leases', 'lease_waiters', 'lease_recovery')
-$$;
-
-DO $$
 DECLARE
-    target regnamespace := current_setting('lease_internal.schema');
-    other text;
+    chosen pg_catalog.regnamespace := (SELECT oid FROM pg_namespace
+                                        WHERE nspname = chosen_schema AND oid <> pg_my_temp_schema());
 BEGIN
-    SELECT o.name INTO other
-      FROM (SELECT oid::regprocedure::text, proowner FROM pg_proc
-             WHERE oid IN (SELECT lease_internal.public_routines(target))
-            UNION ALL
-            SELECT oid::regclass::text, relowner FROM pg_class
-             WHERE oid IN (SELECT lease_internal.public_relations(target))
-           ) AS o (name, owner)
-     WHERE current_setting('lease_internal.is_new')::boolean OR pg_get_userbyid(o.owner) <> current_user;
-    IF FOUND THEN
-        RAISE duplicate_object USING MESSAGE = format('%s already exists', other),
-            HINT = 'Rename it, or put another schema first in "search_path".';
+    target := COALESCE(target, chosen);
+    IF target IS NULL THEN
+        RAISE invalid_schema_name USING MESSAGE = 'no schema has been selected to create in';
+    ELSIF target <> chosen THEN
+        RAISE WARNING 'lease stays in schema %, and is not installed in schema %', target, chosen USING
+            DETAIL = 'A database has one installation. Running holders could not renew their leases after a move.',
+            HINT = 'To change the schema, stop the jobs, and run remove-hosted.sql before this script.';
     END IF;
-    PERFORM set_config('search_path', target::text || ', pg_temp', true);
+END;
+
+IF installed IS NULL THEN
+    CREATE SCHEMA lease_internal;
+END IF;
+-- leasectl reads the comment, which needs no rights.
+EXECUTE format($$
+    CREATE OR REPLACE FUNCTION lease_internal.script_version() RETURNS text IMMUTABLE RETURN '%1$s';
+    COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted.sql. Version %1$s.'
+$$, array_to_string(script_version, '.'));
+
+-- The scripts of version 1.1 compare no versions, but each of them calls this function first.
+CREATE OR REPLACE FUNCTION lease_internal.public_schema() RETURNS regnamespace
+LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE object_not_in_prerequisite_state USING
+        MESSAGE = format('the database has lease %s, which is newer than this script', lease_internal.script_version()),
+        HINT = 'Use the scripts of the installed version.';
 END $$;

@@ -1,13 +1,8 @@
 -- Creates the tables, at the first run of the script.
 -- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
 
-DO $$
-BEGIN
-    IF NOT pg_catalog.current_setting('lease_internal.is_new')::boolean THEN
-        RETURN;
-    END IF;
-
-    CREATE TABLE dist_lock (
+IF installed IS NULL THEN
+    CREATE TABLE IF NOT EXISTS dist_lock (
         name          text COLLATE "C" PRIMARY KEY CHECK (pg_catalog.octet_length(name) BETWEEN 1 AND 255),
         owner         text COLLATE "C" CHECK (pg_catalog.octet_length(owner) BETWEEN 1 AND 255),
         expiry        timestamptz,
@@ -27,15 +22,13 @@ BEGIN
             autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
     COMMENT ON TABLE dist_lock IS 'One row for each lease. Use lease_try() and the view "leases".';
 
-    CREATE TABLE dist_lock_note (name text COLLATE "C", token bigint, note text, PRIMARY KEY (name, token));
+    CREATE TABLE IF NOT EXISTS dist_lock_note (name text COLLATE "C", token bigint, note text, PRIMARY KEY (name, token));
     COMMENT ON TABLE dist_lock_note IS 'The notes of lease_set_note().';
 
     -- The functions reach both tables through views. So their search_path needs no schema in which other roles may
     -- create objects.
     CREATE VIEW lease_internal.lease_row AS SELECT * FROM ONLY dist_lock;
     CREATE VIEW lease_internal.note_row AS SELECT * FROM ONLY dist_lock_note;
-    CREATE FUNCTION lease_internal.public_schema() RETURNS regnamespace LANGUAGE sql STABLE
-        RETURN (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = 'dist_lock'::regclass::oid);
 
     -- A lease has a row in both of these tables, or in neither: see gate.sql.
     CREATE TABLE lease_internal.entrance (name text COLLATE "C" PRIMARY KEY) WITH (vacuum_truncate = off);
@@ -52,6 +45,7 @@ BEGIN
         id    uuid DEFAULT pg_catalog.gen_random_uuid(),
         PRIMARY KEY (token, id)
     ) WITH (vacuum_truncate = off);
+    INSERT INTO lease_internal.purged SELECT last_old_token WHERE last_old_token IS NOT NULL;
 
     CREATE UNLOGGED TABLE lease_internal.queue (
         ticket  uuid PRIMARY KEY,
@@ -68,4 +62,10 @@ BEGIN
     CREATE VIEW lease_internal.confirmed_place AS
     SELECT * FROM lease_internal.queue
      WHERE seen_at BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp() + interval '3 s';
-END $$;
+END IF;
+
+IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,2}' THEN
+    -- Returns the schema of the public objects. It returns a table, so that the planner puts it inline.
+    CREATE FUNCTION lease_internal.home() RETURNS TABLE (schema oid) STABLE
+    RETURN (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = 'dist_lock'::regclass::oid);
+END IF;

@@ -1,13 +1,16 @@
--- Saves leases, notes, rights and fenced triggers of the schema :schema, and drops these triggers. The caller has
+-- Saves leases, notes, runs, rights and fenced triggers of the schema :schema, and drops these triggers. The caller has
 -- locked dist_lock, and filled the temporary table `routine` with the functions that users call.
 
 CREATE TEMP TABLE saved_lease ON COMMIT DROP AS TABLE ONLY :schema.dist_lock;
 CREATE TEMP TABLE saved_note ON COMMIT DROP AS TABLE ONLY :schema.dist_lock_note;
+LOCK TABLE :schema.dist_lock_run;
+CREATE TEMP TABLE saved_run ON COMMIT DROP AS TABLE ONLY :schema.dist_lock_run;
 CREATE TEMP TABLE saved_command (step integer, command text) ON COMMIT DROP;
 CREATE TEMP TABLE relation ON COMMIT DROP AS
 SELECT oid, relacl, relowner FROM pg_class
  WHERE relnamespace = :'schema'::regnamespace
-   AND relname IN ('dist_lock', 'dist_lock_note', 'leases', 'lease_waiters', 'lease_recovery');
+   AND relname IN ('dist_lock', 'dist_lock_note', 'leases', 'lease_waiters', 'lease_recovery',
+                   'dist_lock_run', 'lease_runs', 'dist_lock_held_run', 'dist_lock_own_run');
 
 -- Refuses to drop what an administrator has added to these tables and views.
 DO $$
@@ -23,7 +26,8 @@ BEGIN
             UNION ALL SELECT 'constraints', conrelid FROM pg_constraint
                        WHERE contype NOT IN ('p', 'n') AND conname !~ '^dist_lock_(name|owner)_check$'
             UNION ALL SELECT 'columns', attrelid FROM pg_attribute JOIN pg_class ON oid = attrelid
-                       WHERE attnum > CASE relname WHEN 'dist_lock' THEN 15 WHEN 'dist_lock_note' THEN 3 END
+                       WHERE attnum > CASE relname WHEN 'dist_lock' THEN 15 WHEN 'dist_lock_note' THEN 3
+                                                   WHEN 'dist_lock_run' THEN 10 END
                          AND NOT attisdropped
            ) AS a (kind, oid) JOIN relation USING (oid);
     IF FOUND THEN
@@ -38,7 +42,10 @@ WITH object (name, acl) AS (
     SELECT 'ROUTINE ' || oid::regprocedure, COALESCE(proacl, acldefault('f', proowner))
       FROM pg_proc JOIN routine USING (oid))
 INSERT INTO saved_command
-SELECT 1, format('REVOKE ALL ON %s FROM PUBLIC', name) FROM object
+SELECT 1, format('REVOKE ALL ON %s FROM %s', name, role)
+  FROM object, (SELECT 'PUBLIC' UNION -- and the roles to which default privileges give the new objects
+                SELECT grantee::regrole::text FROM pg_default_acl, aclexplode(defaclacl)
+                 WHERE grantee NOT IN (0, defaclrole, :'owner'::regrole)) AS r (role)
 UNION ALL
 SELECT 2, format('GRANT %s ON %s TO %s%s', privilege_type, name,
                  CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,

@@ -25,9 +25,9 @@ freeze:
 .PHONY: hosted
 hosted:
 	@mkdir -p build
-	$(TOP)/sql/hosted/flatten $(TOP)/sql/lease-hosted.sql >build/lease-hosted.sql
+	cp $(TOP)/sql/lease-hosted-plain.sql build/lease-hosted.sql
 	{ echo "SELECT pgtle.install_extension('lease_hosted', '$(EXTVERSION)', 'distributed leases'," '$$lease$$' && \
-		$(TOP)/sql/hosted/flatten $(TOP)/sql/hosted/as-extension.sql && echo '$$lease$$);'; } >build/lease-tle.sql
+		$(TOP)/sql/hosted/generate --extension && echo '$$lease$$);'; } >build/lease-tle.sql
 
 # leasectl has a makefile of its own, which needs no PGXS.
 BY_LEASECTL = leasectl install-leasectl uninstall-leasectl

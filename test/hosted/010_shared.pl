@@ -80,7 +80,7 @@ sub adapt_isolation
 
 my $files = $ENV{LEASE_DEST} . (run_command([ $ENV{PG_CONFIG}, '--sharedir' ]))[0] . '/extension';
 append_to_file("$files/lease_hosted.control", "default_version = '1'\n");
-append_to_file("$files/lease_hosted--1.sql", (run_command([ "$top/sql/hosted/flatten", "$top/sql/hosted/as-extension.sql" ]))[0]);
+append_to_file("$files/lease_hosted--1.sql", (run_command([ "$top/sql/hosted/generate", '--extension' ]))[0]);
 write_test('sql/sql/include/' . basename($_), slurp_file($_)) for glob "$top/test/sql/include/*";
 
 my $node = Lease::Node::make('shared');

@@ -1,0 +1,2254 @@
+-- Installs or upgrades lease in PL/pgSQL, for servers that cannot load the extension. The owner of the database runs
+-- this file with psql, in a web console or as a migration. It is one statement, and leaves all settings as they were.
+--
+-- sql/hosted/generate makes lease-hosted-plain.sql from sql/hosted/all.sql. Edit the parts in that folder.
+
+-- +migrate Up
+-- +migrate StatementBegin
+DO $lease$
+DECLARE
+    script_version CONSTANT integer[] := '{1,2}';
+    installed integer[];            -- the version before this run, or NULL
+    target pg_catalog.regnamespace; -- the schema for the names that users call
+    old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
+    last_old_token bigint;          -- of an installation whose table was dropped
+    chosen_schema CONSTANT pg_catalog.name := pg_catalog.current_schema();
+    settings CONSTANT pg_catalog.jsonb := (
+        SELECT pg_catalog.jsonb_object_agg(s, pg_catalog.current_setting(s, true))
+          FROM pg_catalog.unnest(ARRAY['search_path', 'lock_timeout', 'role', 'client_min_messages',
+                                       'citus.enable_ddl_propagation']) AS s);
+BEGIN
+-- Checks the server, finds an earlier installation, and chooses the schema for the names that users call. All other
+-- objects go into the schema lease_internal.
+-- Invariant: the script runs no function of an installation with more rights than the owner of that installation has.
+
+SET LOCAL search_path = pg_catalog, pg_temp;
+PERFORM set_config('client_min_messages', 'warning', true) WHERE settings ->> 'client_min_messages' <> 'error';
+
+IF current_setting('server_version_num')::integer < 150000 THEN
+    RAISE feature_not_supported USING MESSAGE = 'lease needs PostgreSQL 15 or later';
+ELSIF EXISTS (SELECT FROM pg_extension WHERE extname = 'lease') THEN
+    RAISE duplicate_object USING MESSAGE = 'the database already has the extension "lease"',
+        HINT = 'To replace it and keep the leases, run move-to-hosted.sql.';
+ELSIF to_regclass('pg_catalog.pg_dist_local_group') IS NOT NULL THEN
+    IF EXISTS (SELECT FROM pg_dist_local_group WHERE groupid <> 0) THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'cannot use leases on a Citus worker',
+            HINT = 'Run the script on the coordinator.';
+    END IF;
+    SET LOCAL citus.enable_ddl_propagation = off;
+END IF;
+
+PERFORM pg_advisory_xact_lock(19525, 0); -- several instances of an application may run the script at the same time
+SET LOCAL lock_timeout = '2s';           -- calls wait behind the script's other locks
+
+DECLARE
+    owner_role pg_catalog.name := (SELECT pg_get_userbyid(nspowner) FROM pg_namespace WHERE nspname = 'lease_internal');
+BEGIN
+    IF owner_role <> current_user THEN
+        IF current_setting('is_superuser') = 'on' OR NOT pg_has_role(owner_role, 'MEMBER') THEN
+            RAISE insufficient_privilege USING MESSAGE = 'schema "lease_internal" belongs to another role',
+                HINT = format('Run the script as role "%s".', owner_role);
+        END IF;
+        PERFORM set_config('role', owner_role, true);
+    END IF;
+END;
+
+IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
+    installed := '{1,1}';
+    IF to_regproc('lease_internal.script_version') IS NOT NULL THEN
+        installed := string_to_array(lease_internal.script_version(), '.');
+    END IF;
+    IF installed > script_version THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = format('the database has lease %s, which is newer than this script',
+                             array_to_string(installed, '.')),
+            HINT = 'Use the scripts of the installed version.';
+    END IF;
+    target := (SELECT pronamespace FROM pg_proc
+                WHERE proname = 'lease_try' AND pg_get_userbyid(proowner) = current_user
+                  AND 'search_path=lease_internal, pg_temp' = ANY (proconfig));
+    old_objects := ARRAY(
+        SELECT proname FROM pg_proc WHERE oid IN (SELECT lease_internal.public_routines(target))
+        UNION ALL
+        SELECT relname FROM pg_class WHERE oid IN (SELECT lease_internal.public_relations(target)));
+
+    IF to_regclass('lease_internal.lease_row') IS NULL THEN -- dist_lock was dropped, for example with its schema
+        last_old_token := GREATEST((SELECT max(last_token) FROM lease_internal.gate),
+                                   (SELECT max(token) FROM lease_internal.purged));
+        DROP SCHEMA lease_internal CASCADE;
+        installed := NULL;
+    ELSE
+        old_objects := old_objects || ARRAY['lease_internal']
+            || ARRAY(SELECT oid::regclass::text FROM pg_class WHERE relnamespace = to_regnamespace('lease_internal'));
+    END IF;
+END IF;
+
+DECLARE
+    chosen pg_catalog.regnamespace := (SELECT oid FROM pg_namespace
+                                        WHERE nspname = chosen_schema AND oid <> pg_my_temp_schema());
+BEGIN
+    target := COALESCE(target, chosen);
+    IF target IS NULL THEN
+        RAISE invalid_schema_name USING MESSAGE = 'no schema has been selected to create in';
+    ELSIF target <> chosen THEN
+        RAISE WARNING 'lease stays in schema %, and is not installed in schema %', target, chosen USING
+            DETAIL = 'A database has one installation. Running holders could not renew their leases after a move.',
+            HINT = 'To change the schema, stop the jobs, and run remove-hosted.sql before this script.';
+    END IF;
+END;
+
+IF installed IS NULL THEN
+    CREATE SCHEMA lease_internal;
+END IF;
+-- leasectl reads the comment, which needs no rights.
+EXECUTE format($$
+    CREATE OR REPLACE FUNCTION lease_internal.script_version() RETURNS text IMMUTABLE RETURN '%1$s';
+    COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted.sql. Version %1$s.'
+$$, array_to_string(script_version, '.'));
+
+-- The scripts of version 1.1 compare no versions, but each of them calls this function first.
+CREATE OR REPLACE FUNCTION lease_internal.public_schema() RETURNS regnamespace
+LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE object_not_in_prerequisite_state USING
+        MESSAGE = format('the database has lease %s, which is newer than this script', lease_internal.script_version()),
+        HINT = 'Use the scripts of the installed version.';
+END $$;
+
+-- Lists the routines, tables and views that users see.
+-- Invariant: the script adopts no object that it did not create.
+
+-- `privileges` is what an application gets, and NULL for the objects of administrators. If an upgrade adds the object,
+-- only the roles that may use `model` get these privileges. So a new object opens nothing that was closed.
+CREATE OR REPLACE FUNCTION lease_internal.public_names() RETURNS TABLE (name text, privileges text, model text)
+LANGUAGE sql IMMUTABLE AS $$
+    VALUES ('dist_lock', NULL, NULL),
+           ('dist_lock_note', 'SELECT', 'lease_activity'),
+           ('leases', 'SELECT', 'lease_activity'),
+           ('lease_recovery', 'SELECT', 'lease_activity'),
+           ('lease_waiters', 'SELECT', 'lease_activity'),
+           ('lease_acquire', 'EXECUTE', NULL),
+           ('lease_acquire_all', 'EXECUTE', NULL),
+           ('lease_activity', 'EXECUTE', NULL),
+           ('lease_attach', 'EXECUTE', NULL),
+           ('lease_break', NULL, NULL),
+           ('lease_detach', 'EXECUTE', NULL),
+           ('lease_fence', 'EXECUTE', NULL),
+           ('lease_fenced', 'EXECUTE', NULL),
+           ('lease_hand_over', 'EXECUTE', NULL),
+           ('lease_purge', NULL, NULL),
+           ('lease_purge_batches', NULL, NULL),
+           ('lease_recovery_end', 'EXECUTE', NULL),
+           ('lease_release', 'EXECUTE', NULL),
+           ('lease_release_all', 'EXECUTE', NULL),
+           ('lease_release_nowait', 'EXECUTE', 'lease_release'),
+           ('lease_renew', 'EXECUTE', NULL),
+           ('lease_renew_all', 'EXECUTE', NULL),
+           ('lease_renew_each', 'EXECUTE', 'lease_renew'),
+           ('lease_reopen', 'EXECUTE', NULL),
+           ('lease_set_note', 'EXECUTE', NULL),
+           ('lease_token', 'EXECUTE', NULL),
+           ('lease_try', 'EXECUTE', NULL),
+           ('lease_try_all', 'EXECUTE', NULL),
+           ('lease_try_any', 'EXECUTE', NULL),
+           ('lease_watch', 'EXECUTE', NULL),
+           -- runs
+           ('dist_lock_run', NULL, 'dist_lock'),
+           ('dist_lock_held_run', 'SELECT, INSERT, UPDATE', 'lease_try'),
+           ('dist_lock_own_run', 'SELECT, DELETE', 'lease_try'),
+           ('lease_runs', 'SELECT', 'leases'),
+           ('dist_lock_require', 'EXECUTE', 'leases'),
+           ('lease_period', 'EXECUTE', 'leases'),
+           ('lease_run_due', 'EXECUTE', 'leases'),
+           ('dist_lock_add_run', 'EXECUTE', 'lease_try'),
+           ('dist_lock_commit_durably', 'EXECUTE', 'lease_try'),
+           ('lease_run_finish', 'EXECUTE', 'lease_try'),
+           ('lease_run_forget', 'EXECUTE', 'lease_try'),
+           ('lease_run_purge', 'EXECUTE', 'lease_try'),
+           ('lease_run_start', 'EXECUTE', 'lease_try'),
+           ('lease_try_once', 'EXECUTE', 'lease_try')
+$$;
+
+-- Returns the routines of this schema that have one of these names. Each version has this function and the next.
+CREATE OR REPLACE FUNCTION lease_internal.public_routines(schema regnamespace) RETURNS SETOF regprocedure
+LANGUAGE sql STABLE AS $$
+    SELECT oid FROM pg_proc WHERE pronamespace = schema AND proname IN (SELECT name FROM lease_internal.public_names())
+$$;
+
+CREATE OR REPLACE FUNCTION lease_internal.public_relations(schema regnamespace) RETURNS SETOF regclass
+LANGUAGE sql STABLE AS $$
+    SELECT oid FROM pg_class WHERE relnamespace = schema AND relname IN (SELECT name FROM lease_internal.public_names())
+$$;
+
+-- Returns all objects of an installation in this schema, as GRANT names them. `name` is NULL for internal objects.
+CREATE OR REPLACE FUNCTION lease_internal.objects(schema regnamespace)
+RETURNS TABLE (kind text, object text, name text, owner oid, acl aclitem[])
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+    SELECT 'SCHEMA', nspname::text, NULL, nspowner, nspacl FROM pg_namespace WHERE nspname = 'lease_internal'
+    UNION ALL
+    SELECT 'TABLE', oid::regclass::text, CASE WHEN relnamespace = schema THEN relname::text END, relowner, relacl
+      FROM pg_class
+     WHERE relnamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_relations(schema))
+    UNION ALL
+    SELECT 'ROUTINE', oid::regprocedure::text, CASE WHEN pronamespace = schema THEN proname::text END, proowner,
+           COALESCE(proacl, acldefault('f', proowner))
+      FROM pg_proc
+     WHERE pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(schema))
+$$;
+
+DECLARE
+    found_object pg_catalog.text;
+BEGIN
+    SELECT object INTO found_object FROM lease_internal.objects(target)
+     WHERE name IS NOT NULL AND (name = ANY (old_objects) AND pg_get_userbyid(owner) = current_user) IS NOT TRUE;
+    IF FOUND THEN
+        RAISE duplicate_object USING MESSAGE = format('%s already exists', found_object),
+            HINT = 'Rename it, or put another schema first in "search_path".';
+    END IF;
+
+    -- Locks each view before those that it reads, as queries do. LOCK TABLE would lock their tables, too.
+    FOR found_object IN
+        SELECT oid::regclass FROM pg_class
+         WHERE relkind = 'v' AND oid IN (SELECT lease_internal.public_relations(target)) ORDER BY oid DESC
+    LOOP
+        EXECUTE format('ALTER VIEW %s OWNER TO CURRENT_USER', found_object);
+    END LOOP;
+END;
+
+PERFORM set_config('search_path', target::text || ', pg_temp', true);
+
+-- Creates the tables, at the first run of the script.
+-- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
+
+IF installed IS NULL THEN
+    CREATE TABLE IF NOT EXISTS dist_lock (
+        name          text COLLATE "C" PRIMARY KEY CHECK (pg_catalog.octet_length(name) BETWEEN 1 AND 255),
+        owner         text COLLATE "C" CHECK (pg_catalog.octet_length(owner) BETWEEN 1 AND 255),
+        expiry        timestamptz,
+        token         bigint NOT NULL,
+        granted_to    text COLLATE "C",
+        acquired_at   timestamptz,
+        renewed_at    timestamptz,
+        ttl           interval,
+        session_pid   integer,
+        session_start timestamptz,
+        grants        bigint NOT NULL DEFAULT 0,
+        takeovers     bigint NOT NULL DEFAULT 0,
+        min_margin    interval,
+        last_owner    text COLLATE "C",
+        last_end      text COLLATE "C"
+    ) WITH (fillfactor = 40, vacuum_truncate = off,
+            autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+    COMMENT ON TABLE dist_lock IS 'One row for each lease. Use lease_try() and the view "leases".';
+
+    CREATE TABLE IF NOT EXISTS dist_lock_note (name text COLLATE "C", token bigint, note text, PRIMARY KEY (name, token));
+    COMMENT ON TABLE dist_lock_note IS 'The notes of lease_set_note().';
+
+    -- The functions reach both tables through views. So their search_path needs no schema in which other roles may
+    -- create objects.
+    CREATE VIEW lease_internal.lease_row AS SELECT * FROM ONLY dist_lock;
+    CREATE VIEW lease_internal.note_row AS SELECT * FROM ONLY dist_lock_note;
+
+    -- A lease has a row in both of these tables, or in neither: see gate.sql.
+    CREATE TABLE lease_internal.entrance (name text COLLATE "C" PRIMARY KEY) WITH (vacuum_truncate = off);
+    CREATE TABLE lease_internal.gate (
+        name       text COLLATE "C" PRIMARY KEY,
+        last_token bigint NOT NULL DEFAULT 0,
+        handed_to  uuid, -- the ticket of the waiting call for which a holder has begun the last tenure
+        secret     uuid NOT NULL DEFAULT pg_catalog.gen_random_uuid()
+    ) WITH (fillfactor = 40, vacuum_truncate = off);
+
+    -- The largest token in this table is not smaller than that of any purged lease.
+    CREATE TABLE lease_internal.purged (
+        token bigint,
+        id    uuid DEFAULT pg_catalog.gen_random_uuid(),
+        PRIMARY KEY (token, id)
+    ) WITH (vacuum_truncate = off);
+    INSERT INTO lease_internal.purged SELECT last_old_token WHERE last_old_token IS NOT NULL;
+
+    CREATE UNLOGGED TABLE lease_internal.queue (
+        ticket  uuid PRIMARY KEY,
+        name    text COLLATE "C" NOT NULL,
+        pid     integer NOT NULL,
+        since   timestamptz NOT NULL,
+        seen_at timestamptz NOT NULL,
+        owner   text COLLATE "C", -- NULL for a call that waits for several leases
+        role    text COLLATE "C" NOT NULL,
+        ttl     interval NOT NULL
+    ) WITH (fillfactor = 40, vacuum_truncate = off);
+    CREATE INDEX ON lease_internal.queue (name, since);
+    -- A call that could not delete its row loses its place after three seconds, also if the clock is set back.
+    CREATE VIEW lease_internal.confirmed_place AS
+    SELECT * FROM lease_internal.queue
+     WHERE seen_at BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp() + interval '3 s';
+END IF;
+
+IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,2}' THEN
+    -- Returns the schema of the public objects. It returns a table, so that the planner puts it inline.
+    CREATE FUNCTION lease_internal.home() RETURNS TABLE (schema oid) STABLE
+    RETURN (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = 'dist_lock'::regclass::oid);
+END IF;
+
+-- Checks the arguments and the transaction of a call, with the errors of the extension.
+-- Invariant: callers store checked texts in variables with the collation "C". So names are compared byte by byte.
+
+CREATE OR REPLACE FUNCTION lease_internal.checked_length(value text, what text, longest integer) RETURNS text
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF octet_length(value) > longest THEN
+        RAISE invalid_parameter_value USING MESSAGE = what || ' is too long',
+            DETAIL = format('It has %s bytes, but the maximum is %s.', octet_length(value), longest);
+    END IF;
+    RETURN value;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.required(value anyelement, what text) RETURNS anyelement
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF value IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = what || ' must not be null';
+    END IF;
+    RETURN value;
+END $$;
+
+-- Returns a name or an owner.
+CREATE OR REPLACE FUNCTION lease_internal.checked_text(value text, what text) RETURNS text
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF octet_length(value) BETWEEN 1 AND 255 THEN
+        RETURN value;
+    END IF;
+    PERFORM checked_length(required(value, what), what, 255);
+    RAISE invalid_parameter_value USING MESSAGE = what || ' must not be empty';
+END $$;
+
+-- Returns the names as an array with one dimension.
+CREATE OR REPLACE FUNCTION lease_internal.checked_names(names text[]) RETURNS text[]
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN ARRAY(SELECT checked_text(n, 'name') FROM unnest(required(names, 'names')) AS n);
+END $$;
+
+-- Returns each name once, in the order in which all calls lock leases.
+CREATE OR REPLACE FUNCTION lease_internal.sorted(names text[]) RETURNS text[]
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN ARRAY(SELECT DISTINCT n COLLATE "C" FROM unnest(names) AS n ORDER BY 1);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.not_negative(value interval, what text) RETURNS interval
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF value < '0' THEN
+        RAISE invalid_parameter_value USING MESSAGE = what || ' must not be negative';
+    END IF;
+    RETURN value;
+END $$;
+
+-- Returns a ttl or keep in hours, so that a day has 24 hours in every time zone. Returns NULL for NULL.
+CREATE OR REPLACE FUNCTION lease_internal.checked_duration(value interval, what text) RETURNS interval
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    max_ttl interval := NULLIF(current_setting('lease.max_ttl', true), '')::interval;
+BEGIN
+    IF NOT isfinite(value) THEN
+        RAISE invalid_parameter_value USING MESSAGE = what || ' must not be infinite';
+    ELSIF date_trunc('month', value) <> '0' THEN
+        RAISE invalid_parameter_value USING MESSAGE = what || ' must not have months or years',
+            DETAIL = 'A month has no fixed length.', HINT = 'Use days, which count as 24 hours, or smaller units.';
+    ELSIF not_negative(value, what) > '9223372036854775807 us' THEN
+        RAISE datetime_field_overflow USING MESSAGE = what || ' is out of range';
+    ELSIF max_ttl > '0' AND value > max_ttl THEN
+        RAISE invalid_parameter_value USING MESSAGE = what || ' exceeds "lease.max_ttl"',
+            DETAIL = format('The maximum is %s s.', date_part('epoch', max_ttl));
+    END IF;
+    RETURN value - date_trunc('day', value) + date_part('day', value) * interval '24 h';
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.checked_ttl(ttl interval) RETURNS interval
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    ttl := checked_duration(ttl, 'ttl');
+    IF ttl > '0' THEN
+        RETURN ttl;
+    END IF;
+    PERFORM required(ttl, 'ttl');
+    RAISE invalid_parameter_value USING MESSAGE = 'ttl must be greater than zero';
+END $$;
+
+-- Returns the end of a checked duration. Errors: 22008.
+CREATE OR REPLACE FUNCTION lease_internal.instant_after(start timestamptz, duration interval, what text)
+RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF start > timestamptz '294276-12-31 23:59:59.999999+00' - duration THEN
+        RAISE datetime_field_overflow USING MESSAGE = what || ' is out of range',
+            DETAIL = 'The lease would become available after the last possible timestamp.';
+    END IF;
+    RETURN start + duration;
+END $$;
+
+-- Raises 25006 in a read-only transaction, also if the call would not have written.
+CREATE OR REPLACE FUNCTION lease_internal.require_read_write(routine text) RETURNS void
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF current_setting('transaction_read_only') = 'on' THEN
+        RAISE read_only_sql_transaction USING
+            MESSAGE = format('cannot execute %s() in a read-only transaction', routine);
+    END IF;
+END $$;
+
+-- Returns true if all statements of the transaction use the same snapshot.
+CREATE OR REPLACE FUNCTION lease_internal.has_fixed_snapshot() RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
+$$;
+
+-- The gate of a lease is a row lock. A fence takes it in shared mode. A grant, release or purge takes it in exclusive
+-- mode. PostgreSQL lets shared row locks overtake a waiting exclusive one. So a waiting release also locks a second
+-- row, the entrance, at which new fences wait.
+-- Invariant: no session waits for a row of dist_lock while it holds the gate in exclusive mode.
+--
+-- Only a rollback releases a row lock early. For this purpose, blocks raise and catch SQLSTATE LUNDO.
+
+-- Creates the gate if it is missing. Waits for transactions that create or delete it, but not for those that hold it.
+CREATE OR REPLACE FUNCTION lease_internal.create_gate(lease_name text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO entrance VALUES (lease_name) ON CONFLICT DO NOTHING;
+    IF NOT EXISTS (SELECT FROM gate WHERE name = lease_name) THEN
+        INSERT INTO gate VALUES (lease_name);
+    END IF;
+END $$;
+
+-- Does the same, but gives up after 100 ms, or after a second if it waits for a purge. INSERT has no SKIP LOCKED.
+CREATE OR REPLACE FUNCTION lease_internal.try_create_gate(lease_name text,
+    callers_timeout interval DEFAULT pg_catalog.current_setting('lock_timeout')::interval)
+RETURNS void LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+DECLARE
+    began timestamptz := clock_timestamp();
+    context text;
+BEGIN
+    LOOP
+        BEGIN
+            IF EXISTS (SELECT FROM entrance WHERE name = lease_name) THEN
+                SET LOCAL lock_timeout = '1s';
+            END IF;
+            PERFORM create_gate(lease_name);
+            RETURN;
+        EXCEPTION WHEN lock_not_available THEN
+            -- The context of a wait for a row has its TID. Other waits, such as that for a new page on a slow disk,
+            -- must not make the try of an available lease fail.
+            GET STACKED DIAGNOSTICS context = PG_EXCEPTION_CONTEXT;
+            EXIT WHEN split_part(context, 'create_gate', 1) ~ '[0-9], *[0-9]'; -- without the caller's statements
+            IF clock_timestamp() - began >= NULLIF(callers_timeout, '0') THEN
+                RAISE;
+            END IF;
+        END;
+    END LOOP;
+END $$;
+
+-- Takes the gate in exclusive mode. Returns false if it is missing, or if another transaction holds it.
+CREATE OR REPLACE FUNCTION lease_internal.try_gate(lease_name text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM FROM gate WHERE name = lease_name FOR UPDATE SKIP LOCKED;
+    RETURN FOUND;
+END $$;
+
+-- A transaction remembers its fences and grants in a setting, which a rollback restores. Any role can change a
+-- setting, so each entry is signed with the secret of the gate. The process ID and now() tie it to this transaction.
+CREATE OR REPLACE FUNCTION lease_internal.signature(event text, lease_name text) RETURNS text
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT encode(sha256(textsend(event) || int4send(pg_backend_pid()) || timestamptz_send(now())
+                                 || uuid_send(secret)), 'base64')
+              FROM gate WHERE name = lease_name);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.remembers(event text, lease_name text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    events text := current_setting('lease_internal.events', true);
+BEGIN
+    RETURN CASE WHEN events <> '' THEN strpos(events, signature(event, lease_name)) > 0 END IS TRUE;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.remember(event text, lease_name text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM set_config('lease_internal.events',
+                       concat(current_setting('lease_internal.events', true), signature(event, lease_name)), true);
+END $$;
+
+-- Waits for the gate in exclusive mode, within lock_timeout.
+CREATE OR REPLACE FUNCTION lease_internal.take_gate(lease_name text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    WHILE NOT try_gate(lease_name) LOOP
+        PERFORM create_gate(lease_name);
+        IF remembers('fence', lease_name) THEN -- a session that has locked the entrance waits for this transaction
+            PERFORM FROM entrance WHERE name = lease_name FOR UPDATE SKIP LOCKED;
+        ELSE
+            PERFORM FROM entrance WHERE name = lease_name FOR UPDATE;
+        END IF;
+        PERFORM FROM gate WHERE name = lease_name FOR UPDATE;
+    END LOOP;
+END $$;
+
+-- Waits for the gate in shared mode, within lock_timeout. Errors: 40001 if a tenure has started or ended after the
+-- snapshot of the transaction.
+CREATE OR REPLACE FUNCTION lease_internal.share_gate(lease_name text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    BEGIN
+        PERFORM FROM entrance WHERE name = lease_name FOR SHARE;
+        RAISE SQLSTATE 'LUNDO';
+    EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    END;
+    LOOP
+        PERFORM FROM gate WHERE name = lease_name FOR SHARE;
+        EXIT WHEN FOUND;
+        PERFORM create_gate(lease_name);
+    END LOOP;
+END $$;
+
+-- Reads, locks and writes the row of a lease. A missing row has NULL in all fields.
+-- Invariant: a call locks a row before it decides to change it, and reads the clock after the lock.
+
+CREATE OR REPLACE FUNCTION lease_internal.find_row(lease_name text, OUT lease lease_internal.lease_row)
+LANGUAGE plpgsql AS $$
+BEGIN
+    SELECT * INTO lease FROM lease_row WHERE name = lease_name;
+END $$;
+
+-- Locks the row and returns it. Returns no row if another transaction has locked it.
+CREATE OR REPLACE FUNCTION lease_internal.try_row(lease_name text, OUT lease lease_internal.lease_row)
+LANGUAGE plpgsql AS $$
+BEGIN
+    SELECT * INTO lease FROM lease_row WHERE name = lease_name FOR NO KEY UPDATE SKIP LOCKED;
+END $$;
+
+-- Waits for transactions that have locked the row, within lock_timeout. Keeps no lock.
+CREATE OR REPLACE FUNCTION lease_internal.wait_for_row(lease_name text, until timestamptz DEFAULT 'infinity')
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    time_left interval := LEAST(until, clock_timestamp() + '20 days') - clock_timestamp();
+    lock_timeout interval := current_setting('lock_timeout')::interval;
+    ends_earlier boolean := lock_timeout = '0' OR time_left < lock_timeout;
+BEGIN
+    IF ends_earlier THEN
+        PERFORM set_config('lock_timeout', GREATEST(ceil(extract(epoch FROM time_left) * 1000), 1)::text, true);
+    END IF;
+    PERFORM FROM lease_row WHERE name = lease_name FOR NO KEY UPDATE;
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION
+    WHEN SQLSTATE 'LUNDO' THEN
+    WHEN lock_not_available THEN
+        IF NOT ends_earlier THEN
+            RAISE;
+        END IF;
+END $$;
+
+-- Raises 40001 if the lease has changed after the snapshot of the transaction. Otherwise a call could tell a holder
+-- that it has lost the lease, or wait for a change that it cannot see. ON CONFLICT finds the newest version of the row
+-- without a lock, which would make other sessions' tries fail.
+CREATE OR REPLACE FUNCTION lease_internal.require_current_snapshot(lease_name text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    is_visible boolean;
+BEGIN
+    IF NOT has_fixed_snapshot() THEN
+        RETURN;
+    END IF;
+    is_visible := (find_row(lease_name)).name IS NOT NULL;
+    BEGIN
+        SET LOCAL lock_timeout = '100ms'; -- an uncommitted change does not count
+        INSERT INTO lease_row (name, token) VALUES (lease_name, 0) ON CONFLICT (name) DO NOTHING;
+        IF FOUND AND is_visible THEN
+            RAISE serialization_failure USING MESSAGE = 'could not serialize access due to concurrent delete';
+        END IF;
+        RAISE SQLSTATE 'LUNDO';
+    EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
+    END;
+END $$;
+
+-- Makes the commit wait for the disk and for synchronous standbys. Returns true.
+CREATE OR REPLACE FUNCTION lease_internal.commit_durably() RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT current_setting('synchronous_commit') IN ('on', 'remote_apply')
+        OR set_config('synchronous_commit', 'on', true) IS NOT NULL
+$$;
+
+-- Completes a change of rows. `checks` tells for each written row whether its owner, expiry and token are as intended.
+-- Errors: 27000 if a trigger has changed the result.
+CREATE OR REPLACE FUNCTION lease_internal.confirm_writes(checks boolean[], expected integer) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF (cardinality(checks) = expected AND true = ALL (checks) AND commit_durably()) IS NOT TRUE THEN
+        RAISE triggered_data_change_violation USING
+            MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
+                             CASE WHEN cardinality(checks) = expected THEN 'changed' ELSE 'suppressed' END),
+            HINT = 'Check the triggers and rules on "dist_lock".';
+    END IF;
+END $$;
+
+-- Writes a row that the caller has locked, or a new row. The commit then waits for the disk and for synchronous
+-- standbys. Errors: 27000 if a trigger changes the result.
+CREATE OR REPLACE FUNCTION lease_internal.write_row(lease lease_internal.lease_row, is_new boolean DEFAULT false)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    written lease_internal.lease_row;
+BEGIN
+    IF is_new THEN
+        INSERT INTO lease_row VALUES (lease.*) RETURNING * INTO written;
+    ELSE
+        UPDATE lease_row
+           SET (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, session_pid, session_start,
+                grants, takeovers, min_margin, last_owner, last_end) = ROW(lease.*)
+         WHERE name = lease.name
+        RETURNING * INTO written;
+    END IF;
+    IF written IS DISTINCT FROM lease THEN
+        RAISE triggered_data_change_violation USING
+            MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
+                             CASE WHEN FOUND THEN 'changed' ELSE 'suppressed' END),
+            HINT = 'Check the triggers and rules on "dist_lock".';
+    END IF;
+    IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply') THEN
+        SET LOCAL synchronous_commit = on;
+    END IF;
+END $$;
+
+-- Decides whether the caller holds a lease, and explains why not.
+-- Invariant: no message for the client names an owner.
+
+-- Returns the role of the session. In these functions current_user is the owner of the tables.
+CREATE OR REPLACE FUNCTION lease_internal.caller() RETURNS name
+LANGUAGE sql STABLE AS $$
+    SELECT COALESCE(NULLIF(current_setting('role'), 'none')::name, session_user)
+$$;
+
+-- Only superusers act for a role that does not exist.
+CREATE OR REPLACE FUNCTION lease_internal.has_privileges_of(role text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF role = caller() THEN
+        RETURN true;
+    END IF;
+    RETURN COALESCE((SELECT pg_has_role(caller(), oid, 'USAGE') FROM pg_roles WHERE rolname = role),
+                    current_setting('is_superuser') = 'on');
+END $$;
+
+-- Returns true after a restore without privileges, which lets all roles call all functions.
+CREATE OR REPLACE FUNCTION lease_internal.has_lost_rights() RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT nspacl IS NULL OR has_function_privilege('public', 'lease_internal.has_lost_rights()', 'EXECUTE')
+      FROM pg_namespace WHERE nspname = 'lease_internal'
+$$;
+
+-- Protects the functions for administrators in that case.
+CREATE OR REPLACE FUNCTION lease_internal.require_intact_rights() RETURNS void
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF has_lost_rights() AND NOT has_privileges_of(current_user) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'the lease functions were restored without their privileges',
+            HINT = 'Run lease-hosted.sql again.';
+    END IF;
+END $$;
+
+-- Raises 42501 unless the caller may call this routine.
+CREATE OR REPLACE FUNCTION lease_internal.require_execute(kind text, routine name) RETURNS void
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    schema oid := (SELECT home.schema FROM home());
+BEGIN
+    IF (SELECT bool_and(has_function_privilege(caller(), oid, 'EXECUTE'))
+               AND has_schema_privilege(caller(), schema, 'USAGE')
+          FROM pg_proc WHERE proname = routine AND pronamespace = schema) IS NOT TRUE THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for %s %s', kind, routine);
+    END IF;
+END $$;
+
+-- Returns true if the claimant holds the lease at this instant, with this token unless it is NULL.
+CREATE OR REPLACE FUNCTION lease_internal.holds(lease lease_internal.lease_row, claimant text, token bigint,
+                                                instant timestamptz)
+RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (lease.owner = claimant AND lease.expiry > instant AND lease.token = COALESCE(token, lease.token)) IS TRUE
+       AND (lease.granted_to IS NULL OR has_privileges_of(lease.granted_to));
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.time_since(instant timestamptz) RETURNS text
+LANGUAGE sql AS $$
+    SELECT CASE WHEN isfinite(instant)
+                THEN format(' %s s ago', round(extract(epoch FROM clock_timestamp()) - extract(epoch FROM instant), 1))
+                ELSE '' END
+$$;
+
+-- Explains why holds() has returned false.
+CREATE OR REPLACE FUNCTION lease_internal.refusal(lease lease_internal.lease_row, claimant text, token bigint,
+                                                  instant timestamptz, OUT condition text, OUT reason text)
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF holds(lease, claimant, NULL, instant) THEN
+        condition := 'held by another tenure';
+        reason := format('Token %s %s. The current token is %s.', token,
+                         CASE WHEN token < lease.token THEN 'is out of date' ELSE 'was never issued' END, lease.token);
+    ELSIF lease.owner IS NOT NULL AND lease.expiry > instant THEN
+        condition := 'held by another owner';
+        reason := format(CASE WHEN lease.last_owner = claimant AND lease.last_end = 'expired'
+                              THEN 'The tenure expired, and another owner acquired the lease%s.'
+                              ELSE 'Another owner acquired the lease%s.' END, time_since(lease.acquired_at));
+    ELSE
+        condition := 'not held';
+        reason := format(CASE
+            WHEN lease.name IS NULL THEN 'There is no lease with this name.'
+            WHEN lease.owner IS NOT NULL AND lease.expiry IS NULL THEN 'The lease has no expiry.'
+            WHEN lease.owner = claimant AND lease.token = COALESCE(token, lease.token) THEN 'The last tenure expired%s.'
+            WHEN lease.owner IS NOT NULL THEN 'The last tenure had another owner or token, and expired%s.'
+            WHEN lease.last_end = 'released' THEN 'The last tenure was released.'
+            WHEN lease.last_end = 'broken' THEN 'The last tenure was broken by an administrator.'
+            ELSE 'The lease has no owner.' END, time_since(lease.expiry));
+    END IF;
+END $$;
+
+-- Writes the end of a tenure to the server log, and never to the client.
+CREATE OR REPLACE FUNCTION lease_internal.log_end(lease lease_internal.lease_row, event text) RETURNS void
+LANGUAGE plpgsql SET client_min_messages = error AS $$
+BEGIN
+    RAISE LOG 'lease "%" was %', lease.name, event USING
+        DETAIL = format('The owner was "%s"%s, and the token was %s.',
+                        lease.owner, ' with role "' || lease.granted_to || '"', lease.token);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_token(name text, owner text) RETURNS bigint
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    lease lease_row := find_row(lease_name);
+BEGIN
+    RETURN CASE WHEN holds(lease, claimant, NULL, clock_timestamp()) THEN lease.token END;
+END $$;
+
+-- The queue has a row for each waiting call. The call knows its row by a random ticket, and confirms it every second.
+-- Invariant: the queue only decides the order. A wrong or missing row never gives a lease two holders.
+
+-- Returns the processes that wait for the lease before this ticket, or all of them for NULL. Some may have ended.
+CREATE OR REPLACE FUNCTION lease_internal.processes_before(lease_name text, own_ticket uuid) RETURNS integer[]
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT pid FROM confirmed_place
+         WHERE name = lease_name AND pid <> pg_backend_pid()
+           AND since < COALESCE((SELECT since FROM queue WHERE ticket = own_ticket AND name = lease_name), 'infinity'));
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.living_processes() RETURNS integer[]
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM pg_stat_clear_snapshot();
+    RETURN ARRAY(SELECT pid FROM pg_stat_activity);
+END $$;
+
+-- Returns true if another session has its turn first.
+CREATE OR REPLACE FUNCTION lease_internal.is_awaited(lease_name text, own_ticket uuid) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    processes integer[] := processes_before(lease_name, own_ticket);
+BEGIN
+    RETURN processes <> '{}' AND processes && living_processes();
+END $$;
+
+-- Does not wait for an uncommitted hand-over, which has locked the row. The next session in a queue then deletes it.
+CREATE OR REPLACE FUNCTION lease_internal.leave_queue(own_ticket uuid) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    IF current_setting('transaction_read_only') = 'off' THEN
+        DELETE FROM queue WHERE ticket = (SELECT ticket FROM queue WHERE ticket = own_ticket FOR UPDATE SKIP LOCKED);
+        IF NOT FOUND THEN
+            UPDATE queue SET seen_at = '-infinity' WHERE ticket = own_ticket;
+        END IF;
+    END IF;
+END $$;
+
+-- Confirms the place of the ticket in the queue of this lease, or moves the ticket to the end of this queue.
+CREATE OR REPLACE FUNCTION lease_internal.stay_in_queue(lease_name text, own_ticket uuid, claimant text,
+                                                        duration interval)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    instant timestamptz := clock_timestamp();
+    confirmed_at timestamptz := (SELECT seen_at FROM queue WHERE ticket = own_ticket AND name = lease_name);
+BEGIN
+    IF confirmed_at IS NULL THEN
+        DELETE FROM queue
+         WHERE ticket IN (SELECT ticket FROM queue WHERE seen_at < instant - interval '1 min' FOR UPDATE SKIP LOCKED);
+        PERFORM leave_queue(own_ticket);
+        INSERT INTO queue
+        VALUES (own_ticket, lease_name, pg_backend_pid(), instant, instant, claimant, caller(), duration);
+    ELSIF instant NOT BETWEEN confirmed_at AND confirmed_at + '1 s' THEN
+        UPDATE queue SET seen_at = instant WHERE ticket = own_ticket;
+    END IF;
+END $$;
+
+-- Extends tenures.
+-- Invariant: a renewal does not take the gate, so it never waits for a fence.
+
+-- Extends tenures and returns their tokens. Returns NULL for a tenure that has ended, or whose row another transaction
+-- has locked. `tokens` may be NULL.
+CREATE OR REPLACE FUNCTION lease_internal.extend_all(names text[], claimants text[], tokens bigint[], duration interval)
+RETURNS bigint[] LANGUAGE plpgsql AS $$
+DECLARE
+    token_of jsonb;
+    instant timestamptz;
+    until timestamptz;
+    checks boolean[];
+BEGIN
+    SELECT array_agg(l.token), jsonb_object_agg(n, l.token) FILTER (WHERE l.token IS NOT NULL) INTO tokens, token_of
+      FROM unnest(names, claimants, tokens) AS claim (n, o, t)
+           LEFT JOIN LATERAL (SELECT token FROM lease_row AS r WHERE name = n AND holds(r, o, t, clock_timestamp())
+                                 FOR NO KEY UPDATE SKIP LOCKED) AS l ON true;
+    IF token_of IS NOT NULL THEN
+        names := ARRAY(SELECT jsonb_object_keys(token_of));
+        instant := clock_timestamp();
+        until := instant_after(instant, duration, 'expiry');
+        WITH written AS (
+            UPDATE lease_row
+               SET expiry = until, renewed_at = instant, ttl = duration,
+                   min_margin = LEAST(min_margin, CASE WHEN isfinite(expiry) THEN GREATEST(expiry - instant, '0') END)
+             WHERE name = ANY (names)
+            RETURNING owner = ANY (claimants) AND expiry = until AND token = (token_of -> name)::bigint)
+        SELECT ARRAY(TABLE written) INTO checks;
+        PERFORM confirm_writes(checks, cardinality(names));
+    END IF;
+    RETURN tokens;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.extend(lease_name text, claimant text, token bigint, ttl interval)
+RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (extend_all(ARRAY[lease_name], ARRAY[claimant], ARRAY[token], ttl))[1];
+END $$;
+
+-- Tells why a tenure was not extended. Returns true if it has ended, and false if a lock was the reason.
+CREATE OR REPLACE FUNCTION lease_internal.has_lost(lease_name text, claimant text, token bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    lease lease_internal.lease_row := find_row(lease_name);
+    instant timestamptz := clock_timestamp();
+BEGIN
+    IF holds(lease, claimant, token, instant) THEN
+        RETURN false;
+    END IF;
+    PERFORM require_current_snapshot(lease_name);
+    RETURN true;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.renew(lease_name text, claimant text, token bigint, ttl interval)
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    WHILE extend(lease_name, claimant, token, ttl) IS NULL LOOP
+        IF has_lost(lease_name, claimant, token) THEN
+            RETURN false;
+        END IF;
+        PERFORM wait_for_row(lease_name);
+    END LOOP;
+    RETURN true;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_renew(name text, owner text, ttl interval, token bigint DEFAULT NULL) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+BEGIN
+    PERFORM require_read_write('lease_renew');
+    RETURN renew(lease_name, claimant, token, duration);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_renew_all(names text[], owner text, ttl interval) RETURNS text[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+    lease_name text COLLATE "C";
+    place integer;
+    renewed text[];
+BEGIN
+    PERFORM require_read_write('lease_renew_all');
+    renewed := array_fill(NULL::text, ARRAY[cardinality(lease_names)]);
+    FOR lease_name, place IN
+        SELECT n, min(i) FROM unnest(lease_names) WITH ORDINALITY AS given (n, i) GROUP BY n ORDER BY n
+    LOOP
+        IF renew(lease_name, claimant, NULL, duration) THEN
+            renewed[place] := lease_name;
+        END IF;
+    END LOOP;
+    RETURN array_remove(renewed, NULL);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_renew_each(names text[], owners text[], ttls interval[], tokens bigint[])
+RETURNS boolean[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimants text[] COLLATE "C" := ARRAY(SELECT checked_text(o, 'owner') FROM unnest(required(owners, 'owners')) AS o);
+    answers boolean[] := array_fill(NULL::boolean, ARRAY[cardinality(lease_names)]);
+    batch record;
+    duration interval;
+    refused text;
+    place integer;
+    answer boolean;
+BEGIN
+    PERFORM required(ttls, 'ttls'), required(tokens, 'tokens'), require_execute('function', 'lease_renew'),
+            require_read_write('lease_renew_each');
+    IF cardinality(names) <> ANY (ARRAY[cardinality(owners), cardinality(ttls), cardinality(tokens)]) THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'names, owners, ttls and tokens must have the same length';
+    END IF;
+    FOR batch IN
+        SELECT min(d) AS ttl, array_agg(n) AS names, array_agg(o) AS owners, array_agg(t) AS tokens,
+               array_agg(i) AS places
+          FROM unnest(lease_names, claimants, ttls, tokens) WITH ORDINALITY AS given (n, o, d, t, i)
+         GROUP BY interval_send(d) ORDER BY min(d) -- as intervals, a month equals 30 days
+    LOOP
+        BEGIN
+            duration := checked_ttl(batch.ttl);
+            PERFORM instant_after(clock_timestamp(), duration, 'expiry');
+        EXCEPTION WHEN data_exception THEN
+            refused := format('lease "%s" was not renewed: %s', batch.names[1], SQLERRM);
+            CONTINUE;
+        END;
+        FOR place, answer IN
+            SELECT i, CASE WHEN extended IS NOT NULL THEN true WHEN has_lost(n, o, t) THEN false END
+              FROM unnest(batch.places, batch.names, batch.owners, batch.tokens,
+                          extend_all(batch.names, batch.owners, batch.tokens, duration)) AS b (i, n, o, t, extended)
+        LOOP
+            answers[place] := answer;
+        END LOOP;
+    END LOOP;
+    IF refused IS NOT NULL THEN
+        RAISE WARNING invalid_parameter_value USING MESSAGE = refused;
+    END IF;
+    RETURN answers;
+END $$;
+
+-- Starts tenures.
+-- Invariant: a tenure starts only if the lease is available while the call holds the gate and has locked the row.
+
+-- Returns false for a token that was set manually, and is too large to be followed.
+CREATE OR REPLACE FUNCTION lease_internal.has_next_token(token bigint) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT token IS NULL OR token < 9000000000000000000
+$$;
+
+-- Returns the row of a new tenure, which follows the given row. The caller holds the gate.
+-- The token is the clock in microseconds, so that it also rises after the loss of commits. It is above all earlier
+-- tokens, so that it also rises if the clock is set back.
+CREATE OR REPLACE FUNCTION lease_internal.with_tenure(INOUT lease lease_internal.lease_row, claimant text, role text,
+                                                      ttl interval, instant timestamptz)
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF NOT has_next_token(lease.token) THEN
+        RAISE numeric_value_out_of_range USING MESSAGE = format('no token is left for lease "%s"', lease.name),
+            DETAIL = format('Token %s in its row is too close to the maximum of type bigint.', lease.token),
+            HINT = 'If the token was inserted manually, set it to 0 in "dist_lock".';
+    END IF;
+    UPDATE gate
+       SET last_token = GREATEST((extract(epoch FROM instant) * 1000000)::bigint, last_token + 1, lease.token + 1,
+                                 CASE WHEN last_token = 0 THEN (SELECT max(token) + 1 FROM purged) END),
+           handed_to = NULL
+     WHERE name = lease.name
+    RETURNING last_token INTO STRICT lease.token;
+    IF has_fixed_snapshot() THEN
+        PERFORM remember('grant', lease.name);
+    END IF;
+    lease.owner := claimant;
+    lease.expiry := instant_after(instant, ttl, 'expiry');
+    lease.granted_to := role;
+    lease.acquired_at := instant;
+    lease.renewed_at := instant;
+    lease.ttl := ttl;
+    lease.session_pid := NULL;
+    lease.session_start := NULL;
+    lease.grants := LEAST(lease.grants, 9223372036854775806) + 1;
+    lease.min_margin := NULL;
+END $$;
+
+-- Starts a tenure and returns its token. Returns NULL and keeps no lock if the lease is locked or no longer available.
+CREATE OR REPLACE FUNCTION lease_internal.grant_available(lease_name text, claimant text, ttl interval) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    lease lease_internal.lease_row;
+    is_new boolean;
+    instant timestamptz;
+BEGIN
+    IF NOT try_gate(lease_name) THEN
+        PERFORM try_create_gate(lease_name);
+        IF NOT try_gate(lease_name) THEN
+            RAISE SQLSTATE 'LUNDO';
+        END IF;
+    END IF;
+    lease := try_row(lease_name);
+    is_new := lease.name IS NULL;
+    instant := clock_timestamp();
+    IF lease.expiry > instant OR (is_new AND (find_row(lease_name)).name IS NOT NULL) THEN
+        RAISE SQLSTATE 'LUNDO';
+    ELSIF is_new THEN
+        lease.name := lease_name;
+        lease.grants := 0;
+        lease.takeovers := 0;
+    ELSIF lease.owner IS NOT NULL AND lease.expiry IS NOT NULL THEN
+        PERFORM log_end(lease, 'taken over because its last tenure expired' || time_since(lease.expiry));
+        lease.last_owner := lease.owner;
+        lease.last_end := 'expired';
+        lease.takeovers := LEAST(lease.takeovers, 9223372036854775806) + 1;
+    END IF;
+    lease := with_tenure(lease, claimant, caller(), ttl, instant);
+    PERFORM write_row(lease, is_new);
+    RETURN lease.token;
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    RETURN NULL;
+END $$;
+
+-- Looks at a lease without a lock. Returns 'own', 'available' or 'unavailable'.
+CREATE OR REPLACE FUNCTION lease_internal.prospect(lease_name text, claimant text, ticket uuid) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+    lease lease_internal.lease_row := find_row(lease_name);
+    instant timestamptz := clock_timestamp();
+BEGIN
+    IF lease.expiry > instant THEN
+        RETURN CASE WHEN holds(lease, claimant, NULL, instant) THEN 'own' ELSE 'unavailable' END;
+    END IF;
+    RETURN CASE WHEN is_awaited(lease_name, ticket) THEN 'unavailable' ELSE 'available' END;
+END $$;
+
+-- Takes or extends one lease. Waits only if the claimant holds it, and at most until the expiry.
+CREATE OR REPLACE FUNCTION lease_internal.try(lease_name text, claimant text, ttl interval) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    outlook text;
+BEGIN
+    LOOP
+        outlook := prospect(lease_name, claimant, NULL);
+        EXIT WHEN outlook <> 'own';
+        IF extend(lease_name, claimant, NULL, ttl) IS NOT NULL THEN
+            RETURN true;
+        END IF;
+        PERFORM wait_for_row(lease_name, (find_row(lease_name)).expiry);
+    END LOOP;
+    IF outlook = 'unavailable' THEN
+        RETURN false;
+    END IF;
+    RETURN grant_available(lease_name, claimant, ttl) IS NOT NULL;
+END $$;
+
+-- Takes or extends all leases, and returns their tokens. Or changes nothing, and returns the first lease that prevents
+-- this. With `only_new`, the claimant's own tenures prevent it, too.
+CREATE OR REPLACE FUNCTION lease_internal.attempt_all(names text[], claimant text, ttl interval, only_new boolean,
+                                                      ticket uuid, OUT tokens bigint[], OUT obstacle text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    in_order text[] := sorted(names);
+    is_own boolean[];
+    outlook text;
+BEGIN
+    -- Looks at all leases first, so that most failed calls write nothing.
+    FOREACH obstacle IN ARRAY in_order LOOP
+        outlook := prospect(obstacle, claimant, ticket);
+        IF outlook = 'unavailable' OR (outlook = 'own' AND only_new) THEN
+            RETURN;
+        END IF;
+        is_own := array_append(is_own, outlook = 'own');
+    END LOOP;
+    FOR i IN 1 .. cardinality(in_order) LOOP
+        obstacle := in_order[i];
+        IF (CASE WHEN is_own[i] THEN extend(obstacle, claimant, NULL, ttl)
+                 ELSE grant_available(obstacle, claimant, ttl) END) IS NULL THEN
+            RAISE SQLSTATE 'LUNDO';
+        END IF;
+    END LOOP;
+    obstacle := NULL;
+    tokens := ARRAY(SELECT (find_row(n)).token FROM unnest(names) AS n);
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_try(name text, owner text, ttl interval) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+BEGIN
+    PERFORM require_read_write('lease_try');
+    RETURN try(lease_name, claimant, duration);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_try_any(names text[], owner text, ttl interval) RETURNS text
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+    lease_name text COLLATE "C";
+BEGIN
+    PERFORM require_read_write('lease_try_any');
+    -- The first available lease depends on the owner, so that owners do not all compete for the same one.
+    FOR lease_name IN
+        SELECT n FROM unnest(lease_names) WITH ORDINALITY AS given (n, i), prospect(n, claimant, NULL) AS outlook
+         WHERE outlook <> 'unavailable'
+         ORDER BY outlook <> 'own',
+                  outlook <> 'own' AND i <= (hashtext(claimant) & 4294967295) % NULLIF(cardinality(lease_names), 0), i
+    LOOP
+        IF try(lease_name, claimant, duration) THEN
+            RETURN lease_name;
+        END IF;
+    END LOOP;
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_try_all(names text[], owner text, ttl interval) RETURNS bigint[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+    tokens bigint[];
+    obstacle text COLLATE "C";
+BEGIN
+    PERFORM require_execute('function', 'lease_try'), require_read_write('lease_try_all');
+    LOOP
+        SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, false, NULL);
+        EXIT WHEN obstacle IS NULL OR prospect(obstacle, claimant, NULL) <> 'own';
+        PERFORM wait_for_row(obstacle, (find_row(obstacle)).expiry);
+    END LOOP;
+    RETURN tokens;
+END $$;
+
+-- The sessions to which a holder can hand its lease over: those that wait in lease_acquire.
+-- Invariant: a session whose time is over either learns that it was chosen, or cannot be chosen any more.
+
+-- Returns the place of the first candidate, or that of the successor if it waits with this role. Returns NULLs if
+-- there is none. Skips sessions that are leaving. The lock still lets the chosen session confirm its place.
+CREATE OR REPLACE FUNCTION lease_internal.choose_candidate(lease_name text, successor text, successors_role text,
+                                                           OUT place lease_internal.confirmed_place)
+LANGUAGE plpgsql AS $$
+DECLARE
+    processes integer[] := array_remove(living_processes(), pg_backend_pid());
+    several_since timestamptz := (SELECT min(since) FROM confirmed_place
+                                   WHERE name = lease_name AND pid = ANY (processes) AND owner IS NULL);
+BEGIN
+    SELECT * INTO place FROM confirmed_place
+     WHERE name = lease_name AND pid = ANY (processes) AND owner IS NOT NULL
+       AND CASE WHEN successor IS NULL THEN since < COALESCE(several_since, 'infinity')
+                ELSE owner = successor AND role = successors_role END
+     ORDER BY since LIMIT 1 FOR KEY SHARE SKIP LOCKED;
+END $$;
+
+-- Returns the row of the tenure after a hand-over. A candidate has 10 s to accept it. The caller holds the gate.
+-- Errors: LNONE if there is neither a successor nor a candidate.
+CREATE OR REPLACE FUNCTION lease_internal.with_next_owner(INOUT lease lease_internal.lease_row, successor text,
+                                                          instant timestamptz)
+LANGUAGE plpgsql AS $$
+DECLARE
+    last_role text := COALESCE(lease.granted_to, caller());
+    place lease_internal.confirmed_place := choose_candidate(lease.name, successor, last_role);
+BEGIN
+    IF place.ticket IS NOT NULL THEN
+        lease := with_tenure(lease, place.owner, place.role, LEAST(place.ttl, '10 s'), instant);
+        UPDATE gate SET handed_to = place.ticket WHERE name = lease.name;
+    ELSIF successor IS NOT NULL THEN
+        lease := with_tenure(lease, successor, last_role, COALESCE(lease.ttl, lease.expiry - instant), instant);
+    ELSE
+        RAISE SQLSTATE 'LNONE';
+    END IF;
+END $$;
+
+-- Extends a tenure that a holder has begun for this ticket, and returns its token. Returns NULL if there is none.
+CREATE OR REPLACE FUNCTION lease_internal.accept_hand_over(lease_name text, own_ticket uuid, claimant text,
+                                                           duration interval)
+RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    handed bigint := (SELECT last_token FROM gate WHERE name = lease_name AND handed_to = own_ticket);
+BEGIN
+    IF handed IS NULL THEN
+        RETURN NULL;
+    END IF;
+    handed := extend(lease_name, claimant, handed, duration);
+    UPDATE lease_row SET min_margin = NULL WHERE name = lease_name AND token = handed; -- this is not a late renewal
+    RETURN handed;
+END $$;
+
+-- Keeps holders from choosing this ticket until the transaction ends. Returns true if a holder has already chosen it.
+CREATE OR REPLACE FUNCTION lease_internal.withdraw_candidacy(lease_name text, own_ticket uuid) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM FROM queue WHERE ticket = own_ticket FOR UPDATE SKIP LOCKED;
+    IF FOUND THEN
+        RETURN EXISTS (SELECT FROM gate WHERE name = lease_name AND handed_to = own_ticket);
+    END IF;
+    RETURN EXISTS (SELECT FROM queue WHERE ticket = own_ticket);
+END $$;
+
+-- Ends tenures and cooling times. The kinds of a release are:
+--   release   ends the tenure of the claimant
+--   to queue  does the same, and begins a tenure of the first waiting session
+--   reopen    ends the cooling time after a tenure of the caller's role
+--   break     ends any tenure or cooling time
+-- Invariant: a release holds the gate, so that it commits after all fenced transactions of the tenure.
+
+CREATE OR REPLACE FUNCTION lease_internal.require_last_role(lease lease_internal.lease_row) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF NOT has_privileges_of(lease.granted_to) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied to reopen lease "%s"', lease.name),
+            DETAIL = COALESCE('The lease was last granted to role "' || lease.granted_to || '".',
+                              'The lease was not granted to any role.'),
+            HINT = COALESCE('Use a role that has the privileges of role "' || lease.granted_to || '", or ask', 'Ask')
+                   || ' an administrator to call lease_break().';
+    END IF;
+END $$;
+
+-- Returns true if the lease has a tenure or cooling time that this kind of release may end.
+CREATE OR REPLACE FUNCTION lease_internal.may_release(kind text, lease lease_internal.lease_row, claimant text,
+                                                      token bigint, instant timestamptz)
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    IF kind IN ('release', 'to queue') THEN
+        RETURN holds(lease, claimant, token, instant) AND (kind = 'release' OR is_awaited(lease.name, NULL));
+    ELSIF kind = 'reopen' AND lease.owner IS NULL AND lease.expiry > instant THEN
+        PERFORM require_last_role(lease);
+        RETURN true;
+    END IF;
+    RETURN kind = 'break' AND (lease.expiry > instant) IS TRUE;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.write_release(kind text, lease lease_internal.lease_row, keep interval,
+                                                        successor text, instant timestamptz)
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF kind = 'break' THEN
+        PERFORM log_end(lease, format('broken by role "%s"', caller()));
+    END IF;
+    IF lease.owner IS NOT NULL THEN
+        lease.last_owner := lease.owner;
+        lease.last_end := CASE WHEN kind = 'break' THEN 'broken' ELSE 'released' END;
+    END IF;
+    IF kind = 'to queue' OR successor IS NOT NULL THEN
+        lease := with_next_owner(lease, successor, instant);
+    ELSE
+        lease.owner := NULL;
+        lease.expiry := GREATEST(instant, instant_after(COALESCE(lease.acquired_at, instant), keep, 'keep'));
+        lease.session_pid := NULL;
+        lease.session_start := NULL;
+        -- A new row version makes the fences of older snapshots fail.
+        UPDATE gate SET last_token = last_token WHERE name = lease.name;
+    END IF;
+    PERFORM write_row(lease);
+END $$;
+
+-- Returns false if there was nothing to end. A claimant then gets a WARNING with the reason.
+CREATE OR REPLACE FUNCTION lease_internal.end_tenure(kind text, lease_name text, claimant text DEFAULT NULL,
+    token bigint DEFAULT NULL, keep interval DEFAULT NULL, successor text DEFAULT NULL)
+RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    lease lease_internal.lease_row;
+    instant timestamptz;
+    why record;
+BEGIN
+    LOOP
+        lease := find_row(lease_name);
+        instant := clock_timestamp();
+        EXIT WHEN NOT may_release(kind, lease, claimant, token, instant);
+        BEGIN
+            PERFORM take_gate(lease_name);
+            lease := try_row(lease_name);
+            instant := clock_timestamp();
+            IF may_release(kind, lease, claimant, token, instant) THEN
+                PERFORM write_release(kind, lease, keep, successor, instant);
+                RETURN true;
+            END IF;
+            RAISE SQLSTATE 'LUNDO';
+        EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+            IF lease.name IS NULL THEN
+                PERFORM wait_for_row(lease_name);
+            END IF;
+        WHEN SQLSTATE 'LNONE' THEN
+            EXIT;
+        END;
+    END LOOP;
+
+    PERFORM require_current_snapshot(lease_name);
+    IF holds(lease, claimant, token, instant) THEN
+        RAISE WARNING 'lease "%" was not handed over', lease_name USING DETAIL = CASE
+            WHEN is_awaited(lease_name, NULL)
+            THEN 'The first waiting session cannot accept the lease, for example because it waits for several leases.'
+            ELSE 'No session waits for the lease. Its owner still holds it.' END;
+    ELSIF claimant IS NOT NULL THEN
+        why := refusal(lease, claimant, token, instant);
+        RAISE WARNING 'lease "%" is %', lease_name, why.condition USING DETAIL = why.reason;
+    END IF;
+    RETURN false;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
+RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_duration(keep, 'keep');
+BEGIN
+    PERFORM require_read_write('lease_release');
+    RETURN end_tenure('release', lease_name, claimant, token, duration);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_release_nowait(name text, owner text, keep interval DEFAULT NULL,
+                                                token bigint DEFAULT NULL)
+RETURNS boolean LANGUAGE sql COST 10000 SET lock_timeout = '10ms'
+RETURN lease_release(name, owner, keep, token);
+
+CREATE OR REPLACE FUNCTION lease_release_all(owner text) RETURNS text[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    lease_name text COLLATE "C";
+    released text[] := ARRAY[]::text[];
+BEGIN
+    PERFORM require_read_write('lease_release_all');
+    FOR lease_name IN
+        SELECT l.name FROM lease_row AS l
+         WHERE l.owner = claimant AND holds(l, claimant, NULL, clock_timestamp()) ORDER BY l.name
+    LOOP
+        IF end_tenure('release', lease_name, claimant) THEN
+            released := array_append(released, lease_name COLLATE "C");
+        END IF;
+    END LOOP;
+    RETURN released;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_hand_over(name text, owner text, successor text DEFAULT NULL,
+                                           token bigint DEFAULT NULL)
+RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    next_owner text COLLATE "C" := CASE WHEN successor IS NOT NULL THEN checked_text(successor, 'successor') END;
+BEGIN
+    PERFORM require_read_write('lease_hand_over');
+    RETURN end_tenure(CASE WHEN next_owner IS NULL THEN 'to queue' ELSE 'release' END,
+                      lease_name, claimant, token, NULL, next_owner);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_reopen(name text) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+BEGIN
+    PERFORM require_read_write('lease_reopen');
+    RETURN end_tenure('reopen', lease_name);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_break(name text) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+BEGIN
+    PERFORM require_intact_rights(), require_read_write('lease_break');
+    RETURN end_tenure('break', lease_name);
+END $$;
+
+-- The fence, and the trigger that requires it.
+-- Invariant: a transaction that has passed a fence holds the gate until it ends, and sees all earlier tenures' writes.
+
+-- Raises SQLSTATE LEASE unless the token is current. The caller does not have to know the owner.
+CREATE OR REPLACE FUNCTION lease_internal.require_current_token(lease_name text, token bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    lease lease_internal.lease_row := find_row(lease_name);
+    instant timestamptz := clock_timestamp();
+    why record;
+BEGIN
+    IF holds(lease, lease.owner, token, instant) THEN
+        RETURN;
+    END IF;
+    PERFORM require_current_snapshot(lease_name);
+    why := refusal(lease, lease.owner, token, instant);
+    RAISE SQLSTATE 'LEASE' USING MESSAGE = format('token %s is not the current token of lease "%s"', token, lease_name),
+        DETAIL = CASE WHEN why.condition = 'held by another owner'
+                      THEN 'The lease was granted to a role whose privileges the current user does not have.'
+                      ELSE why.reason END,
+        HINT = 'Stop the work that the lease protects, because the lease was lost.';
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_fence(name text, token bigint) RETURNS void
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+BEGIN
+    PERFORM required(token, 'token'), require_read_write('lease_fence');
+    -- Checks the token before the gate, because a caller with an old token must not block other sessions.
+    PERFORM require_current_token(lease_name, token);
+    IF remembers('grant', lease_name) THEN
+        RAISE serialization_failure USING
+            MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
+                      || 'the transaction''s snapshot is older than the grant',
+            HINT = 'Take the lease before the transaction begins, and call lease_fence() in its first statement.';
+    ELSIF NOT remembers('fence', lease_name) THEN
+        PERFORM share_gate(lease_name);
+        PERFORM require_current_token(lease_name, token);
+        PERFORM remember('fence', lease_name);
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_fenced() RETURNS trigger
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    IF TG_NARGS <> 1 THEN
+        RAISE trigger_protocol_violated USING MESSAGE = format('trigger "%s" must name one lease', TG_NAME),
+            HINT = 'Use EXECUTE FUNCTION lease_fenced(''lease_name'').';
+    ELSIF TG_WHEN = 'INSTEAD OF' THEN
+        RAISE trigger_protocol_violated USING
+            MESSAGE = format('trigger "%s" must not be an INSTEAD OF trigger', TG_NAME),
+            HINT = 'Create the trigger on the tables of the view.';
+    ELSIF TG_LEVEL = 'STATEMENT' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = TG_RELID) THEN
+        RAISE WARNING 'trigger "%" does not guard direct writes to the partitions or children of "%"',
+                      TG_NAME, TG_TABLE_NAME USING
+            HINT = CASE WHEN EXISTS (SELECT FROM pg_partitioned_table WHERE partrelid = TG_RELID)
+                        THEN 'Create the trigger FOR EACH ROW, so that partitions inherit it.'
+                        ELSE 'Create a trigger on each child table.' END;
+    END IF;
+    IF NOT remembers('fence', TG_ARGV[0]) THEN
+        RAISE SQLSTATE 'LEASE' USING
+            MESSAGE = format('cannot write to table "%s" without a fence of lease "%s"', TG_TABLE_NAME, TG_ARGV[0]),
+            HINT = 'Call lease_fence() with the current token first, in the same transaction.';
+    ELSIF TG_OP = 'DELETE' THEN
+        RETURN OLD;
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- The procedures that wait. They look at the lease in rounds, and sleep in between.
+-- Invariant: a CALL commits only its own transaction. It then commits after each round, so that other sessions see its
+-- place in the queue, and it keeps no snapshot.
+--
+-- A procedure that commits can have neither SECURITY DEFINER nor a search_path. So these procedures qualify each name,
+-- and call a function for each round. All roles can call these functions, which therefore check the caller's rights.
+
+-- Returns the message of a COMMIT where the server allows none, in the language of the session.
+CREATE OR REPLACE FUNCTION lease_internal.refusal_to_commit() RETURNS text
+LANGUAGE plpgsql AS $$
+BEGIN
+    COMMIT;
+EXCEPTION WHEN invalid_transaction_termination THEN
+    RETURN SQLERRM;
+END $$;
+
+-- Finds out whether the calling procedure may commit, without a commit.
+CREATE OR REPLACE PROCEDURE lease_internal.may_commit(OUT may boolean)
+LANGUAGE plpgsql AS $$
+BEGIN
+    -- This fails because of the exception block. If it would fail anyway, the message is another one.
+    COMMIT;
+EXCEPTION WHEN invalid_transaction_termination THEN
+    may := SQLERRM OPERATOR(pg_catalog.<>) lease_internal.refusal_to_commit();
+END $$;
+
+-- Finds out whether the client has sent the CALL outside of a transaction block, and its arguments have written
+-- nothing. `context` is the call stack of that procedure.
+CREATE OR REPLACE PROCEDURE lease_internal.owns_transaction(context text, OUT owns boolean)
+LANGUAGE plpgsql AS $$
+BEGIN
+    CALL lease_internal.may_commit(owns);
+    owns := owns AND pg_catalog.strpos(context, E'\n') OPERATOR(pg_catalog.=) 0
+        AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL;
+END $$;
+
+-- Returns the seconds until the next round, or NULL if the time is over. Sessions look less often if they are further
+-- back, and if they have waited longer.
+CREATE OR REPLACE FUNCTION lease_internal.pause(lease_name text, began timestamptz, wait interval, place integer)
+RETURNS float8 LANGUAGE plpgsql AS $$
+DECLARE
+    waited interval := clock_timestamp() - began;
+    length interval := LEAST(LEAST(place, 10) * interval '50 ms', place * interval '2 ms' + waited / 10);
+BEGIN
+    IF waited >= wait THEN
+        RETURN NULL;
+    END IF;
+    PERFORM require_current_snapshot(lease_name);
+    RETURN date_part('epoch', LEAST(wait, waited + length) - waited);
+END $$;
+
+-- Tries to take all leases. Otherwise a call with a ticket waits in the queue of the first lease that prevents this.
+CREATE OR REPLACE FUNCTION lease_internal.acquire_round(is_joint boolean, names text[], owner text, ttl interval,
+    only_new boolean, began timestamptz, wait interval, ticket uuid, OUT tokens bigint[], OUT seconds float8)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+    routine text COLLATE "C" := CASE WHEN is_joint THEN 'lease_acquire_all' ELSE 'lease_acquire' END;
+    obstacle text COLLATE "C";
+    handed bigint;
+BEGIN
+    PERFORM not_negative(wait, 'wait'), require_read_write(routine), require_execute('procedure', routine);
+    IF is_joint THEN
+        PERFORM require_execute('function', 'lease_try');
+    END IF;
+    SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, only_new, ticket);
+    handed := accept_hand_over(lease_names[1], ticket, claimant, duration);
+    IF handed IS NOT NULL THEN
+        tokens := ARRAY[handed];
+    ELSIF obstacle IS NOT NULL THEN
+        seconds := pause(obstacle, began, wait, cardinality(processes_before(obstacle, ticket)) + 1);
+        -- A session that a holder has chosen just before the deadline waits for the commit.
+        IF seconds IS NULL THEN
+            IF withdraw_candidacy(obstacle, ticket) THEN
+                seconds := pause(obstacle, began, wait + '1 s', 1);
+            END IF;
+        END IF;
+    END IF;
+    IF seconds IS NULL THEN
+        PERFORM leave_queue(ticket);
+    ELSIF ticket IS NOT NULL THEN
+        PERFORM stay_in_queue(obstacle, ticket, CASE WHEN NOT is_joint THEN claimant END, duration);
+    END IF;
+END $$;
+
+CREATE OR REPLACE PROCEDURE lease_internal.acquire(context text, is_joint boolean, names text[], owner text,
+                                                   ttl interval, only_new boolean, wait interval, OUT tokens bigint[])
+LANGUAGE plpgsql AS $$
+DECLARE
+    began pg_catalog.timestamptz := pg_catalog.clock_timestamp();
+    commits boolean;
+    ticket pg_catalog.uuid;
+    seconds pg_catalog.float8 := 0;
+BEGIN
+    CALL lease_internal.owns_transaction(context COLLATE pg_catalog."C", commits);
+    ticket := CASE WHEN commits THEN pg_catalog.gen_random_uuid() END;
+    WHILE seconds IS NOT NULL LOOP
+        IF commits THEN
+            COMMIT;
+            SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        END IF;
+        BEGIN
+            PERFORM pg_catalog.pg_sleep(seconds);
+            SELECT * INTO tokens, seconds
+              FROM lease_internal.acquire_round(is_joint, names, owner, ttl, only_new, began, wait, ticket);
+        EXCEPTION WHEN query_canceled OR OTHERS THEN
+            IF commits THEN
+                PERFORM lease_internal.leave_queue(ticket);
+                COMMIT;
+            END IF;
+            RAISE;
+        END;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE PROCEDURE lease_acquire(name text, owner text, ttl interval, wait interval DEFAULT NULL,
+                                          INOUT token bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+    context pg_catalog.text;
+    only_new boolean := (token OPERATOR(pg_catalog.=) '-1') IS TRUE;
+    tokens bigint[];
+BEGIN
+    GET DIAGNOSTICS context = PG_CONTEXT;
+    CALL lease_internal.acquire(context, false, ARRAY[name], owner, ttl, only_new, wait, tokens);
+    token := tokens[1];
+END $$;
+
+CREATE OR REPLACE PROCEDURE lease_acquire_all(names text[], owner text, ttl interval, wait interval DEFAULT NULL,
+                                              INOUT tokens bigint[] DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+    context pg_catalog.text;
+BEGIN
+    GET DIAGNOSTICS context = PG_CONTEXT;
+    CALL lease_internal.acquire(context, true, names, owner, ttl, false, wait, tokens);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.watch_round(name text, known bigint, began timestamptz, wait interval,
+                                                      OUT token bigint, OUT seconds float8)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+    lease lease_row;
+BEGIN
+    PERFORM not_negative(wait, 'wait'), require_execute('procedure', 'lease_watch');
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'cannot execute lease_watch() during recovery';
+    END IF;
+    lease := find_row(lease_name);
+    token := CASE WHEN lease.owner IS NOT NULL AND lease.expiry > clock_timestamp() THEN lease.token END;
+    IF token IS NOT DISTINCT FROM known THEN
+        seconds := pause(lease_name, began, wait, 2);
+    END IF;
+END $$;
+
+CREATE OR REPLACE PROCEDURE lease_watch(name text, known bigint, wait interval DEFAULT NULL,
+                                        INOUT token bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+    began pg_catalog.timestamptz := pg_catalog.clock_timestamp();
+    context pg_catalog.text COLLATE pg_catalog."C";
+    commits boolean;
+    seconds pg_catalog.float8 := 0;
+BEGIN
+    GET DIAGNOSTICS context = PG_CONTEXT;
+    CALL lease_internal.owns_transaction(context, commits);
+    WHILE seconds IS NOT NULL LOOP
+        IF commits THEN
+            COMMIT;
+            SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        END IF;
+        PERFORM pg_catalog.pg_sleep(seconds);
+        SELECT * INTO token, seconds FROM lease_internal.watch_round(name, known, began, wait);
+    END LOOP;
+END $$;
+
+-- Sets the notes of holders.
+-- Invariant: a note has the token of its tenure, so that it ends with the tenure.
+
+-- Deletes the notes with a smaller token, except those that another transaction has locked.
+CREATE OR REPLACE FUNCTION lease_internal.delete_notes(lease_name text, before bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    DELETE FROM note_row
+     WHERE name = lease_name
+       AND token IN (SELECT token FROM note_row WHERE name = lease_name AND token < before FOR UPDATE SKIP LOCKED);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_set_note(name text, owner text, note text, token bigint DEFAULT NULL) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+#variable_conflict use_column
+DECLARE
+    lease_name text COLLATE "C" := checked_text(name, 'name');
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    new_note text := checked_length(note, 'note', 1000);
+    lease lease_row := find_row(lease_name);
+BEGIN
+    PERFORM require_read_write('lease_set_note');
+    IF NOT holds(lease, claimant, token, clock_timestamp()) THEN
+        PERFORM require_current_snapshot(lease_name);
+        RETURN false;
+    END IF;
+    PERFORM delete_notes(lease_name, lease.token);
+    INSERT INTO note_row VALUES (lease_name, lease.token, new_note)
+        ON CONFLICT (name, token) DO UPDATE SET note = EXCLUDED.note;
+    RETURN true;
+END $$;
+
+-- Deletes the rows of leases that have been available for some time.
+-- Invariant: the table `purged` keeps the largest token of these leases, so that their next tokens are larger.
+
+CREATE OR REPLACE FUNCTION lease_internal.is_idle(lease lease_internal.lease_row, idle interval) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN has_next_token(lease.token) AND CASE WHEN isfinite(lease.expiry)
+        THEN clock_timestamp() - lease.expiry >= idle ELSE lease.expiry IS DISTINCT FROM 'infinity' END;
+END $$;
+
+-- Deletes a lease if it is still idle and no other transaction uses it. Returns its last token, and whether it had a
+-- row in dist_lock.
+CREATE OR REPLACE FUNCTION lease_internal.purge_lease(lease_name text, idle interval, OUT newest bigint,
+                                                      OUT had_row boolean)
+LANGUAGE plpgsql AS $$
+DECLARE
+    lease lease_internal.lease_row;
+BEGIN
+    PERFORM try_create_gate(lease_name) WHERE NOT EXISTS (SELECT FROM gate WHERE name = lease_name);
+    -- Deletes the entrance first. So a try that finds the gate locked waits for the purge, in create_gate().
+    DELETE FROM entrance WHERE name = (SELECT name FROM entrance WHERE name = lease_name FOR UPDATE SKIP LOCKED);
+    IF NOT FOUND OR NOT try_gate(lease_name) THEN
+        RAISE SQLSTATE 'LUNDO';
+    END IF;
+    SELECT * INTO lease FROM lease_row WHERE name = lease_name FOR UPDATE SKIP LOCKED;
+    IF lease.name IS DISTINCT FROM (find_row(lease_name)).name OR NOT is_idle(lease, idle) THEN
+        RAISE SQLSTATE 'LUNDO';
+    END IF;
+    PERFORM delete_notes(lease_name, 9223372036854775807);
+    DELETE FROM gate WHERE name = lease_name RETURNING GREATEST(last_token, lease.token) INTO newest;
+    DELETE FROM lease_row WHERE name = lease.name;
+    had_row := FOUND;
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    had_row := false;
+END $$;
+
+-- Purges those of the next `size` leases after the name `after` that are idle. NULL stands for all of them. Also
+-- deletes the gates of rows that were deleted manually. Returns the last name, or NULL at the end of the table.
+CREATE OR REPLACE FUNCTION lease_internal.purge(idle interval, size integer, INOUT after text, OUT deleted bigint)
+LANGUAGE plpgsql AS $$
+DECLARE
+    largest bigint;
+    names text[] COLLATE "C" := ARRAY(
+        (SELECT name FROM lease_row WHERE name > after COLLATE "C" ORDER BY name LIMIT size)
+        UNION
+        (SELECT name FROM gate WHERE name > after COLLATE "C" ORDER BY name LIMIT size)
+        ORDER BY name LIMIT size);
+BEGIN
+    PERFORM require_intact_rights();
+    after := names[size];
+    names := ARRAY(SELECT n FROM unnest(names) AS n WHERE is_idle(find_row(n), idle));
+    SELECT count(*) FILTER (WHERE had_row), max(newest) INTO deleted, largest
+      FROM unnest(names) AS n, purge_lease(n, idle);
+    IF largest > (SELECT COALESCE(max(token), 0) FROM purged) THEN
+        DELETE FROM purged
+         WHERE (token, id) IN (SELECT token, id FROM purged WHERE token < largest FOR UPDATE SKIP LOCKED);
+        INSERT INTO purged VALUES (largest);
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_purge(idle interval) RETURNS bigint
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    PERFORM not_negative(required(idle, 'idle'), 'idle'), require_read_write('lease_purge');
+    RETURN (purge(idle, NULL, '')).deleted;
+END $$;
+
+-- A round of lease_purge_batches(), as in wait.sql. Each lease takes a subtransaction, and more than 64 of them would
+-- slow down the snapshots of all sessions.
+CREATE OR REPLACE FUNCTION lease_internal.purge_round(idle interval, commits boolean, INOUT after text,
+                                                      OUT deleted bigint)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    PERFORM require_execute('procedure', 'lease_purge_batches'), not_negative(required(idle, 'idle'), 'idle'),
+            require_read_write('lease_purge_batches');
+    IF NOT commits THEN
+        RAISE invalid_transaction_termination USING
+            MESSAGE = 'lease_purge_batches() cannot run inside a transaction block',
+            DETAIL = 'The procedure commits after each batch of rows.',
+            HINT = 'Call it outside of a transaction block, or use the function lease_purge().';
+    END IF;
+    SELECT * INTO after, deleted FROM purge(idle, 50, after);
+END $$;
+
+CREATE OR REPLACE PROCEDURE lease_purge_batches(idle interval, INOUT deleted bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+    last_name pg_catalog.text := '';
+    in_batch bigint;
+    commits boolean;
+BEGIN
+    CALL lease_internal.may_commit(commits);
+    deleted := 0;
+    WHILE last_name IS NOT NULL LOOP
+        SELECT * INTO last_name, in_batch FROM lease_internal.purge_round(idle, commits, last_name);
+        deleted := deleted OPERATOR(pg_catalog.+) in_batch;
+        COMMIT;
+    END LOOP;
+END $$;
+
+-- The functions of features that need code in the server: attached leases, and the recovery period.
+
+CREATE OR REPLACE FUNCTION lease_attach(name text, owner text) RETURNS boolean
+LANGUAGE plpgsql COST 10000 AS $$
+BEGIN
+    RAISE feature_not_supported USING MESSAGE = 'attached leases need the extension "lease"',
+        DETAIL = 'The functions of lease-hosted.sql have no background worker that could renew a lease.',
+        HINT = 'Use "leasectl run" or a client library, or call lease_renew() from a second connection.';
+END $$;
+
+-- No lease is attached to the session.
+CREATE OR REPLACE FUNCTION lease_detach(name text, owner text) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    PERFORM checked_text(name, 'name'), checked_text(owner, 'owner'), require_read_write('lease_detach');
+    RETURN false;
+END $$;
+
+-- The server grants leases at once after a recovery.
+CREATE OR REPLACE FUNCTION lease_recovery_end() RETURNS timestamptz
+LANGUAGE sql COST 10000 RETURN NULL::timestamptz;
+
+-- The views leases, lease_waiters and lease_recovery.
+-- Invariant: the views are defined as in the extension. Only lease_activity() differs.
+
+-- pg_locks shows no row locks. So it tells that a transaction holds a gate, but not which one.
+CREATE OR REPLACE FUNCTION lease_activity(OUT name text, OUT pid integer, OUT kind text, OUT waits_since timestamptz)
+RETURNS SETOF record
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    IF pg_is_in_recovery() THEN -- a standby cannot read the queue, which is unlogged
+        RETURN;
+    END IF;
+    RETURN QUERY
+        SELECT p.name, p.pid, 'acquire', p.since FROM confirmed_place AS p
+         WHERE p.pid IN (SELECT unnest(living_processes()));
+    RETURN QUERY
+        SELECT NULL, l.pid,
+               CASE WHEN bool_and(l.mode = 'RowShareLock') FILTER (WHERE l.relation <> 'lease_row'::regclass)
+                    THEN 'fence' ELSE 'busy' END,
+               NULL::timestamptz
+          FROM pg_locks AS l JOIN pg_database AS d ON d.oid = l.database
+         WHERE d.datname = current_database() AND l.locktype = 'relation'
+           AND l.relation IN ('entrance'::regclass, 'gate'::regclass, 'lease_row'::regclass)
+           AND l.mode IN ('RowShareLock', 'RowExclusiveLock')
+         GROUP BY l.virtualtransaction, l.pid;
+END $$;
+
+CREATE OR REPLACE VIEW lease_waiters AS
+SELECT a.name,
+       a.pid,
+       a.kind,
+       CASE WHEN a.kind OPERATOR(pg_catalog.=) 'acquire'
+            THEN pg_catalog.row_number() OVER (PARTITION BY a.name, a.kind ORDER BY a.waits_since NULLS FIRST, a.pid)
+       END AS position,
+       COALESCE(a.waits_since, s.xact_start) AS since
+FROM lease_activity() AS a
+     LEFT JOIN pg_catalog.pg_stat_activity AS s ON s.pid OPERATOR(pg_catalog.=) a.pid;
+
+CREATE OR REPLACE VIEW leases AS
+SELECT d.name,
+       CASE WHEN r.may_see THEN d.owner END AS owner,
+       r.state,
+       d.token,
+       d.granted_to AS role,
+       d.acquired_at,
+       d.renewed_at,
+       d.expiry,
+       CASE WHEN d.expiry OPERATOR(pg_catalog.=) 'infinity'::pg_catalog.timestamptz THEN NULL
+            WHEN d.expiry OPERATOR(pg_catalog.>) c.now THEN d.expiry OPERATOR(pg_catalog.-) c.now
+            ELSE '0'::pg_catalog.interval
+       END AS remaining,
+       d.session_pid,
+       COALESCE(w.waiters, 0) AS waiters,
+       d.grants,
+       d.takeovers,
+       d.min_margin,
+       CASE WHEN r.may_see THEN
+           CASE WHEN r.state OPERATOR(pg_catalog.=) 'expired' THEN d.owner ELSE d.last_owner END
+       END AS last_owner,
+       CASE WHEN r.state OPERATOR(pg_catalog.=) 'expired' THEN 'expired' ELSE d.last_end END AS last_end,
+       CASE WHEN r.state OPERATOR(pg_catalog.=) 'held' THEN n.note END AS note
+FROM ONLY dist_lock AS d
+     CROSS JOIN (SELECT pg_catalog.clock_timestamp() AS now OFFSET 0) AS c
+     CROSS JOIN LATERAL (
+         SELECT CASE WHEN d.expiry OPERATOR(pg_catalog.>) c.now
+                     THEN CASE WHEN d.owner IS NOT NULL THEN 'held' ELSE 'cooling' END
+                     WHEN d.owner IS NOT NULL AND d.expiry IS NOT NULL THEN 'expired'
+                     ELSE 'free'
+                END AS state,
+                pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
+                OR EXISTS (SELECT FROM pg_catalog.pg_roles AS o
+                           WHERE o.rolname OPERATOR(pg_catalog.=) d.granted_to::pg_catalog.name
+                             AND pg_catalog.pg_has_role(o.oid, 'USAGE')) AS may_see
+     ) AS r
+     LEFT JOIN (SELECT l.name, pg_catalog.count(*) AS waiters
+                FROM lease_waiters AS l
+                WHERE l.kind OPERATOR(pg_catalog.=) 'acquire'
+                GROUP BY l.name) AS w
+            ON w.name OPERATOR(pg_catalog.=) d.name
+     LEFT JOIN dist_lock_note AS n
+            ON n.name OPERATOR(pg_catalog.=) d.name AND n.token OPERATOR(pg_catalog.=) d.token;
+
+CREATE OR REPLACE VIEW lease_recovery AS
+SELECT ends_at, ends_at OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp() AS remaining
+FROM lease_recovery_end() AS ends_at
+WHERE ends_at IS NOT NULL;
+
+SET LOCAL search_path = pg_catalog, pg_temp;
+
+EXECUTE replace($part$
+-- The key of a period.
+-- Invariant: the key depends on no setting of the session, and never returns to an earlier period.
+
+CREATE OR REPLACE FUNCTION @schema@.lease_period(
+    every interval, zone text DEFAULT NULL, start interval DEFAULT '0', at timestamptz DEFAULT clock_timestamp())
+RETURNS text
+LANGUAGE plpgsql STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    origin CONSTANT timestamp := '2001-01-01'; -- a Monday
+    months numeric := extract(year FROM every) * 12 + extract(month FROM every);
+    start_months numeric := extract(year FROM start) * 12 + extract(month FROM start);
+    start_time interval;
+    wall timestamp;
+BEGIN
+    IF every IS NULL OR start IS NULL OR at IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'period, start and time must not be null';
+    ELSIF NOT (isfinite(start) AND isfinite(at)) THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'start and time must be finite';
+    ELSIF every NOT BETWEEN '1 s' AND '100 years' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'period must be between one second and 100 years';
+    ELSIF every <> date_trunc(CASE months WHEN 0 THEN 'second' ELSE 'month' END, every) THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'period must be a whole number of either seconds or months';
+    END IF;
+    start_time := start - date_trunc('month', start);
+    IF start >= every OR start_time < '0' OR start_months NOT BETWEEN 0 AND months
+       OR (months > 0 AND start_time >= '28 days') THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'start must be within each period',
+            HINT = 'Give the time after the usual beginning, for example 3 hours for a day that begins at three.';
+    ELSIF zone IS NULL AND every > '1 h' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'a period of more than one hour needs a time zone',
+            HINT = 'Name the zone in which the job is scheduled, for example Europe/Berlin or UTC.';
+    -- PostgreSQL would take CET as a zone without summer time, and UTC+2 as a zone west of Greenwich.
+    ELSIF zone COLLATE "C" !~* '^(UTC|GMT|Z|Etc/GMT[-+][0-9]+|[a-z]+(/[a-z_-]+)+)$' THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('time zone "%s" not recognized', zone),
+            HINT = 'Use UTC or a name such as Europe/Berlin, not an abbreviation or an offset.';
+    END IF;
+
+    at := at + least(every / 4, '30 s'); -- for machines whose clock is ahead
+    wall := at AT TIME ZONE zone;        -- also refuses an unknown zone
+    IF every <= '1 h' THEN
+        wall := at AT TIME ZONE 'UTC';
+    ELSIF wall - ((at - interval '3 h') AT TIME ZONE zone) < '3 h' THEN -- the clocks were just set back
+        wall := (SELECT max(t AT TIME ZONE zone) FROM generate_series(at - interval '3 h', at, '1 min') AS t);
+    END IF;
+
+    IF months = 0 THEN
+        wall := date_bin(every, wall, origin + start);
+    ELSE
+        wall := wall - start_time;
+        wall := origin + start + every * floor(
+            ((extract(year FROM wall) - extract(year FROM origin)) * 12 + extract(month FROM wall) - 1 - start_months) / months);
+    END IF;
+    RETURN to_char(wall, 'YYYY-MM-DD"T"HH24:MI:SS');
+END $$;
+
+COMMENT ON FUNCTION @schema@.lease_period(interval, text, interval, timestamptz) IS
+'Returns the beginning of the period that contains "at", as the key of a run. Periods up to an hour count in UTC, and longer ones by the wall clock of "zone". "start" moves the beginning.';
+$part$, '@schema@', target::text);
+
+EXECUTE replace($part$
+-- The table of runs, and the views through which roles read and change it.
+-- Invariant: only the role of a tenure writes its runs, and a tenure has at most one unfinished run.
+
+CREATE TABLE IF NOT EXISTS @schema@.dist_lock_run (
+    name        text COLLATE "C",
+    key         text COLLATE "C",
+    attempt     integer,
+    token       bigint NOT NULL,
+    owner       text COLLATE "C" NOT NULL,
+    role        name NOT NULL DEFAULT current_user,
+    started_at  timestamptz NOT NULL DEFAULT clock_timestamp(),
+    finished_at timestamptz,
+    succeeded   boolean,
+    detail      text,
+    PRIMARY KEY (name, key, attempt)
+);
+CREATE UNIQUE INDEX IF NOT EXISTS dist_lock_run_unfinished ON @schema@.dist_lock_run (name, token)
+ WHERE succeeded IS NULL;
+COMMENT ON TABLE @schema@.dist_lock_run IS 'One row for each attempt at a key. Read it through the view "lease_runs".';
+
+CREATE OR REPLACE FUNCTION @schema@.dist_lock_require(condition boolean, code text, message text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF condition THEN
+        RETURN true;
+    END IF;
+    RAISE USING ERRCODE = code, MESSAGE = message;
+END $$;
+COMMENT ON FUNCTION @schema@.dist_lock_require(boolean, text, text) IS 'Internal. Raises the errors of runs.';
+
+CREATE OR REPLACE VIEW @schema@.lease_runs AS
+SELECT r.name, r.key, r.attempt, r.token,
+       CASE WHEN caller.may_see THEN r.owner END AS owner,
+       r.started_at, r.finished_at,
+       CASE WHEN caller.may_see THEN r.detail END AS detail,
+       CASE WHEN r.succeeded THEN 'succeeded'
+            WHEN NOT r.succeeded THEN 'failed'
+            WHEN (SELECT max(d.expiry) FROM ONLY @schema@.dist_lock AS d
+                   WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner)) > clock_timestamp() THEN 'running'
+            ELSE 'lost'
+       END AS state
+  FROM @schema@.dist_lock_run AS r,
+       LATERAL (SELECT pg_has_role('pg_read_all_stats', 'USAGE')
+                       OR pg_has_role(to_regrole(quote_ident(r.role)), 'USAGE')) AS caller (may_see)
+ -- The dump of an older version closes only the view "leases" when it is restored.
+ WHERE (SELECT @schema@.dist_lock_require(has_table_privilege(typrelid, 'SELECT'), '42501',
+                                             'permission denied for view leases')
+          FROM pg_type WHERE oid = pg_typeof(NULL::@schema@.leases));
+COMMENT ON VIEW @schema@.lease_runs IS 'One row for each attempt at a key, with its outcome.';
+
+CREATE OR REPLACE VIEW @schema@.dist_lock_held_run WITH (security_barrier) AS
+SELECT name, key, attempt, token, owner, finished_at, succeeded, detail FROM @schema@.dist_lock_run AS r
+ WHERE (SELECT bool_or(d.granted_to IS NULL OR pg_has_role(to_regrole(quote_ident(d.granted_to)), 'USAGE'))
+          FROM ONLY @schema@.dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
+  WITH CHECK OPTION;
+COMMENT ON VIEW @schema@.dist_lock_held_run IS 'Internal. The runs that the caller may start and finish.';
+
+CREATE OR REPLACE VIEW @schema@.dist_lock_own_run WITH (security_barrier) AS
+SELECT name, key FROM @schema@.dist_lock_run
+ WHERE pg_has_role(to_regrole(quote_ident(role)), 'USAGE') OR has_table_privilege(tableoid, 'DELETE');
+COMMENT ON VIEW @schema@.dist_lock_own_run IS 'Internal. The runs that the caller may delete.';
+
+-- The name of the schema must not stand in this quoted text, which it could end.
+DO $$ BEGIN EXECUTE (
+    SELECT string_agg(format('COMMENT ON COLUMN %s.%I IS %L', attrelid::regclass, attname, meaning), ';')
+      FROM (VALUES ('name', 'Name of the lease.'),
+                   ('key', 'The piece of work, for example a period.'),
+                   ('attempt', 'Number of the run for this key, from 1.'),
+                   ('token', 'Token of the tenure in which the run started.'),
+                   ('owner', 'Owner of that tenure.'),
+                   ('role', 'Role that started the run.'),
+                   ('started_at', 'Time of the start.'),
+                   ('finished_at', 'Time of lease_run_finish(), or NULL.'),
+                   ('succeeded', 'Outcome, or NULL if the run was not finished.'),
+                   ('detail', 'Text from lease_run_finish().'),
+                   ('state', 'running, succeeded, failed, or lost if the tenure ended first.')) AS c (attname, meaning)
+           JOIN pg_attribute USING (attname) JOIN pg_class AS r ON r.oid = attrelid
+           JOIN pg_proc ON (proname, pronamespace, proowner) = ('dist_lock_require', relnamespace, relowner)
+     WHERE relname IN ('dist_lock_run', 'lease_runs', 'dist_lock_held_run', 'dist_lock_own_run')
+       AND pg_get_userbyid(relowner) = current_user);
+END $$;
+$part$, '@schema@', target::text);
+
+EXECUTE replace($part$
+-- Starts, finishes and forgets runs, with the rights of the caller. The bodies are bound to their objects when they
+-- are created. So they depend neither on search_path nor on the name of the schema.
+-- Invariant: a key starts at most "attempts" times, and never after a success.
+
+CREATE OR REPLACE FUNCTION @schema@.lease_run_due(name text, key text, attempts integer DEFAULT 1) RETURNS boolean
+COST 10000 BEGIN ATOMIC
+    SELECT @schema@.dist_lock_require(num_nulls(name, key, attempts) = 0, '22004', 'name, key and attempts must not be null'),
+           @schema@.dist_lock_require(octet_length(name) BETWEEN 1 AND 255, '22023', 'name must have 1 to 255 bytes'),
+           @schema@.dist_lock_require(octet_length(key) BETWEEN 1 AND 255, '22023', 'key must have 1 to 255 bytes'),
+           @schema@.dist_lock_require(attempts > 0, '22023', 'attempts must be at least 1');
+    SELECT bool_or(state = 'running') IS TRUE OR bool_or(state = 'succeeded' OR attempt >= attempts) IS NOT TRUE
+      FROM @schema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $2);
+END;
+COMMENT ON FUNCTION @schema@.lease_run_due(text, text, integer) IS
+'Returns false if the key has succeeded, or if all of its attempts have ended. Only reads.';
+
+CREATE OR REPLACE FUNCTION @schema@.dist_lock_commit_durably() RETURNS void
+BEGIN ATOMIC
+    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') <> 'remote_apply';
+END;
+COMMENT ON FUNCTION @schema@.dist_lock_commit_durably() IS 'Internal. Makes this transaction wait for the disk.';
+
+-- The caller has passed the fence, or has just taken the lease.
+CREATE OR REPLACE FUNCTION @schema@.dist_lock_add_run(name text, owner text, key text, attempts integer, token bigint)
+RETURNS integer
+COST 10000 BEGIN ATOMIC
+    SELECT @schema@.dist_lock_commit_durably();
+    -- Also offers the row of the last attempt again. That raises 40001 if the snapshot lacks the end of this attempt.
+    INSERT INTO @schema@.dist_lock_held_run (name, owner, key, token, attempt)
+    SELECT $1, $2, $3, $5, generate_series(COALESCE(max(attempt), 1), COALESCE(max(attempt), 0) + 1)
+      FROM @schema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $3)
+    HAVING @schema@.lease_run_due($1, $3, attempts) AND COALESCE(max(attempt), 0) < attempts
+        ON CONFLICT DO NOTHING;
+    SELECT CASE WHEN @schema@.dist_lock_require(r.key = $3, '55000',
+                         format('lease "%s" has an unfinished run of key "%s"', r.name, r.key)) THEN attempt END
+      FROM @schema@.dist_lock_held_run AS r WHERE (r.name, r.token) = ($1, $5) AND succeeded IS NULL;
+END;
+COMMENT ON FUNCTION @schema@.dist_lock_add_run(text, text, text, integer, bigint) IS 'Internal. Records a start.';
+
+CREATE OR REPLACE FUNCTION @schema@.lease_run_start(name text, owner text, key text, attempts integer DEFAULT 1)
+RETURNS integer
+COST 10000 BEGIN ATOMIC
+    SELECT @schema@.dist_lock_add_run(name, owner, key, attempts, token)
+      FROM (SELECT token,
+                   @schema@.dist_lock_require(token IS NOT NULL, 'LEASE',
+                                                 format('owner "%s" does not hold lease "%s"', owner, name)),
+                   @schema@.lease_fence(name, token)
+              FROM @schema@.lease_token(name, owner) AS token OFFSET 0) AS fenced;
+END;
+COMMENT ON FUNCTION @schema@.lease_run_start(text, text, text, integer) IS
+'Begins a run of "key" in the tenure of "owner", and returns the number of the attempt. Returns NULL if the key has succeeded, or if its attempts are used up. A repeated call returns the same number.';
+
+CREATE OR REPLACE FUNCTION @schema@.lease_try_once(name text, owner text, ttl interval, key text, attempts integer DEFAULT 1)
+RETURNS bigint
+COST 10000 BEGIN ATOMIC
+    SELECT CASE WHEN token IS NULL THEN NULL
+                WHEN @schema@.dist_lock_add_run(name, owner, key, attempts, token) IS NOT NULL THEN token
+                -- Another run has ended just before the try.
+                WHEN token = earlier_token THEN NULL
+                WHEN @schema@.lease_release(name, owner, NULL::interval, token) THEN NULL
+           END
+      FROM (SELECT earlier_token,
+                   CASE WHEN NOT @schema@.lease_run_due(name, key, attempts) THEN NULL
+                        WHEN @schema@.lease_try(name, owner, ttl) THEN @schema@.lease_token(name, owner)
+                   END AS token
+              FROM @schema@.lease_token(name, owner) AS earlier_token OFFSET 0) AS tried;
+END;
+COMMENT ON FUNCTION @schema@.lease_try_once(text, text, interval, text, integer) IS
+'Takes the lease and begins a run of "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
+
+CREATE OR REPLACE FUNCTION @schema@.lease_run_finish(
+    name text, token bigint, succeeded boolean DEFAULT true, detail text DEFAULT NULL)
+RETURNS void
+COST 10000 BEGIN ATOMIC
+    SELECT @schema@.dist_lock_require(succeeded IS NOT NULL, '22004', 'succeeded must not be null');
+    SELECT @schema@.lease_fence(name, token);
+    SELECT @schema@.dist_lock_commit_durably();
+    -- A second call fails, so that a repeated transaction cannot commit its writes twice.
+    WITH finished AS (
+        UPDATE @schema@.dist_lock_held_run AS r SET finished_at = clock_timestamp(), succeeded = $3, detail = left($4, 1000)
+         WHERE (r.name, r.token) = ($1, $2) AND r.succeeded IS NULL RETURNING attempt)
+    SELECT @schema@.dist_lock_require(count(*) = 1, '55000',
+                                         format('lease "%s" has no unfinished run with token %s', name, token))
+      FROM finished;
+END;
+COMMENT ON FUNCTION @schema@.lease_run_finish(text, bigint, boolean, text) IS
+'Passes the fence, and records the end of the run of this tenure, with the first 1000 characters of "detail". Fails if the tenure has no unfinished run.';
+
+CREATE OR REPLACE FUNCTION @schema@.lease_run_forget(name text, key text) RETURNS boolean
+COST 10000 BEGIN ATOMIC
+    SELECT @schema@.lease_run_due(name, key, 1); -- checks the arguments
+    WITH forgotten AS (DELETE FROM @schema@.dist_lock_own_run AS r WHERE (r.name, r.key) = ($1, $2) RETURNING r.key)
+    SELECT @schema@.dist_lock_require(
+               count(*) = (SELECT count(*) FROM @schema@.dist_lock_own_run AS o WHERE (o.name, o.key) = ($1, $2)),
+               '42501', format('key "%s" of lease "%s" was run by another role', $2, $1))
+           AND @schema@.dist_lock_require(bool_or(state = 'running') IS NOT TRUE,
+               '55006', format('key "%s" of lease "%s" is still running', $2, $1))
+           AND EXISTS (SELECT FROM forgotten)
+      FROM @schema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $2);
+END;
+COMMENT ON FUNCTION @schema@.lease_run_forget(text, text) IS
+'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
+
+CREATE OR REPLACE FUNCTION @schema@.lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
+COST 10000 BEGIN ATOMIC
+    SELECT @schema@.dist_lock_require(older_than IS NOT NULL, '22004', 'older_than must not be null'),
+           @schema@.dist_lock_require(older_than >= '0', '22023', 'older_than must not be negative');
+    WITH keys AS (
+        SELECT r.name, r.key, max(finished_at) FILTER (WHERE state = 'succeeded') AS success,
+               max(max(finished_at) FILTER (WHERE state = 'succeeded')) OVER (PARTITION BY r.name) AS last_success,
+               bool_and(state <> 'running' AND clock_timestamp() - COALESCE(finished_at, started_at) >= older_than) AS is_old
+          FROM @schema@.lease_runs AS r WHERE $2 IS NULL OR r.name = $2 GROUP BY r.name, r.key
+    ), deleted AS (
+        DELETE FROM @schema@.dist_lock_own_run AS r USING keys AS k
+         WHERE (r.name, r.key) = (k.name, k.key) AND is_old AND (success = last_success) IS NOT TRUE RETURNING r.key)
+    SELECT count(*) FROM deleted;
+END;
+COMMENT ON FUNCTION @schema@.lease_run_purge(interval, text) IS
+'Forgets the keys whose runs are all older than "older_than", of one lease or of all. Keeps the last success of each lease, and the runs of other roles. Returns the number of deleted runs.';
+$part$, '@schema@', target::text);
+
+-- The procedures with which the owner decides who may use leases.
+-- Invariant: a role that may call a public routine may also call the internal routines that it needs for that.
+
+-- Returns the roles with which Supabase, Neon and PostgREST serve the visitors of a web API.
+CREATE OR REPLACE FUNCTION lease_internal.web_roles() RETURNS SETOF oid
+LANGUAGE sql STABLE AS $$
+    SELECT oid FROM pg_roles WHERE rolname IN ('anon', 'anonymous', 'authenticated', 'web_anon')
+$$;
+
+-- Returns the rights of other roles than the owner. `role` is the grantee as GRANT names it.
+CREATE OR REPLACE FUNCTION lease_internal.rights()
+RETURNS TABLE (kind text, object text, name text, privilege text, grantee oid, role text)
+LANGUAGE sql STABLE AS $$
+    SELECT o.kind, o.object, o.name, a.privilege_type, a.grantee,
+           CASE WHEN a.grantee = 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+      FROM lease_internal.home(), lease_internal.objects(home.schema) AS o, aclexplode(o.acl) AS a
+     WHERE a.grantee <> o.owner
+$$;
+
+-- Runs DDL, and keeps Citus from sending it to the workers.
+CREATE OR REPLACE FUNCTION lease_internal.run_each(commands text[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    propagation text := current_setting('citus.enable_ddl_propagation', true);
+BEGIN
+    PERFORM set_config('citus.enable_ddl_propagation', 'off', true) WHERE propagation = 'on';
+    EXECUTE array_to_string(commands, '; ');
+    PERFORM set_config('citus.enable_ddl_propagation', 'on', true) WHERE propagation = 'on';
+END $$;
+
+-- The procedures run with the rights of their caller: see wait.sql.
+CREATE OR REPLACE FUNCTION lease_internal.share_internals() RETURNS void
+LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
+    SELECT run_each(ARRAY(
+        SELECT DISTINCT format('GRANT USAGE ON SCHEMA lease_internal TO %1$s; GRANT EXECUTE ON ROUTINE'
+            ' refusal_to_commit, may_commit, owns_transaction, acquire, acquire_round, leave_queue, watch_round,'
+            ' purge_round, script_version TO %1$s', role)
+          FROM rights() WHERE kind = 'SCHEMA' OR (kind = 'ROUTINE' AND name IS NOT NULL)))
+$$;
+
+CREATE OR REPLACE FUNCTION lease_internal.warn_of_web_roles() RETURNS void
+LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    roles text := (
+        SELECT string_agg(DISTINCT web::regrole::text, ', ') FROM web_roles() AS web, rights() AS r, home()
+         WHERE CASE WHEN r.name IS NULL THEN r.kind = 'TABLE' ELSE has_schema_privilege(web, home.schema, 'USAGE') END
+           AND CASE WHEN r.grantee = 0 THEN true ELSE pg_has_role(web, r.grantee, 'USAGE') END);
+BEGIN
+    IF roles IS NOT NULL THEN
+        RAISE WARNING 'roles of a web API have rights on the leases: %', roles USING
+            DETAIL = 'A visitor may be able to stop every job, and to read all names and notes.',
+            HINT = 'Run CALL lease_internal.admit(''role'') for each application, '
+                   'and then CALL lease_internal.lock_down().';
+    END IF;
+END $$;
+
+-- Lets a role take and see leases, but not break or purge them. The name "public" stands for all roles.
+CREATE OR REPLACE PROCEDURE lease_internal.admit(role name)
+LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    PERFORM run_each(ARRAY(
+        SELECT format('GRANT USAGE ON SCHEMA %s TO %I', home.schema::regnamespace, role) FROM home()
+         WHERE NOT has_schema_privilege(required(role, 'role'), home.schema, 'USAGE')
+        UNION ALL
+        SELECT format('GRANT %s ON %s %s TO %I', privileges, kind, object, role)
+          FROM home(), objects(home.schema) JOIN public_names() USING (name) WHERE privileges IS NOT NULL));
+    PERFORM share_internals();
+END $$;
+
+-- Takes all rights from PUBLIC and from the roles of a web API. Errors: 55006 if a holder would lose its lease.
+CREATE OR REPLACE PROCEDURE lease_internal.lock_down()
+LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    holder name;
+BEGIN
+    PERFORM share_internals();
+    PERFORM run_each(ARRAY(SELECT DISTINCT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, object, role)
+                             FROM rights() WHERE grantee = 0 OR grantee IN (SELECT web_roles())));
+    SELECT r.rolname INTO holder FROM home(), objects(home.schema) AS o, pg_roles AS r
+     WHERE r.rolname IN (SELECT granted_to FROM lease_row WHERE owner IS NOT NULL AND expiry > clock_timestamp())
+       AND r.oid NOT IN (SELECT web_roles())
+       AND CASE WHEN o.name = 'lease_renew' THEN NOT has_function_privilege(r.oid, o.object, 'EXECUTE') END;
+    IF FOUND THEN
+        RAISE object_in_use USING MESSAGE = format('role "%s" holds a lease, and could not renew it', holder),
+            HINT = format('Run CALL lease_internal.admit(%L) first, or break its leases.', holder);
+    END IF;
+    PERFORM warn_of_web_roles();
+END $$;
+
+-- Sets the rights on new objects, and the planner's options for the functions. A new installation has the rights of the
+-- extension, unless the server has roles of a web API. Then only its owner has rights.
+-- Invariant: a later run of the script keeps the rights that an administrator has given on public objects.
+
+IF old_objects IS NULL OR (installed IS NOT NULL AND lease_internal.has_lost_rights()) THEN
+    old_objects := '{}';
+END IF;
+
+-- Default privileges may have given each new object to other roles.
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT DISTINCT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, object, role) FROM lease_internal.rights()
+     WHERE COALESCE(name, object) <> ALL (old_objects)));
+
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT format('GRANT %s ON %s %s TO %s', COALESCE(n.privileges, m.privilege), o.kind, o.object, m.role)
+      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
+           JOIN lease_internal.rights() AS m ON m.name = n.model
+     WHERE o.name <> ALL (old_objects) AND (n.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))
+    UNION ALL
+    SELECT format('GRANT %s ON %s %s TO PUBLIC', n.privileges, o.kind, o.object)
+      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
+     WHERE old_objects = '{}' AND n.privileges IS NOT NULL AND NOT EXISTS (SELECT FROM lease_internal.web_roles())));
+
+-- With this right, the schema never looks as after a restore without privileges.
+GRANT USAGE ON SCHEMA lease_internal TO pg_monitor;
+PERFORM lease_internal.share_internals();
+
+PERFORM set_config('client_min_messages', settings ->> 'client_min_messages', true);
+IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
+    RAISE NOTICE 'only role "%" may use leases, because the server has roles of a web API', current_user USING
+        HINT = 'To admit the role of an application, run CALL lease_internal.admit(''role'').';
+END IF;
+PERFORM lease_internal.warn_of_web_roles();
+
+-- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
+                  oid::regprocedure)
+      FROM pg_proc
+     WHERE prosecdef
+       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
+
+PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
+END $lease$;
+-- +migrate StatementEnd
