@@ -36,4 +36,33 @@ final class Interruption {
         || error instanceof ClosedByInterruptException
         || error.getCause() != null && explains(error.getCause()));
   }
+
+  static void check() throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+  }
+
+  /** Repeats a step until no interrupt ends it. An interrupt stays pending. */
+  static <T, E extends Exception> T defer(Step<T, E> step) throws E {
+    boolean isInterrupted = false;
+    try {
+      while (true) {
+        try {
+          return step.run();
+        } catch (InterruptedException error) {
+          isInterrupted = true;
+        }
+      }
+    } finally {
+      if (isInterrupted) {
+        Thread.currentThread().interrupt();
+      }
+    }
+  }
+
+  /** A call that an interrupt can end. */
+  interface Step<T, E extends Exception> {
+    T run() throws E, InterruptedException;
+  }
 }

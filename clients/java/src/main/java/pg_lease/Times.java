@@ -55,6 +55,11 @@ final class Times {
     return ttl / 6;
   }
 
+  /** Returns how long the answer to a try or a hand-over may take. */
+  long answer() {
+    return Math.min(ttl, 10 * SECOND);
+  }
+
   /** Returns the time limit for a connection, in whole seconds. */
   int connect() {
     return (int) Math.min(Math.max((ttl / 6 + SECOND - 1) / SECOND, 2), 10);

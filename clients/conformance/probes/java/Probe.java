@@ -10,6 +10,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
@@ -36,7 +37,7 @@ final class Probe {
   private Probe() {
   }
 
-  private static void tell(String words) {
+  static void tell(String words) {
     Instant now = Instant.now();
     String line = String.format("%d.%06d %s%n", now.getEpochSecond(), now.getNano() / 1000, words);
     synchronized (System.out) {
@@ -111,14 +112,18 @@ final class Probe {
           told.completeOnTimeout(null, 1, TimeUnit.SECONDS).join();
           throw error;
         }
-        try (PreparedStatement insert = db.prepareStatement("INSERT INTO written VALUES (?)")) {
-          for (long token : lease.tokens().values()) {
-            insert.setLong(1, token);
-            insert.executeUpdate();
-          }
-        }
+        writeTokens(lease, db);
         db.commit();
         tell("wrote");
+      }
+    }
+  }
+
+  static void writeTokens(Lease lease, Connection db) throws SQLException {
+    try (PreparedStatement insert = db.prepareStatement("INSERT INTO written VALUES (?)")) {
+      for (long token : lease.tokens().values()) {
+        insert.setLong(1, token);
+        insert.executeUpdate();
       }
     }
   }
@@ -161,18 +166,18 @@ final class Probe {
   }
 
   /** The driver knows only TCP. */
-  private static String url() {
+  static String url() {
     String host = System.getenv("PGHOST");
     return String.format("jdbc:postgresql://%s:%s/%s?user=%s",
         host.startsWith("/") ? "127.0.0.1" : host,
         System.getenv("PGPORT"), System.getenv("PGDATABASE"), System.getenv("PGUSER"));
   }
 
-  private static Connection connect() throws SQLException {
+  static Connection connect() throws SQLException {
     return DriverManager.getConnection(url());
   }
 
-  private static Duration seconds(String text) {
+  static Duration seconds(String text) {
     return Duration.ofNanos(Math.round(Double.parseDouble(text) * Times.SECOND));
   }
 
@@ -211,14 +216,10 @@ final class Probe {
         times.renewal() / 1000, times.silence() / 1000, times.connect() * 1_000_000L);
   }
 
-  /** Returns how the call of the library ended. */
-  private static String outcome(String[] arguments) {
-    Leases.Options options = new Leases.Options(ttl);
-    String keep = System.getenv("PROBE_KEEP");
-    List<String> names = List.of(arguments[1].split(","));
+  /** Returns how a call of the library ended. */
+  static String outcome(Callable<Boolean> call) {
     try {
-      return hold(names, keep == null ? options : options.keep(seconds(keep)),
-          arguments.length > 3 ? arguments[3] : null, MODES.get(arguments[0])) ? "done" : "busy";
+      return call.call() ? "done" : "busy";
     } catch (NotAcquired error) {
       return "busy";
     } catch (Lost error) {
@@ -237,14 +238,26 @@ final class Probe {
       tell(numbers());
       return;
     }
+    if ("many".equals(arguments[0])) {
+      new Jobs(ttl).serve();
+      return;
+    }
     input = new Input();
     leases = new Leases(url(), null, null);
-    tell(outcome(arguments));
+    Leases.Options options = new Leases.Options(ttl);
+    String keep = System.getenv("PROBE_KEEP");
+    List<String> names = List.of(arguments[1].split(","));
+    tell(outcome(() -> hold(names, keep == null ? options : options.keep(seconds(keep)),
+        arguments.length > 3 ? arguments[3] : null, MODES.get(arguments[0]))));
   }
 
   /** The work has failed. */
-  private static final class OwnException extends Exception {
+  static final class OwnException extends Exception {
     private static final long serialVersionUID = 1L;
+
+    OwnException() {
+      super("the work failed");
+    }
   }
 
   /** The standard input, which a thread reads. */

@@ -1,0 +1,82 @@
+package pg_lease;
+
+import java.util.TreeSet;
+import java.util.concurrent.locks.LockSupport;
+
+/**
+ * Runs an action at a time of the {@link Clock}. One thread serves all alarms, while there are any.
+ *
+ * <p>Invariant: no action blocks or calls the driver, so each work learns of its loss in time.
+ */
+final class Alarm implements Comparable<Alarm> {
+  private static final TreeSet<Alarm> PENDING = new TreeSet<>();
+  private static Thread thread;
+  private static long wakesAt;
+  private static long count;
+  private static long countWhenIdle;
+
+  final long time;
+
+  private final long number = count++;
+  private final Runnable action;
+
+  private Alarm(long time, Runnable action) {
+    this.time = time;
+    this.action = action;
+  }
+
+  static synchronized Alarm at(long time, Runnable action) {
+    if (thread == null) {
+      Thread started = Background.thread(Alarm::serve);
+      started.start();
+      thread = started;
+    } else if (time < wakesAt) {
+      LockSupport.unpark(thread);
+    }
+    Alarm alarm = new Alarm(time, action);
+    PENDING.add(alarm);
+    return alarm;
+  }
+
+  /** Returns false if it is too late, or if the alarm is null. */
+  static synchronized boolean cancel(Alarm alarm) {
+    return alarm != null && PENDING.remove(alarm);
+  }
+
+  private static void serve() {
+    while (true) {
+      try {
+        Runnable step = nextStep();
+        if (step == null) {
+          return;
+        }
+        step.run();
+      } catch (Throwable error) {
+        Log.warn("an alarm failed", error);
+      }
+    }
+  }
+
+  /** Returns an action that is due, a pause, or null if the thread has to end. */
+  private static synchronized Runnable nextStep() {
+    if (PENDING.isEmpty()) {
+      if (countWhenIdle == count) { // no alarm was set during the last pause
+        thread = null;
+        return null;
+      }
+      countWhenIdle = count;
+    }
+    long now = Clock.now();
+    long next = PENDING.isEmpty() ? Times.NEVER : PENDING.first().time;
+    // Timers stand still while the machine is suspended. So no pause is long.
+    long pause = Math.min(next - now, Times.SECOND);
+    wakesAt = now + pause;
+    Thread.interrupted(); // means nothing here, and would end each pause at once
+    return pause <= 0 ? PENDING.pollFirst().action : () -> LockSupport.parkNanos(pause);
+  }
+
+  @Override
+  public int compareTo(Alarm other) {
+    return time == other.time ? Long.compare(number, other.number) : Long.compare(time, other.time);
+  }
+}

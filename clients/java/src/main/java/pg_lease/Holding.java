@@ -1,0 +1,183 @@
+package pg_lease;
+
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.security.SecureRandom;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.TreeMap;
+import java.util.TreeSet;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+
+/**
+ * The state of one lease, or of several that are taken together. It has no thread or connection.
+ *
+ * <p>Invariant: {@link #isLost} is true before the lease expires, on clocks that run at the same
+ * rate. The time counts from when the last renewal that succeeded was sent. A lease that is lost
+ * stays lost.
+ */
+final class Holding {
+  private static final String PROCESS = host() + ":" + ProcessHandle.current().pid() + ":";
+  private static final SecureRandom RANDOM = new SecureRandom();
+
+  final List<String> names; // sorted: the order in which all processes lock several leases
+  final String owner = PROCESS + Long.toHexString(RANDOM.nextLong());
+  final Thread taker = Thread.currentThread();
+  final CountDownLatch over = new CountDownLatch(1); // ends each sleep
+  volatile Times times;
+  volatile Duration keep;
+  volatile Statements statements;
+  volatile Map<String, Long> tokens = Map.of();
+  volatile long expiry = Times.NEVER;
+  volatile long stopWorkAt = Times.NEVER;
+  volatile String trouble; // of the last renewal
+  volatile boolean isStopped; // the work has ended
+  volatile boolean isHandedOver;
+
+  // Guarded by this object
+  private final List<Lease.Reaction> reactions = new ArrayList<>();
+  private final List<CompletableFuture<?>> running = new ArrayList<>();
+  private Alarm deadline;
+  private String why; // the lease was lost
+  private boolean isHandingOver;
+  private boolean isRenewalRefused;
+
+  Holding(List<String> names, Times times, Duration keep) {
+    if (names.isEmpty()) {
+      throw new IllegalArgumentException("a lease needs a name");
+    }
+    this.names = List.copyOf(names.size() == 1 ? names : new TreeSet<>(names));
+    this.times = times;
+    this.keep = keep;
+  }
+
+  boolean isSingle() {
+    return names.size() == 1;
+  }
+
+  /** Returns the names for a message. */
+  String title() {
+    return (isSingle() ? "lease \"" : "leases \"") + String.join("\", \"", names) + '"';
+  }
+
+  /** Returns the name for the server, or the array of several names. */
+  String subject() {
+    return isSingle() ? names.get(0) : array();
+  }
+
+  String array() {
+    return Statements.array(names);
+  }
+
+  String ttl() {
+    return Statements.interval(times.given);
+  }
+
+  /** Reads the token of one lease, or an array of tokens in the order of the names. */
+  void setTokens(Object granted) {
+    Object[] numbers = granted instanceof Object[] ? (Object[]) granted : new Object[] {granted};
+    Map<String, Long> all = new TreeMap<>();
+    for (int i = 0; i < numbers.length; i++) {
+      all.put(names.get(i), (Long) numbers[i]);
+    }
+    tokens = Collections.unmodifiableMap(all);
+  }
+
+  /** Notes a grant or renewal that was sent at that time. */
+  synchronized void countFrom(long sent) {
+    if (!isLost() && !isStopped) {
+      stopWorkAt = sent + times.useful();
+      Alarm earlier = deadline;
+      deadline = Alarm.at(stopWorkAt, this::isLost);
+      Alarm.cancel(earlier);
+    }
+    expiry = sent + times.ttl;
+    trouble = null;
+  }
+
+  /** Reads the clock, and tells the work if its time is over. */
+  synchronized boolean isLost() {
+    if (why == null && !isStopped && Clock.now() >= stopWorkAt) {
+      lose(Objects.requireNonNullElse(trouble, "it was not renewed in time"));
+    }
+    return why != null;
+  }
+
+  synchronized String why() {
+    return why;
+  }
+
+  synchronized void lose(String reason) {
+    if (why == null && !isHandedOver) {
+      why = reason;
+      Alarm.cancel(deadline);
+      over.countDown();
+      react();
+      Log.warn("lost " + title() + ": " + why, null);
+    }
+  }
+
+  synchronized void onLost(Lease.Reaction reaction) {
+    reactions.add(Objects.requireNonNull(reaction));
+    if (isLost()) {
+      react();
+    }
+  }
+
+  private void react() {
+    while (!isStopped && !reactions.isEmpty()) {
+      Lease.Reaction reaction = reactions.remove(0);
+      running.add(Background.start(() -> {
+        reaction.run();
+        return null;
+      }).exceptionally(error -> {
+        Log.warn("a reaction to the loss of " + title() + " failed", error);
+        return null;
+      }));
+    }
+  }
+
+  /** Notes the end of the work. Returns the reactions that have started. */
+  synchronized List<CompletableFuture<?>> stop() {
+    isLost(); // the time counts until now
+    isStopped = true;
+    Alarm.cancel(deadline);
+    over.countDown();
+    return running;
+  }
+
+  /** Until the end of the hand-over, a refused renewal is no loss. The clock still counts. */
+  synchronized void beginHandOver() {
+    isHandingOver = true;
+  }
+
+  synchronized void endHandOver(boolean isDone) {
+    isHandingOver = false;
+    if (isDone && why == null) {
+      isHandedOver = true;
+      stop();
+    } else if (isRenewalRefused) {
+      noteRefusedRenewal();
+    }
+  }
+
+  synchronized void noteRefusedRenewal() {
+    isRenewalRefused = true;
+    if (!isHandingOver) {
+      lose("it has expired or was broken");
+    }
+  }
+
+  private static String host() {
+    try {
+      return InetAddress.getLocalHost().getHostName();
+    } catch (UnknownHostException error) {
+      return "localhost";
+    }
+  }
+}

@@ -1,0 +1,31 @@
+package pg_lease;
+
+/** Paces the repetitions of a call that fails. An outage has one line in the log. */
+final class Outage {
+  private final long shortestPause;
+  private int errors;
+  private long since;
+
+  Outage(int shortestMilliseconds) {
+    shortestPause = shortestMilliseconds * Times.MILLISECOND;
+  }
+
+  /**
+   * Returns when to repeat the call. The first time, that is at once. Then the pauses get longer,
+   * but leave time for some more tries before the limit.
+   */
+  long next(String what, Throwable error, long limit) {
+    long now = Clock.now();
+    if (errors++ == 0) {
+      since = now;
+      Log.warn("could not " + what + ": " + Errors.oneLine(error), null);
+      return now;
+    }
+    long pause = Math.min((now - since) / 4, (limit - now) / 10);
+    return now + Math.max(Math.min(pause, 30 * Times.SECOND), shortestPause);
+  }
+
+  void end() {
+    errors = 0;
+  }
+}

@@ -1,0 +1,146 @@
+package pg_lease;
+
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.IntStream;
+
+/**
+ * The statements for one installation of lease. In their texts, @ stands for its schema.
+ *
+ * <p>Invariant: no name is looked up in search_path, and all values are parameters.
+ */
+final class Statements {
+  static final int BATCH = 250; // leases in one statement
+
+  // Finds the extension or the hosted script, and counts the functions of 1.2 that may be called.
+  static final String FIND = """
+      SELECT ARRAY[pg_catalog.quote_ident(n.nspname), (
+          SELECT pg_catalog.count(*)::pg_catalog.text FROM pg_catalog.pg_proc
+          WHERE proname = ANY ('{lease_renew_each,lease_release_nowait}') AND pronamespace = n.oid
+            AND pg_catalog.has_function_privilege(oid, 'EXECUTE'))]
+      FROM pg_catalog.pg_namespace AS n WHERE n.oid = COALESCE(
+        (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname = 'lease'),
+        (SELECT pronamespace FROM pg_catalog.pg_proc, pg_catalog.pg_namespace
+          WHERE proname = 'lease_try' AND nspname = 'lease_internal' AND nspowner = proowner
+            AND 'search_path=lease_internal, pg_temp' = ANY (proconfig) LIMIT 1),
+        (SELECT pronamespace FROM pg_catalog.pg_proc WHERE oid = pg_catalog.to_regprocedure(
+          'lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))
+      """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
+
+  // One lease needs only the functions of version 1.0.
+  static final String TRY = "SELECT @.lease_token(?, ?) WHERE @.lease_try(?, ?, ?::interval)";
+  static final String TRY_ALL = "SELECT @.lease_try_all(?::text[], ?, ?::interval)";
+  static final String TRY_EACH = "SELECT ARRAY(SELECT @.lease_try(name, owner, ttl) FROM ROWS FROM"
+      + " (unnest(?::text[]), unnest(?::text[]), unnest(?::interval[])) AS c (name, owner, ttl))";
+  static final String ACQUIRE = "CALL @.lease_acquire(?, ?, ?::interval, ?::interval, NULL)";
+  static final String ACQUIRE_ALL =
+      "CALL @.lease_acquire_all(?::text[], ?, ?::interval, ?::interval, NULL)";
+  static final String RENEW =
+      "SELECT @.lease_renew_all(?::text[], ?, ?::interval) OPERATOR(pg_catalog.@>) ?::text[]";
+  static final String RENEW_EACH =
+      "SELECT @.lease_renew_each(?::text[], ?::text[], ?::interval[], ?::int8[])";
+  // No tenure has token 0, so this renews nothing. The server checks the time as for a release.
+  static final String CHECK_KEEP = "SELECT @.lease_renew(?, ?, ?::interval, 0)";
+  static final String RELEASE = "SELECT @.lease_release_nowait(?, ?, ?::interval)";
+  static final String RELEASE_SEVERAL = "WITH c AS (SELECT unnest(?::text[]) AS name)"
+      + " SELECT pg_catalog.bool_and(@.lease_release_nowait(name, ?, ?::interval)) FROM c";
+  static final String RELEASE_ALL = "SELECT @.lease_release_all(?)";
+  static final String FENCE = "SELECT @.lease_fence(name, token)"
+      + " FROM ROWS FROM (unnest(?::text[]), unnest(?::int8[])) AS c (name, token)";
+  static final String SET_NOTE =
+      "SELECT name FROM unnest(?::text[]) AS name WHERE NOT @.lease_set_note(name, ?, ?)";
+  static final String HAND_OVER =
+      "SELECT CASE WHEN @.lease_hand_over(?, ?, ?, ?) THEN 'handed over'"
+      + " WHEN @.lease_token(?, ?) OPERATOR(pg_catalog.=) ? THEN 'held' ELSE 'ended' END";
+  static final String PERIOD = "SELECT @.lease_period(?::interval, ?, ?::interval)";
+  static final String RUN_DUE = "SELECT @.lease_run_due(?, ?, ?)";
+  static final String RUN_START = "SELECT @.lease_run_start(?, ?, ?, ?)";
+  static final String RUN_FINISH = "SELECT @.lease_run_finish(?, ?, ?, ?)";
+
+  // Only servers before 1.2 get set_config, because RDS Proxy pins a connection that calls it.
+  private static final String NO_WAIT =
+      " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+  private static final Map<String, String> BEFORE_1_2 = Map.of(
+      RELEASE, RELEASE.replace("_nowait", "") + NO_WAIT,
+      RELEASE_SEVERAL, RELEASE_SEVERAL.replace("_nowait", "") + NO_WAIT,
+      RENEW_EACH, "SELECT ARRAY(SELECT @.lease_renew(name, owner, ttl, token) FROM ROWS FROM"
+          + " (unnest(?::text[]), unnest(?::text[]), unnest(?::interval[]), unnest(?::int8[]))"
+          + " AS c (name, owner, ttl, token)" + NO_WAIT + ")");
+
+  final boolean isOld;
+
+  private final String schema; // quoted
+  private final Map<String, String> texts = new ConcurrentHashMap<>();
+
+  private Statements(String schema, boolean isOld) {
+    this.schema = schema;
+    this.isOld = isOld;
+  }
+
+  /** Takes the answer to FIND. */
+  static Statements of(Object[] found) throws SQLException {
+    if (found == null) {
+      throw new SQLException("the database has no leases:"
+          + " run CREATE EXTENSION lease, or the script lease-hosted.sql", "42704");
+    }
+    return new Statements((String) found[0], !"2".equals(found[1]));
+  }
+
+  /** Returns what to use after the server has missed a function. Null: look for it again. */
+  Statements without(String statement) {
+    // After an update, a pooler may still have sessions with the old library.
+    return !isOld && statement.equals(RENEW_EACH) ? new Statements(schema, true) : null;
+  }
+
+  /** Returns the text to send for a statement. */
+  String text(String statement) {
+    return texts.computeIfAbsent(statement, key -> (isOld ? BEFORE_1_2.getOrDefault(key, key) : key)
+        .replace("::", "::pg_catalog.").replace("unnest(", "pg_catalog.unnest(")
+        .replace("@.", schema + "."));
+  }
+
+  /**
+   * Returns texts or numbers as the text of an array. The driver would load many classes for an
+   * array. That takes long on a busy machine, where the first renewal has little time.
+   */
+  static String array(Collection<?> elements) {
+    StringBuilder text = new StringBuilder("{");
+    for (Object element : elements) {
+      text.append(text.length() > 1 ? ",\"" : "\"")
+          .append(element.toString().replace("\\", "\\\\").replace("\"", "\\\"")).append('"');
+    }
+    return text.append('}').toString();
+  }
+
+  /** Returns the arrays of names, owners, ttls and tokens, with one element for each lease. */
+  static Object[] columns(List<Holding> holdings) {
+    List<String> names = new ArrayList<>();
+    List<String> owners = new ArrayList<>();
+    List<String> ttls = new ArrayList<>();
+    List<Long> tokens = new ArrayList<>();
+    for (Holding holding : holdings) {
+      names.addAll(holding.names);
+      owners.addAll(Collections.nCopies(holding.names.size(), holding.owner));
+      ttls.addAll(Collections.nCopies(holding.names.size(), holding.ttl()));
+      tokens.addAll(holding.tokens.values());
+    }
+    return new Object[] {array(names), array(owners), array(ttls), array(tokens)};
+  }
+
+  /** Returns the text of an interval, or null for null. */
+  static String interval(Duration time) {
+    return time == null ? null : time.getSeconds() + " s " + time.getNano() / 1000 + " us";
+  }
+
+  /** Divides leases among statements, because the lock table of the server has limited room. */
+  static <T> List<List<T>> batches(List<T> all) {
+    return IntStream.iterate(0, first -> first < all.size(), first -> first + BATCH)
+        .mapToObj(first -> all.subList(first, Math.min(first + BATCH, all.size()))).toList();
+  }
+}

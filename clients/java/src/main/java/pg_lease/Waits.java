@@ -1,0 +1,123 @@
+package pg_lease;
+
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
+
+/**
+ * The queues of the threads that wait for leases. Only the first thread for a name asks the server.
+ * It needs a seat to wait in the server's queue. The oldest name gets the next free seat.
+ */
+final class Waits {
+  // Guarded by this object
+  private final Map<List<String>, Set<Place>> queues = new HashMap<>();
+  private final Set<Place> standing = new LinkedHashSet<>();
+  private int freeSeats;
+
+  private volatile boolean isClosed;
+
+  Waits(int seats) {
+    freeSeats = seats;
+  }
+
+  synchronized Place join(List<String> names) {
+    Set<Place> queue = queues.computeIfAbsent(names, key -> new LinkedHashSet<>());
+    Place place = new Place(names);
+    place.isFirst = queue.isEmpty();
+    queue.add(place);
+    return place;
+  }
+
+  /** Returns whether the thread has a seat. If not, it gets one when its turn comes. */
+  synchronized boolean seat(Place place) {
+    if (!place.isSeated) {
+      standing.add(place);
+      giveSeat();
+    }
+    return place.isSeated;
+  }
+
+  private void giveSeat() {
+    if (freeSeats > 0 && !standing.isEmpty()) {
+      Place oldest = standing.iterator().next();
+      standing.remove(oldest);
+      oldest.isSeated = true;
+      freeSeats--;
+    }
+  }
+
+  synchronized void leave(Place place) {
+    standing.remove(place);
+    if (place.isSeated) {
+      freeSeats++;
+      giveSeat();
+    }
+    Set<Place> queue = queues.get(place.names);
+    queue.remove(place);
+    if (queue.isEmpty()) {
+      queues.remove(place.names);
+    } else if (place.isFirst) {
+      Place next = queue.iterator().next();
+      next.isFirst = true;
+      LockSupport.unpark(next.thread);
+    }
+    place.left.complete(null);
+  }
+
+  /** Waits for a condition. Returns false at that time. Fails when the object is closed. */
+  boolean await(BooleanSupplier condition, long until) throws InterruptedException {
+    while (true) {
+      checkOpen();
+      long left = until - Clock.now();
+      boolean isTrue = condition.getAsBoolean();
+      if (isTrue || left <= 0) {
+        return isTrue;
+      }
+      // Timers stand still while the machine is suspended. So no pause is long.
+      LockSupport.parkNanos(this, Math.min(left, Times.SECOND));
+    }
+  }
+
+  /** Waits for the end of a call that has its own time limit. */
+  void await(CompletableFuture<?> call) throws InterruptedException {
+    Thread thread = Thread.currentThread();
+    call.whenComplete((value, error) -> LockSupport.unpark(thread));
+    await(call::isDone, Times.NEVER);
+  }
+
+  /** Fails if this thread is interrupted, or if the object is closed. */
+  void checkOpen() throws InterruptedException {
+    Interruption.check();
+    if (isClosed) {
+      throw new IllegalStateException("the Leases object is closed");
+    }
+  }
+
+  /** Ends all waits. The result comes when their threads have left the server's queue. */
+  synchronized CompletableFuture<Void> close() {
+    isClosed = true;
+    List<Place> places = queues.values().stream().flatMap(Set::stream).toList();
+    places.forEach(place -> LockSupport.unpark(place.thread));
+    return CompletableFuture.allOf(
+        places.stream().map(place -> place.left).toArray(CompletableFuture<?>[]::new));
+  }
+
+  /** The place of a thread in a queue. */
+  static final class Place {
+    volatile boolean isFirst;
+
+    private final Thread thread = Thread.currentThread();
+    private final CompletableFuture<Void> left = new CompletableFuture<>();
+    private final List<String> names;
+    private boolean isSeated;
+
+    private Place(List<String> names) {
+      this.names = names;
+    }
+  }
+}
