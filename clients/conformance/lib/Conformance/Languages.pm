@@ -26,8 +26,8 @@ my %languages = (
 	go_pq => {
 		variant => 1, has => [ 'test', '-x', "$top/build/clients/go/probe" ], run => ["$top/build/clients/go/probe"],
 		env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },
-	java => { has => [ 'test', '-e', "$java/test/pg_lease/Probe.class" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData),
-			'-cp', "$java/pg-lease.jar:$java/test:/usr/share/java/postgresql.jar", 'pg_lease.Probe' ] },
+	java => { has => [ 'test', '-e', "$java/probe.jar" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData),
+			'-cp', "$java/probe.jar:/usr/share/java/postgresql.jar", 'pg_lease.Probe' ] },
 	node => { has => [ 'node', "$top/clients/node/probe.js", 'numbers', '-', 30 ], run => [ 'node', "$top/clients/node/probe.js" ], blocks => 1 },
 	python => { has => [ $python, '-c', 'import psycopg' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ], forks => 1 },
 	python_psycopg2 => {

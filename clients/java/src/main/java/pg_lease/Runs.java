@@ -9,8 +9,6 @@ import java.util.Objects;
 
 /** The options that name a piece of work, and the record of an attempt at it. */
 final class Runs {
-  private static final int DETAIL_LENGTH = 1000;
-
   final String key;
   int attempt;
   volatile Connection finishedIn; // by the work itself
@@ -58,9 +56,8 @@ final class Runs {
 
   /** Records a failure if it can. Otherwise the run counts as lost. */
   void fail(Throwable cause) {
-    String text = cause.toString().replace('\0', ' ');
     try {
-      finish(false, text.substring(0, Math.min(text.length(), DETAIL_LENGTH)));
+      finish(false, cause.toString().replace('\0', ' '));
     } catch (SQLException error) {
       if (!Errors.has(error, "LEASE")) {
         Log.warn("could not record the failed run of " + holding.title(), error);
@@ -75,8 +72,14 @@ final class Runs {
       return; // The tenure is over, or the commit of the open transaction decides.
     }
     String name = holding.subject();
-    Interruption.defer(
-        () -> ask(Statements.RUN_FINISH, name, holding.tokens.get(name), isSuccess, detail));
+    try {
+      Interruption.defer(
+          () -> ask(Statements.RUN_FINISH, name, holding.tokens.get(name), isSuccess, detail));
+    } catch (SQLException error) {
+      if (!Errors.has(error, "55000")) { // the run is already finished
+        throw error;
+      }
+    }
   }
 
   private Object ask(String statement, Object... values) throws SQLException, InterruptedException {

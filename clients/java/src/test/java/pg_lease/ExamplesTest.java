@@ -1,0 +1,83 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import example.Recipes;
+import java.io.IOException;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.List;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+
+/** The programs in examples/. */
+final class ExamplesTest extends Fixture {
+  @Test
+  void reportRunsUnlessAnotherProcessDoesIt() throws Exception {
+    assertEquals("page 1\npage 2\npage 3\n", output(java(CLASS_PATH, "Report", URL)));
+    leases.acquire("nightly-report", TTL);
+    assertEquals("another process does the job\n", output(java(CLASS_PATH, "Report", URL)));
+  }
+
+  @Test
+  void invoicesAreWrittenBehindTheFence() throws Exception {
+    sql("DROP TABLE IF EXISTS invoice;"
+        + " CREATE TABLE invoice AS SELECT false AS is_sent FROM generate_series(1, 3);"
+        + " CREATE TRIGGER fenced BEFORE UPDATE ON invoice"
+        + " EXECUTE FUNCTION lease_fenced('invoices')");
+    Recipes.sendInvoices(leases, pool(1));
+    assertEquals(3L, sql("SELECT count(*) FROM invoice WHERE is_sent"));
+    assertEquals("free", state("invoices"));
+  }
+
+  @Test
+  void transferFencesBothLeases() throws Exception {
+    sql("DROP TABLE IF EXISTS account; CREATE TABLE account (id int, balance int);"
+        + " INSERT INTO account VALUES (17, 10), (42, 0)");
+    for (int id : List.of(17, 42)) {
+      sql("CREATE TRIGGER fenced_" + id + " BEFORE UPDATE ON account"
+          + " EXECUTE FUNCTION lease_fenced('account-" + id + "')");
+    }
+    Recipes.transfer(leases, pool(1));
+    assertEquals(10, sql("SELECT balance FROM account WHERE id = 42"));
+  }
+
+  @Test
+  void leaderQueuesAgainAfterEachFormOfLossAndEndsAtOtherErrors() throws Exception {
+    AtomicInteger steps = new AtomicInteger();
+    assertThrows(IOException.class, () -> Recipes.lead(leases, lease -> {
+      if (steps.incrementAndGet() == 3) {
+        throw new IOException();
+      }
+      LeaseTesting.lose(leases, "leader");
+      if (steps.get() == 2) {
+        sql("SELECT lease_fence('leader', " + lease.token() + ")");
+      }
+    }));
+  }
+
+  @Test
+  void leaderStepsDownWhenItsSuccessorWaits() throws Exception {
+    Connection db = closing(connect());
+    Lease old = leases.acquire("scheduler", TTL);
+    Future<Lease> next = Background.start(() -> leases.acquire("scheduler", TTL));
+    Recipes.stepDown(old, db, Lease::check);
+    assertTrue(next.get().token() > old.token());
+    old.release();
+    next.get().release();
+  }
+
+  @Test
+  void longStatementIsCancelledAtTheLoss() throws Exception {
+    sql("CREATE MATERIALIZED VIEW IF NOT EXISTS sales AS SELECT pg_sleep(50)::text WITH NO DATA");
+    Future<SQLException> error = Background.start(() -> assertThrows(SQLException.class,
+        () -> leases.run("sales", TTL, lease -> Recipes.refresh(lease, closing(connect())))));
+    await("SELECT true FROM pg_stat_activity WHERE query ~ '^REFRESH' AND wait_event = 'PgSleep'");
+    LeaseTesting.lose(leases, "sales");
+    assertEquals("57014", error.get().getSQLState());
+    assertTrue(Lost.behind(error.get()).isPresent());
+  }
+}

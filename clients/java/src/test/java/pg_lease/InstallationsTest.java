@@ -1,0 +1,73 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledIfEnvironmentVariable;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** Other schemas, versions and rights on the server. */
+final class InstallationsTest extends Fixture {
+  @Test
+  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")
+  void extensionMayMoveToAnotherSchema() throws Throwable {
+    String moving = database("moving");
+    sql(moving, "CREATE EXTENSION lease");
+    Leases others = closing(new Leases(moving, null, null));
+    Executable run = () -> assertTrue(others.run("moved", TTL, lease -> { }));
+    run.execute();
+    sql(moving, "DROP EXTENSION lease; CREATE SCHEMA other; CREATE EXTENSION lease SCHEMA other");
+    assertEquals("42883", sqlState(run));
+    run.execute();
+    sql(moving, "DROP SCHEMA other CASCADE; CREATE EXTENSION lease SCHEMA public");
+    assertEquals("3F000", sqlState(run));
+    run.execute();
+  }
+
+  @Test
+  void functionsAreFoundOutsideOfTheSearchPath() throws Exception {
+    String path = "&options=-c%20search_path=nowhere";
+    Connection db = transaction(URL + path);
+    assertTrue(named("path" + path).run("path", OPTIONS.once("key"), lease -> {
+      lease.fence(db);
+      db.commit();
+    }));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"1.0", "1.1"})
+  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")
+  void oldServerRenewsBesideLockedRowAndReleasesAfterFence(String version) throws Exception {
+    String old = database("old");
+    sql(old, "CREATE EXTENSION lease VERSION '" + version + "'");
+    Leases others = closing(new Leases(old, null, null));
+    LeaseTesting.freeAll(others);
+    Connection db = transaction(old);
+    final Lease locked = others.acquire("locked", SHORT_TTL);
+    Lease free = others.acquire("free", SHORT_TTL);
+    db.createStatement().execute("SELECT FROM dist_lock WHERE name = 'locked' FOR UPDATE");
+    String renewed = "SELECT renewed_at > acquired_at FROM leases WHERE name = ";
+    await(old, renewed + "'free'");
+    db.rollback();
+    await(old, renewed + "'locked'");
+    free.fence(db);
+    free.release();
+    db.commit();
+    locked.release();
+    await(old, "SELECT bool_and(state = 'free') FROM leases");
+    assertTrue(assertThrows(SQLException.class, () -> others.run("run", OPTIONS.once("key"), NEVER))
+        .getMessage().contains("ALTER EXTENSION lease UPDATE"));
+  }
+
+  private static String database(String name) throws SQLException {
+    sql("DROP DATABASE IF EXISTS " + name + " WITH (FORCE)");
+    sql("CREATE DATABASE " + name);
+    return URL.replace("/jobs", "/" + name);
+  }
+}

@@ -1,0 +1,124 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import org.junit.jupiter.api.Test;
+import org.postgresql.util.PSQLException;
+import org.springframework.dao.DataAccessException;
+import org.springframework.jdbc.core.JdbcTemplate;
+
+/** How the work learns of a loss, and the aids for tests. */
+final class LossTest extends Fixture {
+  @Test
+  void threadOfLostLeaseIsInterruptedButNotAfterwards() throws Exception {
+    Duration ttl = Duration.ofSeconds(3);
+    Throwable lost = assertThrows(Lost.class, () -> leases.run("interrupted", ttl, lease -> {
+      sql("SELECT lease_break('interrupted')");
+      Thread.sleep(20_000);
+    }));
+    assertEquals(InterruptedException.class, lost.getCause().getClass());
+    assertThrows(Lost.class, () -> leases.run("interrupted", ttl, lease -> {
+      sql("SELECT lease_break('interrupted')");
+      while (!Thread.currentThread().isInterrupted()) {
+        Thread.onSpinWait();
+      }
+    }));
+    assertFalse(Thread.interrupted());
+    assertThrows(Lost.class, () -> leases.run("interrupted", ttl, lease -> {
+      sql("SELECT lease_break('interrupted')");
+      try {
+        Thread.sleep(20_000);
+      } catch (InterruptedException error) {
+        throw new IllegalStateException(error);
+      }
+    }));
+  }
+
+  @Test
+  void afterTheLossOfOneLeaseTheOthersAreRenewed() throws Exception {
+    assertThrows(Lost.class, () -> {
+      try (Lease lease = leases.acquire(List.of("left", "broken"), Duration.ofSeconds(6))) {
+        sql("SELECT lease_break('broken')");
+        assertThrows(Lost.class, () -> lease.sleep(TTL));
+        Object lost = sql("SELECT now()::text");
+        await("SELECT renewed_at > '" + lost + "' FROM leases WHERE name = 'left'");
+      }
+    });
+    assertEquals("free", state("left"));
+  }
+
+  @Test
+  void afterTheLossOfOneLeaseTheOthersAreReleasedOverNewConnection() throws Exception {
+    Leases others = named("cut");
+    Lease lease = others.acquire(List.of("cut", "broken"), TTL);
+    sql("SELECT lease_break('broken')");
+    try (Connection db = connect()) {
+      assertThrows(Lost.class, () -> lease.setNote(db, "notices the loss"));
+    }
+    assertEquals(true, sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity"
+        + " WHERE application_name = 'cut'"));
+    assertThrows(Lost.class, lease::close);
+    assertEquals("free", state("cut"));
+  }
+
+  @Test
+  void refusedFenceKeepsTheDetailOfTheServer() throws Exception {
+    Connection db = transaction(URL);
+    Lost lost = assertThrows(Lost.class, () -> leases.run("detail", TTL, lease -> {
+      sql("SELECT lease_break('detail')");
+      lease.fence(db);
+    }));
+    String detail = ((PSQLException) lost.getCause()).getServerErrorMessage().getDetail();
+    assertTrue(lost.getMessage().endsWith(detail));
+  }
+
+  @Test
+  void errorOfFrameworkPassesThroughAndShowsTheLoss() {
+    JdbcTemplate jdbc = new JdbcTemplate(pool(1));
+    Throwable error = assertThrows(DataAccessException.class, () -> leases.run("sql", TTL, held -> {
+      sql("SELECT lease_break('sql')");
+      jdbc.queryForList("SELECT lease_fence(?, ?)", held.name(), held.token());
+    }));
+    assertTrue(Lost.behind(error).isPresent());
+  }
+
+  @Test
+  void refusedFenceOfAnotherLeaseIsNoLoss() {
+    SQLException error = assertThrows(SQLException.class,
+        () -> leases.run("own", TTL, lease -> sql("SELECT lease_fence('other', 1)")));
+    assertEquals("LEASE", error.getSQLState());
+    assertEquals(Optional.empty(), Lost.behind(error));
+  }
+
+  @Test
+  void loseTellsTheWorkAndEndsTheTenure() throws Exception {
+    Lease lease = leases.acquire("demand", TTL);
+    LeaseTesting.lose(leases, "demand");
+    assertThrows(Lost.class, lease::check);
+    awaitState("free", "demand");
+    assertThrows(Lost.class, lease::release);
+    assertThrows(IllegalStateException.class, () -> LeaseTesting.lose(leases, "demand"));
+  }
+
+  @Test
+  void freeAllEndsTenuresCoolingAndRunsOfItsRoleOnly() throws Exception {
+    Leases app = closing(new Leases(url("jobs", "app"), null, null));
+    Leases.Options once = OPTIONS.keep(TTL).once("key");
+    leases.acquire("foreign", TTL);
+    Lease left = app.acquire("left over", TTL);
+    assertTrue(app.run("done", once, Lease::check));
+    LeaseTesting.freeAll(app);
+    assertTrue(left.lost());
+    assertEquals("free", state("left over"));
+    assertEquals("held", state("foreign"));
+    assertTrue(app.run("done", once, Lease::check));
+  }
+}

@@ -1,0 +1,102 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.time.Period;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Future;
+import org.junit.jupiter.api.Test;
+
+/** Work that is done once for a key or period. */
+final class RunsTest extends Fixture {
+  private static final Leases.Options TWICE = OPTIONS.once("it's 42").attempts(2);
+
+  private static Object runs() throws SQLException {
+    return sql("SELECT string_agg(concat_ws(' ', state, detail), ', ' ORDER BY attempt)"
+        + " FROM lease_runs WHERE name = 'job'");
+  }
+
+  @Test
+  void failureIsRecordedAndRetriedUntilSuccess() throws Exception {
+    assertThrows(IOException.class, () -> leases.run("job", TWICE, lease -> {
+      throw new IOException("disk\0full");
+    }));
+    assertTrue(leases.run("job", TWICE,
+        lease -> assertEquals("it's 42 #2", lease.runKey() + " #" + lease.runAttempt())));
+    assertFalse(leases.run("job", TWICE.attempts(3), NEVER));
+    assertEquals("failed java.io.IOException: disk full, succeeded", runs());
+  }
+
+  @Test
+  void transactionOfFinishDecidesEvenIfItEndsAfterTheRun() throws Exception {
+    Connection db = transaction(URL);
+    leases.run("job", TWICE, lease -> {
+      lease.finish(db);
+      db.rollback();
+    });
+    assertTrue(leases.run("job", TWICE, lease -> lease.finish(db)));
+    db.commit();
+    assertEquals("lost, succeeded", runs());
+    awaitState("free", "job");
+  }
+
+  @Test
+  void workThatEndsAfterLossIsNoSuccess() throws Exception {
+    assertThrows(Lost.class, () -> leases.run("job", TWICE, it -> sql("SELECT lease_break('job')")));
+    assertThrows(Lost.class, () -> leases.run("job", TWICE, lease -> leases.close()));
+    assertTrue(runs().toString().startsWith("lost, failed"));
+    assertFalse(named("next").run("job", TWICE, NEVER));
+  }
+
+  @Test
+  void waiterDoesNotRepeatKeyThatSucceededMeanwhile() throws Exception {
+    List<Future<Boolean>> waiter = new ArrayList<>();
+    leases.run("job", TWICE, lease -> {
+      waiter.add(Background.start(() -> leases.run("job", TWICE.waitFor(TTL).keep(TTL), NEVER)));
+      awaitWaiters(1);
+    });
+    assertFalse(waiter.get(0).get());
+    assertEquals("free", state("job"));
+  }
+
+  @Test
+  void periodsAndZonesGiveTheKeysOfTheServer() throws Exception {
+    Leases.Options tokyo = OPTIONS.zone(ZoneId.of("Asia/Tokyo")).start(Duration.ofHours(3));
+    hasKey("1 day", tokyo.oncePer(Duration.ofDays(1)));
+    hasKey("1 month", tokyo.oncePer(Period.ofMonths(1)));
+    hasKey("4 h", tokyo.oncePer(Duration.ofHours(4)).zone(ZoneOffset.ofHours(9)));
+  }
+
+  private void hasKey(String period, Leases.Options options) throws Exception {
+    String key = "SELECT lease_period('" + period + "', 'Asia/Tokyo', '3 h')";
+    Object before = sql(key);
+    assertTrue(leases.run(period, options,
+        lease -> assertTrue(List.of(before, sql(key)).contains(lease.runKey()))));
+  }
+
+  @Test
+  void wrongOptionsFailBeforeTheLeaseIsTaken() throws Exception {
+    for (Leases.Options wrong : List.of(OPTIONS.oncePer(Period.ofDays(1)),
+        OPTIONS.oncePer(Duration.ZERO), OPTIONS.once("x".repeat(256)), TWICE.attempts(0))) {
+      assertEquals("22023", sqlState(() -> leases.run("wrong", wrong, NEVER)));
+    }
+    for (Leases.Options wrong : List.of(OPTIONS.attempts(2), OPTIONS.once(null),
+        TWICE.oncePer(TTL), TWICE.zone(ZoneOffset.UTC))) {
+      assertThrows(IllegalArgumentException.class, () -> leases.run("wrong", wrong, NEVER));
+    }
+    assertThrows(IllegalArgumentException.class, () -> leases.acquire("wrong", TWICE));
+    assertThrows(IllegalArgumentException.class, () -> leases.run(List.of("a", "b"), TWICE, NEVER));
+    assertNull(state("wrong"));
+  }
+}

@@ -1,0 +1,78 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import example.LeaseBeans;
+import java.io.IOException;
+import java.sql.Connection;
+import java.time.Duration;
+import java.util.List;
+import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
+import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.annotation.Import;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.transaction.support.TransactionTemplate;
+
+/** Two processes of a Spring Boot application with a scheduled task. */
+final class SpringBootTest extends Fixture {
+  @Test
+  void secondProcessTakesOverTheTaskOnlyAfterTheFirstIsKilled() throws Exception {
+    sql("DROP TABLE IF EXISTS step; CREATE TABLE step (id serial, pid bigint, token bigint)");
+    List<Process> nodes = List.of(start(), start());
+    for (Process node : nodes) {
+      assertTrue(node.inputReader().lines().anyMatch("started"::equals));
+    }
+    await("SELECT renewed_at > '" + sql("SELECT now()::text") + "' AND renewed_at > acquired_at"
+        + " AND EXISTS (SELECT FROM step) FROM leases WHERE name = 'boot'");
+    assertEquals(1L, sql("SELECT count(DISTINCT token) FROM step"));
+    Object first = sql("SELECT pid FROM step");
+    nodes.stream().filter(node -> first.equals(node.pid())).forEach(Process::destroyForcibly);
+    await("SELECT count(DISTINCT pid) = 2 FROM step");
+    assertEquals(0L, sql("SELECT count(*) FROM step a, step b"
+        + " WHERE a.id < b.id AND a.token > b.token"));
+    assertEquals("expired", sql("SELECT last_end FROM leases WHERE name = 'boot'"));
+  }
+
+  private Process start() throws IOException {
+    return java(CLASS_PATH, Node.class.getName(), "--spring.datasource.url=" + URL);
+  }
+
+  @EnableAutoConfiguration
+  @EnableScheduling
+  @EnableSchedulerLock(defaultLockAtMostFor = "PT6S")
+  @Import({LeaseBeans.class, Task.class})
+  static class Node {
+    public static void main(String[] arguments) throws IOException {
+      SpringApplication.run(Node.class, arguments);
+      System.out.println("started");
+      System.in.read(); // until the process of the tests ends
+      System.exit(0);
+    }
+  }
+
+  static class Task {
+    @Autowired JdbcTemplate jdbc;
+    @Autowired TransactionTemplate transactions;
+
+    @Scheduled(fixedDelay = 100)
+    @SchedulerLock(name = "boot")
+    public void run() throws InterruptedException {
+      Lease lease = LeaseLockProvider.lease();
+      while (true) {
+        transactions.execute(status -> jdbc.execute((Connection db) -> {
+          lease.fence(db);
+          return jdbc.update("INSERT INTO step (pid, token) VALUES (?, ?)",
+              ProcessHandle.current().pid(), lease.token());
+        }));
+        lease.sleep(Duration.ofMillis(100));
+      }
+    }
+  }
+}
