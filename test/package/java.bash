@@ -1,35 +1,39 @@
-# The library for Java, where nothing but Debian's packages is. Sourced by run, with the server of the
-# clean system running.
-# Invariant: the library that is used is outside of the checkout, and so is the program that uses it.
-# shellcheck disable=SC2154 # run sets the variables
-page=clients/java/README.md
-app=$clean/tmp/java
+#!/bin/bash
+# Installs the library for Java as its page says, and runs the first example: test/harness/beside-server test/package/java.bash
+# Invariant: the library that is used is outside of the checkout, and the user's Maven repository stays as it is.
+set -euo pipefail
+# shellcheck source=test/harness/tap.bash
+. test/harness/tap.bash
 
-# As the page says, but as root and in the clone
-build_jar() {
-    local commands
-    commands=$(sed -n '/^sudo apt-get /,/^make /p' "$repo/$page" | sed 's/^sudo apt-get/apt-get -y/')
-    inside "$clean" sh -ec "cd /tmp/clone
-        $commands"
-    mkdir "$app"
-    cp "$clean/tmp/clone/clients/java/build/pg-lease.jar" "$app"
-}
-# Without a network, Debian's own repository has what Maven needs.
-install_by_maven() {
-    inside "$clean" "${apt[@]}" install libmaven-install-plugin-java maven &&
-        inside "$clean" sh -ec "cp -rs /usr/share/maven-repo /tmp/maven
-            cd /tmp/clone
-            $(grep '^mvn ' "$repo/$page") --offline -Dmaven.repo.local=/tmp/maven" &&
-        ls "$clean"/tmp/maven/pg-lease/pg-lease/*/pg-lease-*.jar
-}
-make_role() { psql -c "CREATE ROLE app LOGIN PASSWORD 'secret'"; }
+top=$PWD
+repository=$top/build/tools/java/repository
+export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dmaven.repo.local=$repository"
+dir=$(mktemp -d)
+trap 'rm -rf "$dir" "$repository/pg-lease"' EXIT
+git clone -q "file://$top" "$dir/lease"
+cd "$dir/lease"
+
+# runs_example CLASS_PATH
 runs_example() {
-    first_example "$page" java >"$app/lines"
-    sed -n '/^import java/,/^}$/p' "$repo/$page" | sed "/Paste here/r $app/lines" >"$app/Report.java"
-    answers $'page 1\npage 2\npage 3' as_postgres sh -c "cd /tmp/java && $(first_example "$page" sh)"
+    java -XX:TieredStopAtLevel=1 -cp "$1" clients/java/examples/Report.java "jdbc:postgresql://$PGHOST:$PGPORT/jobs" |
+        diff - <(printf 'page %s\n' 1 2 3)
 }
+resolves_dependency() {
+    mvn -B -f clients/java/examples org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath -Dmdep.outputFile="$dir/path" &&
+        runs_example "$(<"$dir/path")" && ! grep -i 'shedlock\|spring' "$dir/path"
+}
+# has JAR FILE
+has() { jar --list --file "$1" | grep -x "$2"; }
 
-ok 'Java: the library is built as the README says' build_jar
-ok 'Java: Maven installs it' install_by_maven
-ok 'Java: a role with a password' make_role
-ok "Java: the README's first example" runs_example
+version=$(sed -n 's/^   "version": "\(.*\)",$/\1/p' META.json)
+installed=$repository/pg-lease/pg-lease/$version/pg-lease-$version
+jar=clients/java/build/pg-lease.jar
+ok 'Java: Maven installs the library from a clone' mvn -B -f clients/java install -Dmaven.test.skip
+ok 'Java: the jar has this version and the licence' has "$installed.jar" META-INF/LICENSE
+ok 'Java: the API documentation is installed' has "$installed-javadoc.jar" '.*pg_lease/Leases.html'
+ok 'Java: the dependency runs the first example, and brings no framework' resolves_dependency
+ok 'Java: make builds the jar without a download' make -C clients/java SHEDLOCK=
+ok "Java: that jar runs the first example with Debian's driver" runs_example "$jar:/usr/share/java/postgresql.jar"
+ok 'Java: make fetches ShedLock' make -C clients/java
+ok 'Java: that jar has the provider' has "$jar" pg_lease/LeaseLockProvider.class
+totals

@@ -52,8 +52,7 @@ final class Claim {
     } finally {
       if (!isHeld && mayHold) {
         holding.stop();
-        parts.forget(holding);
-        parts.releases.release(holding, false);
+        parts.release(holding, false);
       }
       if (place != null) {
         parts.waits.leave(place);

@@ -335,9 +335,8 @@ public final class Lease implements AutoCloseable {
     try {
       final long until = Clock.now() + Releases.TIME_AFTER_LOSS;
       List<CompletableFuture<?>> reactions = holding.stop();
-      parts.forget(holding);
       if (!holding.isHandedOver) {
-        parts.releases.release(holding, run == null || run.attempt > 0);
+        parts.release(holding, run == null || run.attempt > 0);
       }
       // What a reaction uses may be gone afterwards.
       reactions.forEach(reaction -> Background.endsBy(reaction, until));

@@ -54,6 +54,6 @@ public final class LeaseTesting {
       throw new IllegalStateException("this Leases object does not hold \"" + name + "\"");
     }
     holding.lose(REASON);
-    leases.parts.releases.release(holding, false);
+    leases.parts.release(holding, false);
   }
 }

@@ -35,6 +35,17 @@ final class Parts {
     renewer.remove(holding);
   }
 
+  /** Ends the renewals and releases the lease. The reserve stays, because a pool may be empty. */
+  void release(Holding holding, boolean hasWorked) {
+    sessions.count(0, 1);
+    try {
+      forget(holding);
+      releases.release(holding, hasWorked);
+    } finally {
+      sessions.count(0, -1);
+    }
+  }
+
   /** Sends a statement that belongs to no holding, and may be repeated. It has 10 seconds. */
   Object ask(String statement, Object... values) throws SQLException, InterruptedException {
     waits.checkOpen();

@@ -35,7 +35,7 @@ final class Renewer {
   synchronized void add(Holding holding, long sent) {
     Entry entry = new Entry(holding, sent + holding.times.renewal());
     entries.put(holding, entry);
-    sessions.countLeases(1);
+    sessions.count(1, 0);
     plan(entry.dueAt);
     if (noteTtl(holding) && busy != null) {
       busy.hurry(Clock.now() + shortest.silence());
@@ -52,7 +52,7 @@ final class Renewer {
       if (entry.batch != null) {
         Background.endsBy(entry.batch, Clock.now() + BATCH_WAIT);
       }
-      sessions.countLeases(-1);
+      sessions.count(-1, 0);
       rest();
     }
   }

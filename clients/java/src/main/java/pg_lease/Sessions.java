@@ -19,7 +19,7 @@ import pg_lease.Session.Unconnected;
  * Opens the sessions of a Leases object, and keeps the idle ones unless they belong to a pool.
  *
  * <p>While a lease is held, one session is the reserve for the renewals: at first the session that
- * got the grant. So a full pool or server costs no lease.
+ * got the grant. The last release uses it, too. So a full pool or server costs no lease.
  */
 final class Sessions {
   static final long CONNECT_TIME = 30 * Times.SECOND; // for a data source without a limit
@@ -38,6 +38,7 @@ final class Sessions {
   private long mostIdle;
   private Alarm sweep;
   private int leases;
+  private int releases;
   private Session reserve;
   private boolean isReserveInUse;
 
@@ -50,7 +51,7 @@ final class Sessions {
   /** Returns an idle or new session. An urgent caller gets the reserve if there is no other. */
   Session take(long until, int connectSeconds, boolean isUrgent)
       throws Unconnected, InterruptedException {
-    for (Session session; (session = nextIdle()) != null; session.disconnect()) {
+    for (Session session; (session = nextIdle(isUrgent)) != null; giveBack(session)) {
       if (!session.hasEnded()) {
         return session;
       }
@@ -109,8 +110,9 @@ final class Sessions {
     }
   }
 
-  private synchronized Session nextIdle() {
-    return idle.pollFirst();
+  private synchronized Session nextIdle(boolean isUrgent) {
+    Session session = isUrgent && leases == 0 ? takeReserve() : null;
+    return session == null ? idle.pollFirst() : session;
   }
 
   /** Returns the reserve, or null if there is none or it is in use. */
@@ -120,12 +122,13 @@ final class Sessions {
     return session;
   }
 
-  /** Counts the holdings that need renewals. The reserve ends with the last of them. */
-  void countLeases(int change) {
+  /** Counts the holdings that are renewed or released. The reserve ends with the last of them. */
+  void count(int moreLeases, int moreReleases) {
     Session spare;
     synchronized (this) {
-      leases += change;
-      spare = leases == 0 ? takeReserve() : null;
+      leases += moreLeases;
+      releases += moreReleases;
+      spare = leases + releases == 0 ? takeReserve() : null;
     }
     if (spare != null) {
       giveBack(spare);
@@ -146,7 +149,7 @@ final class Sessions {
     if (session.isSpoiled()) {
       return false;
     }
-    if (leases > 0 && reserve == null) {
+    if (leases + releases > 0 && reserve == null) {
       reserve = session;
       return true;
     }

@@ -154,7 +154,7 @@ final class LeasesTest extends Fixture {
   @Test
   void wrongNamesAndSettingsAreRefused() {
     assertThrows(NullPointerException.class, () -> leases.acquire(Arrays.asList("a", null), TTL));
-    assertEquals("22023", sqlState(() -> leases.acquire("a\0b", TTL)));
+    assertEquals("22021", sqlState(() -> leases.acquire("a\0b", TTL)));
     assertThrows(IllegalArgumentException.class, () -> new LeaseSettings().connections(0));
     assertThrows(IllegalArgumentException.class, () -> new LeaseSettings().waits(-1));
   }

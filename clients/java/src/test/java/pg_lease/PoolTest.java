@@ -9,6 +9,7 @@ import com.zaxxer.hikari.HikariDataSource;
 import java.sql.Connection;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.Future;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -66,8 +67,11 @@ final class PoolTest extends Fixture {
     second.release();
     assertEquals("free", state("second"));
     await("SELECT renewed_at > acquired_at FROM leases WHERE name = 'first'");
+    final Future<Connection> rival = Background.start(pool::getConnection);
+    eventually(() -> pool.getHikariPoolMXBean().getThreadsAwaitingConnection() == 2);
     first.release();
     assertEquals("free", state("first"));
+    rival.get().close();
     for (Connection db : taken) {
       db.close();
     }
