@@ -257,7 +257,7 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Calls {@link #release}. */
+  /** Calls release(). */
   @Override
   public void close() {
     release();

@@ -59,7 +59,7 @@ public final class LeaseLock implements Lock {
     return enter(Duration.ofNanos(Math.max(unit.toNanos(time), 0)));
   }
 
-  /** Undoes one lock. The last call releases the lease, and throws {@link Lost} after a loss. */
+  /** Undoes one lock. The last call releases the lease, and throws Lost after a loss. */
   @Override
   public void unlock() {
     Hold hold = hold();

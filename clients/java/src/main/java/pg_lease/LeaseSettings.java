@@ -1,6 +1,6 @@
 package pg_lease;
 
-/** How many connections a {@link Leases} object may use, beside the one that renews. */
+/** How many connections a Leases object may use, beside the one that renews. */
 public final class LeaseSettings {
   final int connections;
   final int waits;

@@ -49,7 +49,7 @@ final class Session implements AutoCloseable {
     return driver != null && driver.getTransactionState() != TransactionState.IDLE;
   }
 
-  /** Sends one of the {@link Statements}. Throws Unanswered if there is no answer by that time. */
+  /** Sends one of the Statements. Throws Unanswered if there is no answer by that time. */
   Object ask(long until, String statement, Object... values) throws SQLException {
     long sent = Clock.now();
     setLimit(until);

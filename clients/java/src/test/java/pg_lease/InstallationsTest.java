@@ -50,7 +50,7 @@ final class InstallationsTest extends Fixture {
     LeaseTesting.freeAll(others);
     Connection db = transaction(old);
     final Lease locked = others.acquire("locked", SHORT_TTL);
-    Lease free = others.acquire("free", SHORT_TTL);
+    final Lease free = others.acquire("free", SHORT_TTL);
     db.createStatement().execute("SELECT FROM dist_lock WHERE name = 'locked' FOR UPDATE");
     String renewed = "SELECT renewed_at > acquired_at FROM leases WHERE name = ";
     await(old, renewed + "'free'");

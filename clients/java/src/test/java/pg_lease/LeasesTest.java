@@ -106,8 +106,8 @@ final class LeasesTest extends Fixture {
       assertThrows(Lost.class, () -> leases.run(names, options, lease -> {
         assertEquals(List.of("several 1", "several 2"), lease.names());
         for (String name : lease.names()) {
-          assertEquals(lease.tokens().get(name), sql("SELECT token FROM leases WHERE name = '" + name
-              + "' AND owner = '" + lease.owner() + "'"));
+          assertEquals(lease.tokens().get(name), sql("SELECT token FROM leases"
+              + " WHERE name = '" + name + "' AND owner = '" + lease.owner() + "'"));
         }
         assertThrows(IllegalStateException.class, lease::token);
         assertNull(leases.tryAcquire(List.of("free", "several 1"), TTL));

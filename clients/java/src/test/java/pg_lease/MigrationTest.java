@@ -90,8 +90,8 @@ final class MigrationTest extends Fixture {
     lock = old.lock(task(name, 20, 0)).orElseThrow();
     assertEquals(Optional.empty(), oldNode("other", hasOwnClock).lock(task(name, 30, 0)));
     lock = lock.extend(TTL, Duration.ZERO).orElseThrow();
-    assertEquals(true, sql("SELECT expiry >= acquired_at + interval '30 s' FROM leases WHERE name = '"
-        + name + "'"));
+    assertEquals(true, sql("SELECT expiry >= acquired_at + interval '30 s' FROM leases"
+        + " WHERE name = '" + name + "'"));
     assertEquals(Optional.empty(), provider.lock(task(name, 30, 0)));
     lock = lock.extend(TTL, Duration.ZERO).orElseThrow();
     assertEquals(true, sql("SELECT expiry < now() + interval '31 s' FROM leases WHERE name = '"

@@ -61,7 +61,7 @@ final class PoolTest extends Fixture {
 
   @Test
   void leasesAreRenewedAndReleasedWhileThePoolIsExhausted() throws Exception {
-    Lease first = pooled.acquire("first", SHORT_TTL);
+    final Lease first = pooled.acquire("first", SHORT_TTL);
     Lease second = pooled.acquire("second", TTL);
     final List<Connection> taken = List.of(pool.getConnection(), pool.getConnection());
     second.release();

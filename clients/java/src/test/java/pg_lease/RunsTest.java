@@ -53,7 +53,8 @@ final class RunsTest extends Fixture {
 
   @Test
   void workThatEndsAfterLossIsNoSuccess() throws Exception {
-    assertThrows(Lost.class, () -> leases.run("job", TWICE, it -> sql("SELECT lease_break('job')")));
+    assertThrows(Lost.class,
+        () -> leases.run("job", TWICE, it -> sql("SELECT lease_break('job')")));
     assertThrows(Lost.class, () -> leases.run("job", TWICE, lease -> leases.close()));
     assertTrue(runs().toString().startsWith("lost, failed"));
     assertFalse(named("next").run("job", TWICE, NEVER));

@@ -25,7 +25,8 @@ final class ShedLockTest extends Fixture {
     SimpleLock inner = provider.lock(task("inner", 0, 0)).orElseThrow();
     assertEquals("inner", LeaseLockProvider.lease().name());
     inner.unlock();
-    assertEquals(sql("SELECT token FROM leases WHERE name = 'task'"), LeaseLockProvider.lease().token());
+    assertEquals(sql("SELECT token FROM leases WHERE name = 'task'"),
+        LeaseLockProvider.lease().token());
     lock.extend(TTL, Duration.ZERO).orElseThrow().unlock();
     awaitState("free", "task");
     provider.lock(task("task", 30, 0)).orElseThrow().unlock();
