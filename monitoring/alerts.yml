@@ -3,7 +3,7 @@
 groups:
   - name: lease
     rules:
-      # These two alerts need the names of your leases: see "Alerts for a leader or a regular job" in doc/monitoring.md.
+      # These two alerts need the names of your leases: see "Monitoring" in doc/operations.md.
       # Without any metrics they stay silent, and LeaseFiguresMissing fires.
       - alert: LeaseLeaderMissing
         expr: (lease_leader unless on (name) lease_held == 1) and on () lease_activity_sessions

@@ -1,4 +1,4 @@
-# Queries for postgres_exporter, for a database with the extension "lease". doc/monitoring.md describes the metrics.
+# Queries for postgres_exporter, for a database with the extension "lease". doc/operations.md describes the metrics.
 # The first two queries return at most one row for each lease, and the third always returns four rows.
 # An SQL_ASCII database accepts names that are not valid UTF-8. One such name would hide all metrics. So the
 # queries escape all bytes beyond ASCII in such a database, for example as \303\244.

@@ -1,3 +1,3 @@
 GRANT EXECUTE ON FUNCTION lease_break(text), lease_purge(interval) TO app_owner;
 GRANT EXECUTE ON PROCEDURE lease_purge_batches(interval, bigint) TO app_owner;
-GRANT SELECT, INSERT ON TABLE dist_lock, dist_lock_note TO app_owner;
+GRANT SELECT, INSERT ON TABLE dist_lock TO app_owner;

@@ -1,4 +1,4 @@
-# Runs the examples of doc/monitoring.md with the real exporter and Prometheus. Checks the metrics, the alerts and
+# Runs the examples of doc/operations.md with the real exporter and Prometheus. Checks the metrics, the alerts and
 # each query of the dashboard.
 use strict;
 use warnings;

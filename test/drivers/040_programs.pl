@@ -1,4 +1,4 @@
-# The programs of doc/drivers.md, as they are printed there but five times as fast. One of two processes does the job
+# The programs of examples/drivers, five times as fast. One of two processes does the job
 # and renews its lease. It stops when the lease is lost, and before the expiry if the server does not answer.
 use strict;
 use warnings;

@@ -1,4 +1,4 @@
-# The psql script of doc/recipes.md. If many machines start it, one runs the job. The script releases the
+# The script psql/exclusive.sql. If many machines start it, one runs the job. The script releases the
 # lease at its end, also after an error.
 use strict;
 use warnings;

@@ -1,4 +1,4 @@
-# Runs the recipes of doc/recipes.md as they are printed, and checks their effects.
+# Runs the recipes in examples/, and checks their effects.
 use strict;
 use warnings;
 use FindBin;

@@ -1,4 +1,4 @@
-# Leases are spread by name over two servers, as in doc/recipes.md.
+# Leases are spread by name over two servers, as in doc/operations.md.
 use strict;
 use warnings;
 use FindBin;

@@ -1,4 +1,4 @@
-# Readers and writers, as doc/recipes.md shows them. There is no reader beside a writer. With 50 slots, readers that
+# Readers and writers, as doc/jobs.md shows them. There is no reader beside a writer. With 50 slots, readers that
 # never pause do not keep a writer waiting.
 use strict;
 use warnings;

@@ -1,8 +1,8 @@
 #!/bin/bash
 # shellcheck disable=SC2016 # backquotes are what sed and grep look for
-# doc/testing.md: each test that it names exists, and each section; each promise names a test.
+# test/README.md: each test that it names exists, and each section; each promise names a test.
 . test/pgxs/lib.bash
-page=doc/testing.md
+page=test/README.md
 
 tests_exist() {
     local name missing=0
@@ -20,11 +20,11 @@ sections_exist() {
     return "$missing"
 }
 
-promises_have_tests() { ! grep -nE '^\| ' "$page" | grep -vE '\| promise \| tests \||\| --- \|' | grep -vE '\| (`[a-z_/]+/[a-z0-9_]+` ?)+ \|$'; }
+promises_have_tests() { ! sed -n '/^## /,$p' "$page" | grep -E '^\| ' | grep -vE '\| promise \| tests \||\| --- \|' | grep -vE '\| (`[a-z_/]+/[a-z0-9_]+` ?)+ \|$'; }
 
-enough() { [ "$(grep -cE '^\| .* `[a-z_/]+/[a-z0-9_]+` \|$' "$page")" -gt 50 ]; }
+enough() { [ "$(grep -cE '^\| .* `[a-z_/]+/[a-z0-9_]+` \|$' "$page")" -ge "$(grep -c '^- \*\*' README.md)" ]; }
 
-ok 'it names many promises' enough
+ok 'it has at least as many rows as README has promises and limits' enough
 ok 'the tests that it names exist' tests_exist
 ok 'the sections that it names exist' sections_exist
 ok 'each promise names a test' promises_have_tests
