@@ -5,119 +5,182 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
-
-	"lease/internal/timing"
 )
 
-// Time limits
-const (
-	tryLimit     = 10 * time.Second // for an answer of the server
-	doubtLimit   = 5 * time.Second  // to learn whether a try got the lease, after its answer was lost
-	slack        = 5 * time.Second  // for the answer to a wait, after the end of the wait
-	farewell     = 2 * time.Second  // for the answer to a wait that was given up
-	releaseLimit = 5 * time.Second
-	lossLimit    = time.Second // for the release after a loss
-)
+// acquire takes the lease, and starts its run. After an error, nothing is left held.
+func (l *Lease) acquire(ctx context.Context) error {
+	until := add(now(), l.options.wait)
+	err := l.repeat(ctx, until, func() error { return l.prepare(ctx, until) })
+	if err == nil {
+		err = l.takeInTurn(ctx, until)
+	}
+	if err == nil {
+		err = l.startRun()
+	}
+	if err == nil {
+		err = l.startWork()
+	}
+	if err != nil {
+		l.leases.renewer.remove(l)
+		l.abandon()
+	}
+	return err
+}
 
-// acquire takes the lease, and waits for it until then.
-func (l *Lease) acquire(ctx context.Context, until timing.Instant) error {
-	outage := outage{shortest: time.Second / 2, longest: 30 * time.Second}
-	for {
-		began := timing.Now()
-		err := ctx.Err()
-		if err == nil {
-			err = l.take(ctx, until)
+// abandon releases what a request may have got.
+func (l *Lease) abandon() {
+	if l.mayHold.Load() {
+		l.release(releaseLimit, 0, add(now(), clamp(l.options.ttl, releaseLimit, never)))
+	}
+}
+
+// prepare lets the server refuse bad options before the wait and the work, and fixes the key of the run.
+func (l *Lease) prepare(ctx context.Context, until instant) error {
+	if l.options.keep == 0 && !l.options.run.isWanted() {
+		return nil
+	}
+	connecting, cancel := limited(ctx, until)
+	defer cancel()
+	return l.leases.calls.with(connecting, l.options.times, func(s *session) (err error) {
+		if l.options.keep != 0 {
+			_, err = s.ask(ctx, l.options.answer(), l.keepStatement())
 		}
-		if err == nil {
-			return nil
+		if err == nil && l.options.run.isWanted() {
+			err = l.prepareRun(ctx, s)
 		}
-		if ctx.Err() != nil {
-			err = ctx.Err()
-		}
-		now := timing.Now()
-		// After a lost answer, the same owner asks again and gets the same tenure.
-		isAnswer := errors.Is(err, ErrNotAcquired)
-		isInDoubt := l.mayHold && !isAnswer && now-until < timing.Clamp(l.times.TTL, 0, doubtLimit)
-		isHopeless := isFinal(err) || refusesLogin(err) && !l.leases.hasConnected.Load()
-		isOver := ctx.Err() != nil || isHopeless || now >= until && !isInDoubt
-		if l.mayHold && (isOver || isAnswer) {
-			l.release(releaseLimit, "NULL")
-		}
-		if isOver {
+		return err
+	})
+}
+
+// limited returns the context in which a call has to get its connection. It ends with the wait, if there is one.
+// The last moments of a wait would not suffice for a login.
+func limited(ctx context.Context, until instant) (context.Context, func()) {
+	if left := until - now(); left > 0 {
+		return context.WithTimeout(ctx, clamp(left, time.Second, never))
+	}
+	return ctx, func() {}
+}
+
+func (l *Lease) takeInTurn(ctx context.Context, until instant) error {
+	if l.options.wait > 0 {
+		l.warnIfNested()
+		leave, err := l.leases.waits.awaitTurn(ctx, l, until)
+		defer leave()
+		if err != nil {
 			return err
 		}
-		if isUnanswered(err) && now-began > time.Second {
+	}
+	return l.repeat(ctx, until, func() error { return l.take(ctx, until) })
+}
+
+// warnIfNested does not fail, because the caller can be a goroutine that the outer work does not wait for.
+func (l *Lease) warnIfNested() {
+	for outer := l.outer; outer != nil; outer = outer.outer {
+		for _, name := range l.Names {
+			if outer.hasName(name) && outer.Err() == nil {
+				l.leases.say(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
+			}
+		}
+	}
+}
+
+// repeat makes a step of acquire again during an outage, until then.
+func (l *Lease) repeat(ctx context.Context, until instant, step func() error) error {
+	var outage outage
+	for ctx.Err() == nil {
+		began := now()
+		err := step()
+		if ctx.Err() != nil {
+			break
+		}
+		if err == nil || errors.Is(err, ErrNotAcquired) {
+			return err
+		}
+		at := now()
+		// After a lost answer, the same owner asks again and gets the same tenure.
+		isInDoubt := l.mayHold.Load() && at-until < clamp(l.options.ttl, 0, doubtLimit)
+		isHopeless := isFinal(err) || refusesLogin(err) && !l.leases.sessions.source.hasConnected.Load()
+		if isHopeless || at >= until && !isInDoubt {
+			return err
+		}
+		if isUnanswered(err) && at-began > time.Second {
 			outage.since = 0 // the server was there until now
 		}
-		again := outage.add("acquire", l, err)
-		if now < until && until < again {
+		again := outage.add("acquire", l, err, time.Second/2, 30*time.Second)
+		if at < until && until < again {
 			again = until
 		}
-		timing.Sleep(ctx.Done(), again)
+		sleep(ctx.Done(), again)
 	}
+	return ctx.Err()
 }
 
-// take asks for the lease once, or waits in its queue until then.
-func (l *Lease) take(ctx context.Context, until timing.Instant) error {
-	patience := timing.Clamp(l.times.TTL, 0, tryLimit)
-	connecting, cancel := ctx, func() {}
-	if left := until - timing.Now(); left > 0 {
-		connecting, cancel = context.WithTimeout(ctx, left)
+// take tries the lease, and then waits for it until then.
+func (l *Lease) take(ctx context.Context, until instant) error {
+	isHeld, err := l.try(ctx, until)
+	for err == nil && !isHeld && now() < until {
+		isHeld, err = l.wait(ctx, until)
 	}
+	if err == nil && !isHeld {
+		return l.notAcquired()
+	}
+	return err
+}
+
+func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired, title(l.Names)) }
+
+func (l *Lease) try(ctx context.Context, until instant) (isHeld bool, err error) {
+	connecting, cancel := limited(ctx, until)
 	defer cancel()
-	if err := l.connect(connecting, patience); err != nil {
+	err = l.leases.calls.with(connecting, l.options.times, func(s *session) (err error) {
+		isHeld, err = l.request(ctx, s, l.options.answer(), l.tryStatement())
 		return err
-	}
-	if l.keep != 0 {
-		// No tenure has the token 0, so this renews nothing. The server checks the duration as for a release.
-		if _, err := l.ask(ctx, patience, "SELECT "+l.call("lease_renew", literal(l.Names[0]), literal(l.Owner), interval(l.keep), "0")); err != nil {
-			return notAsked{err}
-		}
-	}
-	l.sent = timing.Now()
-	statement := l.tryStatement()
-	if l.sent < until {
-		wait := "NULL"
-		patience = timing.Never
-		if until != timing.Never {
-			wait = interval(until - l.sent)
-			patience = until - l.sent + slack
-		}
-		statement = l.acquireStatement(wait)
-	}
-	tokens, err := l.request(ctx, patience, statement)
-	if err != nil {
-		l.mayHold = l.mayHold || ctx.Err() != nil || isUnanswered(err)
-		return err
-	}
-	isHeld := tokens != ""
-	if isHeld {
-		l.mayHold = true
-		if err := l.setTokens(tokens); err != nil || timing.Now()-l.sent <= l.times.Renewal() {
-			return err
-		}
-		// The server granted the lease at an unknown time since then. That of a renewal is known.
-		isHeld, err = l.extend(ctx)
-		if err != nil {
-			return err
-		}
-	}
-	if !isHeld {
-		l.mayHold = l.mayHold && len(l.Names) > 1 // of several leases, some may be left
-		return fmt.Errorf("%w: %s", ErrNotAcquired, l.title())
-	}
-	return nil
+	})
+	return isHeld, err
 }
 
-// setTokens reads the token of one lease, or an array of tokens in the order of the names.
-func (l *Lease) setTokens(answer string) error {
-	l.Tokens = make(map[string]int64)
-	for i, digits := range strings.Split(strings.Trim(answer, "{}"), ",") {
+// request asks for the lease. If ctx ends, the server ends a wait, and this function still reads the answer.
+// In any other order, a grant could come after the release, and keep other owners out until it expires.
+func (l *Lease) request(ctx context.Context, s *session, patience time.Duration, statement statement) (bool, error) {
+	asking, end := context.WithTimeout(context.Background(), patience)
+	defer end()
+	defer afterEnd(ctx, func() { time.AfterFunc(farewell, end) })()
+	if statement.isWait {
+		go l.supervise(ctx, asking, end)
+	}
+	sent := now()
+	tokens, err := s.ask(asking, never, statement)
+	end()
+	if tokens != "" || isUnanswered(err) || ctx.Err() != nil {
+		l.mayHold.Store(true)
+	} else if err == nil && len(l.Names) == 1 { // of several leases, some may be left
+		l.mayHold.Store(false)
+	}
+	if ctx.Err() != nil {
+		s.isCancelled = statement.isWait
+		return false, ctx.Err()
+	}
+	if err != nil || tokens == "" {
+		return false, err
+	}
+	return l.accept(ctx, s, tokens, sent)
+}
+
+// accept passes a grant to the clock and the renewer. It returns false if the tenure is over already.
+func (l *Lease) accept(ctx context.Context, s *session, tokens string, sent instant) (bool, error) {
+	if at := now(); at-sent > l.options.renewal() {
+		// The server granted the lease at an unknown time since then. That of a renewal is known.
+		sent = at
+		if renewed, err := s.ask(ctx, l.options.patience(), l.renewStatement("")); err != nil || renewed != "true" {
+			return false, err
+		}
+	}
+	l.Tokens = make(map[string]int64, len(l.Names))
+	for i, digits := range elements(tokens) {
 		token, err := strconv.ParseInt(digits, 10, 64)
 		if err != nil {
-			return err
+			return false, err
 		}
 		l.Tokens[l.Names[i]] = token
 	}
@@ -125,45 +188,8 @@ func (l *Lease) setTokens(answer string) error {
 		l.Name = l.Names[0]
 		l.Token = l.Tokens[l.Name]
 	}
-	return nil
-}
-
-// request passes on a request for the lease. If ctx ends, the server ends the wait, and this function still waits for
-// the answer. In any other order, a grant could come after the release, and keep other owners out until it expires.
-func (l *Lease) request(ctx context.Context, patience time.Duration, statement string) (string, error) {
-	asking, end := context.WithCancel(context.Background())
-	defer end()
-	go l.supervise(ctx, asking, end)
-	token, err := l.ask(asking, patience, statement)
-	if ctx.Err() != nil {
-		return "", ctx.Err()
-	}
-	return token, err
-}
-
-// supervise ends a request for the lease when ctx ends. It also ends a wait that the server does not know any more,
-// because pgx and poolers notice very late that a server has vanished.
-func (l *Lease) supervise(ctx, asking context.Context, end func()) {
-	waits := " FROM pg_catalog.pg_stat_activity WHERE state OPERATOR(pg_catalog.=) 'active'" +
-		" AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, " + literal(l.Owner) + ") OPERATOR(pg_catalog.>) 0"
-	for {
-		select {
-		case <-asking.Done():
-			return
-		case <-ctx.Done():
-			time.AfterFunc(farewell, end)
-			for asking.Err() == nil {
-				_, _ = l.leases.ask(asking, "SELECT pg_catalog.pg_cancel_backend(pid)"+waits)
-				time.Sleep(farewell / 100)
-			}
-			return
-		case <-time.After(timing.Clamp(l.times.TTL, 5*time.Second, 30*time.Second)):
-			// A standby does not list the sessions of its primary.
-			isKnown, err := l.leases.ask(ctx, "SELECT pg_catalog.pg_is_in_recovery()"+
-				" OR pg_catalog.current_setting('track_activities') OPERATOR(pg_catalog.=) 'off' OR EXISTS (SELECT"+waits+")")
-			if err == nil && isKnown == "false" {
-				end()
-			}
-		}
-	}
+	l.server = s.server
+	l.countFrom(sent)
+	l.leases.renewer.add(l, sent)
+	return true, nil
 }

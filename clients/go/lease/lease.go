@@ -1,172 +1,105 @@
-// Package lease takes leases of the PostgreSQL extension "lease". It renews a lease while the work runs,
-// and ends the context of the work before the lease expires. See README.md one folder up.
 package lease
 
 import (
 	"context"
-	"database/sql"
-	"encoding/json"
+	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	"fmt"
-	"math"
-	"sort"
-	"strings"
+	"os"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"lease/internal/timing"
 )
 
-var (
-	// ErrNotAcquired is returned if another owner had the lease until the end of the wait.
-	ErrNotAcquired = errors.New("lease is not available")
-	// ErrLost is returned if the lease was lost before the work ended.
-	ErrLost = errors.New("lost lease")
-)
-
-// Forever is a time to Wait without limit.
-const Forever time.Duration = math.MaxInt64
-
-// Leases takes leases in one database. All goroutines of a process can use the same one.
-type Leases struct {
-	driver, dsn  string
-	idle         chan *session // one connection, which makes the next try faster
-	hasConnected atomic.Bool
-}
-
-// Open has the arguments of sql.Open, for pgx or lib/pq. It does not connect yet.
-func Open(driver, dsn string) (*Leases, error) {
-	pool, err := sql.Open(driver, dsn)
-	if err != nil {
-		return nil, err
-	}
-	dsn = withDefaults(dsn, settingsFor(pool.Driver())...)
-	return &Leases{driver: driver, dsn: dsn, idle: make(chan *session, 1)}, pool.Close()
-}
-
-// Close ends the idle connection that is kept for the next Run.
-func (l *Leases) Close() {
-	if idle := l.takeIdle(); idle != nil {
-		idle.close()
-	}
-}
-
-// takeIdle returns the idle connection, or nil. A router may have forgotten one that was idle for long.
-func (l *Leases) takeIdle() *session {
-	select {
-	case idle := <-l.idle:
-		if timing.Now()-idle.idleSince < time.Minute {
-			return idle
-		}
-		go idle.close()
-	default:
-	}
-	return nil
-}
-
-func (l *Leases) keepIdle(session *session) {
-	session.idleSince = timing.Now()
-	select {
-	case l.idle <- session:
-	default:
-		go session.close()
-	}
-}
-
-// An Option changes how Run takes a lease.
-type Option func(*options)
-
-type options struct {
-	wait, keep, grace time.Duration
-	also              []string
-}
-
-// Wait lets Run wait in the queue for the lease, also while the server restarts. Without it, Run tries once.
-func Wait(limit time.Duration) Option { return func(o *options) { o.wait = limit } }
-
-// Keep keeps other owners out until that time after the grant, also after the release. It is for regular jobs.
-func Keep(after time.Duration) Option { return func(o *options) { o.keep = after } }
-
-// Grace is the time that a step of the work needs to end: the context ends so much earlier. The default
-// is a quarter of the ttl, at most 2 seconds.
-func Grace(step time.Duration) Option { return func(o *options) { o.grace = step } }
-
-// Also lets Run take more leases together with the first one: all, or none. All are lost as soon as one of them is.
-func Also(names ...string) Option { return func(o *options) { o.also = names } }
-
-// Run takes the lease, calls work, and releases the lease. The lease expires after the ttl if this process
-// dies.
+// A Lease is held while the work of Run runs. All goroutines of the work may call its methods.
 //
-// The context of the work ends when the lease is lost. Its Err reads the clock, so call it before each step
-// that cannot be undone. Contexts that are derived from it learn of the loss by Done only.
-//
-// Run returns the error of the work. It returns an ErrLost if the lease was lost and the work returned nil
-// or ended because of its context. It returns an ErrNotAcquired, or the error of ctx, if the work did not run.
-func (l *Leases) Run(ctx context.Context, name string, ttl time.Duration, work func(context.Context, *Lease) error, settings ...Option) error {
-	options := options{grace: timing.DefaultGrace(ttl)}
+// Invariant: Err is not nil before the lease expires, on clocks that run at the same rate. The time counts from
+// when the last renewal that succeeded was sent. A lease that is lost stays lost.
+type Lease struct {
+	Owner  string           // in the view "leases", different for each Run
+	Name   string           // empty if there are several
+	Token  int64            // the fencing token, which is larger than all earlier ones of this lease
+	Names  []string         // of all leases, sorted
+	Tokens map[string]int64 // by name
+
+	RunKey     string // with Once or OncePer: what the work is for
+	RunAttempt int    // with Once or OncePer: counts from 1 for each key
+
+	leases  *Leases
+	options options
+	tag     string      // the random part of Owner
+	server  *server     // that has granted the lease
+	outer   *Lease      // whose work has called Run, or nil
+	cancel  func(error) // ends the wait, and the context of the work
+
+	mayHold    atomic.Bool // one of the names, for all that the server has answered
+	isFinished atomic.Bool // the work has called Finish
+
+	ending sync.Mutex // locked during a hand-over or release, and for end
+	end    *end       // nil before these
+
+	mutex     sync.Mutex // for all below
+	isWorking bool
+	expiry    instant // of the tenure, at the earliest
+	stopAt    instant
+	trouble   error // of the last renewal
+	loss      error
+}
+
+var process = func() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%s:%d:", host, os.Getpid())
+}()
+
+func newLease(leases *Leases, name string, ttl time.Duration, settings []Option) *Lease {
+	var number [8]byte
+	if _, err := rand.Read(number[:]); err != nil {
+		panic(err) // two holders with the same owner would hold the lease together
+	}
+	l := &Lease{leases: leases, tag: hex.EncodeToString(number[:]), stopAt: never}
+	l.Owner = process + l.tag
+	l.options = options{times: timesFor(ttl), names: []string{name}}
 	for _, set := range settings {
-		set(&options)
+		set(&l.options)
 	}
-	names := sorted(append([]string{name}, options.also...))
-	switch {
-	case ttl < time.Second:
-		return errors.New("the ttl of a lease must be at least one second")
-	case options.grace < 0 || options.grace > ttl/2:
-		return errors.New("the grace of a lease must be between 0 and half of its ttl")
-	case options.wait < 0:
-		return errors.New("the wait for a lease must not be negative")
-	case strings.ContainsRune(strings.Join(names, ""), 0):
-		return errors.New("the name of a lease must not contain a zero byte")
-	}
-	lease := newLease(l, names, timing.Times{TTL: ttl, Grace: options.grace}, options.keep)
+	l.options.names = sorted(l.options.names)
+	l.Names = l.options.names
+	return l
+}
+
+// hold runs the work, and then releases the lease, also if the work panics.
+func (l *Lease) hold(ctx, working context.Context, work func(context.Context, *Lease) error) (err error) {
 	defer func() {
-		if lease.session != nil {
-			l.keepIdle(lease.session)
-		}
+		l.cancel(nil)
+		err = l.outcome(err, l.leave(err), ctx.Err() != nil)
 	}()
-	if err := lease.acquire(ctx, timing.Add(timing.Now(), options.wait)); err != nil {
+	err = errPanic // stays if the work does not return
+	return work(workContext{working, l}, l)
+}
+
+var errPanic = errors.New("the work panicked")
+
+// outcome returns the result of Run for an error of the work. isCancelled tells that the caller's context has ended.
+func (l *Lease) outcome(err error, end *end, isCancelled bool) error {
+	if err == nil {
+		return end.err
+	}
+	isLost := errors.Is(end.err, ErrLost)
+	switch {
+	case end.isByWork && errors.Is(err, l.Err()), (end.isByWork || isLost) && !isCancelled && isCancellation(err):
+		return end.err
+	case errors.Is(err, ErrLost):
 		return err
+	// A trigger or the fence of another lease can say LEASE, too. Then the server confirms the release of this lease.
+	case hasState(err, "LEASE") && (isLost || !end.isConfirmed), isLost && !isCancelled && followsCancellation(err):
+		return &lossError{l.Names, oneLine(err), err}
 	}
-	return lease.hold(ctx, work)
-}
-
-// ReleaseAll releases all leases of an owner, and returns their names. It is for tests, and for a process that has died:
-// it does not stop the work of that owner. It fails after 10 seconds, and may then have released the leases.
-func (l *Leases) ReleaseAll(ctx context.Context, owner string) ([]string, error) {
-	if strings.ContainsRune(owner, 0) {
-		return nil, errors.New("the owner of a lease must not contain a zero byte")
-	}
-	asking, cancel := context.WithTimeout(ctx, tryLimit)
-	defer cancel()
-	var answer string
-	made, err := l.open(asking, tryLimit, tryLimit)
-	if err == nil {
-		answer, err = made.ask(asking, "SELECT pg_catalog.array_to_json("+made.schema+".lease_release_all("+literal(owner)+"))")
-		go made.close()
-	}
-	var names []string
-	if err == nil {
-		err = json.Unmarshal([]byte(answer), &names)
-	} else if ctx.Err() != nil {
-		err = ctx.Err()
-	}
-	return names, err
-}
-
-// sorted returns each name once. All processes lock several leases in this order.
-func sorted(names []string) []string {
-	sort.Strings(names)
-	last := 0
-	for _, name := range names {
-		if name != names[last] {
-			last++
-			names[last] = name
-		}
-	}
-	return names[:last+1]
+	return err
 }
 
 // Err returns an ErrLost if the lease is lost, released or handed over, else nil. It reads the clock, and does not wait.
+// Since Go 1.20, context.Cause returns the same for the context of the work.
 func (l *Lease) Err() error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -175,48 +108,112 @@ func (l *Lease) Err() error {
 
 // check is Err for a caller that has locked the mutex.
 func (l *Lease) check() error {
-	if l.loss == nil && timing.Now() >= l.stopAt {
-		l.loss = fmt.Errorf("%w %s: %s", ErrLost, l.title(), l.trouble)
+	if l.loss != nil || now() < l.stopAt {
+		return l.loss
+	}
+	if l.trouble != nil {
+		return l.tell(oneLine(l.trouble), nil)
+	}
+	return l.tell("it could not be renewed in time", nil)
+}
+
+// tell is lose for a caller that has locked the mutex.
+func (l *Lease) tell(why string, cause error) error {
+	if l.loss == nil {
+		l.loss = &lossError{l.Names, why, cause}
 		l.cancel(l.loss)
+		if l.isWorking {
+			l.leases.say(l.loss.Error())
+		}
 	}
 	return l.loss
 }
 
-// Fence lets the transaction commit only before the next owner gets the lease. Call it first in each
-// transaction that writes. The transaction must be in the database of the lease.
-func (l *Lease) Fence(ctx context.Context, tx *sql.Tx) error {
-	if err := l.Err(); err != nil {
-		return err
-	}
-	claims := make([]string, len(l.Names))
-	for i, name := range l.Names {
-		claims[i] = fmt.Sprintf("(%s, %d)", literal(name), l.Tokens[name])
-	}
-	_, err := tx.ExecContext(ctx, "SELECT "+l.schema+".lease_fence(name, token)"+
-		" FROM (VALUES "+strings.Join(claims, ", ")+") AS claim (name, token)")
-	if sqlstate(err) != "LEASE" {
-		return err
-	}
-	return l.lose(oneLine(err))
+// lose makes the lease count as lost from now on. It returns why it was lost, which may be an earlier reason.
+func (l *Lease) lose(why string, cause error) error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.tell(why, cause)
 }
 
-// A Querier is a *sql.DB, a *sql.Conn or a *sql.Tx.
-type Querier interface {
-	QueryRowContext(ctx context.Context, query string, arguments ...any) *sql.Row
+// shutDown ends the wait with ErrClosed, or the work with a loss.
+func (l *Lease) shutDown() {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	cause := ErrClosed
+	if l.isWorking {
+		cause = nil
+	}
+	_ = l.tell(ErrClosed.Error(), cause)
 }
 
-// SetNote stores a text that all roles can read in the view "leases" until the lease is released or lost.
-func (l *Lease) SetNote(ctx context.Context, db Querier, note string) error {
-	if err := l.Err(); err != nil {
-		return err
+// startWork notes that the work begins, unless it returns a loss.
+func (l *Lease) startWork() error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.isWorking = l.check() == nil
+	return l.loss
+}
+
+// stopWork ends the work on purpose. It returns the loss that came before, or nil.
+func (l *Lease) stopWork(why string) error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	loss := l.check()
+	l.isWorking = false
+	_ = l.tell(why, nil)
+	return loss
+}
+
+// deadline tells the work of a loss that is due. It returns when to look again.
+func (l *Lease) deadline() instant {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.check() != nil {
+		return never
 	}
-	var isHeld bool
-	call := fmt.Sprintf("%s.lease_set_note(name, %s, $1)", l.schema, literal(l.Owner))
-	err := db.QueryRowContext(ctx, forEach(l.Names, call), note).Scan(&isHeld)
-	if err != nil || isHeld {
-		return err
+	return l.stopAt
+}
+
+// countFrom puts off the loss, as a request that was sent then has succeeded. A loss that no call has noticed yet is
+// final, too.
+func (l *Lease) countFrom(sent instant) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.expiry = add(sent, l.options.ttl)
+	if l.check() == nil {
+		l.stopAt, l.trouble = add(sent, l.options.usable()), nil
+		l.leases.clock.alarm.set(l.stopAt)
 	}
-	return l.lose("it has ended, or belongs to another role")
+}
+
+func (l *Lease) expiresAt() instant {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.expiry
+}
+
+// noteTrouble keeps the error of a renewal, as the reason for a loss that may follow.
+func (l *Lease) noteTrouble(err error) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.trouble = err
+}
+
+func (l *Lease) hasName(name string) bool {
+	for _, own := range l.Names {
+		if own == name {
+			return true
+		}
+	}
+	return false
+}
+
+// newContext returns the context that a loss ends.
+func (l *Lease) newContext(ctx context.Context) (working context.Context) {
+	l.outer, _ = ctx.Value(leaseKey{}).(*Lease)
+	working, l.cancel = withCancelCause(ctx)
+	return working
 }
 
 // A workContext ends when the lease is lost. A process that was stopped can make the next step of the work
@@ -226,7 +223,21 @@ type workContext struct {
 	lease *Lease
 }
 
+type leaseKey struct{}
+
 func (c workContext) Err() error {
-	_ = c.lease.Err() // ends the context if the lease is lost
+	if err := c.Context.Err(); err != nil {
+		return err
+	}
+	for l := c.lease; l != nil; l = l.outer {
+		_ = l.Err() // ends the context if the lease is lost
+	}
 	return c.Context.Err()
+}
+
+func (c workContext) Value(key any) any {
+	if key == (leaseKey{}) {
+		return c.lease
+	}
+	return c.Context.Value(key)
 }

@@ -7,13 +7,18 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"lease/internal/timing"
 )
+
+func withoutDriver(ttl time.Duration) *Lease {
+	leases, _ := newLeases(&source{name: "none"}, nil)
+	l := newLease(leases, "job", ttl, nil)
+	l.newContext(context.Background())
+	return l
+}
 
 func TestLossDuringRenewal(t *testing.T) {
 	for i := 0; i < 20; i++ {
-		l := &Lease{times: timing.Times{TTL: time.Hour}, sent: timing.Now(), stopAt: timing.Never, cancel: func(error) {}}
+		l := withoutDriver(time.Hour)
 		end := make(chan bool)
 		var others sync.WaitGroup
 		repeat := func(call func()) {
@@ -28,7 +33,7 @@ func TestLossDuringRenewal(t *testing.T) {
 			}
 		}
 		others.Add(5)
-		go repeat(l.countFromLastRequest)
+		go repeat(func() { l.countFrom(now()) })
 		for j := 0; j < 4; j++ { // so each call has to wait for the mutex
 			go repeat(func() {
 				l.mutex.Lock()
@@ -37,7 +42,7 @@ func TestLossDuringRenewal(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Millisecond)
-		err := l.lose("a fence was refused")
+		err := l.lose("a fence was refused", nil)
 		close(end)
 		others.Wait()
 		if !errors.Is(err, ErrLost) {
@@ -52,10 +57,10 @@ type foreignContext struct{ context.Context }
 func (foreignContext) Done() <-chan struct{} { return make(chan struct{}) }
 
 func TestWaitLeavesNoContext(t *testing.T) {
-	l := newLease(&Leases{driver: "none"}, []string{"job"}, timing.Times{TTL: time.Second}, 0)
+	l := withoutDriver(time.Second)
 	before := runtime.NumGoroutine()
 	for i := 0; i < 10; i++ {
-		if l.take(foreignContext{context.Background()}, timing.Never) == nil {
+		if l.take(foreignContext{context.Background()}, never) == nil {
 			t.Fatal("there is a driver")
 		}
 	}
@@ -63,5 +68,14 @@ func TestWaitLeavesNoContext(t *testing.T) {
 		if time.Now().After(end) {
 			t.Fatalf("%d goroutines are left", runtime.NumGoroutine()-before)
 		}
+	}
+}
+
+func TestInnerContextReadsTheClockOfTheOuterLease(t *testing.T) {
+	outer, inner := withoutDriver(time.Hour), withoutDriver(time.Hour)
+	ctx := workContext{inner.newContext(workContext{outer.newContext(context.Background()), outer}), inner}
+	outer.stopAt = now() // no alarm is set, as in a process that has just been resumed
+	if ctx.Err() == nil {
+		t.Fatal("the inner work goes on")
 	}
 }

@@ -1,32 +1,27 @@
 package lease
 
-import (
-	"log"
-	"strings"
-	"time"
-
-	"lease/internal/timing"
-)
+import "time"
 
 // An outage lasts from the first failure until a success, which sets since to 0.
 type outage struct {
-	shortest, longest time.Duration // pause between two tries
-	since             timing.Instant
+	since instant
 }
 
-// add notes a failure, and returns when to try again. The first time, that is at once, because most connections
-// that are lost can be replaced.
-func (o *outage) add(action string, l *Lease, err error) timing.Instant {
-	now := timing.Now()
+// add notes a failure, and returns when to try again. The first failure is logged and repeated at once, because most
+// connections that are lost can be replaced. Then the pauses grow from the shortest to the longest.
+func (o *outage) add(action string, l *Lease, err error, shortest, longest time.Duration) instant {
+	at := now()
 	if o.since == 0 {
-		o.since = now
-		say("could not %s lease %s: %s", action, l.title(), oneLine(err))
-		return now
+		o.since = at
+		l.complain(action, err)
+		return at
 	}
-	return now + timing.Clamp((now-o.since)/4, o.shortest, o.longest)
+	return at + clamp((at-o.since)/4, shortest, longest)
+}
+
+func (l *Lease) complain(action string, err error) {
+	l.leases.say("could not " + action + " lease " + title(l.Names) + ": " + oneLine(err))
 }
 
 // say does not wait for the log, because standard error may be blocked.
-func say(format string, arguments ...any) { go log.Printf(format, arguments...) }
-
-func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
+func (l *Leases) say(message string) { go l.log(message) }

@@ -23,3 +23,10 @@ func TestLiteral(t *testing.T) {
 		}
 	}
 }
+
+func TestSchemaAndValuesAreNotTakenForPlaceholders(t *testing.T) {
+	got := query("SELECT @.f($1, $2) OPERATOR(pg_catalog.@>) $1", "$2 @.", nil).in(`"$1"`, true)
+	if got.text != `SELECT "$1".f('$2 @.', NULL) OPERATOR(pg_catalog.@>) '$2 @.'` || got.values != nil {
+		t.Error(got)
+	}
+}

@@ -1,62 +1,199 @@
 package lease
 
 import (
-	"fmt"
+	"strconv"
 	"strings"
 	"time"
 )
 
-// These functions return the statements about all leases of a Lease. For one name, they need only version 1.0 of the
-// extension.
+// A statement has "@." for the schema of lease, and at most nine values: strings, or nil for NULL.
+// It looks up no function, type or operator in search_path. For one name, it needs only version 1.0 of the extension.
+type statement struct {
+	text   string
+	values []any
+	isWait bool
+}
 
-func (l *Lease) tryStatement() string {
-	owner, ttl := literal(l.Owner), interval(l.times.TTL)
-	if len(l.Names) > 1 {
-		return "SELECT " + l.call("lease_try_all", array(l.Names), owner, ttl)
+func query(text string, values ...any) statement { return statement{text: text, values: values} }
+
+// in returns the statement for that schema, with literals in the place of its parameters if it inlines.
+func (s statement) in(schema string, inlines bool) statement {
+	var text strings.Builder
+	text.Grow(2 * len(s.text))
+	for i := 0; i < len(s.text); i++ {
+		switch c := s.text[i]; {
+		case c == '@' && s.text[i+1] == '.':
+			text.WriteString(schema)
+		case c == '$' && inlines:
+			i++
+			if value, isText := s.values[s.text[i]-'1'].(string); isText {
+				text.WriteString(literal(value))
+			} else {
+				text.WriteString("NULL")
+			}
+		default:
+			text.WriteByte(c)
+		}
 	}
-	name := literal(l.Names[0])
-	return "SELECT " + l.call("lease_token", name, owner) + " WHERE " + l.call("lease_try", name, owner, ttl)
-}
-
-// The owner comes first, because supervise finds it in pg_stat_activity, which shows the beginning of a statement.
-func (l *Lease) acquireStatement(wait string) string {
-	function, names := "lease_acquire", "name => "+literal(l.Names[0])
-	if len(l.Names) > 1 {
-		function, names = "lease_acquire_all", "names => "+array(l.Names)
+	if s.text = text.String(); inlines {
+		s.values = nil
 	}
-	return "CALL " + l.call(function, "owner => "+literal(l.Owner), "ttl => "+interval(l.times.TTL), "wait => "+wait, names)
+	return s
 }
 
-func (l *Lease) renewStatement() string {
-	names := array(l.Names)
-	return "SELECT " + l.call("lease_renew_all", names, literal(l.Owner), interval(l.times.TTL)) + " OPERATOR(pg_catalog.@>) " + names
+const (
+	equals      = " OPERATOR(pg_catalog.=) "
+	hasFunction = "EXISTS (SELECT FROM pg_catalog.pg_proc AS f WHERE f.pronamespace" + equals + "n.oid AND f.proname" + equals
+	mayCall     = " AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')"
+
+	// Finds the extension, or the functions of the hosted script, or functions in search_path. The answer is a server.
+	findServer = "SELECT pg_catalog.json_build_object('schema', pg_catalog.quote_ident(n.nspname), 'pid', pg_catalog.pg_backend_pid()" +
+		", 'hasEach', " + hasFunction + "'lease_renew_each'" + mayCall + ")" +
+		", 'hasNowait', " + hasFunction + "'lease_release_nowait'" + mayCall + ")" +
+		", 'hasRuns', " + hasFunction + "'lease_run_start'))" +
+		" FROM pg_catalog.pg_namespace AS n WHERE n.oid" + equals + "COALESCE(" +
+		"(SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname" + equals + "'lease'), " +
+		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS i ON i.nspowner" + equals + "p.proowner" +
+		" WHERE i.nspname" + equals + "'lease_internal' AND p.proname" + equals + "'lease_try'" +
+		" AND 'search_path=lease_internal, pg_temp'" + equals + "ANY (p.proconfig) LIMIT 1), " +
+		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p" +
+		" WHERE p.oid" + equals + "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
+
+	// For servers before 1.2. A proxy may pin the connection because of set_config.
+	withoutWaiting = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
+
+	texts1   = "pg_catalog.unnest($1::pg_catalog.text[])"
+	eachName = " FROM " + texts1 + " AS name"
+
+	// The session that waits with the tag $1
+	itsWait = " FROM pg_catalog.pg_stat_activity WHERE state" + equals + "'active'" +
+		" AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0"
+)
+
+// keepStatement lets the server check the duration as for a release. No tenure has the token 0, so this renews nothing.
+func (l *Lease) keepStatement() statement {
+	return query("SELECT @.lease_renew($1, $2, $3, 0)", l.Names[0], l.Owner, interval(l.options.keep))
 }
 
-func (l *Lease) releaseStatement(keep string) string {
-	return forEach(l.Names, l.call("lease_release", "name", literal(l.Owner), keep))
+func (l *Lease) tryStatement() statement {
+	if len(l.Names) > 1 {
+		return query("SELECT @.lease_try_all($1, $2, $3)", array(l.Names), l.Owner, interval(l.options.ttl))
+	}
+	return query("SELECT @.lease_token($1, $2) WHERE @.lease_try($1, $2, $3)", l.Names[0], l.Owner, interval(l.options.ttl))
 }
 
-// call returns the call of a function of the extension.
-func (l *Lease) call(function string, arguments ...string) string {
-	return l.session.schema + "." + function + "(" + strings.Join(arguments, ", ") + ")"
+// pollStatement returns a boolean for each lease. A lease with several names must be the only one.
+func pollStatement(leases []*Lease) statement {
+	if l := leases[0]; len(l.Names) > 1 {
+		return query("SELECT ARRAY[@.lease_try_all($1, $2, $3) IS NOT NULL]", l.tryStatement().values...)
+	}
+	return query("SELECT pg_catalog.array_agg(@.lease_try(name, owner, ttl)) FROM ROWS FROM ("+texts1+
+		", pg_catalog.unnest($2::pg_catalog.text[]), pg_catalog.unnest($3::interval[])) AS try (name, owner, ttl)", columns(leases)[:3]...)
 }
 
-// forEach returns a statement that makes a call for each name, and tells whether all of them have returned true.
-func forEach(names []string, call string) string {
-	return "SELECT pg_catalog.bool_and(" + call + ") FROM pg_catalog.unnest(" + array(names) + ") AS name"
+// waitStatement has a tag by which pg_stat_activity shows its session. pg_stat_statements ignores what follows the
+// semicolon. Long literals can push the comment out of the view, so the owner, which has the same tag, comes first.
+func (l *Lease) waitStatement(until instant) statement {
+	var wait any
+	if until != never {
+		wait = interval(clamp(until-now(), 0, never))
+	}
+	text, names := "CALL @.lease_acquire(owner => $1, ttl => $2, wait => $3, name => $4)", l.Names[0]
+	if len(l.Names) > 1 {
+		text, names = "CALL @.lease_acquire_all(owner => $1, ttl => $2, wait => $3, names => $4)", array(l.Names)
+	}
+	return statement{text + "; -- " + l.tag, []any{l.Owner, interval(l.options.ttl), wait, names}, true}
 }
 
-// array returns texts as an SQL array.
+func (l *Lease) cancelStatement() statement {
+	return query("SELECT pg_catalog.pg_cancel_backend(pid)"+itsWait, l.tag)
+}
+
+// mayWaitStatement returns false if the server does not know the wait. A standby does not list the sessions of its primary.
+func (l *Lease) mayWaitStatement() statement {
+	return query("SELECT pg_catalog.pg_is_in_recovery() OR pg_catalog.current_setting('track_activities')"+equals+"'off'"+
+		" OR EXISTS (SELECT"+itsWait+")", l.tag)
+}
+
+// renewEachStatement returns a boolean for each name of each lease, or NULL for a locked one.
+func renewEachStatement(leases []*Lease) statement {
+	return query("SELECT @.lease_renew_each($1, $2, $3, $4)", columns(leases)...)
+}
+
+// renewStatement returns whether all names were renewed.
+func (l *Lease) renewStatement(condition string) statement {
+	return query("SELECT @.lease_renew_all($1, $2, $3) OPERATOR(pg_catalog.@>) $1"+condition, array(l.Names), l.Owner, interval(l.options.ttl))
+}
+
+// releaseStatement returns whether all names were held. It fails with 55P03 instead of waiting for a fence.
+func (l *Lease) releaseStatement(server *server, keep time.Duration) statement {
+	var kept any
+	if keep != 0 {
+		kept = interval(keep)
+	}
+	function, condition := "@.lease_release_nowait", ""
+	if !server.HasNowait {
+		function, condition = "@.lease_release", withoutWaiting
+	}
+	if len(l.Names) > 1 {
+		return query("SELECT pg_catalog.bool_and("+function+"(name, $2, $3))"+eachName+condition, array(l.Names), l.Owner, kept)
+	}
+	return query("SELECT "+function+"($1, $2, $3)"+condition, l.Names[0], l.Owner, kept)
+}
+
+func releaseAllStatement(owner string) statement {
+	return query("SELECT pg_catalog.array_to_json(@.lease_release_all($1))", owner)
+}
+
+func (l *Lease) fenceStatement() statement {
+	if len(l.Names) == 1 {
+		return query("SELECT @.lease_fence($1, $2)", l.Name, digits(l.Token))
+	}
+	all := columns([]*Lease{l})
+	return query("SELECT @.lease_fence(name, token) FROM ROWS FROM ("+texts1+", pg_catalog.unnest($2::bigint[])) AS claim (name, token)", all[0], all[3])
+}
+
+func (l *Lease) noteStatement(note string) statement {
+	return query("SELECT pg_catalog.bool_and(@.lease_set_note(name, $2, $3))"+eachName, array(l.Names), l.Owner, note)
+}
+
+// handOverStatement returns "handed over", "held" or "ended".
+func (l *Lease) handOverStatement(successor string) statement {
+	var next any
+	if successor != "" {
+		next = successor
+	}
+	return query("SELECT CASE WHEN @.lease_hand_over($1, $2, $3, $4) THEN 'handed over'"+
+		" WHEN @.lease_token($1, $2)"+equals+"$4 THEN 'held' ELSE 'ended' END", l.Name, l.Owner, next, digits(l.Token))
+}
+
+// columns returns the arrays of names, owners, ttls and tokens, with an element for each name.
+func columns(leases []*Lease) []any {
+	var names, owners, ttls, tokens []string
+	for _, l := range leases {
+		for _, name := range l.Names {
+			names, owners = append(names, name), append(owners, l.Owner)
+			ttls, tokens = append(ttls, interval(l.options.ttl)), append(tokens, digits(l.Tokens[name]))
+		}
+	}
+	return []any{array(names), array(owners), array(ttls), array(tokens)}
+}
+
+var elementEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// array returns the text form of an array that is not empty.
 func array(texts []string) string {
-	literals := make([]string, len(texts))
+	escaped := make([]string, len(texts))
 	for i, text := range texts {
-		literals[i] = literal(text)
+		escaped[i] = elementEscaper.Replace(text)
 	}
-	return "ARRAY[" + strings.Join(literals, ", ") + "]"
+	return `{"` + strings.Join(escaped, `","`) + `"}`
 }
 
-// literal quotes a text, for each value of standard_conforming_strings. Parameters would take lib/pq a second
-// round trip, between which a pooler can change the server connection.
+// elements splits the text form of an array of numbers or booleans, or returns a single value.
+func elements(answer string) []string { return strings.Split(strings.Trim(answer, "{}"), ",") }
+
+// literal quotes a text, for each value of standard_conforming_strings.
 func literal(text string) string {
 	text = strings.ReplaceAll(text, "'", "''")
 	if strings.Contains(text, `\`) {
@@ -65,6 +202,8 @@ func literal(text string) string {
 	return "'" + text + "'"
 }
 
+func digits(number int64) string { return strconv.FormatInt(number, 10) }
+
 func interval(duration time.Duration) string {
-	return fmt.Sprintf("interval '%d microseconds'", duration.Microseconds())
+	return digits(duration.Microseconds()) + " microseconds"
 }

@@ -12,11 +12,10 @@ import (
 	"strings"
 	"time"
 
-	_ "github.com/jackc/pgx/v4/stdlib"
+	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
 
 	"lease"
-	"lease/internal/timing"
 )
 
 const step = 5 * time.Millisecond
@@ -25,7 +24,7 @@ var (
 	driver = "pgx"
 	leases *lease.Leases
 	ttl    time.Duration
-	errOwn = errors.New("the work has failed")
+	errOwn = errors.New("the work failed")
 	steps  = make(chan bool) // a value for each line of the input, closed at its end
 )
 
@@ -42,6 +41,9 @@ func must[T any](value T, err error) T {
 }
 
 func seconds(text string) time.Duration {
+	if text == "forever" {
+		return lease.Forever
+	}
 	return time.Duration(must(strconv.ParseFloat(text, 64)) * float64(time.Second))
 }
 
@@ -198,17 +200,25 @@ func outcome(err error) string {
 		return "busy"
 	case err == errOwn:
 		return "own"
-	case errors.As(err, &refusal):
-		return "error " + refusal.SQLState()
 	}
 	fmt.Fprintln(os.Stderr, err)
+	if errors.As(err, &refusal) {
+		return "error " + refusal.SQLState()
+	}
 	return "error"
 }
 
+func tokens(l *lease.Lease) string {
+	all := make([]string, len(l.Names))
+	for i, name := range l.Names {
+		all[i] = strconv.FormatInt(l.Tokens[name], 10)
+	}
+	return strings.Join(all, ",")
+}
+
 func printNumbers() {
-	times := timing.Times{TTL: ttl, Grace: timing.DefaultGrace(ttl)}
 	numbers := "numbers"
-	for _, each := range []time.Duration{times.Grace, times.Margin(), times.Renewal(), times.Patience(), times.Connect()} {
+	for _, each := range lease.Numbers(ttl) {
 		numbers += " " + strconv.FormatInt(each.Microseconds(), 10)
 	}
 	tell(numbers)
@@ -228,6 +238,10 @@ func main() {
 	if other := os.Getenv("PROBE_DRIVER"); other != "" {
 		driver = other
 	}
+	if mode == "many" {
+		many()
+		return
+	}
 	leases = must(lease.Open(driver, ""))
 	options := []lease.Option{lease.Also(names[1:]...)}
 	if keep := os.Getenv("PROBE_KEEP"); keep != "" {
@@ -238,11 +252,7 @@ func main() {
 	isHeld := make(chan bool)
 	go readSteps()
 	if len(os.Args) > 4 {
-		limit := lease.Forever
-		if os.Args[4] != "forever" {
-			limit = seconds(os.Args[4])
-		}
-		options = append(options, lease.Wait(limit))
+		options = append(options, lease.Wait(seconds(os.Args[4])))
 		go func() { // the end of the input ends the wait, but not the work
 			select {
 			case <-steps:
@@ -253,11 +263,7 @@ func main() {
 	}
 	tell(outcome(leases.Run(ctx, names[0], ttl, func(ctx context.Context, l *lease.Lease) error {
 		close(isHeld)
-		tokens := make([]string, len(l.Names))
-		for i, name := range l.Names {
-			tokens[i] = strconv.FormatInt(l.Tokens[name], 10)
-		}
-		tell("held " + strings.Join(tokens, ","))
+		tell("held " + tokens(l))
 		return works[mode](ctx, l)
 	}, options...)))
 }

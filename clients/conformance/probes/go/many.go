@@ -1,0 +1,112 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"lease"
+)
+
+// many runs jobs in one process, by the orders of the input.
+func many() {
+	var settings []lease.Setting
+	for variable, setting := range map[string]func(int) lease.Setting{"PROBE_CONNECTIONS": lease.Connections, "PROBE_WAITS": lease.Waits} {
+		if number := os.Getenv(variable); number != "" {
+			settings = append(settings, setting(must(strconv.Atoi(number))))
+		}
+	}
+	leases = must(lease.OpenWith(driver, "", settings...))
+	tell("ready")
+	jobs := make(map[string]chan string)
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		switch words := strings.Fields(input.Text()); words[0] {
+		case "run":
+			jobs[words[1]] = make(chan string, 16)
+			go runJob(words[1], strings.Split(words[2], ","), words[3:], jobs[words[1]])
+		case "close":
+			go shutDown()
+		default:
+			jobs[words[1]] <- words[0]
+		}
+	}
+}
+
+func shutDown() {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	_ = leases.Shutdown(ctx) // a work may still wait for its orders
+	tell("closed")
+}
+
+func runJob(id string, names, settings []string, orders <-chan string) {
+	durations := map[string]func(time.Duration) lease.Option{"wait": lease.Wait, "keep": lease.Keep, "once_per": lease.OncePer, "start": lease.Start}
+	ttl, options := ttl, []lease.Option{lease.Also(names[1:]...)}
+	for _, setting := range settings {
+		switch name, value, _ := strings.Cut(setting, "="); name {
+		case "ttl":
+			ttl = seconds(value)
+		case "zone":
+			options = append(options, lease.Zone(value))
+		case "once":
+			options = append(options, lease.Once(value))
+		case "attempts":
+			options = append(options, lease.Attempts(must(strconv.Atoi(value))))
+		default:
+			options = append(options, durations[name](seconds(value)))
+		}
+	}
+	tell("end " + id + " " + outcome(leases.Run(context.Background(), names[0], ttl, func(ctx context.Context, l *lease.Lease) error {
+		stop := context.AfterFunc(ctx, func() { tell("told " + id) })
+		defer stop()
+		held := "held " + id + " " + tokens(l)
+		if l.RunAttempt > 0 {
+			held += fmt.Sprint(" ", l.RunKey, " ", l.RunAttempt)
+		}
+		tell(held)
+		for order := <-orders; order != "return"; order = <-orders {
+			if order == "release" {
+				stop() // a release ends the context, too
+			}
+			if err := obey(ctx, l, order); err != nil {
+				return err
+			}
+			tell("did " + id)
+		}
+		return nil
+	}, options...)))
+}
+
+func obey(ctx context.Context, l *lease.Lease, order string) (err error) {
+	db := must(sql.Open(driver, ""))
+	defer db.Close()
+	switch order {
+	case "fail":
+		err = errOwn
+	case "release":
+		err = l.Release()
+	case "finish":
+		tx := must(db.Begin())
+		defer tx.Rollback()
+		must(tx.Exec("INSERT INTO written VALUES ($1)", l.Token))
+		if err = l.Finish(ctx, tx); err == nil {
+			err = tx.Commit()
+		}
+	case "hand_over":
+		_, err = l.HandOver(ctx, db, "")
+	case "nest":
+		err = leases.Run(ctx, l.Name, ttl, func(context.Context, *lease.Lease) error { return errOwn }, lease.Wait(time.Second))
+		if errors.Is(err, lease.ErrNotAcquired) {
+			err = nil
+		}
+	default:
+		panic("unknown order " + order)
+	}
+	return err
+}

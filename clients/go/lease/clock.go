@@ -1,0 +1,91 @@
+package lease
+
+import (
+	"sync"
+	"time"
+)
+
+// Timers stand still while the machine is suspended. So no single wait is longer than this.
+const longestSleep = time.Second
+
+// The clock knows each Run, and tells its work when the time of the lease is up. It never calls the driver.
+type clock struct {
+	mutex sync.Mutex
+	runs  map[*Lease]struct{}
+	alarm alarm
+}
+
+func newClock() *clock {
+	c := &clock{runs: make(map[*Lease]struct{})}
+	c.alarm.ring = func() {
+		for _, l := range c.all() {
+			c.alarm.set(l.deadline())
+		}
+	}
+	return c
+}
+
+func (c *clock) add(l *Lease) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.runs[l] = struct{}{}
+}
+
+func (c *clock) remove(l *Lease) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	delete(c.runs, l)
+}
+
+// all returns the leases that are held or awaited.
+func (c *clock) all() []*Lease {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	all := make([]*Lease, 0, len(c.runs))
+	for l := range c.runs {
+		all = append(all, l)
+	}
+	return all
+}
+
+// An alarm calls ring in a new goroutine, no later than the earliest time that was set since the last call.
+// It can ring early, so ring looks what is due, and sets the alarm again. An alarm that is not set costs nothing.
+type alarm struct {
+	ring func()
+
+	mutex sync.Mutex
+	at    instant // 0: not set
+	timer *time.Timer
+}
+
+func (a *alarm) set(at instant) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	if at == never || a.at != 0 && a.at <= at {
+		return
+	}
+	if a.timer != nil {
+		a.timer.Stop()
+	}
+	from := now()
+	left := clamp(at-from, 0, longestSleep)
+	a.at = from + left
+	a.timer = time.AfterFunc(left, func() {
+		a.mutex.Lock()
+		a.at = 0
+		a.mutex.Unlock()
+		a.ring()
+	})
+}
+
+// sleep waits until that time. It returns false if done was closed before.
+func sleep(done <-chan struct{}, until instant) bool {
+	for left := until - now(); left > 0; left = until - now() {
+		select {
+		case <-done:
+			return false
+		case <-time.After(clamp(left, 0, longestSleep)):
+		}
+	}
+	return true
+}

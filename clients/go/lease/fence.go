@@ -1,0 +1,37 @@
+package lease
+
+import (
+	"context"
+	"database/sql"
+)
+
+// Fence lets the transaction commit only before the next owner gets the lease. Call it first in each
+// transaction that writes. The transaction must be in the database of the lease.
+// If the server refuses, the error is an ErrLost that wraps the driver's error.
+func (l *Lease) Fence(ctx context.Context, tx *sql.Tx) error {
+	return passFence(ctx, l, tx.ExecContext, l.fenceStatement())
+}
+
+// A PgxTx is a pgx.Tx. A pool or a connection has no Commit, so a fence outside a transaction does not compile.
+type PgxTx[Tag any] interface {
+	Exec(ctx context.Context, sql string, arguments ...any) (Tag, error)
+	Commit(ctx context.Context) error
+}
+
+// FencePgx is Fence for a pgx.Tx. Before Go 1.21, write FencePgx[pgconn.CommandTag].
+func FencePgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
+	return passFence(ctx, l, tx.Exec, l.fenceStatement())
+}
+
+// passFence executes a statement that includes the fence, in a transaction of the application.
+func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), statement statement) error {
+	if err := l.Err(); err != nil {
+		return err
+	}
+	statement = statement.in(l.server.Schema, false)
+	_, err := execute(ctx, statement.text, statement.values...)
+	if hasState(err, "LEASE") {
+		return l.lose(oneLine(err), err)
+	}
+	return err
+}

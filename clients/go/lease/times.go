@@ -1,0 +1,75 @@
+package lease
+
+import (
+	"math"
+	"time"
+)
+
+// Time limits
+const (
+	tryLimit     = 10 * time.Second // for an answer of the server
+	doubtLimit   = 5 * time.Second  // to learn whether a try got the lease, after its answer was lost
+	slack        = 5 * time.Second  // for the answer to a wait, after the end of the wait
+	farewell     = 2 * time.Second  // for the answer to a request that was given up
+	releaseLimit = 5 * time.Second
+	lossLimit    = time.Second     // for the release after a loss
+	fenceLimit   = time.Second / 5 // until a release that waits for a fence moves to the background
+)
+
+// An instant is a time on a clock that cannot be set.
+type instant = time.Duration
+
+// never is later than each other instant.
+const never instant = math.MaxInt64
+
+// add returns the instant that comes so much later.
+func add(from instant, wait time.Duration) instant {
+	if wait > never-from {
+		return never
+	}
+	return from + wait
+}
+
+// times are the same in leasectl and in all client libraries.
+type times struct {
+	ttl   time.Duration
+	grace time.Duration // from the loss until the current step of the work should have ended
+}
+
+// usualTimes are for statements that belong to no single lease.
+var usualTimes = timesFor(time.Minute)
+
+// timesFor returns the times with the default grace.
+func timesFor(ttl time.Duration) times { return times{ttl, clamp(ttl/4, 0, 2*time.Second)} }
+
+// margin is for a scheduler that is late, and for clocks that run at different rates.
+func (t times) margin() time.Duration { return clamp(t.ttl/50, 20*time.Millisecond, time.Second/2) }
+
+// usable is the time from a renewal until the lease counts as lost, if no other renewal succeeds.
+func (t times) usable() time.Duration { return t.ttl - t.margin() - t.grace }
+
+// renewal is the time from one renewal to the next.
+func (t times) renewal() time.Duration { return t.ttl / 3 }
+
+// patience is how long the answer to a renewal may take. Then the connection counts as lost.
+func (t times) patience() time.Duration { return t.ttl / 6 }
+
+// answer is how long the answer to a try or a hand-over may take.
+func (t times) answer() time.Duration { return clamp(t.ttl, 0, tryLimit) }
+
+// connect is the time limit for a connection to one host, in whole seconds.
+func (t times) connect() time.Duration {
+	seconds := (t.patience() + time.Second - 1).Truncate(time.Second)
+	return clamp(seconds, 2*time.Second, 10*time.Second)
+}
+
+// clamp returns the duration, or the limit that it exceeds.
+func clamp(duration, least, most time.Duration) time.Duration {
+	if duration > most {
+		duration = most
+	}
+	if duration < least {
+		duration = least
+	}
+	return duration
+}
