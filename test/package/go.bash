@@ -1,47 +1,57 @@
-# The library for Go, with Debian's packages. Sourced by run, with the server of the clean system running.
+#!/bin/bash
+# Installs the library for Go in each way of its page, and runs the first example. Needs test/harness/beside-server.
 # Invariant: the programs that use the library are outside of the checkout.
-# shellcheck disable=SC2154 # run sets the variables
-page=clients/go/README.md
+set -euo pipefail
+# shellcheck source=test/harness/tap.bash
+. test/harness/tap.bash
+top=$PWD
+dir=$(mktemp -d)
+trap 'rm -rf "$dir"' EXIT
+debian_go=(/usr/lib/go-1.*/bin/go) # 1.19 in Debian 12, the oldest Go that the library supports
 drivers=/usr/share/gocode
+export PGSSLMODE=disable GOWORK=off
 
-install_go() { inside "$clean" "${apt[@]}" install golang-go golang-github-jackc-pgx-v4-dev golang-github-lib-pq-dev; }
-
-# The first example is a function, and the second one is the rest of its file.
-go_program() {
-    sed -n '/^package main$/,/^}$/p' "$repo/$page"
-    first_example "$page" go
+# A repository without tags stands for the clone and for the git server.
+make_repository() {
+    mkdir -p "$dir/lease/clients"
+    cp -r clients/go "$dir/lease/clients"
+    git -C "$dir/lease" init -q -b main
+    git -C "$dir/lease" add .
+    git -C "$dir/lease" -c user.name=test -c user.email=test@lease.invalid commit -qm 'Add the library'
 }
 
-build_in_gopath() {
-    mkdir -p "$clean/tmp/gopath/src/report"
-    cp -r "$clean/tmp/clone/clients/go/lease" "$clean/tmp/gopath/src"
-    go_program >"$clean/tmp/gopath/src/report/main.go"
-    inside "$clean" env "GOPATH=/tmp/gopath:$drivers" GO111MODULE=off go build -o /tmp/report report
+# write_example FOLDER: with Debian's lib/pq, which each Go can build, and which needs no other module.
+write_example() {
+    mkdir -p "$1"
+    sed 's#jackc/pgx/v5/stdlib#lib/pq#; s#"pgx"#"postgres"#' "$top/clients/go/examples/report/main.go" >"$1/main.go"
 }
 
-# build_module COMMANDS: by the commands of the README. The clone stands for the git server. No other module can be
-# fetched, so the driver is lib/pq, which needs none.
-build_module() {
-    rm -rf "$clean/tmp/module" "$clean/tmp/report"
-    mkdir "$clean/tmp/module"
-    go_program | sed 's#jackc/pgx/v4/stdlib#lib/pq#; s#"pgx"#"postgres"#' >"$clean/tmp/module/main.go"
-    inside "$clean" env GOPROXY=direct 'GOPRIVATE=*' GIT_CONFIG_COUNT=1 \
-        GIT_CONFIG_KEY_0=url.file:///tmp/clone.insteadOf GIT_CONFIG_VALUE_0=https://lease.invalid/lease sh -ec "cd /tmp/module
-            go mod init report
-            go mod edit -require github.com/lib/pq@v1.10.7 -replace github.com/lib/pq=$drivers/src/github.com/lib/pq
-            $1
-            go mod tidy
-            go build -o /tmp/report"
-}
-tag_module() { inside "$clean" git -C /tmp/clone tag "$(sed -n 's#^go mod edit .*HOST/PATH/\(.*\)@#\1/#p' "$repo/$page")"; }
-runs_report() { answers $'page 1\npage 2\npage 3' as_postgres env PGHOST=/var/run/postgresql /tmp/report; }
+reports() { [ "$("$@")" = $'page 1\npage 2\npage 3' ]; }
 
-ln -s clone "$clean/tmp/lease"
-ok 'Go: Debian has it' install_go
-ok 'Go: the first example is built in a GOPATH' build_in_gopath
-ok 'Go: and runs' runs_report
-ok 'Go: built in a module beside a clone' build_module "$(first_example "$page" sh)"
-ok 'Go: and runs' runs_report
-ok 'Go: the module has a tag' tag_module
-ok 'Go: built from a git URL' build_module "$(sed -n '/^go mod edit/s#HOST/PATH#lease.invalid/lease.git#p' "$repo/$page")"
-ok 'Go: and runs' runs_report
+in_gopath() {
+    write_example "$dir/gopath/src/report"
+    cp -r clients/go/lease "$dir/gopath/src"
+    reports env -u GOROOT "GOPATH=$dir/gopath:$drivers" GO111MODULE=off "${debian_go[0]}" run report
+}
+
+# in_module NAME REPLACEMENT
+in_module() (
+    export GOMODCACHE=$dir/modules GOFLAGS=-modcacherw GOPRIVATE=lease.invalid GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 \
+        GIT_CONFIG_KEY_0=url.file://$dir/lease.insteadOf GIT_CONFIG_VALUE_0=https://lease.invalid/lease
+    write_example "$dir/$1" && cd "$dir/$1" && go mod init report &&
+        go mod edit -require github.com/lib/pq@v1.10.7 -replace "github.com/lib/pq=$drivers/src/github.com/lib/pq" &&
+        go mod edit -require lease@v1.2.0 -replace "lease=$2" &&
+        go mod tidy && reports go run . &&
+        cmp "$top/LICENSE" "$(go list -m -f '{{.Dir}}' lease)/LICENSE"
+)
+
+has_no_dependency() { [ "$(cd clients/go/lease && go list -m all)" = lease ]; }
+has_current_version() { grep -q "lease@v$(sed -n 's/^   "version": "\(.*\)",$/\1/p' META.json) " clients/go/README.md; }
+
+make_repository
+ok 'Go: the module has no dependency' has_no_dependency
+ok 'Go: the page installs this version' has_current_version
+ok "Go: the first example runs from a GOPATH, with Debian's Go" in_gopath
+ok 'Go: the first example runs in a module beside a clone' in_module beside ../lease/clients/go/lease
+ok 'Go: the first example runs in a module that fetches a git URL' in_module fetched lease.invalid/lease.git/clients/go/lease@main
+totals

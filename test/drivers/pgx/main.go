@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgconn"
-	"github.com/jackc/pgx/v4"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 var (
@@ -64,7 +64,7 @@ func sqlstate(err error) string {
 
 // Writes in one transaction, behind the fence if there is a token.
 func write(token *int64) (rows int64, err error) {
-	err = db.BeginFunc(ctx, func(tx pgx.Tx) error {
+	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 		if token != nil {
 			if _, err := tx.Exec(ctx, "SELECT lease_fence($1, $2)", job, token); err != nil {
 				return err
@@ -131,7 +131,7 @@ func scenario() {
 func main() {
 	settings := "" // server, user and database are in PGHOST, PGPORT...
 	if os.Getenv("POOLED") != "" {
-		settings = "statement_cache_mode=describe" // no prepared statements on a connection that others use, too
+		settings = "default_query_exec_mode=cache_describe" // no prepared statements on a connection that others use, too
 	}
 	config, err := pgx.ParseConfig(settings)
 	must(err)

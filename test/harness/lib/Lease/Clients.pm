@@ -19,7 +19,7 @@ my $dir = "$FindBin::Bin";
 my $built;
 our $python = '/usr/bin/python3';    # Debian's, whose modules they are
 our $jdbc = '/usr/share/java/postgresql.jar';
-my @go = ('env', 'GOPATH=/usr/share/gocode', 'GO111MODULE=off', 'GOFLAGS=', 'go', 'build', '-o');
+my $go = "$dir/../../build/clients/go";    # built by test/clients/go
 
 # Of each: what has to be there, what builds it, what runs it.
 my %clients = (
@@ -41,14 +41,8 @@ my %clients = (
 		has => sub { -e '/usr/include/pqxx/pqxx' },
 		build => sub { ('g++', '-std=c++17', '-O0', '-o', "$built/pqxx", "$dir/pqxx.cpp", '-lpqxx', '-lpq') },
 		run => sub { ("$built/pqxx", $_[0]) } },
-	pgx => {
-		has => sub { -d '/usr/share/gocode/src/github.com/jackc/pgx' && works('go', 'version') },
-		build => sub { (@go, "$built/pgx", "$dir/pgx/main.go") },
-		run => sub { ("$built/pgx", $_[0]) } },
-	pq => {
-		has => sub { -d '/usr/share/gocode/src/github.com/lib/pq' && works('go', 'version') },
-		build => sub { (@go, "$built/pq", "$dir/pq/main.go") },
-		run => sub { ("$built/pq", $_[0]) } });
+	pgx => { has => sub { -x "$go/pgx" }, run => sub { ("$go/pgx", $_[0]) } },
+	pq => { has => sub { -x "$go/pq" }, run => sub { ("$go/pq", $_[0]) } });
 
 sub works
 {
@@ -90,7 +84,6 @@ sub build
 
 	$built = $where;
 	mkdir $built or die "$built: $!";
-	$ENV{GOCACHE} = "$built/go";
 	for my $client (grep { $clients{$_}{build} } @clients)
 	{
 		my $log = '';

@@ -1,0 +1,52 @@
+// Package examples has functions to copy into an application.
+package examples
+
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"lease"
+)
+
+// SendInvoices writes behind the fence.
+func SendInvoices(ctx context.Context, leases *lease.Leases, db *sql.DB) error {
+	return leases.Run(ctx, "invoices", 30*time.Second, func(ctx context.Context, l *lease.Lease) error {
+		tx, err := db.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		if err := l.Fence(ctx, tx); err != nil {
+			return err
+		}
+		if _, err := tx.ExecContext(ctx, "UPDATE invoice SET is_sent = true"); err != nil {
+			return err
+		}
+		return tx.Commit()
+	})
+}
+
+// SendInvoicesDaily commits once a day, with the application's pgxpool.
+func SendInvoicesDaily(ctx context.Context, pool *pgxpool.Pool) error {
+	leases, err := lease.OpenConnector(stdlib.GetPoolConnector(pool))
+	if err != nil {
+		return err
+	}
+	defer leases.Close()
+	return leases.Run(ctx, "invoices", 30*time.Second, func(ctx context.Context, l *lease.Lease) error {
+		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+			if err := lease.FencePgx(ctx, l, tx); err != nil {
+				return err
+			}
+			if _, err := tx.Exec(ctx, "UPDATE invoice SET is_sent = true"); err != nil {
+				return err
+			}
+			return lease.FinishPgx(ctx, l, tx)
+		})
+	}, lease.OncePer(24*time.Hour), lease.Zone("Europe/Berlin"), lease.Attempts(3))
+}

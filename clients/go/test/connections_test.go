@@ -1,0 +1,189 @@
+package test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/lib/pq"
+
+	"lease"
+)
+
+// role makes a role that only this test uses.
+func (s *stage) role(attributes string) string {
+	s.exec("CREATE ROLE " + s.database + " LOGIN " + attributes)
+	s.Cleanup(func() { s.exec("DROP ROLE " + s.database) })
+	return s.database
+}
+
+func TestRefusedLoginEndsOnlyTheFirstWait(t *testing.T) {
+	test(t, func(s *stage) {
+		for dsn, state := range map[string]string{"user=secret password=wrong": "28P01", "user=nobody": "28000", "dbname=missing": "3D000"} {
+			s.leases = s.open(dsn)
+			s.equal(sqlstate(s.run("login", forever)), state)
+		}
+		role := s.role("")
+		s.leases = s.open("user=" + role)
+		s.is(s.run("login", forever), nil)
+		s.leases.Close()
+		s.exec("ALTER ROLE " + role + " NOLOGIN")
+		later := start(func() error { return s.run("login", forever) })
+		s.awaitLog(`could not acquire lease "login"`)
+		s.exec("ALTER ROLE " + role + " LOGIN")
+		s.is(<-later, nil)
+	})
+}
+
+func TestSingleLeaseNeedsASingleConnection(t *testing.T) {
+	test(t, func(s *stage) {
+		s.leases = s.open("user=" + s.role("CONNECTION LIMIT 1"))
+		s.exec("SELECT lease_try('job', 'other', '0.5 s')")
+		held := s.hold("job", 6*time.Second, forever)
+		s.awaitRenewal("job")
+		s.is(held.end(nil), nil)
+		s.equal(s.state("job")+s.log(), "free")
+	})
+}
+
+func TestConnectorIsAskedForEachPassword(t *testing.T) {
+	test(t, func(s *stage) {
+		passwords := make(chan string, 1)
+		s.leases = must(lease.OpenConnector(stdlib.GetConnector(*must(pgx.ParseConfig(s.dsn + "user=secret")),
+			stdlib.OptionBeforeConnect(func(_ context.Context, config *pgx.ConnConfig) error {
+				config.Password = <-passwords
+				return nil
+			}))))
+		passwords <- "expired"
+		s.equal(sqlstate(s.run("job")), "28P01")
+		passwords <- "right"
+		s.is(s.run("job"), nil)
+	}, "pgx/v5")
+}
+
+// testSources runs the body for each way to make a Leases. borrowed counts the connections that a pool of four has lent.
+func testSources(t *testing.T, body func(s *stage, borrowed func() int)) {
+	t.Parallel()
+	const name = "application_name=pg_lease "
+	none := func() int { return 0 }
+	source := func(title string, body func(*stage), drivers ...string) {
+		t.Run(title, func(t *testing.T) { test(t, body, drivers...) })
+	}
+	source("Open", func(s *stage) { body(s, none) })
+	source("connector", func(s *stage) {
+		s.leases = must(lease.OpenConnector(must(pq.NewConnector(s.dsn+name)), lease.Log(s.note)))
+		body(s, none)
+	}, "postgres")
+	source("DB", func(s *stage) {
+		pool := s.pool(name)
+		pool.SetMaxOpenConns(4)
+		pool.SetMaxIdleConns(4)
+		s.leases = must(lease.OpenDB(pool, lease.Log(s.note)))
+		body(s, func() int { return pool.Stats().InUse })
+	})
+	source("pgxpool", func(s *stage) {
+		pool := s.pgxpool(name + "pool_max_conns=4")
+		s.leases = must(lease.OpenConnector(stdlib.GetPoolConnector(pool), lease.Log(s.note)))
+		body(s, func() int { return int(pool.Stat().AcquiredConns()) })
+	}, "pgx/v5")
+}
+
+func TestEachConnectionGoesBackAfterErrorsAndWaits(t *testing.T) {
+	testSources(t, func(s *stage, borrowed func() int) {
+		held := s.hold("job", time.Minute)
+		for range 5 {
+			s.equal(sqlstate(s.run("")), "22023")
+			s.is(s.run("job", lease.Wait(10*time.Millisecond)), lease.ErrNotAcquired)
+			ctx, giveUp := context.WithCancel(background)
+			waiter := start(func() error { return s.leases.Run(ctx, "job", time.Minute, idle, forever) })
+			s.awaitWaiters(1)
+			giveUp()
+			s.is(<-waiter, context.Canceled)
+		}
+		s.is(held.end(nil), nil)
+		s.until(func() bool { return borrowed() == 0 })
+		s.equal(s.state("job"), "free")
+	})
+}
+
+func TestWaitsLeaveAConnectionForReleases(t *testing.T) {
+	testSources(t, func(s *stage, _ func() int) {
+		waiters := make(map[*job]<-chan error)
+		for i := range 6 {
+			held := s.hold(fmt.Sprint(i), time.Hour)
+			waiters[&held] = start(func() error { return s.run(held.Name, lease.Wait(patience)) })
+		}
+		s.await("SELECT count(*) > 0 FROM lease_waiters WHERE kind = 'acquire'")
+		for held, waiter := range waiters {
+			s.is(held.end(nil), nil)
+			s.is(<-waiter, nil)
+		}
+	})
+}
+
+func TestRunWithKeepSurvivesEndedIdleConnectionsInSilence(t *testing.T) {
+	testSources(t, func(s *stage, _ func() int) {
+		held := s.hold("outer", time.Minute)
+		s.is(held.end(s.run("inner")), nil)
+		s.disconnect()
+		s.is(s.run("job", lease.Keep(time.Hour)), nil)
+		s.equal(s.state("job")+s.log(), "cooling")
+	})
+}
+
+func TestReadOnlyConnectionIsNotKept(t *testing.T) {
+	testSources(t, func(s *stage, _ func() int) {
+		must(admin.Exec("ALTER DATABASE " + s.database + " SET default_transaction_read_only = on"))
+		s.equal(sqlstate(s.run("job")), "25006")
+		must(admin.Exec("ALTER DATABASE " + s.database + " RESET ALL"))
+		s.is(s.run("job"), nil)
+	})
+}
+
+func TestLeaseIsRenewedWhileTheWorkExhaustsThePool(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := s.pgxpool("pool_max_conns=2")
+		s.leases = must(lease.OpenDB(stdlib.OpenDBFromPool(pool)))
+		held := s.hold("job", 6*time.Second)
+		defer must(pool.Acquire(background)).Release()
+		s.equal(pool.Stat().AcquiredConns(), "2")
+		s.awaitRenewal("job")
+		s.is(held.end(nil), nil)
+		s.equal(s.state("job"), "free")
+	}, "pgx/v5")
+}
+
+func TestUnusableSettingsAreRefused(t *testing.T) {
+	test(t, func(s *stage) {
+		for text, setting := range map[string]lease.Setting{"one connection": lease.Connections(0), "negative": lease.Waits(-1), "log": lease.Log(nil)} {
+			_, err := lease.OpenDB(s.db, setting)
+			s.contains(err, text)
+		}
+		s.db.SetMaxOpenConns(1)
+		_, err := lease.OpenDB(s.db)
+		s.contains(err, "at least two connections")
+	}, "postgres")
+}
+
+func TestPgxPreparesOnlyOnAConnectionInSteadyUse(t *testing.T) {
+	test(t, func(s *stage) {
+		var conn *pgx.Conn
+		s.leases = must(lease.OpenConnector(stdlib.GetConnector(*must(pgx.ParseConfig(s.dsn)),
+			stdlib.OptionAfterConnect(func(_ context.Context, made *pgx.Conn) error {
+				conn = made
+				return nil
+			}))))
+		preparedAfter := func(runs int) (count int) {
+			for range runs {
+				s.is(s.run("job"), nil)
+			}
+			s.is(conn.QueryRow(background, "SELECT count(*) FROM pg_prepared_statements", pgx.QueryExecModeExec).Scan(&count), nil)
+			return count
+		}
+		s.equal(preparedAfter(1), "0")
+		s.equal(preparedAfter(20), "2")
+	}, "pgx/v5")
+}

@@ -1,0 +1,132 @@
+package test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/lib/pq"
+
+	"lease"
+)
+
+func TestHandOverTellsEachOutcome(t *testing.T) {
+	test(t, func(s *stage) {
+		held := s.hold("given", time.Minute)
+		try := func(ctx context.Context, successor string) string {
+			return fmt.Sprint(held.HandOver(ctx, s.db, successor))
+		}
+		s.equal(try(held.ctx, ""), "false <nil>")
+		_, err := held.HandOver(held.ctx, s.db, strings.Repeat("x", 5000))
+		s.equal(sqlstate(err), "22023")
+		ended, end := context.WithCancel(held.ctx)
+		end()
+		s.equal(try(ended, "next"), "false context canceled")
+		s.equal(try(held.ctx, "it's next"), "true <nil>")
+		s.equal(try(held.ctx, "next"), `false lost lease "given": it was handed over`)
+		s.is(held.ctx.Err(), context.Canceled)
+		s.is(held.end(held.ctx.Err()), nil)
+		s.equal(s.query("SELECT owner FROM leases"), "it's next")
+		s.equal(s.log(), "")
+
+		held = s.hold("gone", time.Minute)
+		s.exec("SELECT lease_break('gone')")
+		s.equal(try(held.ctx, "next"), `false lost lease "gone": it has ended, or belongs to another role`)
+
+		held = s.hold("one", time.Minute, lease.Also("two"))
+		s.equal(try(held.ctx, "next"), "false several leases cannot be handed over")
+	}, allDrivers...)
+}
+
+// The client cannot tell this error from a cancel that comes during the commit.
+func TestCancelledHandOverIsALoss(t *testing.T) {
+	test(t, func(s *stage) {
+		held := s.hold("job", time.Minute)
+		s.is(held.Fence(background, s.begin()), nil)
+		_, err := held.HandOver(background, s.pool("statement_timeout=200"), "next")
+		s.is(err, lease.ErrLost)
+	})
+}
+
+// A disturbedConn calls a function before it passes on the answer to a hand-over.
+type disturbedConn struct {
+	net.Conn
+	disturb func() error
+}
+
+func (c disturbedConn) Read(data []byte) (int, error) {
+	size, err := c.Conn.Read(data)
+	if text := string(data[:size]); strings.Contains(text, "handed over") && !strings.Contains(text, "not handed over") {
+		if err := c.disturb(); err != nil {
+			return 0, err
+		}
+	}
+	return size, err
+}
+
+// A disturbedDialer makes a disturbedConn for lib/pq.
+type disturbedDialer func() error
+
+func (d disturbedDialer) Dial(network, address string) (net.Conn, error) {
+	return d.DialTimeout(network, address, 0)
+}
+
+func (d disturbedDialer) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
+	conn, err := net.DialTimeout(network, address, timeout)
+	return disturbedConn{conn, d}, err
+}
+
+// handOverDisturbed returns whether the lease was handed over, whether it was lost, and whether Run failed.
+func (s *stage) handOverDisturbed(name string, ttl time.Duration, disturb disturbedDialer) string {
+	config := must(pgx.ParseConfig(s.dsn))
+	config.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
+		return disturb.Dial(network, address)
+	}
+	held := s.hold(name, ttl)
+	isOver, err := held.HandOver(background, stdlib.OpenDB(*config), "next")
+	return fmt.Sprint(isOver, errors.Is(err, lease.ErrLost), held.end(nil) != nil)
+}
+
+func TestHandOverThatIsAnsweredAfterARenewalIsNoLoss(t *testing.T) {
+	test(t, func(s *stage) {
+		s.equal(s.handOverDisturbed("late", 9*time.Second, func() error {
+			s.await("SELECT count(*) > 0" + itsSessions + " AND query ~ 'lease_renew' AND state = 'idle'")
+			time.Sleep(100 * time.Millisecond) // for the library to read the answer to the renewal
+			return nil
+		}), "true false false")
+		s.equal(s.log(), "")
+	}, "pgx/v5")
+}
+
+func TestHandOverWithoutAnAnswerIsALoss(t *testing.T) {
+	test(t, func(s *stage) {
+		s.equal(s.handOverDisturbed("cut", time.Minute, func() error { return net.ErrClosed }), "false true true")
+		s.equal(s.handOverDisturbed("silent", 3*time.Second, func() error { select {} }), "false true true")
+	}, "pgx/v5")
+}
+
+// After the commit, the connection ends. New sessions are read-only, like those of a standby.
+func TestDatabaseSQLDoesNotRepeatAHandOver(t *testing.T) {
+	test(t, func(s *stage) {
+		connector := must(pq.NewConnector(s.dsn + "application_name=repeated"))
+		connector.Dialer(disturbedDialer(func() error {
+			must(admin.Exec("ALTER DATABASE " + s.database + " SET default_transaction_read_only = on"))
+			return io.EOF
+		}))
+		pool, held := sql.OpenDB(connector), s.hold("job", time.Minute)
+		s.is(pool.Ping(), nil)
+		s.exec("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'repeated'")
+		s.equal(fmt.Sprint(held.HandOver(held.ctx, pool, "")), "false <nil>")
+		_, err := held.HandOver(held.ctx, pool, "next")
+		s.is(err, lease.ErrLost)
+		s.equal(s.query("SELECT owner FROM leases"), "next")
+	}, "postgres")
+}

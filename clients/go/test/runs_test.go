@@ -1,0 +1,83 @@
+package test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"lease"
+)
+
+func (s *stage) runs() string {
+	return s.query("SELECT string_agg(concat_ws(' ', state, left(detail, 17)), ', ' ORDER BY attempt) FROM lease_runs")
+}
+
+func TestRunIsRepeatedAfterFailuresUntilItSucceeds(t *testing.T) {
+	test(t, func(s *stage) {
+		options := []lease.Option{lease.Once(oddName), lease.Attempts(4)}
+		failure := errors.New("it's \x00bad\xff" + strings.Repeat("€", 5000))
+		s.is(s.hold("job", time.Minute, options...).end(failure), failure)
+		s.runPanic("job", options...)
+		held := s.hold("job", time.Minute, options...)
+		s.equal(held.RunKey, oddName)
+		s.equal(held.RunAttempt, "3")
+		s.is(held.end(nil), nil)
+		s.is(s.run("job", options...), lease.ErrNotAcquired)
+		s.equal(s.runs(), "failed it's bad?€€€€€€€€, failed the work panicked, succeeded")
+	}, allDrivers...)
+}
+
+func TestWaiterDoesNotRepeatARunThatSucceedsMeanwhile(t *testing.T) {
+	test(t, func(s *stage) {
+		held := s.hold("job", time.Minute, lease.Once("key"))
+		waiter := start(func() error {
+			return s.run("job", lease.Once("key"), lease.Attempts(2), lease.Keep(time.Hour), forever)
+		})
+		s.awaitWaiters(1)
+		s.is(held.end(nil), nil)
+		s.is(<-waiter, lease.ErrNotAcquired)
+		s.equal(s.state("job"), "free")
+	})
+}
+
+func TestFinishCountsOnlyWithItsCommit(t *testing.T) {
+	test(t, func(s *stage) {
+		held, tx := s.hold("job", time.Minute, lease.Once("key")), s.begin()
+		s.contains(held.Release(), "before Finish")
+		s.is(held.Finish(held.ctx, tx), nil)
+		s.is(held.end(tx.Rollback()), nil)
+
+		held, tx = s.hold("job", time.Minute, lease.Once("key"), lease.Attempts(2)), s.begin()
+		s.is(held.Finish(held.ctx, tx), nil)
+		s.is(held.end(nil), nil)
+		s.is(tx.Commit(), nil)
+		s.equal(s.runs(), "lost, succeeded")
+	})
+}
+
+func TestKeyOfAPeriodFollowsZoneAndStart(t *testing.T) {
+	test(t, func(s *stage) {
+		for every, option := range map[string]lease.Option{"7 days": lease.OncePer(7 * 24 * time.Hour), "3 months": lease.OncePerMonths(3)} {
+			const period = "SELECT lease_period($1::text::interval, 'Asia/Tokyo', '3 h')"
+			before := s.query(period, every)
+			if held := s.hold(every, time.Minute, option, lease.Zone("Asia/Tokyo"), lease.Start(3*time.Hour)); held.RunKey != before {
+				s.equal(held.RunKey, s.query(period, every))
+			}
+		}
+	})
+}
+
+func TestBadOptionsOfARunFailBeforeAnyLeaseIsTaken(t *testing.T) {
+	test(t, func(s *stage) {
+		day, key := lease.OncePer(24*time.Hour), lease.Once("key")
+		for _, options := range [][]lease.Option{
+			{day}, {day, lease.Zone("Nowhere")}, {lease.OncePer(0)}, {day, key}, {lease.Attempts(2)},
+			{lease.Once("")}, {lease.Once("\x00")}, {lease.Once(strings.Repeat("x", 256))},
+			{key, lease.Attempts(0)}, {key, lease.Zone("UTC")}, {key, lease.Also("other")},
+		} {
+			s.equal(sqlstate(s.run("job", append(options, forever)...)), "22023")
+		}
+		s.equal(s.state("job"), "")
+	})
+}

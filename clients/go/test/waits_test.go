@@ -1,0 +1,117 @@
+package test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"lease"
+)
+
+func TestWaitsShareOneEntryOfPgStatStatements(t *testing.T) {
+	test(t, func(s *stage) {
+		s.exec("CREATE EXTENSION pg_stat_statements")
+		for i := range 5 {
+			held := s.hold(fmt.Sprint(i), time.Minute)
+			waiter := start(func() error { return s.run(held.Name, lease.Wait(patience)) })
+			s.awaitWaiters(1)
+			s.is(held.end(nil), nil)
+			s.is(<-waiter, nil)
+		}
+		s.equal(s.query(`SELECT array_agg(calls) FROM pg_stat_statements JOIN pg_database ON oid = dbid
+			WHERE datname = current_database() AND query ~ '^CALL'`), "{5}")
+	}, "pgx/v5", "pgx/v4", "postgres")
+}
+
+func TestWaitForTheWorksOwnLeaseIsNamedInTheLog(t *testing.T) {
+	test(t, func(s *stage) {
+		held := s.hold("job", time.Minute)
+		s.is(s.leases.Run(held.ctx, "job", time.Minute, idle, lease.Wait(time.Millisecond)), lease.ErrNotAcquired)
+		s.awaitLog(`waiting for lease "job" inside the work that holds it`)
+	}, "pgx/v5")
+}
+
+func TestWaitersExcludeEachOtherAndLeaveNoGrantWhenTheyGiveUp(t *testing.T) {
+	test(t, func(s *stage) {
+		for waits := range 3 {
+			leases := s.open("", lease.Waits(waits))
+			var inside [3]atomic.Int64
+			work := func(_ context.Context, l *lease.Lease) error {
+				for _, name := range l.Names {
+					defer inside[len(name)-1].Add(-1)
+					if inside[len(name)-1].Add(1) > 1 {
+						s.Error("two works hold", name)
+					}
+				}
+				time.Sleep(5 * time.Millisecond)
+				return nil
+			}
+			run := func(i int, limit time.Duration) <-chan error {
+				return start(func() error {
+					ctx, cancel := context.WithTimeout(background, limit)
+					defer cancel()
+					return leases.Run(ctx, strings.Repeat("x", 1+i%3), time.Hour, work, forever, lease.Also(strings.Repeat("x", 1+i%2)))
+				})
+			}
+			var patient, hasty []<-chan error
+			for i := range 12 {
+				patient, hasty = append(patient, run(i, patience)), append(hasty, run(i, time.Duration(i)*20*time.Millisecond))
+			}
+			for i := range patient {
+				s.is(<-patient[i], nil)
+				if err := <-hasty[i]; err != nil {
+					s.is(err, context.DeadlineExceeded)
+				}
+			}
+			leases.Close()
+			s.equal(s.query("SELECT count(*) FROM leases WHERE state <> 'free'"), "0")
+		}
+	})
+}
+
+// A deafConn passes on nothing after its server has vanished.
+type deafConn struct {
+	net.Conn
+	silence net.Conn // has the deadlines, but never any data
+	isDeaf  func() bool
+}
+
+func (c deafConn) Read(data []byte) (int, error) {
+	if size, err := c.Conn.Read(data); !c.isDeaf() {
+		return size, err
+	}
+	return c.silence.Read(data)
+}
+
+func (c deafConn) SetDeadline(at time.Time) error {
+	c.silence.SetDeadline(at)
+	return c.Conn.SetDeadline(at)
+}
+
+func TestWaitQueuesAgainAfterItsServerHasVanished(t *testing.T) {
+	test(t, func(s *stage) {
+		var failovers atomic.Int64
+		config := must(pgx.ParseConfig(s.dsn))
+		config.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
+			conn, err := net.Dial(network, address)
+			silence, _ := net.Pipe()
+			before := failovers.Load()
+			return deafConn{conn, silence, func() bool { return failovers.Load() > before }}, err
+		}
+		held, leases := s.hold("job", time.Hour), must(lease.OpenConnector(stdlib.GetConnector(*config), lease.Log(s.note)))
+		waiter := start(func() error { return leases.Run(background, "job", 5*time.Second, idle, forever) })
+		s.awaitWaiters(1)
+		failovers.Add(1)
+		s.exec("SELECT pg_terminate_backend(pid, 60000) FROM lease_waiters")
+		s.awaitWaiters(1)
+		s.is(held.end(nil), nil)
+		s.is(<-waiter, nil)
+	}, "pgx/v5")
+}
