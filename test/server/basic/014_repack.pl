@@ -27,7 +27,7 @@ sql(q{CREATE EXTENSION pg_repack;
 my $old_token = sql(q{SELECT lease_token('job', 'a')});
 my $old_file = sql(q{SELECT pg_relation_filenode('dist_lock')});
 my $holder = $node->background_psql('postgres');
-$holder->query_safe(q{SELECT lease_try('attached', 'h', '2 s'), lease_attach('attached', 'h')});
+$holder->query_safe(q{SELECT lease_try('attached', 'h', '9 s'), lease_attach('attached', 'h')});
 
 my $old = $node->background_psql('postgres');
 $old->query_safe(q{BEGIN; CREATE TABLE written_long_ago ()});

@@ -61,6 +61,14 @@ rounds(q{SELECT lease_purge('1 day')}, 700, $try, 'lease_try beside lease_purge'
 rounds(q{CALL lease_purge_batches('1 day')}, 200, q{SELECT lease_try_any('{daily}', '%s', '1 h') INTERSECT SELECT 'daily'}, 'lease_try_any beside lease_purge_batches');
 rounds(q{CALL lease_purge_batches('1 day')}, 200, q{CALL lease_acquire('daily', '%s', '1 h', '0')}, 'lease_acquire without a wait beside lease_purge_batches');
 
+# The wait for a purge has no wait event.
+sub until_active
+{
+	my ($session) = @_;
+	eventually($look, "SELECT state = 'active' FROM pg_stat_activity WHERE pid = $session->{pid}") or die 'the call does not run';
+	return;
+}
+
 # Other transactions.
 $look->must(q{CALL yesterday(100)});
 $purger->must(q{BEGIN; SELECT FROM dist_lock WHERE name = 'daily' FOR UPDATE});
@@ -79,12 +87,12 @@ $nodes[0]->must(q{RESET lock_timeout; SET statement_timeout = '100 ms'});
 is($nodes[0]->query(q{SELECT lease_try('n1', 'a', '1 h')}), '57014', 'statement_timeout cancels a try that waits');
 $nodes[0]->must('RESET statement_timeout');
 $nodes[0]->send(q{SELECT lease_try('n1', 'a', '1 h')});
-sleep 0.1;
+until_active($nodes[0]);
 $look->must("SELECT pg_cancel_backend($nodes[0]{pid})");
 is($nodes[0]->got, '57014', 'so does pg_cancel_backend');
 $nodes[0]->send(q{SELECT lease_try('n2', 'a', '1 h')});
 $nodes[1]->send(q{SELECT lease_try('n3', 'a', '1 h')});
-sleep 0.1;
+until_active($_) for @nodes[ 0, 1 ];
 $purger->must('ROLLBACK');
 is(join(' ', map { $_->got } @nodes[ 0, 1 ]), 't t', 'a purge that is rolled back leaves the leases to those who wait');
 

@@ -138,7 +138,7 @@ for my $how ('DISCARD ALL', 'SELECT pg_advisory_unlock_all()')
 	$session = Lease::Session->connect($node, client_connection_check_interval => '50ms');
 	attached($session, '1 h', 'busy client');
 	$session->send('SELECT pg_sleep(60)');
-	sleep 0.1;
+	eventually($look, "SELECT wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = $session->{pid}") or die 'no statement runs';
 	$session->vanish;
 	ok(until_released('busy client', 10), 'client_connection_check_interval: a client disconnects during a statement');
 }
@@ -148,7 +148,7 @@ for my $how ('DISCARD ALL', 'SELECT pg_advisory_unlock_all()')
 	my ($old, $new) = map { Lease::Session->connect($node) } 1 .. 2;
 	attached($old, '1 h', 'moved');
 	$new->must(q{SELECT lease_attach('moved', 'me')});
-	$old->quit;
+	$old->end;
 	sleep 0.2;
 	isnt(held($look, 'moved'), '', 'the end of the earlier session has no effect');
 	$new->quit;

@@ -57,7 +57,7 @@ make_databases('dropped', 'copied', 'detached', 'two_a', 'two_b');
 	sleep 2.3;
 	isnt(held($_, 'same'), '', 'each keeps its own') for @sessions;
 	$sessions[0]->quit;
-	sleep 0.1;
+	$node->poll_query_until('two_a', q{SELECT state = 'free' FROM leases WHERE name = 'same'}) or die 'not released';
 	isnt(held($sessions[1], 'same'), '', 'and releases its own');
 	# The keeper is terminated, and no other keeper starts in a database that is being dropped.
 	my $answer = $root->send('DROP DATABASE two_b WITH (FORCE)')->answer;

@@ -85,7 +85,7 @@ my ($postmaster) = slurp_file($node->data_dir . '/postmaster.pid') =~ /^(\d+)/;
 	attached($session, '8 s', 'job');
 	my $token = held($session, 'job');
 	$root->send('DROP DATABASE stays');
-	sleep 0.3;
+	eventually($session, "SELECT count(*) > 0 FROM pg_locks WHERE pid = $root->{pid} AND classid = 'pg_database'::regclass") or die 'no DROP DATABASE';
 	$session->must($terminate);
 	is($root->got, '55006', 'a database in use is not dropped');
 	sleep 4;

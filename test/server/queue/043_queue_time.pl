@@ -105,6 +105,7 @@ for my $place ('head', 'deep in the queue')
 {
 	my $waiter = Lease::Session->connect($node, lock_timeout => '50ms');
 	acquire($waiter, 'row lock', 'me');
+	$waiter->asleep;
 	sleep 0.3;
 	ok(!$waiter->done, 'without a limit, lock_timeout does not end the wait');
 	$keepers[1]->must('COMMIT');

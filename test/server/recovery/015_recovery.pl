@@ -40,6 +40,7 @@ cmp_ok(token_of($session, 'next', 'me'), '>', $highest, 'off: the next token is 
 # The setting is on.
 $node->append_conf('postgresql.conf', "lease.recovery_grace = '4 s'");
 $node->reload;
+$node->poll_query_until('postgres', q{SELECT current_setting('lease.recovery_grace', true) IS NOT NULL}) or die 'not reloaded';
 $session = Lease::Session->connect($node);
 
 # Returns whether the statement has waited for the disk.
@@ -100,7 +101,7 @@ is(() = $log =~ /leases are granted again$/mg, 1, 'and its end');
 # A trigger may write something that must be durable, also when it fires for a new row.
 $session->must(q{CREATE FUNCTION note_work() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.work VALUES (2); RETURN NULL; END';
 	CREATE TRIGGER noted AFTER INSERT OR UPDATE ON dist_lock FOR EACH ROW EXECUTE FUNCTION note_work()});
-is(waits_for_disk(q{SELECT 1/lease_try('noted', 'me', '1 s')::int}), 't', 'a first grant with a trigger waits for the disk');
+is(waits_for_disk(q{SELECT 1/lease_try('noted', 'me', '4 s')::int}), 't', 'a first grant with a trigger waits for the disk');
 is(waits_for_disk(q{SELECT 1/lease_renew('noted', 'me', '1 s')::int}), 't', 'so does a renewal');
 $session->must('DROP TRIGGER noted ON dist_lock');
 

@@ -44,9 +44,9 @@ sub takes_over
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	is($session->must(q{SELECT lease_token('lost', 'me') IS NULL, lease_try('lost', 'you', '1 s'), lease_try('held', 'me', '1 h'), lease_renew('held', 'me', '1 h')}),
 		't|f|f|t', "$test: no lease is granted, and a holder continues");
-	$session->must(q{CALL lease_acquire('lost', 'you', '1 s')});
+	my $next = $session->must(q{CALL lease_acquire('lost', 'you', '1 s')});
 	cmp_ok(time - $since, '>=', $grace, "$test: until the forgotten tenures have ended");
-	cmp_ok($session->must(q{SELECT lease_token('lost', 'you')}), '>', $lost, "$test: the next token is higher");
+	cmp_ok($next, '>', $lost, "$test: the next token is higher");
 	return;
 }
 
@@ -145,7 +145,7 @@ cmp_ok(token_of($session, 'next 2', 'me', '1 s'), '>', $lost, 'CREATE DATABASE .
 # A session that has used the objects of version 1.0 uses the registers after an update.
 $session->must(q{DROP EXTENSION lease; CREATE EXTENSION lease VERSION '1.0'});
 my $open = Lease::Session->connect($backup, database => 'made');
-$open->must(q{SELECT 1/lease_try('job', 'me', '1 s')::int});
+$open->must(q{SELECT 1/lease_try('job', 'me', '1 h')::int});
 $session->must('ALTER EXTENSION lease UPDATE');
 $open->must(q{SELECT 1/lease_renew('job', 'me', '1 s')::int});
 is($session->must('SELECT last_value FROM dist_lock_grace'), $grace * 1000000, 'an open session uses the registers after an update');

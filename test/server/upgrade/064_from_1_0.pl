@@ -118,7 +118,7 @@ goes_on($restored, 'dump and restore');
 
 # Attached after the dump, in which the row could expire before the keeper renews it.
 my $attached = connected();
-attached($attached, '3 s', 'attached');
+attached($attached, '9 s', 'attached');
 my $token = held($new, 'attached');
 $new->must('ALTER EXTENSION lease UPDATE');
 goes_on($new, 'update');

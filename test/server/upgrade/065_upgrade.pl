@@ -76,7 +76,7 @@ $look->must(q{CREATE ROLE regress_lease_job;
 my ($old, $bound, $waiter) = map { connected() } 1 .. 3;
 $old->must(q{PREPARE renew AS SELECT lease_renew('held', 'me', '1 h')});
 $old->must(q{SELECT lease_try('held', 'me', '1 h'), lease_try('cooling', 'me', '1 h'), lease_release('cooling', 'me', '1 h')});
-attached($bound, '1500 ms', 'bound');
+attached($bound, '9 s', 'bound');
 acquire($waiter, 'held', 'waiter', '1 h');
 asleep($look, $waiter);
 calls_work($old, 'current version');

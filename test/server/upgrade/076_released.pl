@@ -99,7 +99,7 @@ is($old->must(q{SELECT note, waiters, lease_try(name, 'you', '1 h') FROM leases 
 $old->end;
 is(sql('v1_1', q{SELECT reloptions FROM pg_class WHERE relname = 'leases'}), '{security_barrier=true}', 'an update keeps the options of the view');
 
-for my $use ('TABLE dist_lock_note', q{CALL lease_acquire_all('{}', 'me', '1 h')}, q{SELECT lease_release_all('nobody')},
+for my $use ('TABLE dist_lock_note', 'TABLE dist_lock_run', q{CALL lease_acquire_all('{}', 'me', '1 h')}, q{SELECT lease_release_all('nobody')},
 	q{SELECT lease_hand_over('none', 'me')}, q{SELECT lease_reopen('none')}, q{CALL lease_purge_batches('1 d')})
 {
 	is(join(',', map { (Lease::Node::answer($node, "SET ROLE $_; $use", 'v1_0'))[1] } qw(stranger app)),
