@@ -129,6 +129,11 @@ sql('owned', 'DROP EXTENSION lease; CREATE EXTENSION lease');
 sql('postgres', 'ALTER EXTENSION lease UPDATE');
 is(sql('postgres', $objects), sql('owned', $objects), 'an updated database of 1.1 has the objects of a new one');
 
+# pg_upgrade checks libraries with LOAD, which uses dynamic_library_path only for a name without a directory.
+if ($places =~ /dynamic_library_path/)
+{
+	sql($_, q{UPDATE pg_proc SET probin = 'lease' WHERE probin LIKE '%/lease'}) for @databases, qw(postgres owned late_v1_0 late_v1_1);
+}
 Lease::Node::unhurt($node);
 $node->stop;
 my $next = Lease::Server->new('upgraded');
