@@ -7,21 +7,18 @@ leasectl - run commands under leases of a PostgreSQL database, and show leases
 # SYNOPSIS
 
 *leasectl run* _NAME_ [_option_...] [*--*] _command_ [_argument_...]++
-*leasectl ls* [*--json*] [*--watch* _period_]++
-*leasectl waiters* [*--json*] [*--watch* _period_]++
+*leasectl runs*|*ls*|*waiters* [_NAME_] [*--json*] [*--watch* _duration_]++
 *leasectl watch* _NAME_ [*--json*] [*--exec* _command_]++
-*leasectl break* _NAME_++
-*leasectl reopen* _NAME_++
+*leasectl break*|*reopen* _NAME_++
 *leasectl hand-over* _NAME_ _OWNER_ [*--to* _successor_]++
 *leasectl release-all* _OWNER_++
 *leasectl doctor* [*--json*] [*--conformance* [*--seed* _number_]]++
-*leasectl help*
+*leasectl help* [_subcommand_]
 
 # DESCRIPTION
 
 A lease is a named lock in a PostgreSQL database that has the extension *lease*, or its script for hosted databases.
-An owner holds the lease for a limited time, the time
-to live (TTL). If the owner dies, the lease expires after this time.
+An owner holds the lease for a limited time, the time to live (TTL). If the owner dies, the lease expires after this time.
 
 *leasectl run* takes the lease _NAME_ and runs the command. It renews the lease while the command runs, and releases the lease at the
 end. If the lease is lost or cannot be renewed, *leasectl* ends the command *before* the lease expires. So if several machines start the
@@ -42,43 +39,54 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 	With *forever*, the wait has no limit. Behind a pooler such as pgbouncer, *leasectl* asks the server every half minute, over a second
 	connection, whether it still knows the waiting session. If not, *leasectl* waits in a new session.
 
+*--once-per* _period_, *--once* _key_
+	Does the job once in each period of the database clock, or once for a key of at most 255 bytes. See *RUNS*.
+
+*--zone* _zone_, *--start* _time_
+	A period above an hour needs a time zone, such as Europe/Berlin. Days begin at midnight, and weeks on Monday. *--start* moves the
+	beginning, for example by *03:00* or *2d3h*.
+
+*--attempts* _number_
+	Most runs for one period or key. The default is 1, because a retry can repeat effects outside the database.
+
 *--keep* _duration_
-	Shortest time between the starts of two runs. After the run, no owner gets the lease until this time has passed since the lease was
-	acquired. So a job that takes one second runs once, even if the clocks of the machines differ by several seconds. This option also
-	prevents repeated runs by a scheduler, see *RETRIES*. *leasectl reopen* ends the time early.
+	After the run, even a failed one, the lease is _cooling_: no owner gets it until this time has passed since it was acquired.
 
 *--owner* _text_
-	Name of the owner, at most 255 bytes. By default each run has its own owner, made of the host name, the process ID and a random number.
-	Runs with the same _text_ do not share the lease. While one run holds it, the others wait or exit with 75. If that run was killed, this
-	lasts until its TTL is over. A server with version 1.0 of the library does not separate such runs. A second run then joins the first one,
-	and both commands run at the same time.
+	Name of the owner, at most 255 bytes. The default has the host name, the process ID and a random number. Runs with the same _text_ do not
+	share the lease, except on a server with version 1.0 of the library. If one was killed, the others must wait for its TTL.
 
 *--also* _name_
-	Takes this lease together with _NAME_: all leases or none. Repeat the option for more leases. *leasectl* renews and releases all of them. If
-	one is lost, *leasectl* ends the command and releases the others. During the wait it holds none of them. This option cannot be used with
-	*--owner*, and needs version 1.1 of the extension.
+	Takes this lease together with _NAME_: all or none. During the wait, *leasectl* holds none. If one is lost, it ends the command and
+	releases the others. This option can be repeated, but not used with *--owner*.
 
 *--note* _text_
-	A note of at most 1000 bytes, for example the address of a leader. All roles can read the note in *leasectl ls* and *leasectl watch*, and in
-	the column _note_ of the view *leases*. The note becomes visible together with the new holder, and disappears with it. The command can
-	replace the note, see *EXAMPLES*. This option needs version 1.1 of the extension.
+	A note of at most 1000 bytes, for example the address of a leader. Other roles can read it in *ls*, *watch* and the view *leases*. It appears
+	and disappears with the holder.
 
 *-E*, *--conflict-exit-code* _number_
-	Exit status if the lease is not acquired. The default is 75. Another number distinguishes this case from a command that exits with 75
-	itself. With 0, a run that does not get the lease counts as a success.
+	Exit status in place of 75. Use 0 with a scheduler that would take 75 for a failure.
 
 *--grace* _duration_
 	Time between TERM and KILL if the lease is lost. The default is 2s, or a quarter of the TTL if that is less. This time is a part of the
 	TTL, and at most half of it.
 
 *-v*, *--verbose*
-	Reports the grant, failures, and figures about renewals. The figures are the number of renewals, their latency (median and 99th
-	percentile), and the shortest time that was left when the server answered. Without this option, *leasectl* reports the figures only if less than a
-	third of the TTL was left, or if the lease was lost.
+	Reports the grant, failures, the server's warnings at the start of a session, and why the command does not run. On a terminal, *leasectl*
+	always explains a conflict. At the end it reports the number and latency of renewals, and the shortest time that was left. These figures
+	always appear after a loss, or if less than a third of the TTL was left.
 
-	If the lease is not acquired, this option reports who holds the lease, or until when it is cooling after a run with *--keep*. On a
-	terminal, *leasectl* always reports that. This option also shows the warnings that the server sends at the start of a session, such as
-	a collation version mismatch.
+# RUNS
+
+With *--once-per* or *--once*, the database records each attempt. The key of a period is fixed before the wait, and older periods are not
+caught up. The command gets *LEASE_RUN_KEY* and *LEASE_RUN_ATTEMPT*.
+
+- Exit status 0 is a success. Later starts for the key print nothing and exit with 0.
+- Another status is a failure. So is TERM or INT to *leasectl*, as at a reboot, even if the command then exits with 0.
+- After a failure or a lost lease, a waiting machine or the next start tries again, if attempts are left.
+- A program that is missing uses no attempt.
+- The command may call *lease_run_finish()* itself, in the transaction of its writes. That record stays.
+- During an outage, *leasectl* tries to record a success until the lease expires, and then exits with 76.
 
 # CONNECTION OPTIONS
 
@@ -95,11 +103,10 @@ including several hosts and *target_session_attrs*.
 	Never asks for a password; asks for a password before connecting. In the background, *leasectl* asks after *fg*. A signal or the end of
 	*--wait* ends the question.
 
-## Servers without the extension
+## Versions
 
-Some hosted servers cannot load the extension, but a script can create its functions there. *leasectl* uses these functions if
-*search_path* contains their schema. The extension has precedence. A command that needs a missing function names this function and exits
-with 69.
+*leasectl* finds the extension, or else the hosted script, in any schema. Runs need version 1.2. *--also*, *--note*, *reopen*, *hand-over* and
+*release-all* need 1.1. A command names a missing function, and exits with 69.
 
 ## Outages
 
@@ -116,8 +123,8 @@ both off: *PGOPTIONS="-c statement_timeout=0 -c idle_session_timeout=0"*.
 
 # DURATIONS
 
-A duration is a number with a unit: *us*, *ms*, *s*, *min* (or *m*), *h*, *d* or *w*. Several durations are added, as in *1h30min*. A number
-without a unit counts seconds.
+A duration is a number with a unit: *us*, *ms*, *s* (the default), *min*, *h*, *d* or *w*. *1h30m*, *"5 mins"*, *PT30S* and *00:00:30* work, too.
+A period may also have *months* or *years*. *1M* is ambiguous, and refused.
 
 # SIGNALS AND TERMINAL
 
@@ -168,29 +175,21 @@ zombies in the group, the release takes longer, by the time of *--grace* and one
 
 # ROLLING DEPLOYMENTS
 
-Start the new node with *leasectl run --wait forever* before you stop the old one. It waits in the queue. When the old *leasectl* gets TERM, it
-ends its command and releases the lease, and the first node in the queue gets the lease at once. This is the new node only if no other
-node has waited longer. The work pauses only while the old command ends.
-Do not use *--keep* here, because it delays the next owner.
-
-# RETRIES
-
-A run that does not get the lease exits with 75. systemd (*Restart=on-failure*), Kubernetes Jobs and many CI services treat this status as a
-failure and start the run again. If the first machine has finished by then, the job runs a second time. Two options prevent this:
-
-- *--conflict-exit-code 0* reports success if another machine runs the job. If that machine fails, no machine repeats the job.
-- *--keep* with a time longer than all retries together refuses the retries, even after a job that failed.
+Start the new node with *--wait forever*, without *--keep*. Then send TERM to the old *leasectl*. When its command has ended, the node that has
+waited longest gets the lease at once.
 
 # OTHER COMMANDS
 
 *ls*
-	Lists the leases: state, owner, token, role, remaining time, number of waiting sessions, grants, takeovers of an expired lease, the
-	shortest time that was left at a renewal, and the time since the lease was last acquired. If no owner holds a lease, the table shows the
-	last owner. If a lease has a note, the last column shows the notes. *--json* prints all columns of the view *leases*, with times in ISO 8601 and intervals in seconds. *--watch* repeats the
-	list.
+	Lists the leases, or only _NAME_. A lease without a holder shows its last owner. TAKEOVERS counts grants after an expiry, MIN MARGIN is the
+	shortest time left at a renewal, and AGE the time since the last grant. *--json* prints all columns of the view *leases*, with times in
+	ISO 8601 and intervals in seconds. *--watch* repeats the list.
+
+*runs*
+	Lists the newest 100 runs: running, succeeded, failed, or lost with their lease. *--limit* sets another number, and 0 lists all.
 
 *waiters*
-	Lists the sessions that wait for a lease, in their order, and those that use one at this moment. The options are those of *ls*.
+	Lists the sessions that wait for a lease, in their order, and those that use one at this moment.
 
 *watch*
 	Prints a line for the current holder, and one for each change. *--exec* runs a shell command each time, with *LEASE_NAME*, *LEASE_STATE*
@@ -198,58 +197,52 @@ failure and start the run again. If the first machine has finished by then, the 
 	are reported as one. If a holder replaces its note, *watch* reports this within half a minute.
 
 *break*
-	Ends the tenure of any owner, or the time of *--keep*. It does *not* stop the job of the owner, so stop the job first. It waits for
+	Takes the lease from any holder, or ends the time of *--keep*. It does *not* stop the job, so stop the job first. It waits for
 	transactions that have passed *lease_fence()*.
 
 *reopen*
-	Ends the time of *--keep*, so that the next run gets the lease. It never ends a tenure. It needs the privileges of the role that held the
-	lease last, and version 1.1 of the extension. If the database has version 1.0, run *ALTER EXTENSION lease UPDATE*.
+	Ends the time of *--keep*, but takes no lease from a holder. It needs the privileges of the role that held the lease last.
 
 *hand-over*
 	Gives the lease of _OWNER_ to the first session that waits for it. _OWNER_ keeps the lease if no session waits, or if this one
 	cannot accept it. For example, it may wait for several leases.
 
 	With *--to*, the owner _successor_ gets the lease. Unless it already waits with the same role, it has to ask for the lease with *lease_try()*.
-	A *leasectl run* that starts later never joins that tenure, so the lease would be blocked for its TTL.
+	A *leasectl run* that starts later does not accept it, so the lease would be blocked for its TTL.
 
-	The work of _OWNER_ must have stopped. The command of a run can call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and
-	exit if that succeeds. The run then exits with 76. With *--also* or *--keep*, just end the command: a hand-over passes only one
-	lease, and ignores *--keep*.
+	The work of _OWNER_ must have stopped, and may continue only after status 1. *A hand-over without an answer is a loss.*
+
+	The command of a run can call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if that succeeds. Without an answer,
+	the call tells the process *LEASECTL_PID* to end the command. In both cases the run exits with 76. With *--also* or *--keep*, just end the
+	command: a hand-over passes only one lease, and ignores *--keep*.
 
 *release-all*
 	Releases all leases of _OWNER_, for example after its machine has died, and prints their names. It does *not* stop the work of this owner.
-	Like *hand-over*, it needs the privileges of the role that holds the lease, and version 1.1 of the extension.
+	Like *hand-over*, it needs the privileges of the role that holds the lease.
 
 *doctor*
-	Checks the server and the leases:
+	Checks these points. *settings*, *waiters* and *rights* appear only with a warning.
 
+	- *settings*: the settings of *lease* are valid. With a preloaded library, this check needs a superuser.
 	- *durability*: *fsync* and *full_page_writes* are on.
-	- *replication*: if the server has standbys, one of them is synchronous, or *lease.recovery_grace* is set.
-	- *extension*: the extension is installed, and not older than its files.
-	- *recovery*: the server grants leases. After a crash or failover, it may first wait for the time of *lease.recovery_grace*.
+	- *replication*: if the server has standbys, one is synchronous, or a recovery period follows a failover.
+	- *extension*: it is installed, and not older than its files. The line shows the settings in force.
+	- *recovery*: the server grants leases, and is in no recovery period.
+	- *waiters*: with the hosted script, the server notices a waiting client that has gone.
+	- *rights*: no role of a web API has access, no object opens what an administrator has closed, and alternating logins act as one role.
 	- *margins*: at least a third of the TTL was left at each renewal.
-	- *fences*: no transaction has fenced or locked a lease for more than a minute. This includes prepared transactions.
+	- *fences*: no transaction, prepared or not, has fenced or locked a lease for more than a minute.
 	- *expired*: no lease expired more than a minute ago without a new holder.
+	- *runs*: the last run of each job has neither failed nor been lost.
 
-	The warnings of *margins* and *expired* end 7 days after the last renewal or the expiry. They name a command that clears them at once.
+	The warnings of *margins*, *expired* and *runs* end after 7 days.
 
 *doctor --conformance*
-	Tries out what the server promises, with eight sessions at the same time. Run it before you rely on a hosted service or on another engine that
-	speaks the protocol of PostgreSQL. It takes some seconds, and prints *ok* or *broken* for each promise:
+	Tries out what the server promises about holders, tokens, expiry, fences, rollbacks and its clock. Run it before you rely on a hosted service
+	or another engine. It takes some seconds, and prints each promise with *ok*, *broken*, or *skipped* if the version lacks it.
 
-	- *one-holder*: at most one owner holds a lease, however many try at the same time.
-	- *tokens*: each new holder gets a larger token.
-	- *failed-try*: a failed try waits for no transaction.
-	- *expiry*: an expired lease is available, and its old holder cannot renew it.
-	- *fence*: no other owner gets a fenced lease before the transaction ends, even if the lease expires.
-	- *release*: a release or break waits for fenced transactions.
-	- *rollback*: a rollback undoes a grant.
-	- *all-or-none*: several leases are taken together or not at all. Version 1.0 of the extension does not offer that, so the result is *skipped*.
-	- *clock*: the clock of the server does not jump, also between the machines of a cluster.
-
-	It uses leases with new names, and deletes their rows at the end. A role that may not delete from _dist_lock_ leaves these rows behind as free
-	leases, which *lease_purge()* deletes. Connect to the server itself, or through a pooler with at least nine server connections. *--seed*
-	repeats the order of the calls.
+	It uses leases with new names, and deletes their rows at the end. A role that may not delete from _dist_lock_ leaves them to
+	*lease_purge()*. A pooler needs nine server connections. *--seed* repeats the order of the calls.
 
 # EXIT STATUS
 
@@ -257,16 +250,14 @@ failure and start the run again. If the first machine has finished by then, the 
 that a shell ends its script, too. The shell shows this as 130. *leasectl* has these statuses of its own:
 
 *64*
-	The command line is not valid, or the server refuses a name, an owner, a TTL or the time of *--keep*, for example because of
-	*lease.max_ttl*. The command was not started.
+	The command line is not valid, or the server refuses a value, for example because of *lease.max_ttl*. The command was not started.
 
 *69*
 	There was no connection, the database does not have the functions, or the server answered with an error. This is also the status if the
 	server does not answer within 10 seconds after the wait, or within a shorter TTL.
 
 *75*
-	The lease was not acquired. Another owner holds it, it is cooling after a run with *--keep*, or the time of *--wait* was over.
-	*--conflict-exit-code* changes this status.
+	The lease was not available within the time of *--wait*, or the attempts are used up.
 
 *76*
 	The lease was lost while the command ran. *leasectl* has ended the command, unless it had just ended itself.
@@ -294,20 +285,13 @@ The other commands exit with these statuses:
 On each of five machines, in *crontab*(5):
 
 ```
-*/5 * * * * leasectl run report --keep 4min -- /usr/local/bin/report
+*/5 * * * * leasectl run report --once-per 5min -- /usr/local/bin/report
 ```
 
 Run a migration on one of several nodes that start at the same time. The other nodes wait for it:
 
 ```
-leasectl run migrate --wait 10min -- ./migrate
-```
-
-Repeat a nightly job manually before the time of *--keep* is over:
-
-```
-leasectl reopen report
-leasectl run report --keep 1h -- /usr/local/bin/report
+leasectl run migrate --once v42 --wait 10min -- ./migrate
 ```
 
 Run a leader that tells its address, and tell the other nodes about each new leader:

@@ -10,13 +10,13 @@ int main(int argc, char **argv) {
     if (argc < 4)
         return 64;
     const std::string ttl = std::string(argv[3]) + "s";
-    std::string words[] = {"run", "--ttl", ttl, "job", "true"};
+    std::string words[] = {"leasectl", "run", "--ttl", ttl, "job", "true"};
     std::vector<char *> arguments;
     for (std::string &word : words)
         arguments.push_back(word.data());
     arguments.push_back(nullptr);
-    const leasectl::RunOptions options =
-        leasectl::read_run_options(static_cast<int>(arguments.size()) - 1, arguments.data());
+    const leasectl::RunOptions options = leasectl::read_run_options(
+        leasectl::read_command_line(static_cast<int>(arguments.size()) - 1, arguments.data()));
     leasectl::Tenure tenure;
     tenure.ttl = options.ttl;
     tenure.grace = options.grace;

@@ -1,77 +1,81 @@
-# Completion of leasectl's arguments in bash.
+# Completion of leasectl's arguments in bash. It learns the commands and options from the help.
 
+_leasectl_offer() {
+    mapfile -t COMPREPLY < <(compgen "$@" -- "$cur")
+}
+
+# compgen expands its list, so names with special characters are left out.
 _leasectl_names() {
-    leasectl ls --json --no-password "$@" 2>/dev/null |
+    leasectl ls --json --no-password "${reach[@]}" 2>/dev/null |
         sed -n 's/^ {"name": "\([A-Za-z0-9_./:-]*\)",.*/\1/p'
 }
 
-_leasectl() {
-    local cur=${COMP_WORDS[COMP_CWORD]} prev=${COMP_WORDS[COMP_CWORD - 1]}
-    local command=${COMP_WORDS[1]:-} i connection="-h -p -U -d -w -W --host --port --username --dbname --no-password --password"
-    local options=() reach=() word
-    COMPREPLY=()
-    if [ "$COMP_CWORD" -eq 1 ]; then
-        mapfile -t COMPREPLY < <(compgen -W "run ls waiters watch break reopen hand-over release-all doctor --help --version" -- "$cur")
-        return
-    fi
-    case $command in
-        run) options=(--ttl --wait --keep --owner --note --also --grace -E --conflict-exit-code -v --verbose --) ;;
-        ls | waiters) options=(--json --watch) ;;
-        watch) options=(--json --exec) ;;
-        doctor) options=(--json --conformance --seed) ;;
-        hand-over) options=(--to) ;;
-        break | reopen | release-all) ;;
-        *) return ;;
+# Fills `takes` with the value of each option, and `operands` with the first line of the usage.
+_leasectl_read_help() {
+    local line option='^  ((-.), )?(--[a-z-]+)( ([A-Z]+))?'
+    takes=([--help]='') operands=()
+    while IFS= read -r line; do
+        if [[ $line =~ $option ]]; then
+            takes[${BASH_REMATCH[3]}]=${BASH_REMATCH[5]}
+            takes[${BASH_REMATCH[2]:-${BASH_REMATCH[3]}}]=${BASH_REMATCH[5]}
+        elif [[ $line == "  leasectl $command "* && ${#operands[@]} -eq 0 ]]; then
+            line=${line#"  leasectl $command "}
+            read -ra operands <<<"${line/ \[OPTION\]... \[--\]/}"
+        fi
+    done < <(leasectl ${command:+"$command"} --help 2>/dev/null)
+}
+
+_leasectl_value() {
+    case $1 in
+        NAME | '[NAME]') _leasectl_offer -W "$(_leasectl_names)" ;;
+        DURATION) _leasectl_offer -W '1s 10s 30s 1min 5min 1h' ;;
+        PERIOD) _leasectl_offer -W '5min 1h 1d 1week 1month' ;;
+        HOST) _leasectl_offer -A hostname ;;
+        COMMAND) _leasectl_offer -c ;;
     esac
-    # After NAME and the options of run, completes the command and its arguments.
-    local names=0
-    for ((i = 2; i < COMP_CWORD; i++)); do
+}
+
+# Completes the command of run, which begins at this word.
+_leasectl_command() {
+    if declare -F _command_offset >/dev/null; then
+        _command_offset "$1"
+    else
+        _leasectl_offer -c -f
+    fi
+}
+
+_leasectl() {
+    local cur=${COMP_WORDS[COMP_CWORD]#=} command='' given=0 operands=() reach=() word i
+    local -A takes
+    COMPREPLY=()
+    _leasectl_read_help
+    for ((i = 1; i < COMP_CWORD; i++)); do
         word=${COMP_WORDS[i]}
-        case $word in
-            --) names=2 ;;
-            -h | -p | -U | -d | --host | --port | --username | --dbname)
-                reach+=("$word" "${COMP_WORDS[++i]:-}")
-                ;;
-            --ttl | --wait | --keep | --owner | --note | --also | --grace | -E | --conflict-exit-code | --exec) ((i++)) || true ;;
-            --watch | --seed | --to) ((i++)) || true ;;
-            -*) ;;
-            *) ((names++)) || true ;;
-        esac
-        if [ "$command" = run ] && [ "$names" -ge 2 ]; then
-            [ "$word" != -- ] || ((i++)) || true
-            if declare -F _command_offset >/dev/null; then
-                _command_offset "$i"
-            else
-                mapfile -t COMPREPLY < <(compgen -c -f -- "$cur")
+        if [[ $word == -?* && $word != -- ]]; then
+            [ -n "${takes[$word]:-}" ] || continue
+            [ "${COMP_WORDS[++i]}" != = ] || ((i++)) # bash splits --ttl=1s
+            if [ "$i" -ge "$COMP_CWORD" ]; then
+                _leasectl_value "${takes[$word]}"
+                return
             fi
+            case ${takes[$word]} in HOST | PORT | USER | DATABASE) reach+=("$word" "${COMP_WORDS[i]}") ;; esac
+        elif [ -z "$command" ]; then
+            command=$word
+            _leasectl_read_help
+        elif [ "${operands[given]:-}" = COMMAND ]; then
+            [ "$word" != -- ] || ((i++))
+            _leasectl_command "$i"
             return
+        elif [ "$word" != -- ]; then
+            ((++given))
         fi
     done
-    case $prev in
-        --ttl | --wait | --keep | --grace | --watch)
-            mapfile -t COMPREPLY < <(compgen -W "1s 10s 30s 1min 5min 1h" -- "$cur")
-            return
-            ;;
-        --also)
-            mapfile -t COMPREPLY < <(compgen -W "$(_leasectl_names "${reach[@]}")" -- "$cur")
-            return
-            ;;
-        --owner | --to | --note | --seed | -E | --conflict-exit-code | -p | --port | -U | --username | -d | --dbname) return ;;
-        -h | --host)
-            mapfile -t COMPREPLY < <(compgen -A hostname -- "$cur")
-            return
-            ;;
-        --exec)
-            mapfile -t COMPREPLY < <(compgen -c -- "$cur")
-            return
-            ;;
-    esac
-    if [[ $cur == -* ]]; then
-        mapfile -t COMPREPLY < <(compgen -W "${options[*]} $connection" -- "$cur")
-    elif [ "$names" -eq 0 ] && [[ $command == @(run|watch|break|reopen|hand-over) ]]; then
-        mapfile -t COMPREPLY < <(compgen -W "$(_leasectl_names "${reach[@]}")" -- "$cur")
-    elif [ "$command" = run ]; then
-        mapfile -t COMPREPLY < <(compgen -c -- "$cur")
+    if [[ -z $command || $command == help ]]; then
+        _leasectl_offer -W "$(leasectl --help | sed -n 's/^  leasectl \([a-z][a-z-]*\) .*/\1/p') --help --version"
+    elif [[ $cur == -* ]]; then
+        _leasectl_offer -W "${!takes[*]}"
+    else
+        _leasectl_value "${operands[given]:-}"
     fi
 }
 

@@ -30,6 +30,7 @@ SOURCES := $(wildcard $(TOP)/src/leasectl/*.cpp $(TOP)/src/leasectl/*/*.cpp)
 OBJECTS := $(SOURCES:$(TOP)/src/leasectl/%.cpp=$(OUT)/%.o)
 FILES := $(OUT)/leasectl $(if $(SCDOC),$(OUT)/leasectl.1)
 
+.SUFFIXES:
 .PHONY: leasectl install-leasectl uninstall-leasectl FORCE
 leasectl: $(FILES)
 	@:
@@ -38,8 +39,10 @@ $(OUT)/leasectl: $(OBJECTS)
 	$(CXX) $(FLAGS) -o $@ $^ $(if $(COVERAGE),$(TOP)/test/coverage/flush.cpp) $(LDFLAGS) -L$(libdir) -lpq
 $(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
 	@mkdir -p $(@D)
-	$(CXX) $(FLAGS) $(DEFINES) -MMD -MP -c -o $@ $<
+	$(CXX) $(FLAGS) $(DEFINES) -MMD -MP -MT '$$(OUT)/$*.o' -c -o $@ $<
+# These lists stay usable if ccache rewrites their paths, or if the tree has moved.
 -include $(OBJECTS:.o=.d)
+%.cpp: ;
 
 # No name may be divided at the end of a line, because users copy names. scdoc switches hyphenation off too
 # early: .TH switches it on again. A line may also end after "-", but not after "\-".

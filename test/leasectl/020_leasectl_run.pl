@@ -10,11 +10,11 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time sleep);
 
-# The schema of the extension is not in search_path and has an unusual name. That of the hosted script must be in it.
+# The schema of the extension is not in search_path and has an unusual name.
 my $node = Lease::Node::make('run');
 my $schema = q{"Odd 'n' ""schema"};
 $node->safe_psql('postgres', $ENV{HOSTED}
-	? qq{ALTER SCHEMA public RENAME TO $schema; CREATE SCHEMA public; ALTER DATABASE postgres SET search_path = public, $schema}
+	? qq{ALTER SCHEMA public RENAME TO $schema; CREATE SCHEMA public}
 	: qq{DROP EXTENSION lease; CREATE SCHEMA $schema; CREATE EXTENSION lease SCHEMA $schema});
 my $dir = $node->basedir;
 
@@ -76,7 +76,7 @@ for my $args (
 	[ 'run', '--ttl', 'soon', 'x', 'true' ], [ 'run', '--ttl', '-1s', 'x', 'true' ],
 	[ 'run', '--ttl', '10ms', 'x', 'true' ], [ 'run', '--ttl', '5s', '--grace', '3s', 'x', 'true' ],
 	[ 'run', '--wait', '1 month', 'x', 'true' ], [ 'run', 'x' x 256, 'true' ], [ 'run', '', 'true' ],
-	[ 'run', '--owner', '', 'x', 'true' ], [ 'ls', 'x' ], [ 'break' ], [ 'watch' ])
+	[ 'run', '--owner', '', 'x', 'true' ], [ 'ls', 'x', 'y' ], [ 'break' ], [ 'watch' ])
 {
 	($status, $out, $err) = leasectl(@$args);
 	is($status, 64, 'status 64: leasectl ' . substr "@$args", 0, 40);
@@ -93,7 +93,7 @@ is($status, 69, 'no extension: status 69');
 like($err, qr/extension lease is not installed in database "template1"/, 'which says so');
 my (undef, $help) = leasectl('--help');
 like($help, qr/^Usage:\n.*^Options of run:\n/ms, '--help');
-is_deeply([ leasectl(@$_) ], [ 0, $help, '' ], "leasectl @$_ prints the same") for ['help'], [ 'help', 'run' ], [ 'run', '--help' ];
+is_deeply([ leasectl(@$_) ], [ 0, $help, '' ], "leasectl @$_ prints the same") for ['help'], ['-?'];
 like((leasectl())[2], qr/^Usage:\n  leasectl run .*^leasectl: try "leasectl --help"\n\z/ms, 'leasectl without arguments prints the usage');
 like((leasectl('--version'))[1], qr/^leasectl \d+\.\d+\n/, '--version');
 SKIP:
@@ -130,9 +130,9 @@ cmp_ok($waiting->{took}, '>=', 0.6, 'after the wait');
 for my $wait ('1min', 'forever')
 {
 	sql(q{SELECT lease_try('held', 'other', '1 hour')});
-	$waiting = Lease::Ctl::start($node, 'run', '--wait', $wait, '--ttl', '1s', 'held', 'sh', '-c', 'echo $LEASE_TOKEN');
+	$waiting = Lease::Ctl::start($node, 'run', '--wait', $wait, '--ttl', '3s', 'held', 'sh', '-c', 'echo $LEASE_TOKEN');
 	$node->poll_query_until('postgres', "SELECT kind = 'acquire' FROM $schema.lease_waiters");
-	sleep 1.2;    # more than the TTL, which counts from the grant
+	sleep 3.2;    # more than the TTL, which counts from the grant
 	sql(q{SELECT lease_release('held', 'other')});
 	is($waiting->status, 0, "--wait $wait: gets the lease after its release");
 	like($waiting->out, qr/^\d+\n\z/, 'and runs the command with the token');
@@ -162,21 +162,25 @@ sql(q{SELECT lease_release('held', 'other')});
 is($waiting->status, 0, 'and gets the lease');
 
 # Renewals
-($status, $out, $err) = leasectl('run', 'long', '-v', '--ttl', '2s', 'sleep', '2.5');
+($status, $out, $err) = leasectl('run', 'long', '-v', '--ttl', '4s', 'sleep', '4.5');
 is($status, 0, 'a command may take longer than the TTL');
 like($err, qr/^leasectl: acquired "long" as ".*", token \d+$/m, '--verbose: the grant');
-like($err, qr/^leasectl: \d renewals, p50 [\d.]+ m?s, p99 [\d.]+ m?s, at least [\d.]+ m?s of 2 s were left$/m,
+like($err, qr/^leasectl: \d renewals, p50 [\d.]+ m?s, p99 [\d.]+ m?s, at least [\d.]+ m?s of 4 s were left$/m,
 	'--verbose: the figures at the end');
 is(sql(q{SELECT grants FROM leases WHERE name = 'long'}), 1, 'all of it in one tenure');
 # A renewal waits for a locked row, so that little of the TTL is left.
 my $blocker = $node->background_psql('postgres');
-my $slow = Lease::Ctl::start($node, 'run', 'slow', '--ttl', '6s', 'sleep', '3.5');
+my $slow = Lease::Ctl::start($node, 'run', 'slow', '--ttl', '6s', Lease::Ctl::until_file("$dir/slow"));
 $node->poll_query_until('postgres', "SELECT state = 'held' FROM $schema.leases WHERE name = 'slow'");
 $blocker->query_safe("BEGIN; UPDATE $schema.dist_lock SET last_end = 'x' WHERE name = 'slow'");
 $node->poll_query_until('postgres', q{SELECT count(*) > 0 FROM pg_stat_activity WHERE query ~ 'lease_renew' AND wait_event_type = 'Lock'});
 sleep 0.7;
 $blocker->query_safe('COMMIT');
 $blocker->quit;
+# leasectl has read the slow answer when it sends the next renewal.
+my $unblocked = sql('SELECT clock_timestamp()');
+$node->poll_query_until('postgres', "SELECT renewed_at > timestamptz '$unblocked' + '1 s' FROM $schema.leases WHERE name = 'slow'");
+append_to_file("$dir/slow", '');
 is($slow->status, 0, 'a renewal of 0.7 s');
 like($slow->err, qr/warning: the TTL of 6 s is less than ten times the latency of renewals \(p99 [\d.]+ m?s\)/,
 	'a warning reports that the TTL is too short');
@@ -196,7 +200,7 @@ sub mute
 	open STDERR, '>&', $writer or die $!;
 	exec 'leasectl', 'run', 'unheard', @args or POSIX::_exit(99);
 }
-is(mute('-v', '--ttl', '1s', 'sh', '-c', 'sleep 1.2; exit 7')->status(10), 7,
+is(mute('-v', '--ttl', '3s', 'sh', '-c', 'sleep 3.2; exit 7')->status(10), 7,
 	'a full pipe for its messages does not delay it');
 sysread $reader, my $page, 4096;
 is(mute('x' x 5000)->status(10), 126, 'nor does a pipe with less room than a message needs');
@@ -212,7 +216,7 @@ cmp_ok($unreleased->{took}, '<', 4, 'at once');
 sql(q{GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA } . $schema . q{ TO PUBLIC});
 
 # The lease is broken or lost while the command runs.
-my $victim = Lease::Ctl::start($node, 'run', 'broken', '--ttl', '1500ms', Lease::Ctl::ticker("$dir/broken"));
+my $victim = Lease::Ctl::start($node, 'run', 'broken', '--ttl', '6s', Lease::Ctl::ticker("$dir/broken"));
 Lease::Ctl::ticks("$dir/broken");
 sql(q{SELECT lease_break('broken'), lease_try('broken', 'other', '1 hour')});
 is($victim->status, 76, 'a broken lease: the command is ended, status 76');
@@ -256,7 +260,7 @@ is($stopped->status, 143, 'TERM ends the command');
 
 # Processes that the command leaves in its group end with the run.
 my $left = Lease::Ctl::start($node, 'run', 'left', '--grace', '200ms', 'sh', '-c',
-	'"$@" & while ! [ -s "$5.child" ]; do sleep 0.01; done; exit 3', 'sh',
+	'"$@" & until [ "$(grep -shm 3 . "$5" "$5.child" | wc -l)" = 6 ]; do sleep 0.01; done; exit 3', 'sh',
 	Lease::Ctl::ticker("$dir/left", 'fork', 'deaf'));
 is($left->status, 3, 'a command that leaves deaf children behind: its status');
 cmp_ok(Lease::Ctl::last_tick("$dir/left$_"), '<', time, "no child lives on: left$_") for '', '.child';

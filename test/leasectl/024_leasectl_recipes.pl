@@ -1,5 +1,5 @@
-# leasectl on a terminal, its completion in bash, and the recipes for cron and systemd. The test takes these
-# from README.md and doc/recipes.md and runs them.
+# leasectl on a terminal, its completion in bash, and the recipes for cron and systemd. These are the files of
+# examples/nightly.
 use strict;
 use warnings;
 use FindBin;
@@ -7,7 +7,6 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
 use Lease::Node;
-use Lease::Pages;
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time sleep);
@@ -51,41 +50,41 @@ sub five
 	return join ' ', sort { $a <=> $b } map { waitpid $_, 0; $? >> 8 } @pids;
 }
 
-# cron: each crontab of README.md and doc/recipes.md.
-for my $page (qw(README.md doc/recipes.md))
+sub example { return slurp_file("$FindBin::Bin/../../examples/nightly/$_[0]") }
+sub forget { unlink "$dir/reports"; return sql('SELECT lease_run_forget(name, key) FROM lease_runs') }
+
+# No period of the examples may end during the test.
+$node->poll_query_until('postgres', q{SELECT bool_and(lease_period('1 day', 'Europe/Berlin', s) = lease_period('1 day', 'Europe/Berlin', s, now() + '1 min'))
+	FROM unnest('{0, 3 h}'::interval[]) AS s});
+
+# cron.
+for my $crontab (qw(nightly-report.cron catch-up.cron))
 {
-	for my $crontab (map { $_->[1] =~ /^```cron\n(.*?)^```$/msg } sections($page))
+	my (%env, @jobs);
+	for my $line (split /\n/, example($crontab))
 	{
-		my (%env, @jobs);
-		for my $line (split /\n/, $crontab)
-		{
-			if ($line =~ /^#/) { next }
-			elsif ($line =~ /^(\w+)=(.*)$/) { $env{$1} = $2 }
-			elsif ($line =~ /^(?:\S+\s+){5}\w+\s+(.*)$/) { push @jobs, $1 }
-			else { fail("a line that cron would not understand: $line") }
-		}
-		is(scalar @jobs, 1, "cron: one job in $page");
-		like($env{PGHOST}, qr/\w/, 'cron: with the address of the database');
-		$jobs[0] =~ s{/usr/local/bin/}{$dir/bin/}g;
-		unlink "$dir/reports";
-		is(five($jobs[0], PATH => "$dir/bin:$env{PATH}"), '0 75 75 75 75', 'cron: of five machines one runs it');
-		is(scalar reports(), 1, 'cron: once');
-		is(slurp_file("$dir/mail"), '', 'cron: no mail is sent');
-		is(five($jobs[0], PATH => "$dir/bin:$env{PATH}"), '75 75 75 75 75', 'cron: late machines do not run the job again');
-		is(sql(q{SELECT name, state FROM leases}), 'nightly-report|cooling', 'cron: the lease is cooling');
-		sql(q{SELECT lease_break('nightly-report')});
+		if ($line =~ /^#/) { next }
+		elsif ($line =~ /^(\w+)=(.*)$/) { $env{$1} = $2 }
+		elsif ($line =~ /^(?:\S+\s+){5}\w+\s+(.*)$/) { push @jobs, $1 }
+		else { fail("a line that cron would not understand: $line") }
 	}
+	is(scalar @jobs, 1, "cron: one job in $crontab");
+	like($env{PGHOST}, qr/\w/, 'cron: with the address of the database');
+	$jobs[0] =~ s{/usr/local/bin/}{$dir/bin/}g;
+	is(five($jobs[0], PATH => "$dir/bin:$env{PATH}"), '0 0 0 0 0', 'cron: five machines end without an error');
+	is(scalar reports(), 1, 'cron: of five machines one runs it');
+	is(five($jobs[0], PATH => "$dir/bin:$env{PATH}") . ' ' . reports(), '0 0 0 0 0 1', 'cron: late machines do not run the job again');
+	is(slurp_file("$dir/mail"), '', 'cron: no mail is sent');
+	is(sql(q{SELECT name, state FROM lease_runs}), 'nightly-report|succeeded', 'cron: the run is on record');
+	forget();
 }
 
 # Manually.
-my ($line) = examples('README.md', 'leasectl', 'sh');
-$line =~ s{/usr/local/bin/}{$dir/bin/};
-unlink "$dir/reports";
-is(system($line), 0, 'manually: the command runs');
+is(system('sh', '-c', example('by-hand.sh') =~ s{/usr/local/bin/}{$dir/bin/}r), 0, 'manually: the command runs');
 is(scalar reports(), 1, 'manually: once');
 
 # systemd.
-my %unit = map { /^# \/etc\/systemd\/system\/(\S+)/ ? ($1 => $_) : () } examples('doc/recipes.md', 'systemd timer', 'ini');
+my %unit = map { /^# \/etc\/systemd\/system\/(\S+)/ ? ($1 => $_) : () } map { example("nightly-report.$_") } qw(service timer);
 is_deeply([ sort keys %unit ], [ 'nightly-report.service', 'nightly-report.timer' ], 'systemd: two units');
 s{/usr/local/bin/}{$dir/bin/}g, s{^User=.*\n}{}m for values %unit;
 append_to_file("$dir/$_", $unit{$_}) for keys %unit;
@@ -100,8 +99,8 @@ SKIP:
 	}
 }
 my ($exec) = $unit{'nightly-report.service'} =~ /^ExecStart=(.*)$/m;
-unlink "$dir/reports";
-is(five($exec), '0 75 75 75 75', 'systemd: of five machines one runs it');
+forget();
+is(five($exec), '0 0 0 0 0', 'systemd: five machines end without an error');
 is(scalar reports(), 1, 'systemd: once');
 like($unit{'nightly-report.service'}, qr/^SuccessExitStatus=75$/m, 'systemd: the status of the other machines counts as success');
 
@@ -116,14 +115,16 @@ sub complete
 			'bash', $file, $n, @words ], '>', \$out) or die;
 	return join ' ', split /\n/, $out;
 }
-is(complete('leasectl', ''), 'run ls waiters watch break reopen hand-over release-all doctor --help --version', 'completion: commands');
+is(complete('leasectl', ''), 'run runs ls waiters watch break reopen hand-over release-all doctor --help --version', 'completion: commands');
 is(complete('leasectl', 'wa'), 'waiters watch', 'completion: of a part');
 is(complete('leasectl', 'break', ''), 'nightly-report', 'completion: names of leases');
 is(complete('leasectl', 'run', 'x', '--also', 'n'), 'nightly-report', 'completion: names of other leases');
 is(complete('leasectl', 'run', '--k'), '--keep', 'completion: options');
 like(complete('leasectl', 'run', '--ttl', '1min', 'x', 'slee'), qr/\bsleep\b/, 'completion: the command');
+is(complete('leasectl', '-d', 'postgres', 'runs', ''), 'nightly-report', 'completion: options may precede the subcommand');
+is(complete('leasectl', 'run', 'x', '--once-per', '=', '1w'), '1week', 'completion: a value may follow "="');
 my (%shown) = map { $_ => 1 } qx(leasectl --help) =~ /(--[a-z][a-z-]*)/g;
-my $completion = slurp_file("$FindBin::Bin/../../src/leasectl/completion.bash");
+my $completion = join ' ', complete('leasectl', ''), map { complete('leasectl', $_, '--') } grep { !/^-/ } split ' ', complete('leasectl', '');
 my $manual = slurp_file("$FindBin::Bin/../../doc/leasectl.1.scd");
 is_deeply([ grep { $completion !~ /\Q$_\E\b/ } keys %shown ], [], 'completion: has every option of --help');
 is_deeply([ grep { !/--(?:help|version)/ && $manual !~ /\Q$_\E\b/ } keys %shown ], [], 'the manual: has every option of --help');
@@ -157,18 +158,27 @@ SKIP:
 	};
 	my $type = sub { syswrite $pty, $_[0] };
 
+	# Waits until this program has the terminal, and is not stopped.
+	my $in_front = sub {
+		my ($name) = @_;
+		Lease::Ctl::wait_for(sub {
+			my $group = (split ' ', slurp_file("/proc/$pid/stat"))[7];
+			open my $stat, '<', "/proc/$group/stat" or return 0;
+			return (<$stat> // '') =~ /\($name\) S/;
+		}) or die "$name does not get the terminal";
+	};
+
 	$open->('bash', '--norc', '--noprofile', '-i');
 	$sees->(qr/ready> /, 'a shell');
 	$type->("leasectl run tty --ttl 20s cat\n");
-	Lease::Ctl::wait_for(sub { sql(q{SELECT count(*) FROM leases WHERE name = 'tty' AND state = 'held'}) });
-	sleep 0.3;
+	$in_front->('cat');
 	$type->("hello\n");
 	$sees->(qr/hello\r\nhello\r\n/, 'the command reads from it');
 	$type->("\cZ");
 	$sees->(qr/Stopped.*ready> /s, '^Z stops command and leasectl, and the shell is back');
 	$type->("fg\n");
 	$sees->(qr/leasectl run tty/, 'fg');
-	sleep 0.3;
+	$in_front->('cat');
 	$type->("again\n");
 	$sees->(qr/again\r\nagain\r\n/, 'the command reads from it again');
 	$type->("\cC");
@@ -200,7 +210,7 @@ SKIP:
 	$type->("k\n");
 	$sees->(qr/key k\r\n.*ready> /s, 'whose other end may read from the terminal');
 	$type->("cat | leasectl run tty --ttl 20s tr a-z A-Z\n");
-	sleep 0.3;
+	$in_front->('cat');
 	$type->("piped\n\cD");
 	$sees->(qr/PIPED\r\n.*ready> /s, 'or this one');
 	$type->("leasectl run tty -W true\n");
@@ -208,11 +218,7 @@ SKIP:
 	$type->("\cC");
 	$sees->(qr/no password was given.*ready> /s, '^C ends the question');
 	sql(q{CREATE ROLE typist LOGIN PASSWORD 'open sesame'});
-	my $rules = $node->data_dir . '/pg_hba.conf';
-	my $others = slurp_file($rules);
-	unlink $rules;
-	append_to_file($rules, "local all typist scram-sha-256\n$others");
-	$node->reload;
+	Lease::Ctl::require_password($node, 'typist');
 	$type->("leasectl run tty -W -U typist echo come in\n");
 	$sees->(qr/Password: /, 'the server needs a password');
 	$type->("open sesame\n");
@@ -240,7 +246,7 @@ SKIP:
 	}
 	$type->("leasectl run tty -U typist --wait 1s true\n");
 	$sees->(qr/Password: .*no password was given within the time of --wait.*ready> /s, 'so does the end of the wait');
-	$type->("sh -c 'set -m; (sleep 0.3; exec leasectl run tty -U typist true) &'\n");
+	$type->("sh -c 'set -m; (while kill -0 \$\$ 2>/dev/null; do sleep 0.05; done; exec leasectl run tty -U typist true) &'\n");
 	$sees->(qr/\A(?!.*Password: ).*no password supplied/s, 'it is not asked for where no shell could bring leasectl to the foreground');
 	$type->("setsid -w leasectl run tty -U typist true\n");
 	$sees->(qr/\A(?!.*Password: ).*no password supplied.*ready> /s, 'nor in a session without a terminal');
@@ -251,10 +257,11 @@ SKIP:
 	$type->("leasectl run tty --ttl 20s cat &\n");
 	$sees->(qr/Stopped|ready> /, 'in the background');
 	$type->("\nfg\n");
-	sleep 0.3;
+	$in_front->('cat');
 	$type->("there\n");
 	$sees->(qr/there\r\nthere\r\n/, 'fg of a background job that wanted to read');
 	$type->("\cD");
+	$in_front->('bash');
 	$type->("echo status \$?\n");
 	$sees->(qr/status 0/, '^D ends it');
 	# A script without job control still reads from the terminal while leasectl runs in its background.
@@ -271,7 +278,7 @@ SKIP:
 	$open->('leasectl', 'run', 'tty', '--ttl', '20s', 'sh', '-c', 'kill -STOP $$; echo on; exec cat');
 	$sees->(qr/on\r\n/, 'without a shell');
 	$type->("\cZ");
-	sleep 0.3;
+	Lease::Ctl::wait_for(sub { sysread $pty, $seen, 4096, length $seen; $seen =~ /\^Z/ });
 	$type->("further\n");
 	$sees->(qr/further\r\nfurther\r\n/, 'the command continues after ^Z');
 	$type->("\cD");

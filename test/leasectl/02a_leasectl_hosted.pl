@@ -20,7 +20,7 @@ $node->safe_psql('postgres', 'CREATE DATABASE hosted');
 Lease::Unlocked::create($node, 'hosted', $schema);
 my ($status, $out, $err) = leasectl('run', 'job', 'true');
 is($status, 69, 'no function in search_path: status 69');
-like($err, qr/the extension lease is not installed in database "hosted": run CREATE EXTENSION lease, or lease-hosted.sql in a schema of search_path$/, 'with the reason');
+like($err, qr/the extension lease is not installed in database "hosted": run CREATE EXTENSION lease, or lease-hosted.sql on a hosted server$/, 'with the reason');
 
 sql(qq{ALTER DATABASE hosted SET search_path = other, $schema});
 is_deeply([ leasectl('run', 'job', 'sh', '-c', 'echo "$LEASE_TOKEN"') ], [ 0, "1\n", '' ], 'a function in search_path: run takes the lease');

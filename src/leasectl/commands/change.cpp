@@ -2,9 +2,12 @@
 #include "leasectl/commands/inspect.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
+#include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/output.hpp"
+
+#include <cstdlib>
 
 namespace leasectl {
 
@@ -16,15 +19,41 @@ struct Change {
     std::vector<Value> parameters;
     std::string done;    // follows each of these names in the output
     std::string nothing; // the output if no lease has changed
+    bool is_hand_over = false;
 };
 
-int make_change(ConnectionOptions &connection, const Change &change) {
+bool is_inside_run_of(const std::string &name, const std::string &owner) {
+    return variable("LEASE_OWNER") == owner &&
+           variable("LEASE_TOKENS").find(json_string(name) + ": ") != std::string::npos;
+}
+
+// A hand-over without an answer is a loss. The successor may work already, even if a failover has
+// undone the hand-over, so that the renewals of the old owner succeed.
+void give_up(const std::string &name, const std::string &owner) {
+    say("the hand-over got no answer, so " + quoted(owner) + " must treat " + quoted(name) +
+        " as lost");
+    if (is_inside_run_of(name, owner))
+        report_loss(static_cast<pid_t>(std::strtol(variable("LEASECTL_PID").c_str(), nullptr, 10)));
+}
+
+Answer ask_for(Client &client, const CommandLine &line, const Change &change) {
+    try {
+        return client.ask(change.query, change.parameters, never);
+    } catch (const Failure &) {
+        if (change.is_hand_over && client.session().state() != Session::State::idle)
+            give_up(line.operands[0], line.operands[1]);
+        throw;
+    }
+}
+
+int make_change(const CommandLine &line, const Change &change) {
+    ConnectionOptions connection = connection_options(line);
     Client client(connection);
     client.connect();
     // The function waits for transactions that have passed the fence. If the user interrupts the
     // wait, the server must not end the tenure later.
     client.cancel_by_signals();
-    const Answer answer = client.ask(change.query, change.parameters, never);
+    const Answer answer = ask_for(client, line, change);
     if (answer.sqlstate == insufficient_privilege) {
         say(answer.error);
         suggest_grants(client.session(), "{" + change.function + "}");
@@ -46,46 +75,38 @@ std::string name_if(const std::string &call) {
     return "SELECT $1::pg_catalog.text WHERE @." + call;
 }
 
-int make_available(const std::string &function, const char *nothing, int argc, char **argv) {
-    ConnectionOptions connection;
-    const std::string name =
-        parse_operands(argc, argv, connection_options(connection), {lease_operand}).front();
-    return make_change(connection, {function,
-                                    name_if(function + "($1)"),
-                                    {name},
-                                    " was made available",
-                                    quoted(name) + nothing});
+int make_available(const std::string &function, const char *nothing, const CommandLine &line) {
+    const std::string &name = line.operands.front();
+    return make_change(line, {function,
+                              name_if(function + "($1)"),
+                              {name},
+                              " was made available",
+                              quoted(name) + nothing});
 }
 
 } // namespace
 
-int break_lease(int argc, char **argv) {
-    return make_available("lease_break", " was already available", argc, argv);
+int break_lease(const CommandLine &line) {
+    return make_available("lease_break", " was already available", line);
 }
 
-int reopen_lease(int argc, char **argv) {
-    return make_available("lease_reopen", " was not cooling", argc, argv);
+int reopen_lease(const CommandLine &line) {
+    return make_available("lease_reopen", " was not cooling", line);
 }
 
-int hand_over_lease(int argc, char **argv) {
-    ConnectionOptions connection;
-    std::optional<std::string> successor;
-    std::vector<Option> options = connection_options(connection);
-    options.push_back(text_option("to", 0, successor));
-    const std::vector<std::string> words =
-        parse_operands(argc, argv, options, {lease_operand, "the owner"});
-    return make_change(connection, {"lease_hand_over",
-                                    name_if("lease_hand_over($1, $2, $3)"),
-                                    {words[0], words[1], successor},
-                                    " was handed over",
-                                    quoted(words[0]) + " was not handed over"});
+int hand_over_lease(const CommandLine &line) {
+    const std::vector<std::string> &words = line.operands;
+    return make_change(line, {"lease_hand_over",
+                              name_if("lease_hand_over($1, $2, $3)"),
+                              {words[0], words[1], line.text("to")},
+                              " was handed over",
+                              quoted(words[0]) + " was not handed over",
+                              true});
 }
 
-int release_all_leases(int argc, char **argv) {
-    ConnectionOptions connection;
-    const std::string owner =
-        parse_operands(argc, argv, connection_options(connection), {"the owner"}).front();
-    return make_change(connection,
+int release_all_leases(const CommandLine &line) {
+    const std::string &owner = line.operands.front();
+    return make_change(line,
                        {"lease_release_all",
                         "SELECT pg_catalog.unnest(@.lease_release_all($1))",
                         {owner},

@@ -2,14 +2,17 @@
 // exit status.
 #pragma once
 
+#include "leasectl/text/options.hpp"
+
 namespace leasectl {
 
-int list_leases(int argc, char **argv);
-int list_waiters(int argc, char **argv);
-int break_lease(int argc, char **argv);
-int reopen_lease(int argc, char **argv);
-int hand_over_lease(int argc, char **argv);
-int release_all_leases(int argc, char **argv);
-int watch_lease(int argc, char **argv);
+int list_leases(const CommandLine &line);
+int list_runs(const CommandLine &line);
+int list_waiters(const CommandLine &line);
+int break_lease(const CommandLine &line);
+int reopen_lease(const CommandLine &line);
+int hand_over_lease(const CommandLine &line);
+int release_all_leases(const CommandLine &line);
+int watch_lease(const CommandLine &line);
 
 } // namespace leasectl

@@ -1,4 +1,4 @@
-// leasectl ls and leasectl waiters: print a view of the extension, once or repeatedly.
+// leasectl ls, runs and waiters: print a view, once or repeatedly.
 #include "leasectl/commands/inspect.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/os/exit_status.hpp"
@@ -14,8 +14,11 @@ namespace {
 // With --watch, the connection counts as lost if the server does not answer for so long.
 constexpr Usec patience = 30 * second;
 
+constexpr int usual_runs = 100;
+
 struct View {
-    const char *sql;
+    std::string select;
+    std::string order;
     std::vector<Column> columns;
 };
 
@@ -30,7 +33,8 @@ const View leases = {
     " EXTRACT(epoch FROM min_margin)::pg_catalog.float8, last_owner, last_end,"
     " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) acquired_at)"
     "::pg_catalog.float8, pg_catalog.to_jsonb(l) OPERATOR(pg_catalog.->>) 'note'"
-    " FROM @.leases AS l ORDER BY name",
+    " FROM @.leases AS l",
+    "name",
     {{"name", Kind::text},
      {"state", Kind::text},
      {"owner", Kind::text, Shown::in_json},
@@ -56,13 +60,35 @@ const View waiters = {
     " pg_catalog.to_json(since) OPERATOR(pg_catalog.#>>) '{}',"
     " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) since)"
     "::pg_catalog.float8"
-    " FROM @.lease_waiters ORDER BY name, kind, position, since, pid",
+    " FROM @.lease_waiters",
+    "name, kind, position, since, pid",
     {{"name", Kind::text},
      {"kind", Kind::text},
      {"position", Kind::number},
      {"pid", Kind::number},
      {"since", Kind::text, Shown::in_json},
      {"seconds", Kind::seconds}}};
+
+const View runs = {
+    "SELECT name, key, attempt, state, token,"
+    " pg_catalog.to_json(started_at) OPERATOR(pg_catalog.#>>) '{}',"
+    " pg_catalog.to_json(finished_at) OPERATOR(pg_catalog.#>>) '{}',"
+    " pg_catalog.to_char(started_at, 'YYYY-MM-DD HH24:MI:SSOF'),"
+    " EXTRACT(epoch FROM CASE WHEN state OPERATOR(pg_catalog.=) 'running'"
+    "  THEN pg_catalog.clock_timestamp() ELSE finished_at END OPERATOR(pg_catalog.-) started_at)"
+    "::pg_catalog.float8, owner, detail FROM @.lease_runs",
+    "started_at DESC, token DESC",
+    {{"name", Kind::text},
+     {"key", Kind::text},
+     {"attempt", Kind::number},
+     {"state", Kind::text},
+     {"token", Kind::number, Shown::in_json},
+     {"started_at", Kind::text, Shown::in_json},
+     {"finished_at", Kind::text, Shown::in_json},
+     {"started", Kind::text, Shown::in_table},
+     {"duration", Kind::seconds, Shown::in_table},
+     {"owner", Kind::text},
+     {"detail", Kind::text, Shown::if_set}}};
 
 // Prints the rows. With --watch on a terminal, they replace the previous ones.
 void show(const View &view, const std::vector<Row> &rows, bool json, bool again) {
@@ -75,38 +101,42 @@ void show(const View &view, const std::vector<Row> &rows, bool json, bool again)
           (again && !screen ? "\n" : ""));
 }
 
-[[noreturn]] void show_forever(Client &client, const View &view, bool json, Usec period) {
-    Poller poller;
-    client.repeat([&] {
-        show(view, client.query(view.sql, {}, boot_now() + patience), json, true);
-        poller.wait({}, boot_now() + period);
-    });
-}
-
-int list(int argc, char **argv, const View &view) {
-    ConnectionOptions connection;
-    bool json = false;
-    std::optional<Usec> period;
-    std::vector<Option> options = connection_options(connection);
-    options.push_back(flag_option("json", 0, json));
-    options.push_back(duration_option("watch", period));
-    parse_operands(argc, argv, options, {});
+// A limit of 0 lists all rows.
+int list(const CommandLine &line, const View &view, int limit = 0) {
+    ConnectionOptions connection = connection_options(line);
+    const std::optional<Usec> period = line.duration("watch");
+    const std::vector<Value> name(line.operands.begin(), line.operands.end());
+    const std::string sql =
+        view.select + (name.empty() ? "" : " WHERE name OPERATOR(pg_catalog.=) $1") + " ORDER BY " +
+        view.order + (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
     Client client(connection);
     client.connect();
-    if (period)
-        show_forever(client, view, json, std::max(*period, 100 * millisecond));
-    show(view, client.query(view.sql), json, false);
+    if (period) {
+        Poller poller;
+        client.repeat([&] {
+            show(view, client.query(sql, name, boot_now() + patience), line.has("json"), true);
+            poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
+        });
+    }
+    const std::vector<Row> rows = client.query(sql, name);
+    show(view, rows, line.has("json"), false);
+    if (limit > 0 && !line.has("limit") && rows.size() == static_cast<std::size_t>(limit))
+        say("these are the newest " + std::to_string(limit) + "; --limit 0 lists all");
     return exit_ok;
 }
 
 } // namespace
 
-int list_leases(int argc, char **argv) {
-    return list(argc, argv, leases);
+int list_leases(const CommandLine &line) {
+    return list(line, leases);
 }
 
-int list_waiters(int argc, char **argv) {
-    return list(argc, argv, waiters);
+int list_runs(const CommandLine &line) {
+    return list(line, runs, line.number("limit", 0).value_or(usual_runs));
+}
+
+int list_waiters(const CommandLine &line) {
+    return list(line, waiters);
 }
 
 } // namespace leasectl

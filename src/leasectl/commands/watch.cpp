@@ -100,19 +100,27 @@ Value wait_for_change(Client &client, const std::string &name, const Value &know
     return answer.rows[0][0];
 }
 
+// A new note does not end a wait in the server. A holder without a note may be about to set one, so
+// the next look comes soon, and later ones at growing pauses.
+Usec first_pause(const Row &lease) {
+    return lease[3] && !lease[5] ? 20 * millisecond : stretch;
+}
+
 [[noreturn]] void watch(Client &client, const WatchOptions &options) {
     Row last =
         describe(client, options.name, wait_for_change(client, options.name, std::nullopt, 0));
     tell(options, last);
-    Usec look_at = boot_now() + stretch; // a new note does not end the wait
+    Usec pause = first_pause(last);
+    Usec look_at = boot_now() + pause;
     client.repeat([&] {
-        const Value token = wait_for_change(client, options.name, last[3], stretch);
+        const Value token = wait_for_change(client, options.name, last[3], pause);
         if (token == last[3] && boot_now() < look_at)
             return;
         const Row now = describe(client, options.name, token);
         const bool has_changed = token != last[3] || now[5] != last[5];
         last = now;
-        look_at = boot_now() + stretch;
+        pause = has_changed ? first_pause(now) : std::min(2 * pause, stretch);
+        look_at = boot_now() + pause;
         if (has_changed)
             tell(options, now);
     });
@@ -120,12 +128,9 @@ Value wait_for_change(Client &client, const std::string &name, const Value &know
 
 } // namespace
 
-int watch_lease(int argc, char **argv) {
-    WatchOptions options;
-    std::vector<Option> known = connection_options(options.connection);
-    known.push_back(flag_option("json", 0, options.json));
-    known.push_back(text_option("exec", 0, options.command));
-    options.name = parse_operands(argc, argv, known, {lease_operand}).front();
+int watch_lease(const CommandLine &line) {
+    WatchOptions options = {connection_options(line), line.operands.front(), line.has("json"),
+                            line.text("exec")};
     Client client(options.connection);
     client.connect();
     watch(client, options);

@@ -1,5 +1,6 @@
 #include "leasectl/db/connection.hpp"
 
+#include "leasectl/db/address.hpp"
 #include "leasectl/os/background.hpp"
 #include "leasectl/os/environment.hpp"
 #include "leasectl/text/log.hpp"
@@ -57,13 +58,16 @@ void send_cancel(PGcancel *ticket) {
 
 } // namespace
 
-std::vector<Option> connection_options(ConnectionOptions &options) {
-    return {text_option("host", 'h', options.host),
-            text_option("port", 'p', options.port),
-            text_option("username", 'U', options.user),
-            text_option("dbname", 'd', options.dbname),
-            flag_option("no-password", 'w', options.never_ask),
-            flag_option("password", 'W', options.ask_first)};
+ConnectionOptions connection_options(const CommandLine &line) {
+    ConnectionOptions options;
+    options.host = line.text("host");
+    options.port = line.text("port");
+    options.user = line.text("username");
+    options.dbname = line.text("dbname");
+    options.never_ask = line.has("no-password");
+    options.ask_first = line.has("password");
+    check_address(options);
+    return options;
 }
 
 void default_connect_timeout(Usec timeout) {

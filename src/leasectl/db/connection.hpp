@@ -24,8 +24,8 @@ struct ConnectionOptions {
     bool quiet = false;     // prints no warnings and notices of the server
 };
 
-// -h -p -U -d -w -W
-std::vector<Option> connection_options(ConnectionOptions &options);
+// Reads -h -p -U -d -w -W. Throws Failure.
+ConnectionOptions connection_options(const CommandLine &line);
 
 // Limits the time for connecting to each host, unless the user has set PGCONNECT_TIMEOUT. Call it
 // once, at the start.

@@ -1,6 +1,7 @@
 #include "leasectl/db/explain.hpp"
 
 #include "leasectl/text/log.hpp"
+#include "leasectl/text/quoting.hpp"
 
 #include <cstdlib>
 
@@ -36,6 +37,12 @@ constexpr const char *grants_query =
     " AND p.proname OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.name[])"
     " AND NOT pg_catalog.has_function_privilege(p.oid, 'EXECUTE')";
 
+constexpr const char *admit_query =
+    "SELECT pg_catalog.format('CALL lease_internal.admit(%L)', current_user)"
+    " FROM pg_catalog.pg_proc WHERE proname OPERATOR(pg_catalog.=) 'admit'"
+    " AND pronamespace OPERATOR(pg_catalog.=) pg_catalog.to_regnamespace('lease_internal')"
+    " AND ($1 OR NOT pg_catalog.has_schema_privilege(pronamespace, 'USAGE'))";
+
 // Returns no rows if the server does not answer in time, or with an error.
 std::vector<Row> ask(Session &session, const std::string &sql,
                      const std::vector<Value> &parameters) {
@@ -68,7 +75,7 @@ bool explain_conflict(Session &session, const std::string &name) {
     } else if (state == "cooling") {
         say(quoted(name) + " is cooling until " + rows[0][4].value_or("infinity") +
             ", acquired at " + rows[0][3].value_or("an unknown time") + " by " + holder(rows[0]));
-        say("to make it available now, run: leasectl reopen " + quoted(name));
+        say("to make it available now, run: leasectl reopen " + shell_operand(name));
     } else {
         return false;
     }
@@ -98,8 +105,15 @@ std::optional<RecoveryPeriod> find_recovery_period(Session &session) {
 }
 
 void suggest_grants(Session &session, const std::string &functions) {
-    for (const Row &each : ask(session, grants_query, {functions, session.schema()}))
-        say("to allow this, an administrator can run: " + each[0].value_or(""));
+    std::vector<Row> commands = ask(session, grants_query, {functions, session.schema()});
+    // The hosted script has internal rights, too, which admit() grants with the usual ones.
+    if (!session.is_extension() && functions != "{lease_break}")
+        if (const std::vector<Row> admit =
+                ask(session, admit_query, {commands.empty() ? "f" : "t"});
+            !admit.empty())
+            commands = admit;
+    for (const Row &each : commands)
+        say("to allow this, an administrator can run: " + printable(each[0].value_or("")));
 }
 
 } // namespace leasectl

@@ -10,37 +10,48 @@ namespace leasectl {
 
 namespace {
 
-// Finds the schema of the extension. On a server that cannot load the extension, a script may have
-// created the functions, and search_path leads to them. An SQL_ASCII database may contain bytes
-// that the server would refuse to send as UTF-8.
-constexpr const char *schema_query =
-    "SELECT pg_catalog.quote_ident(n.nspname),"
-    " CASE WHEN pg_catalog.current_setting('server_encoding') OPERATOR(pg_catalog.=) 'SQL_ASCII'"
-    " THEN pg_catalog.set_config('client_encoding', 'SQL_ASCII', false) END,"
-    " pg_catalog.pg_backend_pid(), e.extnamespace IS NOT NULL,"
+// Finds the schema of the extension, or else that of the hosted script, whose functions belong to
+// the owner of lease_internal. Without both, search_path may lead to functions of another script.
+constexpr const char *schema_columns =
+    "SELECT pg_catalog.quote_ident(n.nspname), pg_catalog.pg_backend_pid(),"
+    " e.extnamespace IS NOT NULL,"
     " (SELECT pg_catalog.string_agg(f.proname::pg_catalog.text, ' ') FROM pg_catalog.pg_proc AS f"
     "  WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid"
-    "  AND f.proname OPERATOR(pg_catalog.~~) 'lease%')"
+    "  AND f.proname OPERATOR(pg_catalog.~~) 'lease%')";
+constexpr const char *schema_source =
     " FROM (SELECT 1) AS one LEFT JOIN pg_catalog.pg_extension AS e"
     "  ON e.extname OPERATOR(pg_catalog.=) 'lease'"
-    " LEFT JOIN pg_catalog.pg_proc AS p ON p.oid OPERATOR(pg_catalog.=)"
-    "  pg_catalog.to_regprocedure('lease_try(text,text,interval)')"
-    " JOIN pg_catalog.pg_namespace AS n"
-    "  ON n.oid OPERATOR(pg_catalog.=) COALESCE(e.extnamespace, p.pronamespace)";
+    " JOIN pg_catalog.pg_namespace AS n ON n.oid OPERATOR(pg_catalog.=) COALESCE(e.extnamespace,"
+    " (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS i"
+    "  ON i.nspowner OPERATOR(pg_catalog.=) p.proowner"
+    "  WHERE i.nspname OPERATOR(pg_catalog.=) 'lease_internal'"
+    "  AND p.proname OPERATOR(pg_catalog.=) 'lease_try'"
+    "  AND 'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (p.proconfig) LIMIT 1),"
+    " (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p WHERE p.oid OPERATOR(pg_catalog.=)"
+    "  pg_catalog.to_regprocedure('lease_try(text,text,interval)')))";
+
+// An SQL_ASCII database may contain bytes that the server would refuse to send as UTF-8. Other
+// databases get no set_config, because RDS Proxy pins a connection that has sent it.
+std::string schema_query(const PGconn *connection) {
+    const char *encoding = PQparameterStatus(connection, "server_encoding");
+    const bool is_raw = encoding != nullptr && std::string(encoding) == "SQL_ASCII";
+    return std::string(schema_columns) +
+           (is_raw ? ", pg_catalog.set_config('client_encoding', 'SQL_ASCII', false)" : "") +
+           schema_source;
+}
 
 constexpr const char *undefined_function = "42883";
 constexpr const char *undefined_table = "42P01";
 
 // Prints warnings (for example about a late release) and notices (for example the processes that a
 // break waits for). A role can have settings that add LOG and DEBUG messages. They need --verbose.
-void tell_notice(void *connection_options, const PGresult *result) {
-    const auto *options = static_cast<const ConnectionOptions *>(connection_options);
+void tell_notice(const ConnectionOptions &options, const PGresult *result) {
     const char *severity = PQresultErrorField(result, PG_DIAG_SEVERITY_NONLOCALIZED);
     const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
     const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
     const std::string kind = severity != nullptr ? severity : "NOTICE";
     const bool matters = kind == "WARNING" || kind == "NOTICE" || kind == "INFO";
-    if (options->quiet || (!matters && !options->verbose))
+    if (options.quiet || (!matters && !options.verbose))
         return;
     std::string line = one_line(message);
     if (kind == "WARNING")
@@ -70,6 +81,7 @@ Answer read_result(const PGresult *result) {
         answer.error = one_line(message != nullptr ? message : PQresultErrorMessage(result));
         if (detail != nullptr)
             answer.error += ": " + one_line(detail);
+        answer.hint = one_line(PQresultErrorField(result, PG_DIAG_MESSAGE_HINT));
     }
     for (int i = 0; i < PQntuples(result); i++) {
         Row row;
@@ -92,6 +104,14 @@ Session::Session(ConnectionOptions &options, Usec patience, bool needs_functions
 
 Session::~Session() {
     close();
+}
+
+void Session::hear(void *session, const PGresult *notice) {
+    auto *self = static_cast<Session *>(session);
+    const char *sqlstate = PQresultErrorField(notice, PG_DIAG_SQLSTATE);
+    self->notices_.push_back({sqlstate != nullptr ? sqlstate : "",
+                              one_line(PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY))});
+    tell_notice(self->options_, notice);
 }
 
 void Session::open() {
@@ -151,6 +171,7 @@ void Session::transmit(const std::string &sql, const std::vector<Value> &paramet
         values.push_back(each ? each->c_str() : nullptr);
     has_pending_ = false;
     pending_ = Answer();
+    notices_.clear();
     asked_at_ = boot_now();
     answer_by_ = answer_by;
 #ifdef LIBPQ_HAS_PIPELINING
@@ -213,8 +234,8 @@ std::optional<Answer> Session::connected(const Dialed &made) {
     if (options_.verbose && !made.notices.empty())
         say(made.notices);
     PQsetnonblocking(connection_, 1);
-    PQsetNoticeReceiver(connection_, tell_notice, &options_);
-    transmit(schema_query, {}, boot_now() + patience_, Commit::at_once);
+    PQsetNoticeReceiver(connection_, hear, this);
+    transmit(schema_query(connection_), {}, boot_now() + patience_, Commit::at_once);
     return std::nullopt;
 }
 
@@ -225,9 +246,9 @@ std::optional<Answer> Session::looked_up(const Answer &schema) {
             const Row &found = schema.rows[0];
             schema_ = *found[0];
             // A pooler does not tell its clients the process ID of the server.
-            is_pooled_ = *found[2] != std::to_string(PQbackendPID(connection_));
-            is_extension_ = found[3] == "t";
-            functions_ = " " + found[4].value_or("") + " ";
+            is_pooled_ = *found[1] != std::to_string(PQbackendPID(connection_));
+            is_extension_ = found[2] == "t";
+            functions_ = " " + found[3].value_or("") + " ";
         }
         state_ = State::idle;
         return std::nullopt;
@@ -258,6 +279,7 @@ void Session::explain_missing(Answer &answer) const {
         if (is_call != is_function || has(name))
             continue;
         const std::string lack = (is_function ? " has no function " : " has no view ") + name;
+        answer.hint.clear();
         answer.error = is_extension_
                            ? "the extension lease of this database" + lack +
                                  ": run ALTER EXTENSION lease UPDATE"

@@ -18,9 +18,16 @@ struct Answer {
     Usec in_vain = 0;          // the time that the session waited, if no answer came
     std::string sqlstate;
     std::string error; // one line
+    std::string hint;
     std::vector<Row> rows;
 
+    std::string with_hint() const { return hint.empty() ? error : error + ". " + hint; }
     bool is_true() const { return fine && rows.size() == 1 && rows[0][0] == "t"; }
+};
+
+struct Notice {
+    std::string sqlstate;
+    std::string message;
 };
 
 // When the transaction of a statement commits.
@@ -30,7 +37,7 @@ enum class Commit {
 };
 
 inline constexpr const char *how_to_install =
-    "run CREATE EXTENSION lease, or lease-hosted.sql in a schema of search_path";
+    "run CREATE EXTENSION lease, or lease-hosted.sql on a hosted server";
 
 class Session {
 public:
@@ -72,7 +79,10 @@ public:
     pollfd wanted() const;
     Usec due() const { return answer_by_; }
 
+    const std::vector<Notice> &notices() const { return notices_; } // of the last statement
+
 private:
+    static void hear(void *session, const PGresult *notice);
     std::optional<Answer> connected(const Dialed &made);
     std::optional<Answer> looked_up(const Answer &schema);
     std::optional<Answer> collect();
@@ -99,6 +109,7 @@ private:
     bool is_extension_ = false;
     std::string statement_; // the last one, with "@."
     Answer pending_;
+    std::vector<Notice> notices_;
     bool has_pending_ = false;
     Usec asked_at_ = 0;
     Usec answer_by_ = never;

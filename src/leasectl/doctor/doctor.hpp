@@ -2,9 +2,11 @@
 // server promises.
 #pragma once
 
+#include "leasectl/text/options.hpp"
+
 namespace leasectl {
 
 // Returns the exit status.
-int doctor(int argc, char **argv);
+int doctor(const CommandLine &line);
 
 } // namespace leasectl

@@ -3,6 +3,7 @@
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/os/guard.hpp"
+#include "leasectl/os/program.hpp"
 
 #include <cctype>
 #include <cerrno>
@@ -29,21 +30,6 @@ void make_pipe(int (&ends)[2]) {
 bool is_pipe(int fd) {
     struct stat status = {};
     return fstat(fd, &status) == 0 && S_ISFIFO(status.st_mode);
-}
-
-// Returns true if a directory of PATH has this name. If leasectl may not search one of them, exec
-// reports "permission denied" even for a program that does not exist.
-bool is_in_path(const std::string &name) {
-    const char *variable = std::getenv("PATH");
-    std::string path = variable != nullptr ? variable : "";
-    path += ":";
-    std::size_t from = 0;
-    for (std::size_t to = path.find(':'); to != std::string::npos; to = path.find(':', from)) {
-        if (access((path.substr(from, to - from) + "/" + name).c_str(), F_OK) == 0)
-            return true;
-        from = to + 1;
-    }
-    return false;
 }
 
 // Returns false in a chroot without /proc, and if /proc shows another PID namespace, where these
@@ -119,7 +105,7 @@ void Command::become(char *const *argv, char *const *environment, int start, int
     const int error = errno;
     if (write(report, &error, sizeof error) < 0)
         _exit(exit_not_found);
-    _exit(error == ENOENT ? exit_not_found : exit_not_executable);
+    _exit(status_of_exec_error(error));
 }
 
 void Command::go() {
@@ -149,16 +135,12 @@ void Command::look() {
     int error = 0;
     if (read(report_, &error, sizeof error) == static_cast<ssize_t>(sizeof error))
         exec_error_ = error;
-    if (exec_error_ == EACCES && name_.find('/') == std::string::npos && !is_in_path(name_)) {
+    // If leasectl may not search a directory of PATH, exec reports "permission denied" even for a
+    // program that does not exist.
+    if (exec_error_ == EACCES && !find_program(name_)) {
         exec_error_ = ENOENT;
         wait_status_ = exit_not_found;
     }
-}
-
-bool Command::lacks_shell() const {
-    const bool is_missing =
-        exec_error_ == ENOENT || exec_error_ == ENOTDIR || exec_error_ == ENAMETOOLONG;
-    return is_missing && name_.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos;
 }
 
 bool Command::has_group() const {

@@ -32,9 +32,6 @@ public:
     bool has_group() const;
     bool was_run() const { return exec_error_ == 0; }
     int exec_error() const { return exec_error_; }
-    // Returns true if the program was not found, and its name has characters that only a shell
-    // understands.
-    bool lacks_shell() const;
     int exit_status() const;
 
     // Sends INT to the group of leasectl if ^C has ended a command with the terminal. The calling

@@ -13,6 +13,11 @@ std::set<std::string> own_variables; // each with "=" after its name
 
 } // namespace
 
+std::string variable(const char *name) {
+    const char *value = std::getenv(name);
+    return value != nullptr ? value : "";
+}
+
 void default_variable(const std::string &name, const std::string &value) {
     if (std::getenv(name.c_str()) != nullptr)
         return;

@@ -6,6 +6,8 @@
 
 namespace leasectl {
 
+std::string variable(const char *name); // empty if it is not set
+
 // Sets a variable for leasectl and its libraries, unless the user has set it. The programs that
 // leasectl runs do not get it.
 void default_variable(const std::string &name, const std::string &value);

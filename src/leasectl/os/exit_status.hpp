@@ -5,6 +5,7 @@
 #include <stdexcept>
 #include <string>
 
+#include <cerrno>
 #include <csignal>
 
 namespace leasectl {
@@ -31,7 +32,13 @@ constexpr int ended_by(int signal) {
     return signal == SIGINT ? exit_interrupted : exit_signal + signal;
 }
 
+constexpr int status_of_exec_error(int error) {
+    return error == ENOENT ? exit_not_found : exit_not_executable;
+}
+
 constexpr const char *insufficient_privilege = "42501";
+constexpr const char *stale_token = "LEASE";
+constexpr const char *not_in_prerequisite_state = "55000";
 
 // Returns the exit status for an error of the server.
 inline int status_of_error(const std::string &sqlstate) {

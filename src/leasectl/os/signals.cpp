@@ -13,8 +13,8 @@ namespace leasectl {
 namespace {
 
 // Blocking TTOU allows leasectl to hand over the terminal from the background.
-constexpr int caught[] = {SIGTERM, SIGINT,  SIGHUP,  SIGQUIT, SIGUSR1,
-                          SIGUSR2, SIGTSTP, SIGCONT, SIGCHLD, SIGTTOU};
+constexpr int caught[] = {SIGTERM, SIGINT,  SIGHUP,  SIGQUIT, SIGUSR1,    SIGUSR2,
+                          SIGTSTP, SIGCONT, SIGCHLD, SIGTTOU, loss_signal};
 
 bool is_ignored(int signal) {
     struct sigaction found = {};
@@ -48,8 +48,12 @@ Signals::~Signals() {
 std::vector<int> Signals::take() const {
     std::vector<int> taken;
     signalfd_siginfo info = {};
-    while (read(fd_, &info, sizeof info) == static_cast<ssize_t>(sizeof info))
-        taken.push_back(static_cast<int>(info.ssi_signo));
+    while (read(fd_, &info, sizeof info) == static_cast<ssize_t>(sizeof info)) {
+        const int signal = static_cast<int>(info.ssi_signo);
+        // Container runtimes that are written in Go pass their own URG on, but not by sigqueue.
+        if (signal != loss_signal || info.ssi_code == SI_QUEUE)
+            taken.push_back(signal);
+    }
     return taken;
 }
 
@@ -62,6 +66,15 @@ bool Signals::asks_to_end(int signal) const {
     const bool wish =
         signal == SIGTERM || signal == SIGINT || signal == SIGHUP || signal == SIGQUIT;
     return wish && sigismember(&ignored_, signal) == 0;
+}
+
+void report_loss(pid_t run) {
+    constexpr timespec patience = {10, 0};
+    sigset_t term;
+    sigemptyset(&term);
+    sigaddset(&term, SIGTERM);
+    if (run > 0 && sigqueue(run, loss_signal, {}) == 0)
+        sigtimedwait(&term, nullptr, &patience);
 }
 
 bool stop_as_job(pid_t whom) {

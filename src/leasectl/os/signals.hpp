@@ -10,6 +10,14 @@
 
 namespace leasectl {
 
+// Tells leasectl run that its lease is lost. Other programs ignore this signal by default, so a
+// process ID from another PID namespace does no harm.
+constexpr int loss_signal = SIGURG;
+
+// Sends that signal, and waits for the TERM with which the run ends its command. So the calling
+// script begins no further step. The caller has a Signals object.
+void report_loss(pid_t run);
+
 class Signals {
 public:
     Signals();

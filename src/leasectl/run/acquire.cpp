@@ -8,6 +8,8 @@
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
+#include <utility>
+
 #include <unistd.h>
 
 namespace leasectl {
@@ -53,10 +55,10 @@ std::vector<std::string> read_tokens(const std::string &text) {
 
 } // namespace
 
-Acquisition::Acquisition(RunOptions &options, Session &session, Signals &signals)
+Acquisition::Acquisition(RunOptions &options, Session &session, Signals &signals, Attempt &attempt)
     : options_(options), explains_conflicts_(options.verbose || isatty(STDERR_FILENO) == 1),
-      session_(session), signals_(signals), pooler_check_(options.connection), open_at_(boot_now()),
-      outage_(options.verbose) {
+      session_(session), signals_(signals), attempt_(attempt), look_is_due_(attempt.needs_start()),
+      pooler_check_(options.connection), open_at_(boot_now()), outage_(options.verbose) {
     if (options.keep.value_or(0) > 0)
         checks_.push_back({"--keep: ", keep_query, interval_literal(*options.keep)});
     if (options.note)
@@ -130,19 +132,23 @@ void Acquisition::ask(Usec now) {
         return;
     }
     sent_at_ = now;
+    const Usec answer_by = now + std::min(tenure_.ttl, longest_silence);
     if (confirm_) {
         asked_ = Asked::confirmation;
         send_renewal(session_, tenure_, now + tenure_.ttl / 2);
-        return;
-    }
-    if (!checks_.empty()) {
+    } else if (start_is_due_) {
+        asked_ = Asked::start;
+        attempt_.send_start(answer_by);
+    } else if (!checks_.empty()) {
         asked_ = Asked::check;
         session_.send(checks_.back().query,
-                      {tenure_.names.front(), tenure_.owner, checks_.back().value},
-                      now + std::min(tenure_.ttl, longest_silence));
-        return;
+                      {tenure_.names.front(), tenure_.owner, checks_.back().value}, answer_by);
+    } else if (look_is_due_) {
+        asked_ = Asked::look;
+        attempt_.send_look(answer_by);
+    } else {
+        ask_for_grant(now);
     }
-    ask_for_grant(now);
 }
 
 void Acquisition::ask_for_grant(Usec now) {
@@ -185,6 +191,10 @@ void Acquisition::heed(const Answer &answer) {
         heed_failure(answer);
     } else if (asked_ == Asked::check) {
         checks_.pop_back();
+    } else if (asked_ == Asked::look) {
+        heed_look(answer);
+    } else if (asked_ == Asked::start) {
+        attempt_.heed_start(answer) ? proceed() : skip();
     } else if (asked_ == Asked::grant) {
         heed_grant(answer);
     } else if (asked_ == Asked::note) {
@@ -192,19 +202,42 @@ void Acquisition::heed(const Answer &answer) {
         count_from_request();
     } else if (answer.is_true()) {
         count_from_request();
-    } else { // the tenure ended before the confirmation
-        confirm_ = false;
-        may_be_held_ = false;
-        if (boot_now() >= until_)
-            end(exit_not_acquired,
-                explains_conflicts_ ? "the lease expired before its grant was confirmed" : "");
+    } else {
+        heed_expiry();
     }
+}
+
+// Handles a tenure that has ended before the command could start.
+void Acquisition::heed_expiry() {
+    confirm_ = false;
+    start_is_due_ = false;
+    may_be_held_ = false;
+    attempt_.forget_start();
+    if (boot_now() >= until_)
+        end(exit_not_acquired,
+            explains_conflicts_ ? "the lease expired before its grant was confirmed" : "");
+}
+
+void Acquisition::heed_look(const Answer &answer) {
+    look_is_due_ = false;
+    if (!attempt_.heed_look(answer))
+        skip();
+    else if (std::exchange(was_refused_, false))
+        heed_conflict();
+}
+
+void Acquisition::skip() {
+    const bool tells = attempt_.key_has_succeeded() ? options_.verbose : explains_conflicts_;
+    end(exit_not_acquired, tells ? attempt_.why_not() : "");
 }
 
 void Acquisition::heed_grant(const Answer &answer) {
     may_be_held_ = false;
     if (answer.rows.empty() || !answer.rows[0][0]) {
-        heed_conflict();
+        // The key may have succeeded meanwhile, and then there is no conflict.
+        was_refused_ = look_is_due_ = attempt_.needs_start();
+        if (!look_is_due_)
+            heed_conflict();
         return;
     }
     tenure_.tokens = read_tokens(*answer.rows[0][0]);
@@ -233,10 +266,15 @@ void Acquisition::heed_conflict() {
 // determines the time more exactly.
 void Acquisition::count_from_request() {
     tenure_.counted_from = sent_at_;
-    confirm_ = boot_now() - sent_at_ > tenure_.ttl / 3;
+    proceed();
+}
+
+void Acquisition::proceed() {
+    confirm_ = boot_now() > tenure_.renew_at();
+    start_is_due_ = attempt_.needs_start();
     if (signal_ != 0)
         end(ended_by(signal_), "");
-    else if (!confirm_)
+    else if (!confirm_ && !start_is_due_)
         end(exit_ok, "");
 }
 
@@ -248,18 +286,27 @@ void Acquisition::note_loss(Usec now) {
     open_at_ = std::min(open_at_, now + reconnect_pause);
 }
 
+// Returns the message for an error of the last statement, with the option that has caused it.
+std::string Acquisition::describe(const Answer &failure) const {
+    if (asked_ == Asked::look && options_.once)
+        return (options_.once->period ? "--once-per: " : "--once: ") + failure.with_hint();
+    return (asked_ == Asked::check ? checks_.back().option : "") + failure.error;
+}
+
 void Acquisition::heed_failure(const Answer &answer) {
     const bool was_asked = asked_ != Asked::nothing;
     const bool may_be_granted =
         (asked_ == Asked::grant || asked_ == Asked::note) && answer.disconnected;
-    const std::string option = asked_ == Asked::check ? checks_.back().option : "";
+    const std::string message = describe(answer);
     asked_ = Asked::nothing;
     // If other runs may have the same owner, the tenure may belong to one of them.
     may_be_held_ = may_be_held_ || (may_be_granted && !options_.owner_is_shared);
     if (signal_ != 0) {
         end(ended_by(signal_), "");
+    } else if (answer.sqlstate == stale_token) {
+        heed_expiry();
     } else if (is_final_error(answer.sqlstate)) {
-        end(status_of_error(answer.sqlstate), option + answer.error);
+        end(status_of_error(answer.sqlstate), message);
     } else if (session_.wants_password() && supply_password()) {
         session_.open();
     } else {

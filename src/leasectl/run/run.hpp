@@ -9,6 +9,15 @@
 
 namespace leasectl {
 
+// Names the work that is done only once: by a key, or by a period.
+struct OnceOptions {
+    std::optional<std::string> key;
+    std::optional<std::string> period; // an interval literal, like `start`
+    std::optional<std::string> zone;
+    std::string start;
+    int attempts = 1;
+};
+
 struct RunOptions {
     ConnectionOptions connection;
     std::string name;               // the first lease on the command line
@@ -19,15 +28,17 @@ struct RunOptions {
     Usec wait = 0; // never: without limit
     std::optional<Usec> keep;
     std::optional<std::string> note;
+    std::optional<OnceOptions> once;
     Usec grace = 2 * second;
     int conflict_status = exit_not_acquired;
     bool verbose = false;
     std::vector<char *> command;
+    bool has_late_separator = false; // the first "--" comes inside the command
 };
 
-RunOptions read_run_options(int argc, char **argv); // throws Failure
+RunOptions read_run_options(const CommandLine &line); // throws Failure
 
 // Returns the exit status.
-int run_command(int argc, char **argv);
+int run_command(const CommandLine &line);
 
 } // namespace leasectl

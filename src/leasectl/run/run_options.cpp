@@ -1,6 +1,7 @@
 // The command line of leasectl run.
 #include "leasectl/db/arguments.hpp"
 #include "leasectl/os/exit_status.hpp"
+#include "leasectl/os/program.hpp"
 #include "leasectl/run/run.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
@@ -13,27 +14,45 @@ namespace {
 
 constexpr Usec shortest_ttl = second;
 
-Option status_option(const char *name, char letter, int &status) {
-    return {name, letter, true, [&status, name](const char *given) {
-                const std::string digits = given;
-                if (digits.empty() || digits.size() > 3 ||
-                    digits.find_first_not_of("0123456789") != std::string::npos ||
-                    std::stoi(digits) > 255)
-                    throw Failure(exit_usage, "invalid exit status " + quoted(given) + " for --" +
-                                                  name + ", use a number from 0 to 255");
-                status = std::stoi(digits);
-            }};
+std::string read_start(const CommandLine &line) {
+    std::string start = line.text("start").value_or("0");
+    if (std::count(start.begin(), start.end(), ':') == 1) // a time of day
+        start += ":00";
+    const std::optional<std::string> literal = parse_period(start);
+    if (!literal)
+        throw line.invalid("time", "start", "for example 03:00, 15min or 2d3h");
+    return *literal;
 }
 
-Option wait_option(Usec &wait) {
-    return {"wait", 0, true, [&wait](const char *given) {
-                const std::optional<Usec> parsed = parse_duration(given);
-                if (!parsed && std::string(given) != "forever")
-                    throw Failure(exit_usage,
-                                  "invalid duration " + quoted(given) +
-                                      " for --wait, use for example 30s, 5min or \"forever\"");
-                wait = parsed.value_or(never);
-            }};
+// The server checks the values that leasectl only passes on.
+std::optional<OnceOptions> read_once(const CommandLine &line) {
+    if (line.has("once") && line.has("once-per"))
+        throw Failure(exit_usage, "--once and --once-per cannot be used together");
+    for (const char *option : {"zone", "start"})
+        if (line.has(option) && !line.has("once-per"))
+            throw Failure(exit_usage, std::string("--") + option + " needs --once-per");
+    if (!line.has("once") && !line.has("once-per")) {
+        if (line.has("attempts"))
+            throw Failure(exit_usage, "--attempts needs --once or --once-per");
+        return std::nullopt;
+    }
+    const std::optional<std::string> period = parse_period(line.text("once-per").value_or(""));
+    if (line.has("once-per") && !period)
+        throw line.invalid("period", "once-per", "for example 15min, 1d, 1week or 1month");
+    return OnceOptions{line.text("once"), period, line.text("zone"), read_start(line),
+                       line.number("attempts", 1).value_or(1)};
+}
+
+// Refuses "--ttl 30 s -- command". But a lease or a program may well be named "s".
+void read_command(const CommandLine &line, RunOptions &options) {
+    const auto is_separator = [&line](const char *word) {
+        return !line.has_separator && word != nullptr && std::string(word) == "--";
+    };
+    if (!line.doubt.empty() && (is_separator(line.command[1]) || !find_program(line.command[0])))
+        throw Failure(exit_usage, line.doubt);
+    options.command = line.command;
+    options.has_late_separator =
+        std::any_of(line.command.begin(), line.command.end(), is_separator);
 }
 
 void check(const RunOptions &options) {
@@ -43,8 +62,6 @@ void check(const RunOptions &options) {
     if (options.note)
         throw Failure(exit_usage, "--note needs leasectl to be built with libpq 14 or later");
 #endif
-    if (options.command.size() < 2)
-        throw Failure(exit_usage, "the command to run is missing");
     if (options.ttl < shortest_ttl)
         throw Failure(exit_usage, "--ttl is " + format_duration(options.ttl) +
                                       ", but the minimum is " + format_duration(shortest_ttl));
@@ -56,33 +73,27 @@ void check(const RunOptions &options) {
 
 } // namespace
 
-RunOptions read_run_options(int argc, char **argv) {
+RunOptions read_run_options(const CommandLine &line) {
     RunOptions options;
-    std::optional<Usec> ttl;
-    std::optional<Usec> grace;
-    std::optional<std::string> owner;
-    std::vector<Option> known = connection_options(options.connection);
-    known.push_back(duration_option("ttl", ttl));
-    known.push_back(wait_option(options.wait));
-    known.push_back(duration_option("keep", options.keep));
-    known.push_back(duration_option("grace", grace));
-    known.push_back(text_option("owner", 0, owner));
-    known.push_back(text_option("note", 0, options.note));
-    known.push_back(
-        {"also", 0, true, [&options](const char *name) { options.names.emplace_back(name); }});
-    known.push_back(status_option("conflict-exit-code", 'E', options.conflict_status));
-    known.push_back(flag_option("verbose", 'v', options.verbose));
-    Operands operands = parse_options(argc, argv, known, 1);
-    if (operands.words.empty())
-        throw Failure(exit_usage, std::string(lease_operand) + " is missing");
-    options.name = operands.words.front();
+    read_command(line, options);
+    options.connection = connection_options(line);
+    options.name = line.operands.front();
+    options.names = line.all("also");
     options.names.push_back(options.name);
     std::sort(options.names.begin(), options.names.end());
     options.names.erase(std::unique(options.names.begin(), options.names.end()),
                         options.names.end());
-    options.command = operands.command;
-    options.ttl = ttl.value_or(options.ttl);
-    options.grace = grace.value_or(std::min(options.grace, options.ttl / 4));
+    options.wait = line.text("wait") == "forever"
+                       ? never
+                       : line.duration("wait", "30s, 5min or \"forever\"").value_or(0);
+    options.keep = line.duration("keep");
+    options.note = line.text("note");
+    options.once = read_once(line);
+    options.conflict_status = line.number("conflict-exit-code", 0, 255).value_or(exit_not_acquired);
+    options.verbose = line.has("verbose");
+    options.ttl = line.duration("ttl").value_or(options.ttl);
+    options.grace = line.duration("grace").value_or(std::min(options.grace, options.ttl / 4));
+    const std::optional<std::string> owner = line.text("owner");
     options.owner = owner ? *owner : unique_owner();
     options.owner_is_shared = owner.has_value();
     options.connection.verbose = options.verbose;

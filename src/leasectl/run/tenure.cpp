@@ -5,6 +5,11 @@
 
 namespace leasectl {
 
+const std::string &Tenure::token_of(const std::string &name) const {
+    const auto place = std::find(names.begin(), names.end(), name) - names.begin();
+    return tokens.at(static_cast<std::size_t>(place));
+}
+
 std::string Tenure::label() const {
     std::string label;
     for (const std::string &name : names)

@@ -13,6 +13,10 @@
 
 namespace leasectl {
 
+// If the server does not answer for so long, the connection counts as lost, even if the TTL is
+// longer.
+constexpr Usec longest_silence = 10 * second;
+
 struct Tenure {
     std::vector<std::string> names;  // sorted, so that all transactions lock in the same order
     std::vector<std::string> tokens; // decimal, in the order of the names; empty: unknown
@@ -38,6 +42,8 @@ struct Tenure {
     Usec patience() const { return ttl / 6; }
 
     bool is_joint() const { return names.size() > 1; }
+
+    const std::string &token_of(const std::string &name) const;
 
     // Returns the names as in messages.
     std::string label() const;

@@ -1,30 +1,50 @@
 #include "leasectl/text/duration.hpp"
 
+#include <algorithm>
 #include <cctype>
 #include <cmath>
 #include <cstdio>
 #include <cstdlib>
+#include <cstring>
 
 namespace leasectl {
 
 namespace {
 
 constexpr double longest = 100.0 * 365 * 86400; // seconds
+constexpr double most_months = 1200;
 
-struct Unit {
-    const char *name;
-    double seconds;
+struct Span {
+    double seconds = 0;
+    double months = 0;
 };
 
-constexpr Unit units[] = {
-    {"us", 1e-6},    {"ms", 1e-3}, {"s", 1},       {"sec", 1},      {"second", 1},   {"seconds", 1},
-    {"m", 60},       {"min", 60},  {"minute", 60}, {"minutes", 60}, {"h", 3600},     {"hour", 3600},
-    {"hours", 3600}, {"d", 86400}, {"day", 86400}, {"days", 86400}, {"w", 7 * 86400}};
+struct Unit {
+    const char *names = ""; // each between blanks
+    Span span;
+};
 
-std::optional<double> seconds_of(const std::string &name) {
+constexpr Unit units[] = {{" us usec usecs microsecond microseconds ", {1e-6}},
+                          {" ms msec msecs millisecond milliseconds ", {1e-3}},
+                          {" s sec secs second seconds ", {1}},
+                          {" m min mins minute minutes ", {60}},
+                          {" h hr hrs hour hours ", {3600}},
+                          {" d day days ", {86400}},
+                          {" w wk wks week weeks ", {7 * 86400}},
+                          {" mo mon mons month months ", {0, 1}},
+                          {" y yr yrs year years ", {0, 12}}};
+
+char lower(char letter) {
+    return letter >= 'A' && letter <= 'Z' ? static_cast<char>(letter - 'A' + 'a') : letter;
+}
+
+std::optional<Span> span_of(std::string name) {
+    if (name == "M") // a month for systemd, a minute for PostgreSQL
+        return std::nullopt;
+    std::transform(name.begin(), name.end(), name.begin(), lower);
     for (const Unit &unit : units)
-        if (name == unit.name)
-            return unit.seconds;
+        if (std::strstr(unit.names, (" " + name + " ").c_str()) != nullptr)
+            return unit.span;
     return std::nullopt;
 }
 
@@ -45,28 +65,87 @@ std::optional<double> read_number(const char *&at) {
     return value;
 }
 
-} // namespace
+// Reads the rest of HH:MM:SS, and returns seconds. Two fields could mean hours or minutes.
+std::optional<double> read_clock(const char *&at, double hours) {
+    double total = hours;
+    for (int field = 0; field < 2; field++) {
+        const std::optional<double> number = *at == ':' ? read_number(++at) : std::nullopt;
+        if (!number || *number >= 60)
+            return std::nullopt;
+        total = total * 60 + *number;
+    }
+    return total;
+}
 
-std::optional<Usec> parse_duration(const std::string &text) {
-    double total = 0;
+// Rewrites a duration of ISO 8601 with plain units. There, M means months before the T.
+std::string without_iso(const std::string &text) {
+    if (text.empty() || lower(text.front()) != 'p' ||
+        std::strchr("ymwdhs", lower(text.back())) == nullptr)
+        return text;
+    std::string plain;
+    bool is_time = false;
+    for (const char each : text.substr(1)) {
+        if (lower(each) == 't' && !is_time) {
+            is_time = true;
+            plain += ' ';
+        } else if (lower(each) == 'm') {
+            plain += is_time ? "min " : "mon ";
+        } else {
+            plain += each;
+        }
+    }
+    return plain;
+}
+
+std::optional<Span> parse_span(const std::string &text) {
+    const std::string plain = without_iso(text);
+    Span total;
     int parts = 0;
-    const char *at = text.c_str();
+    const char *at = plain.c_str();
     for (skip_blanks(at); *at != '\0'; skip_blanks(at), parts++) {
-        const std::optional<double> number = read_number(at);
-        skip_blanks(at);
+        std::optional<double> number = read_number(at);
         std::string name;
+        if (number && *at == ':') {
+            number = read_clock(at, *number);
+            name = "seconds";
+        }
+        skip_blanks(at);
         while (std::isalpha(static_cast<unsigned char>(*at)))
             name += *at++;
         if (name.empty() && *at == '\0' && parts == 0)
             name = "s";
-        const std::optional<double> unit = seconds_of(name);
+        const std::optional<Span> unit = span_of(name);
         if (!number || !unit)
             return std::nullopt;
-        total += *number * *unit;
+        total.seconds += *number * unit->seconds;
+        total.months += *number * unit->months;
     }
-    if (parts == 0 || total > longest)
+    const bool is_valid = parts > 0 && total.seconds <= longest && total.months <= most_months &&
+                          total.months == std::floor(total.months);
+    return is_valid ? std::optional(total) : std::nullopt;
+}
+
+Usec microseconds_of(const Span &span) {
+    return static_cast<Usec>(std::llround(span.seconds * second));
+}
+
+} // namespace
+
+std::optional<Usec> parse_duration(const std::string &text) {
+    const std::optional<Span> span = parse_span(text);
+    if (!span || span->months > 0)
         return std::nullopt;
-    return static_cast<Usec>(std::llround(total * second));
+    return microseconds_of(*span);
+}
+
+std::optional<std::string> parse_period(const std::string &text) {
+    constexpr Usec day = 86400 * second;
+    const std::optional<Span> span = parse_span(text);
+    if (!span)
+        return std::nullopt;
+    const Usec time = microseconds_of(*span);
+    return std::to_string(std::lround(span->months)) + " months " + std::to_string(time / day) +
+           " days " + interval_literal(time % day);
 }
 
 std::string format_duration(Usec duration) {

@@ -1,4 +1,4 @@
-// Reads durations of the command line, such as 30s, 1.5min, 1h30m, 250ms or 2 (seconds).
+// Reads durations of the command line, such as 30s, 1.5min, 1h30m, 2 (seconds), PT30S or 00:00:30.
 #pragma once
 
 #include "leasectl/os/clock.hpp"
@@ -10,6 +10,9 @@ namespace leasectl {
 
 // Returns nothing if the text is not a duration, or if the duration is longer than a hundred years.
 std::optional<Usec> parse_duration(const std::string &text);
+
+// Also reads months and years, whose length varies. Returns an interval literal.
+std::optional<std::string> parse_period(const std::string &text);
 
 // Returns the duration as in messages: 250 ms, 2.5 s, 3 min 20 s, 2 d 4 h.
 std::string format_duration(Usec duration);

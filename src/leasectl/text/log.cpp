@@ -142,7 +142,7 @@ std::string one_line(const char *message) {
     return printable(line);
 }
 
-std::string printable(const std::string &text) {
+std::string printable(const std::string &text, const char *escape) {
     std::string out;
     for (std::size_t i = 0; i < text.size(); i++) {
         const auto byte = static_cast<unsigned char>(text[i]);
@@ -155,7 +155,7 @@ std::string printable(const std::string &text) {
         }
         char escaped[8];
         const unsigned code = c1 ? static_cast<unsigned char>(text[++i]) : byte;
-        std::snprintf(escaped, sizeof escaped, "\\x%02x", code);
+        std::snprintf(escaped, sizeof escaped, "%s%02x", escape, code);
         out += escaped;
     }
     return out;

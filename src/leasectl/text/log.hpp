@@ -30,7 +30,7 @@ private:
 std::string one_line(const char *message);
 
 // Replaces control characters by \xNN, because a terminal would interpret them.
-std::string printable(const std::string &text);
+std::string printable(const std::string &text, const char *escape = "\\x");
 
 std::string quoted(const std::string &text);
 

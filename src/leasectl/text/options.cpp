@@ -1,7 +1,7 @@
 #include "leasectl/text/options.hpp"
 
-#include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/duration.hpp"
+#include "leasectl/text/help.hpp"
 #include "leasectl/text/log.hpp"
 
 #include <algorithm>
@@ -12,102 +12,182 @@ namespace leasectl {
 
 namespace {
 
+constexpr int operand_code = 1;
 constexpr int first_long_only = 256;
+
+// Abbreviations that were unique before later options came. Scripts may use them.
+const std::map<std::string, const char *> abbreviations = {{"also", "a"}, {"owner", "o"}};
 
 struct GetoptTables {
     std::string letters = "-:"; // returns operands in order, and ':' for a missing value
     std::vector<option> longs;
+    std::map<int, Option> by_code;
 };
 
-GetoptTables make_tables(const std::vector<Option> &options) {
+GetoptTables make_tables(std::vector<Option> options) {
     GetoptTables tables;
+    options.insert(options.end(), common_options.begin(), common_options.end());
     int number = first_long_only;
     for (const Option &each : options) {
-        tables.longs.push_back(
-            {each.name, each.has_value ? required_argument : no_argument, nullptr, number++});
-        if (each.letter == 0)
-            continue;
-        tables.letters += each.letter;
-        if (each.has_value)
-            tables.letters += ':';
+        const int code = each.letter != 0 ? each.letter : number++;
+        const int argument = each.value != nullptr ? required_argument : no_argument;
+        tables.by_code[code] = each;
+        tables.longs.push_back({each.name, argument, nullptr, code});
+        if (abbreviations.count(each.name) > 0)
+            tables.longs.push_back({abbreviations.at(each.name), argument, nullptr, code});
+        if (each.letter != 0)
+            tables.letters += each.letter + std::string(each.value != nullptr ? ":" : "");
     }
     tables.longs.push_back({nullptr, 0, nullptr, 0});
     return tables;
 }
 
-const Option &find_option(const std::vector<Option> &options, int code) {
-    if (code >= first_long_only)
-        return options[static_cast<std::size_t>(code - first_long_only)];
-    for (const Option &each : options)
-        if (each.letter == code)
+// Quotes a misplaced argument, up to the place where a password could begin.
+std::string shown(const std::string &word) {
+    const std::size_t end = word.find_first_of("=:");
+    return quoted(end == std::string::npos ? word : word.substr(0, end + 1) + "...");
+}
+
+// Handles an option that is in no table.
+CommandLine::Wish wish_of(const std::string &word) {
+    if (word == "--help" || word == "-?")
+        return CommandLine::Wish::help;
+    if (word == "--version" || word == "-V")
+        return CommandLine::Wish::version;
+    throw Failure(exit_usage, "unknown option " + shown(word));
+}
+
+// Looks at an operand that directly follows an option.
+void note_doubt(CommandLine &line, const Option &before, const std::string &word) {
+    const std::string kind = before.value != nullptr ? before.value : "";
+    const std::string joined = line.text(before.name).value_or("") + word;
+    const bool is_time = kind == "DURATION" || kind == "PERIOD" || kind == "TIME";
+    if (is_time && parse_period(line.text(before.name).value_or("") + " " + word))
+        line.doubt = std::string("a duration is one argument: write --") + before.name + " " +
+                     printable(joined);
+    else if (before.letter == 'w' && line.syntax->takes_command && parse_duration(word))
+        line.doubt =
+            "-w means --no-password: to wait for the lease, write --wait " + printable(word);
+}
+
+// Reads the arguments after the first one, up to the subcommand or, if that is known, up to the
+// command. Returns the index of the first argument that is left.
+int read_options(CommandLine &line, int argc, char **argv) {
+    const Syntax syntax = line.syntax != nullptr ? *line.syntax : Syntax();
+    const GetoptTables tables = make_tables(syntax.options);
+    const Option *before = nullptr;
+    optind = 0; // makes glibc start again
+    opterr = 0;
+    while (line.wish == CommandLine::Wish::work) {
+        const int word = std::max(optind, 1); // the current argument, even inside "-vq"
+        const int code =
+            getopt_long(argc, argv, tables.letters.c_str(), tables.longs.data(), nullptr);
+        line.has_separator = code == -1 && word < argc;
+        switch (code) {
+        case -1:
+            return optind;
+        case ':':
+            throw Failure(exit_usage, std::string(argv[word]) + " needs a value");
+        case '?':
+            line.wish = wish_of(argv[word]);
+            break;
+        case operand_code:
+            if (before != nullptr && line.syntax != nullptr)
+                note_doubt(line, *before, optarg);
+            if (line.operands.size() == syntax.operands.size())
+                return word;
+            line.operands.emplace_back(optarg);
+            before = nullptr;
+            break;
+        default:
+            before = &tables.by_code.at(code);
+            line.values[before->name].emplace_back(before->value != nullptr ? optarg : "");
+        }
+    }
+    return argc;
+}
+
+const Syntax &find_subcommand(const std::string &name) {
+    for (const Syntax &each : subcommands)
+        if (each.name == name)
             return each;
-    throw Failure(exit_usage, "unexpected option");
+    throw Failure(exit_usage, "unknown command " + shown(name));
+}
+
+void check_operands(const CommandLine &line) {
+    const std::vector<Operand> &expected = line.syntax->operands;
+    const std::size_t given = line.operands.size();
+    if (given < expected.size() && expected[given].meaning != nullptr)
+        throw Failure(exit_usage, std::string(expected[given].meaning) + " is missing");
+    if (line.syntax->takes_command) {
+        if (line.command.front() == nullptr)
+            throw Failure(exit_usage, "the command to run is missing");
+    } else if (!line.doubt.empty()) {
+        throw Failure(exit_usage, line.doubt);
+    } else if (line.command.front() != nullptr) {
+        throw Failure(exit_usage,
+                      "too many arguments, starting with " + shown(line.command.front()));
+    }
 }
 
 } // namespace
 
-Operands parse_options(int argc, char **argv, const std::vector<Option> &options,
-                       std::size_t most) {
-    const GetoptTables tables = make_tables(options);
-    Operands operands;
-    optind = 0; // makes glibc start again
-    opterr = 0;
-    int rest = -1;
-    for (;;) {
-        const int word = std::max(optind, 1); // the current argument, even inside "-vq"
-        const int code =
-            getopt_long(argc, argv, tables.letters.c_str(), tables.longs.data(), nullptr);
-        if (code == -1)
-            break;
-        if (code == 1 && operands.words.size() == most) {
-            rest = optind - 1;
-            break;
-        }
-        if (code == 1)
-            operands.words.emplace_back(optarg);
-        else if (code == ':')
-            throw Failure(exit_usage, std::string(argv[optind - 1]) + " needs a value");
-        else if (code == '?')
-            throw Failure(exit_usage, "unknown option " + quoted(argv[word]));
-        else
-            find_option(options, code).take(optarg);
+CommandLine read_command_line(int argc, char **argv) {
+    CommandLine line;
+    int at = read_options(line, argc, argv);
+    if (line.wish != CommandLine::Wish::work)
+        return line;
+    if (at >= argc) {
+        std::string message = "a command is missing\n" + usage();
+        message.pop_back();
+        throw Failure(exit_usage, message);
     }
-    for (int i = rest < 0 ? optind : rest; i < argc; i++) {
-        if (operands.words.size() < most)
-            operands.words.emplace_back(argv[i]);
-        else
-            operands.command.push_back(argv[i]);
+    if (std::string(argv[at]) == "help") {
+        line.wish = CommandLine::Wish::help;
+        line.syntax = at + 1 < argc ? &find_subcommand(argv[at + 1]) : nullptr;
+        return line;
     }
-    operands.command.push_back(nullptr);
-    return operands;
+    line.syntax = &find_subcommand(argv[at]);
+    at += read_options(line, argc - at, argv + at);
+    while (at < argc && line.operands.size() < line.syntax->operands.size())
+        line.operands.emplace_back(argv[at++]);
+    line.command.assign(argv + at, argv + argc + 1);
+    if (line.wish == CommandLine::Wish::work)
+        check_operands(line);
+    return line;
 }
 
-std::vector<std::string> parse_operands(int argc, char **argv, const std::vector<Option> &options,
-                                        const std::vector<std::string> &expected) {
-    Operands operands = parse_options(argc, argv, options, expected.size());
-    if (operands.words.size() < expected.size())
-        throw Failure(exit_usage, expected[operands.words.size()] + " is missing");
-    if (operands.command.size() > 1)
-        throw Failure(exit_usage,
-                      "too many arguments, starting with " + quoted(operands.command.front()));
-    return operands.words;
+std::vector<std::string> CommandLine::all(const char *option) const {
+    return has(option) ? values.at(option) : std::vector<std::string>();
 }
 
-Option flag_option(const char *name, char letter, bool &set) {
-    return {name, letter, false, [&set](const char *) { set = true; }};
+std::optional<std::string> CommandLine::text(const char *option) const {
+    return has(option) ? std::optional(values.at(option).back()) : std::nullopt;
 }
 
-Option text_option(const char *name, char letter, std::optional<std::string> &value) {
-    return {name, letter, true, [&value](const char *given) { value = given; }};
+std::optional<Usec> CommandLine::duration(const char *option, const char *examples) const {
+    const std::optional<Usec> parsed = parse_duration(text(option).value_or(""));
+    if (has(option) && !parsed)
+        throw invalid("duration", option, std::string("for example ") + examples);
+    return parsed;
 }
 
-Option duration_option(const char *name, std::optional<Usec> &value) {
-    return {name, 0, true, [&value, name](const char *given) {
-                value = parse_duration(given);
-                if (!value)
-                    throw Failure(exit_usage, "invalid duration " + quoted(given) + " for --" +
-                                                  name + ", use for example 30s, 5min or 1h");
-            }};
+std::optional<int> CommandLine::number(const char *option, int least, int most) const {
+    const std::optional<std::string> digits = text(option);
+    if (!digits)
+        return std::nullopt;
+    if (digits->empty() || digits->size() > 9 ||
+        digits->find_first_not_of("0123456789") != std::string::npos ||
+        std::stoi(*digits) < least || std::stoi(*digits) > most)
+        throw invalid("number", option,
+                      "a number from " + std::to_string(least) + " to " + std::to_string(most));
+    return std::stoi(*digits);
+}
+
+Failure CommandLine::invalid(const char *kind, const char *option,
+                             const std::string &advice) const {
+    return {exit_usage, std::string("invalid ") + kind + " " + quoted(text(option).value_or("")) +
+                            " for --" + option + ", use " + advice};
 }
 
 } // namespace leasectl

@@ -1,39 +1,42 @@
-// Reads command lines with getopt_long. Each command passes a list of its options.
+// Reads the command line with getopt_long, by the table of syntax.cpp.
 #pragma once
 
 #include "leasectl/os/clock.hpp"
+#include "leasectl/os/exit_status.hpp"
+#include "leasectl/text/syntax.hpp"
 
-#include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace leasectl {
 
-struct Option {
-    const char *name;
-    char letter; // 0: none
-    bool has_value;
-    std::function<void(const char *)> take;
+struct CommandLine {
+    enum class Wish { work, help, version };
+
+    Wish wish = Wish::work;
+    const Syntax *syntax = nullptr;                         // null only if the wish is not `work`
+    std::map<std::string, std::vector<std::string>> values; // by the long names of the options
+    std::vector<std::string> operands;
+    std::vector<char *> command; // the arguments after the operands, and a null pointer
+    bool has_separator = false;  // "--" has ended the options
+    std::string doubt;           // a message if a word may have been meant for the option before it
+
+    bool has(const char *option) const { return values.count(option) > 0; }
+    std::vector<std::string> all(const char *option) const;
+
+    // These return the last value of an option, and throw Failure if it is not valid.
+    std::optional<std::string> text(const char *option) const;
+    std::optional<Usec> duration(const char *option,
+                                 const char *examples = "30s, 5min or 1h") const;
+    std::optional<int> number(const char *option, int least, int most = 999'999'999) const;
+
+    // Returns the usage error for the last value of an option.
+    Failure invalid(const char *kind, const char *option, const std::string &advice) const;
 };
 
-struct Operands {
-    std::vector<std::string> words;
-    std::vector<char *> command; // the arguments after the words, and a null pointer
-};
-
-// Reads options and operands in any order, up to `most` operands or "--". The rest is the command.
-// Skips the first argument, the name of the program. Throws Failure(exit_usage).
-Operands parse_options(int argc, char **argv, const std::vector<Option> &options, std::size_t most);
-
-constexpr const char *lease_operand = "the name of a lease";
-
-// Reads the command line of a subcommand. `expected` describes each of its operands for messages.
-std::vector<std::string> parse_operands(int argc, char **argv, const std::vector<Option> &options,
-                                        const std::vector<std::string> &expected);
-
-Option flag_option(const char *name, char letter, bool &set);
-Option text_option(const char *name, char letter, std::optional<std::string> &value);
-Option duration_option(const char *name, std::optional<Usec> &value);
+// Options and operands may come in any order, up to "--" or the command. Throws Failure.
+CommandLine read_command_line(int argc, char **argv);
 
 } // namespace leasectl

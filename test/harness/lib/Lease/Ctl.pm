@@ -97,6 +97,7 @@ sub run
 sub ticker
 {
 	my ($file, @options) = @_;
+	unlink $file, "$file.child";    # or ticks() would see an earlier ticker
 	my %is = map { $_ => 1 } @options;
 	my $deaf = $is{deaf} ? '$SIG{TERM} = "IGNORE";' : '';
 	my $fork = $is{fork} ? '$file .= ".child" if fork == 0;' : '';
@@ -105,6 +106,33 @@ sub ticker
 	  . 'while (1) { print $out time, "\n"; sleep 0.01 }';
 
 	return ('perl', '-MIO::Handle', '-e', $script, $file);
+}
+
+# until_file($file): a command that prints "on", and ends when the file exists.
+sub until_file
+{
+	my ($file) = @_;
+	unlink $file;
+	return ('sh', '-c', 'echo on; until [ -e "$0" ]; do sleep 0.05; done', $file);
+}
+
+# Waits until its standard output matches.
+sub prints
+{
+	my ($self, $pattern, $seconds) = @_;
+	return wait_for(sub { $self->out =~ $pattern }, $seconds);
+}
+
+# Makes the server ask this role for its password. A reload would return before it has taken effect.
+sub require_password
+{
+	my ($node, $role) = @_;
+	my $rules = $node->data_dir . '/pg_hba.conf';
+	my $others = slurp_file($rules);
+	unlink $rules;
+	append_to_file($rules, "local all $role scram-sha-256\n$others");
+	$node->restart;
+	return;
 }
 
 sub wait_for

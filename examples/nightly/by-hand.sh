@@ -1,0 +1,2 @@
+#!/bin/sh
+leasectl run nightly-report --once-per 1d --zone Europe/Berlin --attempts 3 --wait 2h -- /usr/local/bin/nightly-report

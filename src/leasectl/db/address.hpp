@@ -1,0 +1,12 @@
+// Refuses addresses that libpq would misread.
+// Invariant: the message has no part of a password, which those of libpq and the server may have.
+#pragma once
+
+#include "leasectl/db/connection.hpp"
+
+namespace leasectl {
+
+// Throws Failure(exit_unavailable).
+void check_address(const ConnectionOptions &options);
+
+} // namespace leasectl

@@ -1,0 +1,63 @@
+#include "leasectl/db/insist.hpp"
+
+#include "leasectl/os/exit_status.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace leasectl {
+
+namespace {
+
+constexpr Usec reconnect_pause = 500 * millisecond;
+
+// Returns the descriptor to wait for.
+int heed_signals(Insistence &limits) {
+    if (limits.signals == nullptr)
+        return -1;
+    for (const int each : limits.signals->take())
+        if (limits.signals->asks_to_end(each))
+            limits.until = std::min(limits.until, boot_now() + limits.farewell);
+    return limits.signals->fd();
+}
+
+bool is_last(const Answer &answer) {
+    return answer.fine || is_final_error(answer.sqlstate) || answer.sqlstate == stale_token ||
+           answer.sqlstate == not_in_prerequisite_state;
+}
+
+} // namespace
+
+Outcome insist(Session &session, const std::string &sql, const std::vector<Value> &parameters,
+               Insistence limits) {
+    Outcome outcome;
+    outcome.answer.error = "the server does not answer";
+    Poller poller;
+    Usec open_at = 0;
+    bool asked = false;
+    for (Usec now = boot_now(); now < limits.until; now = boot_now()) {
+        const std::optional<Answer> answer = session.advance();
+        // The first answer may be that to an earlier statement.
+        if (answer && (asked || answer->disconnected)) {
+            outcome.answer = *answer;
+            if (is_last(*answer))
+                break;
+            outcome.may_be_done |= std::exchange(asked, false) && answer->disconnected;
+            session.close();
+        }
+        if (session.state() == Session::State::closed && now >= open_at) {
+            session.open();
+            open_at = now + reconnect_pause;
+        }
+        if (session.state() == Session::State::idle) {
+            asked = true;
+            session.send(sql, parameters, now + std::min(limits.patience, limits.until - now));
+        }
+        const int signals = heed_signals(limits);
+        const Usec next = session.state() == Session::State::closed ? open_at : session.due();
+        poller.wait({session.wanted(), {signals, POLLIN, 0}}, std::min(next, limits.until));
+    }
+    return outcome;
+}
+
+} // namespace leasectl

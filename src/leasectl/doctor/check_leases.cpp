@@ -1,0 +1,121 @@
+// Finds leases and jobs that need attention.
+
+#include "leasectl/doctor/examination.hpp"
+#include "leasectl/text/quoting.hpp"
+
+namespace leasectl {
+
+namespace {
+
+// Follows a time in a condition. Expired tenures and late renewals cause warnings for a week. This
+// includes each weekend, but a lease that was tried once is not reported forever.
+const std::string is_recent = " OPERATOR(pg_catalog.>) (pg_catalog.clock_timestamp()"
+                              " OPERATOR(pg_catalog.-) '7 days'::pg_catalog.interval)";
+
+// A prepared transaction has no process. It holds the gates of its leases, and the lock on its own
+// transaction ID. The tag of a gate has the first 8 bytes of the SHA-256 of the name. The hosted
+// script has an advisory lock instead, and its first version a row lock.
+constexpr const char *fences_query =
+    "SELECT name, pg_catalog.format('%s, open since %s, has %s the lease: until it ends, no other"
+    " owner gets the lease, and no release or break completes', who, since, CASE"
+    " WHEN kind OPERATOR(pg_catalog.=) 'fence' THEN 'fenced' ELSE 'locked' END),"
+    " pg_catalog.count(*) OVER () FROM ("
+    "SELECT name, kind, since, pg_catalog.format('a transaction of process %s', pid) AS who"
+    " FROM @.lease_waiters WHERE pid IS NOT NULL AND (kind OPERATOR(pg_catalog.=) 'fence'"
+    " OR kind OPERATOR(pg_catalog.=) 'busy')"
+    " UNION "
+    "SELECT name, pg_catalog.min(kind), p.prepared, pg_catalog.format('the prepared transaction "
+    "%L', p.gid)"
+    " FROM (SELECT w.name, w.kind, l.virtualtransaction"
+    "  FROM @.lease_waiters AS w JOIN pg_catalog.pg_locks AS l"
+    "  ON l.objsubid OPERATOR(pg_catalog.=) 27649 AND l.pid IS NULL AND w.pid IS NULL"
+    "  AND (pg_catalog.oidsend(l.classid) OPERATOR(pg_catalog.||) pg_catalog.oidsend(l.objid))"
+    "  OPERATOR(pg_catalog.=) pg_catalog.substr(pg_catalog.sha256("
+    "   pg_catalog.convert_to(w.name, pg_catalog.getdatabaseencoding())), 1, 8)"
+    "  UNION SELECT NULL, CASE WHEN mode OPERATOR(pg_catalog.=) 'ShareLock' THEN 'fence'"
+    "  ELSE 'busy' END, virtualtransaction FROM pg_catalog.pg_locks WHERE pid IS NULL"
+    "  AND locktype OPERATOR(pg_catalog.=) 'advisory' AND objsubid OPERATOR(pg_catalog.=) 1"
+    "  AND (classid::pg_catalog.int8 OPERATOR(pg_catalog.>>) 16) OPERATOR(pg_catalog.=) 19525"
+    "  UNION SELECT NULL, 'busy', virtualtransaction FROM pg_catalog.pg_locks"
+    "  WHERE pid IS NULL AND mode OPERATOR(pg_catalog.=) 'RowShareLock'"
+    "  AND relation OPERATOR(pg_catalog.=) pg_catalog.to_regclass('lease_internal.gate')) AS gate"
+    " JOIN pg_catalog.pg_locks AS xid ON xid.pid IS NULL"
+    "  AND xid.virtualtransaction OPERATOR(pg_catalog.=) gate.virtualtransaction"
+    " JOIN pg_catalog.pg_prepared_xacts AS p"
+    "  ON p.transaction OPERATOR(pg_catalog.=) xid.transactionid"
+    "  AND p.database OPERATOR(pg_catalog.=) pg_catalog.current_database()"
+    " GROUP BY name, p.prepared, p.gid) AS f"
+    " WHERE since OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
+    "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
+    " ORDER BY since, who LIMIT 20";
+
+// A job stays in the list only for a week, because it may have been retired.
+const std::string last_runs = R"(
+    SELECT DISTINCT ON (name) * FROM @.lease_runs
+    WHERE coalesce(finished_at, started_at))" +
+                              is_recent + " ORDER BY name, started_at DESC, token DESC";
+
+} // namespace
+
+// Reads the table if the role may do so, because the view does not show the TTL of released
+// tenures.
+void Examination::margins() {
+    const bool may_read =
+        client_.query("SELECT pg_catalog.has_table_privilege($1::pg_catalog.text, 'SELECT')",
+                      {table("dist_lock")})[0][0] == "t";
+    const std::string source =
+        may_read ? "(SELECT name, renewed_at, ttl, min_margin FROM @.dist_lock)"
+                 : "(SELECT name, renewed_at, expiry OPERATOR(pg_catalog.-) renewed_at AS ttl,"
+                   " min_margin FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'held'"
+                   " OR state OPERATOR(pg_catalog.=) 'expired')";
+    const std::vector<Row> rows = client_.query(
+        "SELECT name, pg_catalog.format('only %s of a TTL of %s were left at a renewal:"
+        " renew earlier, or use a longer TTL', min_margin, ttl),"
+        " pg_catalog.count(*) OVER () FROM " +
+        source +
+        " AS l WHERE min_margin OPERATOR(pg_catalog.<)"
+        " (ttl OPERATOR(pg_catalog./) 3.0::pg_catalog.float8) AND renewed_at" +
+        is_recent + " ORDER BY name LIMIT 20");
+    warn_each("margins", rows, "at least a third of the TTL was left at each renewal",
+              [this](const std::string &name) {
+                  return "UPDATE " + table("dist_lock") +
+                         " SET min_margin = NULL WHERE name = " + sql_literal(name);
+              });
+}
+
+void Examination::fences() {
+    if (!has_relation("lease_waiters"))
+        return;
+    warn_each("fences", client_.query(fences_query),
+              "no transaction has fenced or locked a lease for more than a minute");
+}
+
+void Examination::expired() {
+    warn_each(
+        "expired",
+        client_.query(
+            "SELECT name, pg_catalog.format('expired at %s, and no owner has taken it since:"
+            " the holder died or did not renew it', expiry), pg_catalog.count(*) OVER ()"
+            " FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'expired'"
+            " AND expiry OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
+            "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
+            " AND expiry" +
+            is_recent + " ORDER BY name LIMIT 20"),
+        "no lease expired in the last 7 days without a new holder",
+        [](const std::string &name) { return "leasectl run " + shell_operand(name) + " true"; });
+}
+
+void Examination::runs() {
+    if (!has_relation("lease_runs") || look("SELECT FROM @.lease_runs LIMIT 1").empty())
+        return;
+    warn_each("runs",
+              look(R"(
+        SELECT name, format('the last run %s%s: attempt %s for the key "%s", started at %s%s',
+                            replace(state, 'lost', 'was lost'), ' (' || detail || ')', attempt, key,
+                            date_trunc('second', started_at), ' by ' || owner), count(*) OVER ()
+        FROM ()" + last_runs +
+                   ") AS r WHERE state IN ('failed', 'lost') ORDER BY name LIMIT 20"),
+              "no job of the last 7 days has ended with a failed run");
+}
+
+} // namespace leasectl

@@ -1,0 +1,93 @@
+// Finds roles that may do more with leases than an administrator intends, or less.
+
+#include "leasectl/doctor/examination.hpp"
+
+namespace leasectl {
+
+namespace {
+
+// The objects in the schema $1, and the roles that may use each. "public" stands for all roles.
+const std::string rights = R"(
+    WITH object (id, name, right_on, acl) AS (
+        SELECT oid, proname, 'EXECUTE ON ROUTINE', coalesce(proacl, acldefault('f', proowner))
+        FROM pg_proc WHERE pronamespace = $1::text::regnamespace AND proname LIKE 'lease%'
+        UNION ALL
+        SELECT oid, relname, 'SELECT ON', relacl
+        FROM pg_class WHERE relnamespace = $1::text::regnamespace
+                        AND relname IN ('dist_lock', 'dist_lock_note', 'leases', 'lease_runs')
+    ), role (role_id, role) AS (
+        SELECT oid, rolname FROM pg_roles UNION ALL SELECT 0, 'public'
+    ), may AS (
+        SELECT * FROM object, role
+        WHERE CASE right_on WHEN 'SELECT ON'
+              THEN has_table_privilege(role, id, 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE')
+              ELSE has_function_privilege(role, id, 'EXECUTE') END
+    ))";
+
+const std::string web_roles_query = rights + R"(
+    SELECT string_agg(DISTINCT role::text, ', ') FROM may
+    WHERE role IN ('anon', 'anonymous', 'authenticated', 'web_anon')
+      AND has_schema_privilege(role, $1::text::regnamespace, 'USAGE')
+      AND (right_on = 'SELECT ON'
+           OR name IN ('lease_try', 'lease_try_any', 'lease_acquire', 'lease_break', 'lease_purge',
+                       'lease_activity'))
+    HAVING count(*) > 0)";
+
+// Lists each grant of an object that does what a closed one does. The owner of the database and the
+// readers of dist_lock need the notes for a dump.
+const std::string detours_query = rights + R"(
+    SELECT format('%1$s may not use %2$s, but may use %3$s; to close this: '
+                  'REVOKE %4$s %5$s.%3$s FROM %1$s',
+                  CASE role_id WHEN 0 THEN 'PUBLIC' ELSE quote_ident(role) END,
+                  closed, name, right_on, $1::text)
+    FROM may AS m JOIN (VALUES ('dist_lock_note', 'leases'), ('lease_runs', 'leases'),
+                               ('lease_acquire_all', 'lease_acquire'),
+                               ('lease_release_all', 'lease_release'),
+                               ('lease_hand_over', 'lease_release'),
+                               ('lease_reopen', 'lease_release')) AS d (name, closed) USING (name),
+         LATERAL (SELECT array_agg(name::text) FROM may WHERE role = m.role) AS o (allowed)
+    WHERE role_id IN (SELECT grantee FROM aclexplode(acl)
+                      WHERE privilege_type IN ('SELECT', 'EXECUTE'))
+      AND closed <> ALL (allowed) AND role <> 'pg_database_owner'
+      AND CASE closed WHEN 'leases' THEN 'dist_lock' <> ALL (allowed)
+                      WHEN 'lease_acquire' THEN 'lease_try' = ANY (allowed) ELSE true END
+    ORDER BY 1)";
+
+// Password rotation alternates between a login and a member with a longer name, such as app_clone.
+constexpr const char *rotating_logins_query = R"(
+    SELECT DISTINCT format('the login %1$I cannot renew the leases of its member %2$I; if they '
+                           'alternate: ALTER ROLE %2$I SET role = %1$I', p.rolname, c.rolname)
+    FROM pg_auth_members AS m JOIN pg_roles AS p ON p.oid = m.roleid
+                              JOIN pg_roles AS c ON c.oid = m.member
+    WHERE p.rolcanlogin AND c.rolcanlogin AND starts_with(c.rolname, p.rolname)
+      AND NOT pg_has_role(p.oid, c.oid, 'USAGE')
+      AND NOT EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS line
+                      WHERE setrole = c.oid AND line LIKE 'role=%')
+      AND (c.rolname = current_user OR c.rolname IN (SELECT role FROM @.leases)))";
+
+} // namespace
+
+void Examination::web_roles() {
+    std::string remedy = "CALL lease_internal.admit('ROLE') for each application, and then CALL "
+                         "lease_internal.lock_down()";
+    if (client_.session().is_extension())
+        remedy = "grant the functions and views to each application, and revoke them from PUBLIC "
+                 "and these roles";
+    else if (!script_version_)
+        remedy = "run the current lease-hosted.sql, " + remedy;
+    for (const Row &row : look(web_roles_query, {client_.session().schema()}))
+        warn("rights", "visitors of a web API can read or block leases as " + *row[0] +
+                           "; to close this, as the owner: " + remedy);
+}
+
+void Examination::detours() {
+    for (const Row &row : look(detours_query, {client_.session().schema()}))
+        warn("rights", *row[0]);
+}
+
+void Examination::rotating_logins() {
+    for (const Row &row : look(rotating_logins_query))
+        warn("rights", *row[0]);
+}
+
+} // namespace leasectl

@@ -1,0 +1,172 @@
+// Checks the installation and the settings of the server.
+
+#include "leasectl/db/explain.hpp"
+#include "leasectl/doctor/examination.hpp"
+#include "leasectl/text/log.hpp"
+
+namespace leasectl {
+
+namespace {
+
+// Both return the name of each setting, its value, and whether it is on.
+constexpr const char *extension_settings = R"(
+    SELECT name, current_setting(name), setting::float8 > 0 FROM pg_settings
+    WHERE name IN ('lease.max_ttl', 'lease.recovery_grace') ORDER BY name)";
+constexpr const char *script_settings = R"(
+    SELECT name, value, value > '0'
+    FROM (VALUES ('max_ttl', lease_internal.max_ttl()),
+                 ('recovery_grace', lease_internal.recovery_grace())) AS s (name, value))";
+
+constexpr const char *script_version = R"(
+    SELECT substring(obj_description(to_regnamespace('lease_internal'), 'pg_namespace'),
+                     'Version ([0-9.]+)[.]$'))";
+
+constexpr const char *refused_lines = R"(
+    SELECT format('invalid line %s of %s: %s = %L', sourceline, sourcefile, name, setting)
+    FROM pg_file_settings
+    WHERE lower(name) IN ('lease.max_ttl', 'lease.recovery_grace') AND error IS NOT NULL)";
+
+constexpr const char *invalid_parameter_value = "22023";
+
+} // namespace
+
+// Until a call has loaded the library, the server shows the text of a setting, valid or not.
+void Examination::settings() {
+    first_call_ = client_.ask("SELECT @.lease_token('x', 'x')", {}, never);
+    const std::vector<Notice> notices = client_.session().notices();
+    if (!client_.session().is_extension()) {
+        script_version_ = look(script_version).at(0)[0];
+        if (!script_version_)
+            return;
+    }
+    for (const Row &row : look(script_version_ ? script_settings : extension_settings)) {
+        settings_ += (settings_.empty() ? "; in force: " : ", ") + *row[0] + " = " + *row[1];
+        if (row[0]->find("recovery_grace") != std::string::npos && row[2] == "t" &&
+            client_.session().has("lease_recovery_end"))
+            recovery_grace_ = *row[1];
+    }
+    refused_settings(notices);
+}
+
+// The library warns of an invalid value when it is loaded. If it was loaded before, only
+// pg_file_settings shows the error, and only to privileged roles.
+void Examination::refused_settings(const std::vector<Notice> &notices) {
+    const std::string advice = " (write for example '30s' or '5min')" + settings_;
+    const std::size_t before = findings_.size();
+    for (const Notice &notice : notices)
+        if (notice.sqlstate == invalid_parameter_value)
+            warn("settings", notice.message + advice);
+    if (findings_.size() > before ||
+        !is_true("SELECT pg_catalog.has_table_privilege('pg_catalog.pg_file_settings', 'SELECT')"))
+        return;
+    for (const Row &row : look(refused_lines))
+        warn("settings", *row[0] + advice);
+}
+
+bool Examination::extension() {
+    const std::vector<Row> rows = client_.query(
+        "SELECT e.extversion, a.default_version, pg_catalog.current_database()"
+        " FROM (SELECT 1) AS one"
+        " LEFT JOIN pg_catalog.pg_extension AS e ON e.extname OPERATOR(pg_catalog.=) 'lease'"
+        " LEFT JOIN pg_catalog.pg_available_extensions AS a"
+        " ON a.name OPERATOR(pg_catalog.=) 'lease'");
+    const Value &here = rows[0][0];
+    const Value &files = rows[0][1];
+    const std::string database = quoted(*rows[0][2]);
+    const std::string &schema = client_.session().schema();
+    if (schema.empty()) {
+        warn("extension", "not installed in database " + database + ": " + how_to_install);
+        return false;
+    }
+    const std::string version =
+        here ? "version " + *here
+             : "the functions of lease-hosted.sql " + script_version_.value_or("1.1");
+    if (!first_call_.fine) {
+        warn("extension", version + " in database " + database +
+                              ", but a call of its functions failed: " + first_call_.with_hint());
+        return false;
+    }
+    if (here && files && here != files)
+        warn("extension", version + " in database " + database + ", but the server has version " +
+                              *files + ": run ALTER EXTENSION lease UPDATE");
+    else
+        fine("extension", version + settings_);
+    return true;
+}
+
+void Examination::durability() {
+    const char *check = "durability";
+    bool good = true;
+    for (const char *name : {"fsync", "full_page_writes"}) {
+        if (client_.query("SELECT pg_catalog.current_setting($1)", {name})[0][0] == "on")
+            continue;
+        warn(check, std::string(name) +
+                        " is off: after a crash of the system, two owners may hold the same lease");
+        good = false;
+    }
+    if (good)
+        fine(check, recovery_grace_.empty() || !client_.session().is_extension()
+                        ? "grants and renewals survive a crash"
+                        : "after a crash, the server grants no lease for " + recovery_grace_);
+}
+
+void Examination::replication() {
+    const char *check = "replication";
+    if (is_true("SELECT pg_catalog.pg_is_in_recovery()")) {
+        warn(check, "this server is a standby: it shows leases, but cannot grant or renew them");
+        return;
+    }
+    const Row row = client_.query(
+        "SELECT pg_catalog.count(*) FILTER (WHERE state IS NULL"
+        "  OR state OPERATOR(pg_catalog.<>) 'backup'),"
+        " pg_catalog.count(*) FILTER (WHERE sync_state OPERATOR(pg_catalog.=) 'sync'"
+        "  OR sync_state OPERATOR(pg_catalog.=) 'quorum'),"
+        " pg_catalog.current_setting('synchronous_standby_names') OPERATOR(pg_catalog.<>) '',"
+        " pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')"
+        " FROM pg_catalog.pg_stat_replication")[0];
+    const std::string remedy =
+        client_.session().is_extension() ? "set lease.recovery_grace, or"
+        : script_version_ ? "CALL lease_internal.configure('recovery_grace', '1 min'), or set"
+                          : "set";
+    const bool names = row[2] == "t";
+    if (row[0] == "0" && !names)
+        fine(check, "no standby");
+    else if (!recovery_grace_.empty())
+        fine(check, "after a failover, the server grants no lease for " + recovery_grace_);
+    else if (!names)
+        warn(check, *row[0] +
+                        " standby(s), none of them synchronous: after a failover, two owners may "
+                        "hold the same lease (" +
+                        remedy + " synchronous_standby_names)");
+    else if (row[1] != "0")
+        fine(check, "a synchronous standby confirms grants and renewals");
+    else if (row[3] == "t")
+        warn(check, "synchronous_standby_names is set, but no such standby is connected: "
+                    "grants and renewals wait until one connects");
+    else
+        fine(check, "synchronous_standby_names is set (only pg_read_all_stats may see whether a "
+                    "standby is connected)");
+}
+
+void Examination::recovery() {
+    const char *check = "recovery";
+    const std::optional<RecoveryPeriod> period = find_recovery_period(client_.session());
+    if (period)
+        warn(check, period->message);
+    else
+        fine(check, "leases are granted");
+}
+
+// The extension watches the connection of a waiting session itself. SQL cannot.
+void Examination::dead_waiters() {
+    if (client_.session().is_extension())
+        return;
+    for (const Row &row :
+         look("SELECT quote_ident(current_database())"
+              " WHERE current_setting('client_connection_check_interval', true) = '0'"))
+        warn("waiters", "a waiting client that has gone may still get the lease, and block it for "
+                        "a TTL; to prevent this: ALTER DATABASE " +
+                            *row[0] + " SET client_connection_check_interval = '1s'");
+}
+
+} // namespace leasectl

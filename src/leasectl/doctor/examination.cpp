@@ -1,0 +1,60 @@
+#include "leasectl/doctor/examination.hpp"
+
+#include "leasectl/text/log.hpp"
+
+#include <cstdlib>
+
+namespace leasectl {
+
+void Examination::examine() {
+    if (!client_.session().schema().empty())
+        settings();
+    durability();
+    replication();
+    if (!extension())
+        return;
+    recovery();
+    dead_waiters();
+    web_roles();
+    detours();
+    rotating_logins();
+    margins();
+    fences();
+    expired();
+    runs();
+}
+
+void Examination::fine(const char *check, const std::string &message) {
+    findings_.push_back({check, "ok", printable(message)});
+}
+
+void Examination::warn(const char *check, const std::string &message) {
+    findings_.push_back({check, "warning", printable(message)});
+}
+
+void Examination::warn_each(const char *check, const std::vector<Row> &rows, const char *none,
+                            const std::function<std::string(const std::string &)> &clear) {
+    if (rows.empty()) {
+        fine(check, none);
+        return;
+    }
+    for (const Row &row : rows)
+        warn(check, (row[0] ? quoted(*row[0]) : std::string("a lease")) + ": " + *row[1] +
+                        (clear ? "; to clear this warning: " + clear(*row[0]) : ""));
+    const long more =
+        std::strtol(rows[0][2]->c_str(), nullptr, 10) - static_cast<long>(rows.size());
+    if (more > 0)
+        warn(check, "and " + std::to_string(more) + " more");
+}
+
+std::vector<Row> Examination::look(const std::string &sql, const std::vector<Value> &parameters) {
+    client_.query("BEGIN");
+    client_.query("SET LOCAL search_path = pg_catalog, pg_temp");
+    const Answer answer = client_.ask(sql, parameters, never);
+    client_.query("ROLLBACK");
+    if (!answer.fine && answer.sqlstate != insufficient_privilege)
+        throw Refusal(answer);
+    return answer.rows;
+}
+
+} // namespace leasectl

@@ -1,0 +1,64 @@
+// The checks of leasectl doctor. They change nothing. Those for particular setups report only
+// warnings.
+#pragma once
+
+#include "leasectl/db/client.hpp"
+
+namespace leasectl {
+
+class Examination {
+public:
+    explicit Examination(Client &client) : client_(client) {}
+
+    void examine();
+    const std::vector<Row> &findings() const { return findings_; }
+
+private:
+    // check_server.cpp
+    void settings();
+    void refused_settings(const std::vector<Notice> &notices);
+    bool extension(); // returns false if the checks that use the extension are impossible
+    void durability();
+    void replication();
+    void recovery();
+    void dead_waiters();
+
+    // check_rights.cpp
+    void web_roles();
+    void detours();
+    void rotating_logins();
+
+    // check_leases.cpp
+    void margins();
+    void fences();
+    void expired();
+    void runs();
+
+    void fine(const char *check, const std::string &message);
+    void warn(const char *check, const std::string &message);
+
+    // Adds a warning for each row. A row has the name, the message, and the number of all rows.
+    // `clear` returns the command that clears the warning for a name.
+    void warn_each(const char *check, const std::vector<Row> &rows, const char *none,
+                   const std::function<std::string(const std::string &)> &clear = nullptr);
+
+    // Runs a query that finds only the names of pg_catalog, so it need not qualify them. Returns no
+    // rows if the role lacks a privilege.
+    std::vector<Row> look(const std::string &sql, const std::vector<Value> &parameters = {});
+
+    bool is_true(const char *sql) { return client_.query(sql)[0][0] == "t"; }
+    // A script that creates the functions without the extension may leave out a view.
+    bool has_relation(const std::string &name) {
+        return client_.query("SELECT pg_catalog.to_regclass($1)", {table(name)})[0][0].has_value();
+    }
+    std::string table(const std::string &name) { return client_.session().schema() + "." + name; }
+
+    Client &client_;
+    Answer first_call_;          // of a lease function
+    Value script_version_;       // of the hosted script; the first one has none
+    std::string settings_;       // those in force, as in messages
+    std::string recovery_grace_; // empty if it is 0
+    std::vector<Row> findings_;
+};
+
+} // namespace leasectl

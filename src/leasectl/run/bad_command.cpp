@@ -1,0 +1,40 @@
+#include "leasectl/run/bad_command.hpp"
+
+#include "leasectl/os/program.hpp"
+#include "leasectl/text/log.hpp"
+
+#include <cstring>
+
+namespace leasectl {
+
+void explain_exec_error(const RunOptions &options, int error) {
+    const std::string program = options.command.front();
+    say("could not run " + quoted(program) + ": " + std::strerror(error));
+    if (error != ENOENT && error != ENOTDIR && error != ENAMETOOLONG)
+        return;
+    if (explain_line_ends(program, exit_not_found))
+        return;
+    if (const std::optional<std::string> interpreter = missing_interpreter(program))
+        say("its first line names the interpreter " + quoted(*interpreter) +
+            ", which does not exist");
+    else if (program.find('\r') != std::string::npos)
+        say("the file that calls leasectl has Windows line ends (CRLF)");
+    else if (program.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos)
+        say("to run a shell command, use: sh -c 'COMMAND'");
+    else if (options.has_late_separator)
+        say(quoted(program) + " stands before \"--\" and belongs to no option: put a name or value "
+                              "with blanks in quotes");
+}
+
+bool explain_line_ends(const std::string &program, int status) {
+    constexpr int bad_option = 2; // of a shell, after "#!/bin/sh -e"
+    if (status != exit_not_found && status != exit_not_executable && status != bad_option)
+        return false;
+    const bool has_crlf = interpreter_line(program).find('\r') != std::string::npos;
+    if (has_crlf)
+        say(quoted(program) +
+            " has Windows line ends (CRLF): convert it, for example with dos2unix");
+    return has_crlf;
+}
+
+} // namespace leasectl

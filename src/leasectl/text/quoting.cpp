@@ -1,0 +1,48 @@
+#include "leasectl/text/quoting.hpp"
+
+#include "leasectl/text/log.hpp"
+
+#include <cstdio>
+
+namespace leasectl {
+
+namespace {
+
+std::string replaced(const std::string &text, char special, const std::string &by) {
+    std::string out;
+    for (const char each : text)
+        out += each == special ? by : std::string(1, each);
+    return out;
+}
+
+// Returns the inside of $'...'. A shell that lacks this syntax still sees one harmless string.
+std::string in_octal(const std::string &text) {
+    std::string out;
+    for (const char each : text) {
+        const auto byte = static_cast<unsigned char>(each);
+        const bool is_plain = byte >= 0x20 && byte < 0x7f && each != '\'' && each != '\\';
+        char piece[8];
+        std::snprintf(piece, sizeof piece, is_plain ? "%c" : "\\%03o", byte);
+        out += piece;
+    }
+    return out;
+}
+
+} // namespace
+
+std::string shell_operand(const std::string &text) {
+    const std::string separator = text.compare(0, 1, "-") == 0 ? "-- " : "";
+    if (printable(text) != text)
+        return separator + "$'" + in_octal(text) + "'";
+    if (text.find_first_of("\"$`\\!") != std::string::npos)
+        return separator + "'" + replaced(text, '\'', "'\\''") + "'";
+    return separator + quoted(text);
+}
+
+std::string sql_literal(const std::string &text) {
+    const std::string plain = replaced(text, '\'', "''");
+    const std::string escaped = printable(replaced(plain, '\\', "\\\\"), "\\u00");
+    return (escaped == plain ? "'" : "E'") + escaped + "'";
+}
+
+} // namespace leasectl

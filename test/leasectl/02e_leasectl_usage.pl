@@ -1,0 +1,98 @@
+# The command line of leasectl: usual spellings work, and the message for a usual mistake names its cause.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Ctl;
+use Lease::Node;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $node = Lease::Node::make('usage');
+my $dir = $node->basedir;
+
+sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
+
+# Returns status, output and messages in one text.
+sub leasectl { my @args = @_; return join '|', Lease::Ctl::run($node, @args) }
+
+sub script
+{
+	my ($name, $text) = @_;
+	append_to_file("$dir/$name", $text);
+	chmod 0755, "$dir/$name" or die $!;
+	return "$dir/$name";
+}
+
+my %seconds = (
+	PT30S => 30, '30S' => 30, '5 mins' => 300, '2hr' => 7200, '1week' => 604_800, '00:00:30' => 30, 30 => 30, '1m' => 60, PT1M => 60,
+	P1DT1H1M => 90_060, 'pt30.5s' => 30.5, P2W => 1_209_600, '1 day 02:00:00' => 93_600, '1 Hour 30 SECS' => 3630, '30000 msec' => 30);
+for my $text (sort keys %seconds)
+{
+	is(leasectl('run', 'ttl', '--ttl', $text, 'true') . sql('SELECT extract(epoch FROM ttl)::float8 FROM dist_lock'),
+		"0||$seconds{$text}", "'$text' means $seconds{$text} seconds");
+}
+like(leasectl('run', 'ttl', '--ttl', $_, 'true'), qr/^64\|\|.*invalid duration/, "'$_' is refused as a duration")
+  for '1M', '1H30M', 'P1M', '1year', '00:30', '00:61:00', '00:00:30h', '1:2:3:4', 'P', 'PT', 'PT30', '1e3', '', '9' x 400;
+
+for my $command (leasectl('--help') =~ /^  leasectl ([a-z][a-z-]*) /mg)
+{
+	my $help = leasectl($command, '--help');
+	like($help, qr/\A0\|Usage:\n  leasectl $command .*^Example:\n  leasectl $command /ms, "$command has its own help with an example");
+	is(leasectl('help', $command), $help, "help $command prints the help of $command");
+}
+is(leasectl('run', 'j', '--ttl', '1h', $_), leasectl('help', 'run'), "$_ works after other arguments") for '--help', '-?';
+is(leasectl('run', 'j', 'echo', 'x', '--help'), "0|x --help\n|", '--help after the command belongs to the command');
+unlike(leasectl('--help'), qr/tenure/, 'the help needs no glossary');
+like(leasectl('-d', 'postgres', 'ls', { PGDATABASE => 'nowhere' }), qr/^0\|NAME /, 'connection options may precede the subcommand');
+like(leasectl('ls', 'j'), qr/\A0\|NAME .*\nj +free .*\n\|\z/, 'ls NAME lists only this lease');
+is(leasectl($_, q{' OR true --}, '--json'), "0|[]\n|", "$_ NAME takes the name as text") for 'ls', 'waiters';
+is(leasectl('run', 'j', @$_, 'true'), '0||', "the abbreviation $_->[0] keeps its meaning") for [ '--o', 'me' ], [ '--a', 'k' ], [ '--h', $node->host ];
+
+my %cause = (
+	'run never --ttl 30 s -- true' => 'write --ttl 30s',
+	'run --ttl 30 s never -- true' => 'write --ttl 30s',
+	'run never --keep 1 w -- true' => 'write --keep 1w',
+	'run never --wait 1h 30min true' => 'write --wait 1h30min',
+	'run never --once-per 1 month -- true' => 'write --once-per 1month',
+	'ls --watch 2 s' => 'write --watch 2s',
+	'run never -w 10 -- true' => 'write --wait 10',
+	'run -w 10 never true' => 'write --wait 10');
+like(leasectl(split ' '), qr/^64\|\|.*\Q$cause{$_}\E$/m, "'$_' is refused with its cause") for sort keys %cause;
+is(sql(q{SELECT count(*) FROM leases WHERE name IN ('never', 's', '10')}), 0, 'a refused command line takes no lease');
+script('s', "#!/bin/sh\n");
+is(leasectl(split(' '), { PATH => "$dir:$ENV{PATH}" }), '0||', "'$_' is valid")
+  for 'run --ttl 30 s -- true', 'run -w 10 true', 'run j --ttl 30 s', 'run j true -- x', 'run -- -j true';
+like(leasectl(qw(run j --note two words -- true)), qr/^127\|.*"words" stands before "--"/s, 'a stray word before "--" is named');
+
+like(leasectl('run', 'j', script('crlf' . length, "#!$_\r\ntrue\r\n")), qr/has Windows line ends/, "CRLF after #!$_ is named")
+  for '/bin/sh', '/bin/sh -e', '/usr/bin/env sh';
+like(leasectl('run', 'j', "true\r"), qr/^127\|.*calls leasectl has Windows line ends/s, 'CRLF in the calling file is named');
+like(leasectl('run', 'j', script('orphan', "#!$dir/none -x\n")), qr/^127\|.*interpreter "\S+none", which/s, 'a missing interpreter is named');
+
+my $host = $node->host =~ s{/}{%2F}gr;
+for my $case (
+	[ 'not with "jdbc:postgresql://"', '-d', "jdbc:postgresql://$host/jobs?password=SECRET" ],
+	[ 'not with "postgresql+psycopg://"', '-d', "postgresql+psycopg://me:SECRET\@$host/jobs" ],
+	[ 'invalid percent-encoded token', '-d', "postgresql://me:SECRET%\@$host/jobs" ],
+	[ '%2F for /', '-d', "postgresql://$host:SECRET/x\@$host/jobs" ],
+	[ 'missing "="', '-d', 'password=my SECRET' ],
+	[ 'option "Database"', '-d', 'Database=jobs;Password=SECRET' ],
+	[ 'by blanks', '-d', 'dbname=jobs;password=SECRET' ],
+	[ '-h: pass a URL', '-h', "$dir password=SECRET" ],
+	[ 'PGDATABASE: pass a URL', { PGDATABASE => "postgresql://me:SECRET\@$host/jobs" } ],
+	[ 'unknown option', '--password=SECRET' ],
+	[ 'too many arguments', "postgresql://me:SECRET\@$host/jobs" ])
+{
+	my ($cause, @args) = @$case;
+	like(leasectl('doctor', @args), qr/\A(?!.*SECRET)6[49]\|.*\Q$cause\E/s, "the message '$cause' shows no password");
+}
+
+my $offset = -s $node->logfile;
+leasectl('run', 'j', 'true', { PGOPTIONS => '-c log_statement=all' });
+like(slurp_file($node->logfile, $offset), qr/\A(?!.*set_config).*lease_release/s, 'a run sends no set_config, which would pin its connection in a proxy');
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();

@@ -1,0 +1,141 @@
+# leasectl run --once and --once-per do a job once, retry it after a failure, and put it on record.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use JSON::PP;
+use Lease::Ctl;
+use Lease::Node;
+use Lease::Relay;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $node = Lease::Node::make('runs');
+my $dir = $node->basedir;
+
+sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
+
+# Returns status, output and messages in one text.
+sub leasectl { my @args = @_; return join '|', Lease::Ctl::run($node, @args) }
+
+sub history
+{
+	my ($name) = @_;
+	return sql("SELECT string_agg(concat_ws(': ', state, detail), '; ' ORDER BY started_at) FROM lease_runs WHERE name = '$name'");
+}
+
+sub holder
+{
+	my @args = @_;
+	my $run = Lease::Ctl::start($node, 'run', @args);
+	$run->prints(qr/^on$/) or die $run->err;
+	return $run;
+}
+
+my @tell = ('sh', '-c', 'echo "$LEASE_RUN_KEY/$LEASE_RUN_ATTEMPT"');
+my @twice = qw(--once k --attempts 2);
+
+sub waiter
+{
+	my ($name, @options) = @_;
+	my $run = Lease::Ctl::start($node, 'run', $name, '--wait', '5min', @options, @tell);
+	$node->poll_query_until('postgres', "SELECT waiters = 1 FROM leases WHERE name = '$name'") or die $run->err;
+	return $run;
+}
+
+is(leasectl('run', 'job', '--once', q{it's $1}, @tell), "0|it's \$1/1\n|", 'the command gets its key and attempt');
+is(leasectl('run', 'job', '--once', q{it's $1}, '-E', 9, @tell), '0||', 'a key that has succeeded gives status 0 and no output');
+is(sql('SELECT grants FROM leases'), 1, 'a key that has succeeded takes no lease');
+is(leasectl('run', 'job', @twice, 'sh', '-c', "exit $_"), "$_||", "a failed attempt exits with the command's $_") for 3, 4;
+is(leasectl('run', 'job', @twice, @tell), '75||', 'a key without attempts left gives the status of a conflict');
+like(leasectl('run', 'job', @twice, '-v', '-E', 9, @tell), qr/^9\|\|.*"k" of "job" has used up its attempts/, '-v says that the attempts are used up');
+like(leasectl('doctor'), qr/^warning +runs +"job": the last run failed \(exit status 4\): attempt 2 for the key "k"/m, 'doctor shows a failed last run');
+is(leasectl(qw(run job --once k --attempts 3 --also a --note n), @tell), "0|k/3\n|", 'a higher limit allows another attempt');
+like(leasectl('doctor'), qr/^ok +runs /m, 'a success ends the warning of doctor');
+
+for my $case ([ '15min', q{'15 min', NULL, '0'} ], [ '1d --zone Europe/Berlin --start 03:00', q{'1 day', 'Europe/Berlin', '3 h'} ],
+	[ '1week --zone UTC --start 2d3h', q{'1 week', 'UTC', '2 days 3 h'} ], [ 'P1M --zone Asia/Tokyo', q{'1 month', 'Asia/Tokyo', '0'} ])
+{
+	my ($options, $arguments) = @$case;
+	my $before = sql("SELECT lease_period($arguments)");
+	my $result = leasectl('run', $options, '--once-per', split(' ', $options), @tell);
+	my $after = sql("SELECT lease_period($arguments)");
+	like($result, qr{^0\|(?:\Q$before\E|\Q$after\E)/1$}m, "--once-per $options has the key of lease_period");
+}
+
+like(leasectl(qw(runs job --limit 2)), qr/\A0\|NAME +KEY +ATTEMPT +STATE +STARTED +DURATION +OWNER +DETAIL\njob +k +3 +succeeded .*\njob +k +2 +failed .*status 4\n\|\z/,
+	'runs lists the newest runs of a job');
+is_deeply(decode_json((Lease::Ctl::run($node, qw(runs --json --limit 0)))[1]), decode_json(sql('SELECT json_agg(r ORDER BY started_at DESC) FROM lease_runs AS r')),
+	'runs --json prints the view lease_runs');
+
+my %cause = (
+	'--once-per 1d' => 'zone', '--once-per 1d --zone Mars/Olympus' => 'Mars/Olympus', '--once-per 0' => 'period|every', '--once-per 1M' => 'invalid period',
+	'--once ' . 'k' x 256 => '255', '--once=' => 'key', '--once k --attempts 0' => 'invalid number', '--once k --once-per 1h' => 'together',
+	'--attempts 2' => 'needs --once', '--once k --zone UTC' => 'needs --once-per', '--once-per 1h --start soon' => 'invalid time');
+like(leasectl('run', 'bad', split(' '), @tell), qr/^64\|\|.*(?:$cause{$_})/, substr($_, 0, 40) . ' is refused with its cause') for sort keys %cause;
+like(leasectl(qw(run bad --once k), $_->[0]), qr/^$_->[1]\|\|.*could not run/, "a command that cannot run gives $_->[1]") for [ 'no-such-program', 127 ], [ $dir, 126 ];
+is(sql(q{SELECT count(*) FROM leases WHERE name = 'bad'}) . history('bad'), 0, 'bad input takes no lease and uses no attempt');
+
+my $first = holder('slow', @twice, Lease::Ctl::until_file("$dir/end"));
+is(leasectl('run', 'slow', @twice, @tell), '75||', 'a job that still runs elsewhere is a conflict');
+my $next = waiter('slow', @twice);
+append_to_file("$dir/end", '');
+is($first->status . $next->status . $next->out . $next->err, '00', 'a waiting machine does not repeat a success');
+is(sql(q{SELECT state FROM leases WHERE name = 'slow'}), 'free', 'a machine that has waited in vain releases the lease');
+
+for my $status (143, 0)
+{
+	$first = holder("reboot $status", @twice, 'sh', '-c', ($status ? '' : 'trap "exit 0" TERM; ') . 'echo on; while :; do sleep 0.1; done');
+	$next = waiter("reboot $status", @twice);
+	$first->signal('TERM');
+	is(join(' ', $first->status, $next->status, $next->out), "$status 0 k/2\n", "a waiting machine retries a job that TERM has ended with $status");
+	is(history("reboot $status"), "failed: interrupted, exit status $status; succeeded: exit status 0", "TERM with status $status is a failed run");
+}
+
+$first = holder('broken', @twice, '--ttl', '1h', Lease::Ctl::until_file("$dir/end"));
+sql(q{SELECT lease_break('broken')});
+append_to_file("$dir/end", '');
+is($first->status . ' ' . history('broken'), '76 lost', 'a command that ends after the loss of its lease is no success');
+like(leasectl('doctor'), qr/^warning +runs +"broken": the last run was lost/m, 'doctor shows a lost last run');
+
+sql(q{SELECT lease_try('fixed', 'other', '1 h')});
+$next = waiter('fixed', '--once-per', '1s');
+my $later = sql(q{SELECT lease_period('1 s') FROM pg_sleep(1)});
+sql(q{SELECT lease_release('fixed', 'other')});
+ok($next->status eq '0' && $next->out =~ /^\d/ && $next->out lt $later, 'the key is fixed before the wait');
+
+leasectl(qw(run own --once k sh -c), q{psql -Xc "SELECT lease_run_finish('own', $LEASE_TOKEN, true, 'mine')"; exit 1});
+is(history('own'), 'succeeded: mine', 'an end that the command has recorded itself stays');
+
+my $relay = Lease::Relay->new($node);
+for my $call (qw(lease_run_start lease_run_finish))
+{
+	$relay->order("swallow $call\\(");
+	is(leasectl('run', $call, qw(--once k), @tell, { PGHOST => '127.0.0.1', PGPORT => $relay->{port} }) . history($call),
+		"0|k/1\n|succeeded: exit status 0", "a lost answer to $call costs neither the attempt nor the record");
+}
+$relay->stop;
+
+$first = holder('crash', qw(--once k --ttl 1h), Lease::Ctl::until_file("$dir/end"));
+$next = holder('impatient', qw(--once k --ttl 1h), Lease::Ctl::until_file("$dir/end"));
+$node->stop('immediate');
+append_to_file("$dir/end", '');
+Lease::Ctl::wait_for(sub { Lease::Ctl::processes($node) == 2 }) or die 'the commands and their guards do not end';
+$next->signal('TERM');
+like($next->status . $next->err, qr/^69.*could not record the end of attempt 1/s, 'TERM ends the wait for a server that could record the success');
+$node->start;
+is($first->status . ' ' . history('crash'), '0 succeeded: exit status 0', 'a success during an outage is recorded after it');
+
+for my $version ('1.0', '1.1')
+{
+	sql(qq{CREATE DATABASE "$version"});
+	$node->safe_psql($version, "CREATE EXTENSION lease VERSION '$version'");
+	like(leasectl('-d', $version, @$_), qr/^69\|\|.*run ALTER EXTENSION lease UPDATE$/, "version $version: $_->[0] names the update")
+	  for ['runs'], [ qw(run job --once-per 1h), @tell ];
+	like(leasectl('-d', $version, 'doctor'), qr/^ok +expired .*\n\|\z/m, "version $version: doctor completes its checks");
+}
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();

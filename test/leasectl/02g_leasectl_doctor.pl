@@ -1,0 +1,103 @@
+# doctor finds invalid settings and open rights. Each command that leasectl suggests can be pasted, and helps.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Ctl;
+use Lease::Node;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $node = Lease::Node::make('doctor', fsync => 'on');
+my $dir = $node->basedir;
+
+sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
+
+# Returns status, output and messages in one text.
+sub leasectl { my @args = @_; return join '|', Lease::Ctl::run($node, @args) }
+
+sub warned { my ($check, @args) = @_; return join "\n", leasectl('doctor', @args) =~ /\bwarning +$check +(.*)/g }
+
+sub paste
+{
+	my ($line) = @_;
+	local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
+	return system 'bash', '-c', "cd '$dir'; $line";
+}
+
+my @names = ('$(touch X)', '`touch X`', q{"; touch X; "}, q{'; touch X; '$a}, '-v', 'a\\', 'a!b', "two\nlines'\\\n", "\e\xc2\x9b\xc3\xa9");
+for my $name (@names)
+{
+	leasectl('run', '--keep', '1h', '--', $name, 'true');
+	paste(leasectl('run', '-v', '--', $name, 'true') =~ /now, run: (.*)/);
+}
+is(sql(q{SELECT count(*) FROM leases WHERE state = 'free'}), scalar @names, 'the suggested reopen works for any name');
+sql(q{UPDATE dist_lock SET owner = 'dead', expiry = now() - interval '1 h', min_margin = '1 s'});
+sql("SET client_encoding = UTF8; $_") for warned('margins') =~ /this warning: (.*)/g;
+is(sql('SELECT count(min_margin) FROM dist_lock'), 0, 'the suggested UPDATE works for any name');
+paste($_) for warned('expired') =~ /this warning: (.*)/g;
+is(sql(q{SELECT state, count(*) FROM leases GROUP BY state}), 'free|' . @names, 'the suggested run works for any name');
+ok(!-e "$dir/X", 'no suggested command runs a part of a name');
+
+sql('CREATE ROLE app LOGIN; CREATE ROLE app_clone LOGIN IN ROLE app');
+leasectl(qw(run rotated -U app_clone true));
+like(warned('rights'), qr/: ALTER ROLE app_clone SET role = app\z/, 'doctor names logins that alternate');
+sql(warned('rights') =~ /(ALTER .*)/);
+like(leasectl('doctor', '-U', 'app_clone'), qr/^0\|/, 'doctor accepts logins that act as one role');
+
+sql('REVOKE SELECT ON leases FROM PUBLIC; REVOKE EXECUTE ON ROUTINE lease_acquire FROM PUBLIC; GRANT SELECT ON dist_lock_note TO app');
+like(warned('rights'), qr/^$_;/m, "doctor tells that $_")
+  for 'app may not use leases, but may use dist_lock_note', 'PUBLIC may not use lease_acquire, but may use lease_acquire_all';
+sql($_) for warned('rights') =~ /(REVOKE .*)/g;
+is(warned('rights'), '', 'the suggested REVOKE closes what was open');
+
+sql('CREATE ROLE anon; CREATE ROLE authenticated');
+like(warned('rights'), qr/^visitors of a web API can read or block leases as anon, authenticated;/, 'doctor names the roles of a web API');
+
+SKIP:
+{
+	local $Lease::Hosted::top = "$FindBin::Bin/../../build/1.1";
+	skip 'no sources of version 1.1', 3 if !-d "$Lease::Hosted::top/sql";
+	sql('CREATE DATABASE first');
+	Lease::Hosted::install($node, 'first');
+	$node->safe_psql('first', 'ALTER SCHEMA public RENAME TO elsewhere');
+	is(leasectl(qw(-d first -U app run job --wait 1min --note n true)), '0||', 'the first hosted script is found outside of search_path');
+	like(leasectl(qw(-d first run job --once k true)), qr/^69\|\|.*run the current lease-hosted/, 'a run with a key asks for the current script');
+	like(warned('rights', qw(-d first -U app)), qr/as anon, authenticated;.*run the current lease-hosted.*lock_down/,
+		'doctor tells how to close the first hosted script');
+}
+
+if ($ENV{HOSTED})
+{
+	sql(warned('rights') =~ /and then (CALL .*)/);
+	is(warned('rights'), '', 'the suggested call shuts out the roles of a web API');
+	sql(leasectl(qw(run job -U app true)) =~ /can run: (CALL .*)/);
+	is(leasectl(qw(run job -U app --once k true)), '0||', 'the suggested call admits an application');
+
+	sql('ALTER DATABASE postgres RESET client_connection_check_interval');
+	like(warned('waiters'), qr/^a waiting client that has gone/, 'doctor warns if the server does not notice dead waiters');
+	sql(warned('waiters') =~ /(ALTER .*)/);
+	sql(q{CALL lease_internal.configure('recovery_grace', '1 min')});
+	like(leasectl('doctor', '-U', 'app'), qr/^0\|.*in force: max_ttl = 00:00:00, recovery_grace = 00:01:00$/ms, 'doctor shows the settings of the script');
+}
+else
+{
+	sql('DROP ROLE anon, authenticated; GRANT SELECT ON leases TO app');
+	for my $name ('lease.recovery_grace', 'lease.max_ttl')
+	{
+		for my $case ([ 'a loaded', '', '-U', 'app' ], [ 'a preloaded', $ENV{LEASE_DEST} . $node->config_data('--pkglibdir') . '/lease' ])
+		{
+			my ($kind, $libraries, @role) = @$case;
+			$node->append_conf('postgresql.conf', "$name = '30 seconds'\nshared_preload_libraries = '$libraries'");
+			$node->restart;
+			like(leasectl('doctor', @role), qr/^1\|warning +settings .*$name.*30 seconds.*in force: .*$name = 0\b/,
+				"doctor fails for an invalid $name of $kind library, and shows the value in force");
+		}
+		$node->adjust_conf('postgresql.conf', $name, undef);
+	}
+}
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
