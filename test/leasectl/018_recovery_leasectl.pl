@@ -11,10 +11,10 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time);
 
-my $node = Lease::Node::make('recovered', 'lease.recovery_grace' => '5s', fsync => 'on');
+my $node = Lease::Node::make('recovered', 'lease.recovery_grace' => '10s', fsync => 'on');
 sub leasectl { return Lease::Ctl::run($node, @_) }
 
-like((leasectl('doctor'))[1], qr/^ok +durability +after a crash, the server grants no lease for 5 ?s\n.*^ok +recovery +leases are granted$/ms, 'doctor: the setting');
+like((leasectl('doctor'))[1], qr/^ok +durability +after a crash, the server grants no lease for 10 ?s\n.*^ok +recovery +leases are granted$/ms, 'doctor: the setting');
 $node->stop('immediate');
 my $stopped = time;
 $node->start;
@@ -26,7 +26,7 @@ is("$status$out", 75, 'a run with a shorter --wait: status 75');
 like($err, qr/^leasectl: $message\n\z/, 'with the reason');
 like((leasectl('doctor'))[1], qr/^warning +recovery +$message$/m, 'doctor: the period');
 is(join(' ', sort map { $_->status } @machines), '0 75 75', 'of three runs without --wait, one gets the lease');
-cmp_ok(time - $stopped, '>=', 5, 'after the period');
+cmp_ok(time - $stopped, '>=', 10, 'after the period');
 is(join('', map { $_->out } @machines), "runs\n", 'and runs the command');
 like($_->err, qr/^leasectl: $message\n\z/, 'each run says why it waits') for @machines;
 

@@ -132,6 +132,8 @@ is(sql(q{SELECT token FROM leases WHERE name = 'terminated'}), $first_token, 'as
 is(sql(q{SELECT count(*) FROM leases WHERE state = 'free' AND last_end = 'released' AND name IN ('forgotten', 'terminated')}),
 	2, 'which was released at the end');
 
+$unanswered->ends(30);    # now, because the next steps would count as its time
+
 # leasectl has no descriptor left when it has to reconnect. The command continues until there is one again.
 my $full = Lease::Ctl::start($node, 'run', 'full', '--ttl', '10s', '--verbose', '--', Lease::Ctl::ticker("$dir/full"), { PGAPPNAME => 'full' });
 Lease::Ctl::ticks("$dir/full") or die $full->err;
@@ -159,16 +161,16 @@ is($answerless->status, 0, 'a release whose answer is lost does not count as a l
 # TERM arrives while leasectl confirms a grant after a long wait. The server can no longer cancel the
 # confirmation.
 sql(q{SELECT lease_try('late', 'other', '1 hour')});
-my $late = Lease::Ctl::start($node, 'run', 'late', '--ttl', '3s', '--wait', '1min', 'true', { PGAPPNAME => 'late' });
+my $late = Lease::Ctl::start($node, 'run', 'late', '--ttl', '6s', '--wait', '1min', 'true', { PGAPPNAME => 'late' });
 $node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM lease_waiters});
 my $backend = sql(q{SELECT pid FROM pg_stat_activity WHERE application_name = 'late'});
-sleep 1.1;
+sleep 2.1;    # more than a third of the TTL
 $late->signal('STOP');
 sql(q{SELECT lease_break('late')});
 $node->poll_query_until('postgres', "SELECT state = 'idle' FROM pg_stat_activity WHERE pid = $backend");
 kill STOP => $backend;
 $late->signal('CONT');
-sleep 0.2;
+Lease::Ctl::wait_for(sub { slurp_file("/proc/$late->{pid}/stat") =~ /\) S/ });    # it has sent the confirmation
 $late->signal('TERM');
 ok(Lease::Ctl::wait_for(sub { slurp_file("/proc/$backend/status") =~ /^ShdPnd:.*[2367abef]$/m }), 'the server is asked to cancel');
 kill CONT => $backend;
@@ -186,11 +188,12 @@ cmp_ok($tries, '<', 1.5 * $refused->{took}, 'less and less often');
 # A wait for a lease also survives the restart.
 sql(q{SELECT lease_try('busy', 'other', '1 hour')});
 my $waiting = Lease::Ctl::start($node, 'run', 'busy', '--wait', '1min', 'true');
-my $tired = Lease::Ctl::start($node, 'run', 'busy', '--wait', '2s', 'true');
 
 # The server restarts, which takes two seconds.
-my $survivor = start('restart', '10s', 'fork');
-$node->poll_query_until('postgres', q{SELECT count(*) = 2 FROM lease_waiters});
+my $survivor = start('restart', '15s', 'fork');
+$node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM lease_waiters});
+my $tired = Lease::Ctl::start($node, 'run', 'busy', '--wait', '2s', 'true');
+Lease::Ctl::wait_for(sub { $tired->ends(0) || sql(q{SELECT count(*) FROM lease_waiters}) == 2 });
 $first_token = sql(q{SELECT token FROM leases WHERE name = 'restart'});
 my $renewed = sql(q{SELECT renewed_at FROM leases WHERE name = 'restart'});
 $node->stop('fast');
@@ -200,6 +203,7 @@ ok($node->poll_query_until('postgres', "SELECT renewed_at > '$renewed' FROM leas
 	'a restart of 2 s: the lease is renewed after it');
 ok(!$survivor->ends(0), 'the command survives');
 is(sql(q{SELECT token FROM leases WHERE name = 'restart'}), $first_token, 'in the same tenure');
+$tired->ends(30);
 sql(q{SELECT lease_break('busy')});
 is($waiting->status, 0, 'the waiting run gets the lease after the restart');
 like($tired->status, qr/^(69|75)$/, 'the other run ends after its wait');

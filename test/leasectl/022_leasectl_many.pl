@@ -38,7 +38,7 @@ if ($short == 0)
 }
 
 # A long run, which renews its lease all the time.
-my $long = Lease::Ctl::start($node, 'run', 'long', '--ttl', '2s', 'sleep', '600');
+my $long = Lease::Ctl::start($node, 'run', 'long', '--ttl', '6s', 'sleep', '600');
 my $rss = sub { return slurp_file("/proc/$long->{pid}/status") =~ /VmRSS:\s+(\d+)/ && $1 };
 $node->poll_query_until('postgres', q{SELECT renewed_at > acquired_at FROM leases WHERE name = 'long'});
 my $rss_before = $rss->();

@@ -33,7 +33,7 @@ sql(q{
 	SELECT lease_try('held', 'me', '1 hour'), lease_renew('held', 'me', '1 hour');
 	SELECT lease_try('free', 'me', '1 hour'), lease_release('free', 'me');
 	SELECT lease_try('cooling', 'me', '1 hour'), lease_release('cooling', 'me', '2 hours');
-	SELECT lease_try('expired', 'me', '1 ms')});
+	SELECT lease_try('expired', 'me', '1 ms'), pg_sleep(0.001)});
 my $leases = json('ls', '--json');
 is_deeply({ map { $_ => $leases->{$_}{state} } keys %$leases },
 	{ held => 'held', free => 'free', cooling => 'cooling', expired => 'expired' }, 'ls --json: states');
@@ -119,6 +119,8 @@ my $watch_json = Lease::Ctl::start($node, 'watch', '--json', 'later');
 my $token = sql(q{SELECT token FROM leases WHERE name = 'later'});
 ok(Lease::Ctl::wait_for(sub { $watch->out =~ /^\d{4}-\S+ later held token $token owner me\nlater held \[$token\] \[me\]\n/ }),
 	'watch: the holder at the start, and --exec');
+
+$watch_json->prints(qr/"held"/) or die $watch_json->err;
 
 # break
 ($status, $out, $err) = leasectl('break', 'later');
@@ -219,7 +221,7 @@ $node->safe_psql('latin', q{REVOKE USAGE ON SCHEMA public FROM PUBLIC});
 doctor('warning', 'extension +version \S+ in database "latin", but a call of its functions failed: permission denied for schema public',
 	'no right to use it', '-d', 'latin', '-U', 'nobody');
 sql(q{INSERT INTO dist_lock (name, owner, expiry, token, granted_to, ttl, renewed_at, acquired_at, min_margin)
-	VALUES ('hasty', 'me', now() + '20 s', 1, current_user, '30 s', now() - interval '10 s', now(), '9 s')});
+	VALUES ('hasty', 'me', now() + '1 h 20 s', 1, current_user, '30 s', now() + '59 min 50 s', now(), '9 s')});
 doctor('warning', 'margins +"hasty": only 00:00:09 of a TTL of 00:00:30 were left', 'a margin under a third of the TTL');
 sql(q{GRANT pg_read_all_stats TO nobody});
 doctor('warning', 'margins +"hasty": only 00:00:09 of a TTL of 00:00:30', 'the same for a role that may not read the table', '-U', 'nobody');

@@ -28,8 +28,9 @@ sub inside
 
 # Orphans become children of the first process. At the end one of them is a zombie, and another one still
 # runs.
-my $orphans = q{for i in 1 2 3; do (sleep 0.$i &); done; (setsid sleep 30 &); sleep 1; grep -l '^State:.Z' /proc/[0-9]*/status; exit 7};
-my ($out, $status) = inside(['--mount-proc'], 'exec leasectl run first -v --ttl 1s sh -c "$1" 2>&1', $orphans);
+my $orphans = q{all=$(for i in 1 2 3; do (sleep 0.$i & echo $!); done); (setsid sleep 30 &);
+	for p in $all; do while [ -e /proc/$p ] && [ $((n += 1)) -lt 300 ]; do sleep 0.1; done; done; grep -l '^State:.Z' /proc/[0-9]*/status; exit 7};
+my ($out, $status) = inside(['--mount-proc'], 'exec leasectl run first -v sh -c "$1" 2>&1', $orphans);
 unlike($out, qr/status/, 'as the first process it leaves no zombies');
 is($status, 7, "and has the command's status");
 unlike($out, qr/guard process has died/, 'its guard is not taken for an orphan');

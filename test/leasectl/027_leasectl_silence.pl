@@ -19,7 +19,7 @@ sub sql { return $node->safe_psql('postgres', $_[0]) }
 
 # The server is silent before the first renewal.
 my ($silent, $silent_port) = Lease::Relay::start($node);
-my $frozen = Lease::Ctl::start($node, 'run', 'frozen', '--ttl', '9s', Lease::Ctl::ticker("$dir/frozen"),
+my $frozen = Lease::Ctl::start($node, 'run', 'frozen', '--ttl', '18s', Lease::Ctl::ticker("$dir/frozen"),
 	{ PGHOST => '127.0.0.1', PGPORT => $silent_port });
 Lease::Ctl::ticks("$dir/frozen") or die $frozen->err;
 kill USR1 => $silent;
@@ -48,7 +48,7 @@ my $fell_silent = time;
 # The answer to a grant is lost. The next request returns the same tenure. If other runs may have the same
 # owner, the tenure has to expire first.
 my (@relays, %lost);
-for my $case ([ 'granted', '--wait', '1min' ], [ 'shared', '--owner', 'me', '--wait', '1min', '--ttl', '3s' ], [ 'unsure', '--owner', 'me' ])
+for my $case ([ 'granted', '--wait', '1min' ], [ 'shared', '--owner', 'me', '--wait', '1min', '--ttl', '10s' ], [ 'unsure', '--owner', 'me' ])
 {
 	push @relays, my $relay = Lease::Relay->new($node);
 	$relay->order('swallow CALL');

@@ -36,11 +36,7 @@ is_deeply([ leasectl('run', '-U', 'chatty', 'job', 'true') ], [ 0, '', '' ], 'cl
 
 # libpq ignores a password file that other users may read.
 sql(q{CREATE ROLE typist LOGIN PASSWORD 'open sesame'});
-my $rules = $node->data_dir . '/pg_hba.conf';
-my $others = slurp_file($rules);
-unlink $rules;
-append_to_file($rules, "local all typist scram-sha-256\n$others");
-$node->reload;
+Lease::Ctl::require_password($node, 'typist');
 append_to_file("$dir/passwords", "*:*:*:*:open sesame\n");
 chmod 0644, "$dir/passwords";
 ($status, $out, $err) = leasectl('run', '-w', '-U', 'typist', 'job', 'true', { PGPASSFILE => "$dir/passwords" });
@@ -99,11 +95,12 @@ SKIP:
 	skip 'no IO::Pty', 2 if !$pty;
 	is($narrow->status(15), 7, 'a terminal that is nearly full: the lease is renewed');
 	# If the reader continues, it gets the whole line.
-	$mute = mute($pty->slave, "\x01" x 255, '-v', 'sleep', '1');
+	$mute = mute($pty->slave, "\x01" x 255, '-v', Lease::Ctl::until_file("$dir/read"));
 	$pty->blocking(0);
 	my $seen = '';
 	ok(Lease::Ctl::wait_for(sub { sysread $pty, $seen, 65536, length $seen; $seen =~ /acquired "(?:\\x01){255}" as "\S+", token \d+\r?\n/ }),
 		'a reader that continues gets the whole line');
+	append_to_file("$dir/read", '');
 	$mute->status;
 }
 

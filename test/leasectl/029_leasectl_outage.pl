@@ -11,7 +11,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time sleep);
 
-my $primary = Lease::Node::make('primary', streaming => 1, log_connections => 'on');
+my $primary = Lease::Node::make('primary', streaming => 1, log_connections => 'on', log_line_prefix => '%n ');
 
 sub sql { return $primary->safe_psql('postgres', $_[0]) }
 
@@ -27,7 +27,7 @@ $primary->poll_query_until('postgres', q{SELECT state = 'held' FROM leases WHERE
 sql(q{ALTER DATABASE postgres SET lease.max_ttl = '10 min'});
 sql(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'refused'});
 ok($primary->wait_for_log(qr/ttl exceeds/), 'a renewal is refused');
-my $refused_at = time;
+my ($refused_at) = slurp_file($primary->logfile) =~ /^(\S+) .*ttl exceeds/m;
 
 # lock_timeout ends each query.
 sql(q{CREATE ROLE hasty LOGIN; GRANT pg_read_all_stats TO hasty; ALTER ROLE hasty SET lock_timeout = '100ms'});
@@ -41,7 +41,7 @@ for my $name (sort keys %looking)
 }
 my $locking = $primary->background_psql('postgres');
 $locking->query_safe('BEGIN; LOCK dist_lock');
-ok(Lease::Ctl::wait_for(sub { logged($primary, 'due to lock timeout') >= 6 }), 'a lock_timeout ends their queries, and they ask again');
+ok(Lease::Ctl::wait_for(sub { logged($primary, 'due to lock timeout') >= 6 && !grep { !reports($_) } values %looking }, 60), 'a lock_timeout ends their queries, and they ask again');
 $locking->query_safe(q{SELECT lease_break('job'); SELECT lease_try('job', 'second', '5 min'); COMMIT});
 $locking->quit;
 for my $name (sort keys %looking)
@@ -62,10 +62,9 @@ is($useless->status, 69, 'ends when the extension is dropped');
 unlike($useless->err, qr/retrying/, 'at once');
 
 # After three seconds, retries are at least 0.75 seconds apart.
-sleep 0.1 while time < $refused_at + 3;
-my $before = logged($primary, 'connection authorized: .*application_name=refused');
 sleep 0.1 while time < $refused_at + 7;
-my $retries = logged($primary, 'connection authorized: .*application_name=refused') - $before;
+my $retries = grep { $_ >= $refused_at + 3 && $_ < $refused_at + 7 }
+  slurp_file($primary->logfile) =~ /^(\S+) .*connection authorized: .*application_name=refused/mg;
 cmp_ok($retries, '<=', 6, 'refused renewals are retried less and less often');
 cmp_ok($retries, '>=', 2, 'but they are retried');
 is(reports($refused), 1, 'which is reported in one line');

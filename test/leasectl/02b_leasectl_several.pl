@@ -32,13 +32,13 @@ sub start
 sub stop { my ($run) = @_; $run->signal('TERM'); return $run->status }
 
 # Notes
-my $leader = start('leader', '--note', '10.0.0.7:8080');
+my $leader = start('leader', '--ttl', '1h', '--note', '10.0.0.7:8080');
 my $watch = Lease::Ctl::start($node, 'watch', 'leader', '--exec', 'echo "[$LEASE_NOTE]"');
 ok(Lease::Ctl::wait_for(sub { $watch->out =~ / held token \d+ owner \S+ note 10\.0\.0\.7:8080\n\[10\.0\.0\.7:8080\]\n\z/ }), 'watch shows the note of the holder');
 like((leasectl('ls'))[1], qr/\ANAME .* AGE +NOTE\nleader +held .* 10\.0\.0\.7:8080\n\z/, 'ls: in the last column');
 my $together = q{SELECT pg_xact_commit_timestamp(d.xmin) = pg_xact_commit_timestamp(n.xmin) FROM dist_lock d JOIN dist_lock_note n USING (name, token) WHERE name = 'leader'};
 is(sql($together), 't', 'the grant and the note commit together');
-my $next = Lease::Ctl::start($node, 'run', 'leader', '--wait', 'forever', '--note', 'next', 'sh', '-c', 'echo on; exec sleep 600');
+my $next = Lease::Ctl::start($node, 'run', 'leader', '--ttl', '1h', '--wait', 'forever', '--note', 'next', 'sh', '-c', 'echo on; exec sleep 600');
 ok($node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM lease_waiters WHERE kind = 'acquire'}), 'the next node waits');
 is(sql(q{SELECT count(*) FROM pg_stat_activity WHERE query ~ 'lease_acquire' AND (backend_xmin IS NOT NULL OR backend_xid IS NOT NULL) AND pid <> pg_backend_pid()}), 0, 'without a snapshot')
   if !$ENV{HOSTED};    # which has one in each round
@@ -96,7 +96,7 @@ is(sql('SELECT count(*) FROM report'), 0, 'and writes');
 sql(q{SELECT lease_try('b', 'other', '1 h')});
 is_deeply([ leasectl('run', 'a', '--also', 'b', 'true') ], [ 75, '', '' ], 'another owner holds one of them: status 75');
 like((leasectl('run', 'a', '--also', 'b', '-v', 'true'))[2], qr/\Aleasectl: "b" is held by owner "other", .*\n\z/, 'with --verbose, the message names this lease');
-my $both = Lease::Ctl::start($node, 'run', '--ttl', '2s', 'a', '--also', 'b', '--wait', '1min', '--note', 'two', '-v', 'sleep', '3');
+my $both = Lease::Ctl::start($node, 'run', '--ttl', '4s', 'a', '--also', 'b', '--wait', '1min', '--note', 'two', '-v', 'sleep', '5');
 ok($node->poll_query_until('postgres', q{SELECT count(*) > 0 FROM lease_waiters WHERE kind = 'acquire'}), '--wait: waits');
 is(states(), q{a free, b held, it's held}, 'and holds none meanwhile');
 sql(q{SELECT lease_release('b', 'other')});
@@ -106,7 +106,7 @@ like($both->err, qr/^leasectl: acquired "a", "b" as "\S+", token \d+ \d+\n.*\d r
 is(states(), q{a free, b free, it's held}, 'and releases both');
 is(sql(q{SELECT string_agg(grants::text, ' ') FROM leases WHERE name IN ('a', 'b')}), '2 3', 'in one tenure each');
 
-$both = start('a', '--also', 'b', '--ttl', '2s');
+$both = start('a', '--also', 'b', '--ttl', '6s');
 sql(q{SELECT lease_break('a')});
 is($both->status, 76, 'one of them is broken: status 76');
 like($both->err, qr/lost the lease "a", "b", ending the command: the server reports that a tenure has ended$/m, 'with a message');
@@ -126,7 +126,7 @@ for my $case ([ 'lease_set_note', '--note', 'x' ], [ 'lease_try_all', '--also', 
 	is("$status$out", 69, "version 1.0, @options: status 69");
 	like($err, qr/\Aleasectl: (?:--note: )?the extension lease of this database has no function $function: run ALTER EXTENSION lease UPDATE\n\z/, 'and one line says why');
 }
-is_deeply([ leasectl('run', 'job', '--ttl', '1s', 'sleep', '1.5', \%old) ], [ 0, '', '' ], 'version 1.0: run renews and releases');
+is_deeply([ leasectl('run', 'job', '--ttl', '6s', 'sleep', '6.5', \%old) ], [ 0, '', '' ], 'version 1.0: run renews and releases');
 like((leasectl('ls', \%old))[1], qr/ AGE\njob +free /, 'ls has no column for notes');
 like((leasectl('ls', '--json', \%old))[1], qr/"name": "job".*"note": null}/, 'ls --json has null');
 my $old = Lease::Ctl::start($node, 'watch', 'job', \%old);
