@@ -10,19 +10,21 @@ use Conformance::Languages;
 use Conformance::Scenarios;
 use Conformance::Stage;
 use Lease::Node;
+use List::Util qw(sum0);
 use POSIX ();
 use PostgreSQL::Test::Utils;
 use Test::More;
+use Time::HiRes qw(sleep);
 
-my $at_once = 8;
-my $limit = 180;    # seconds for a scenario
-my %restarts = map { $_ => 1 } 14, 15;
+my $capacity = 10;    # for the loads of the scenarios that run at once
+my $limit = 300;    # seconds for a scenario
+my %scenarios = Conformance::Scenarios::all();
 
 my ($languages, @missing) = languages(split ' ', $ENV{LANGS} // '');
 for (@missing)
 {
 	diag("!!! $_ CANNOT BE HAD HERE, and its library is not tested.");
-  SKIP: { skip "$_ cannot be had here", 1 }
+  SKIP: { $ENV{CI} ? fail("$_ is installed") : skip("$_ cannot be had here", 1) }
 }
 
 # The times that follow from a ttl are the same everywhere.
@@ -33,14 +35,15 @@ for my $name (sort keys %$languages)
 	is_deeply($numbers->($languages->{$name}{run}), $numbers->(["$FindBin::Bin/../../build/clients/leasectl"]), "$name: the times of leasectl");
 }
 
-my @numbers = split ' ', $ENV{SCENARIOS} // join ' ', keys %scenarios;
+my @chosen = map { $scenarios{$_} // die "There is no scenario $_.\n" } split ' ', $ENV{SCENARIOS} || join ' ', keys %scenarios;
+@chosen = grep { !$_->{needs_extension} } @chosen if $ENV{HOSTED};
 my @waiting;
 for my $round (1 .. $ENV{TIMES} || 1)
 {
-	# Long scenarios come first, so that all end at about the same time.
-	for my $number (sort { $scenarios{$b}[1] <=> $scenarios{$a}[1] || $a <=> $b } @numbers)
+	# Long scenarios come first, so that all end at about the same time. Restarts cannot overlap, so they count as long.
+	for my $scenario (sort { !$a->{restarts} <=> !$b->{restarts} || $b->{seconds} <=> $a->{seconds} || $a->{number} <=> $b->{number} } @chosen)
 	{
-		push @waiting, { number => $number, language => $_, id => "c${number}_${_}_$round" } for sort keys %$languages;
+		push @waiting, { %$scenario, language => $_, id => "c$scenario->{number}_${_}_$round" } for sort keys %$languages;
 	}
 }
 
@@ -48,13 +51,13 @@ sub make_node
 {
 	my ($name) = @_;
 	my $node = Lease::Node::make($name, listen_addresses => '127.0.0.1', max_connections => 300,
-		log_statement => 'all', log_line_prefix => '%m [%p] %d ');
+		log_statement => 'all', log_connections => 'on', shared_buffers => '128MB', log_line_prefix => '%m [%p] %d ');
 	Lease::Node::install($node, 'template1');
 	$node->safe_psql('postgres', 'CREATE ROLE visitor LOGIN');
 	return $node;
 }
 my $node = make_node('conformance');
-my $restarting = (grep { $restarts{$_} } @numbers) && make_node('restarting');
+my $restarting = (grep { $_->{restarts} } @chosen) && make_node('restarting');
 
 # Plays a scenario in this process, which then ends. The first line of its report is the time that was left
 # between the work's last step and the expiry, if the scenario measures it.
@@ -65,8 +68,8 @@ sub play
 	my $stage;
 	my $fine = eval {
 		alarm $limit;
-		$stage = Conformance::Stage->new($restarts{ $job->{number} } ? $restarting : $node, $languages->{ $job->{language} }, $job->{id});
-		$scenarios{ $job->{number} }[2]->($stage);
+		$stage = Conformance::Stage->new($job->{restarts} ? $restarting : $node, $languages->{ $job->{language} }, $job->{id});
+		$job->{play}->($stage);
 		$stage->check_ticks;
 		1;
 	};
@@ -80,21 +83,22 @@ sub play
 my (%playing, %least);
 while (@waiting || %playing)
 {
-	my $restarts_now = grep { $restarts{ $_->{number} } } values %playing;
-	my ($next) = grep { !$restarts_now || !$restarts{ $waiting[$_]{number} } } 0 .. $#waiting;
-	if (defined $next && keys %playing < $at_once)
+	my $restarts_now = grep { $_->{restarts} } values %playing;
+	my ($next) = grep { !$restarts_now || !$waiting[$_]{restarts} } 0 .. $#waiting;
+	if (defined $next && sum0(map { $_->{load} } $waiting[$next], values %playing) <= $capacity)
 	{
 		my $job = splice @waiting, $next, 1;
 		$job->{report} = $node->basedir . "/$job->{id}.report";
 		my $pid = fork // die $!;
 		play($job) if !$pid;
 		$playing{$pid} = $job;
+		sleep 0.2;    # so that probes do not start all at once
 		next;
 	}
 	my $job = delete $playing{ waitpid -1, 0 } or next;
 	my $fine = $? == 0;
 	my ($left, $report) = -e $job->{report} ? split /\n/, slurp_file($job->{report}), 2 : ('', 'It has ended without a report.');
-	ok($fine, "$job->{language} $job->{number}: $scenarios{$job->{number}}[0]") or diag($report);
+	ok($fine, "$job->{language} $job->{number}: $job->{title}") or diag($report);
 	$least{ $job->{language} } = $left if $left ne '' && $left < ($least{ $job->{language} } // 9e9);
 }
 diag(sprintf "%s: the work's last step came at least %.2f s before the expiry.", $_, $least{$_}) for sort keys %least;

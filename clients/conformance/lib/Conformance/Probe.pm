@@ -5,6 +5,7 @@ use strict;
 use warnings;
 
 use POSIX qw(:sys_wait_h);
+use PostgreSQL::Test::Utils qw(slurp_file);
 use Time::HiRes qw(time);
 
 my $count = 0;
@@ -13,7 +14,7 @@ my $count = 0;
 sub start
 {
 	my ($class, $language, $base, $env, @arguments) = @_;
-	my $self = bless { base => "$base." . ++$count, name => $arguments[1], rest => '', lines => [], read => 0 }, $class;
+	my $self = bless { base => "$base." . ++$count, name => $arguments[1], rest => '', lines => [], by_word => {} }, $class;
 	pipe my $input, $self->{input} or die $!;
 	open my $output, '>', "$self->{base}.out" or die $!;
 	open $self->{output}, '<', "$self->{base}.out" or die $!;
@@ -30,35 +31,51 @@ sub start
 }
 
 # Takes over what has come. Each line is [clock, word, value].
-sub lines
+sub read_on
 {
 	my ($self) = @_;
-	seek $self->{output}, 0, 1;    # the file has grown since its end was read
-	$self->{rest} .= do { local $/; readline($self->{output}) // '' };
-	push @{ $self->{lines} }, [ split / /, $1, 3 ] while $self->{rest} =~ s/^(.*)\n//;
-	return @{ $self->{lines} };
+	1 while sysread $self->{output}, $self->{rest}, 65536, length $self->{rest};
+	for my $text (split /\n/, substr $self->{rest}, 0, 1 + rindex($self->{rest}, "\n"), '')
+	{
+		my $line = [ split / /, $text, 3 ];
+		push @{ $self->{lines} }, $line;
+		push @{ $self->{by_word}{ $line->[1] // '' } }, $line;
+	}
+	return $self->{lines};
 }
 
+sub lines { my ($self) = @_; return @{ $self->read_on } }
+sub lines_with { my ($self, $word) = @_; $self->read_on; return @{ $self->{by_word}{$word} // [] } }
+
 # The clocks of all lines with that word.
-sub clocks { my ($self, $word) = @_; return map { $_->[0] } grep { $_->[1] eq $word } $self->lines }
-sub has { my ($self, $word) = @_; return scalar $self->clocks($word) }
-sub token { my ($self) = @_; return (map { $_->[2] } grep { $_->[1] eq 'held' } $self->lines)[0] }
+sub clocks { my ($self, $word) = @_; return map { $_->[0] } $self->lines_with($word) }
+sub has { my ($self, $word) = @_; return scalar $self->lines_with($word) }
+sub token { my ($self) = @_; return (map { $_->[2] } $self->lines_with('held'))[0] }
 sub first_tick { my ($self) = @_; return ($self->clocks('tick'))[0] }
 sub last_tick { my ($self) = @_; return ($self->clocks('tick'))[-1] }
+sub messages { my ($self) = @_; return -e "$self->{base}.err" ? slurp_file("$self->{base}.err") : '' }
 
 # How the call of the library ended, such as "error 42501", and when; nothing while it goes on.
 sub outcome
 {
 	my ($self) = @_;
-	my $last = ($self->lines)[-1] // return;
+	my $last = $self->read_on->[-1] // return;
 	return ($last->[1] // '') =~ /^(?:done|busy|lost|own|error)$/ ? join ' ', @$last[ 1 .. $#$last ] : ();
 }
-sub ended_at { my ($self) = @_; return ($self->lines)[-1][0] }
+sub ended_at { my ($self) = @_; return $self->read_on->[-1][0] }
 
-sub say_line { my ($self) = @_; syswrite $self->{input}, "\n"; return }
+sub say_line { my ($self, @words) = @_; local $SIG{PIPE} = 'IGNORE'; syswrite $self->{input}, "@words\n"; return }
 sub end_input { my ($self) = @_; close $self->{input}; return time }
 
 sub signal { my ($self, $signal) = @_; return kill $signal => $self->{pid} }
+sub is_stopped { my ($self) = @_; return slurp_file("/proc/$self->{pid}/stat") =~ /\) T/ }
+
+# Lets the process open no file descriptor from that number on. Those that are open stay.
+sub limit_files
+{
+	my ($self, $count) = @_;
+	return system('prlimit', "--pid=$self->{pid}", "--nofile=$count:") == 0 || die "prlimit failed\n";
+}
 
 # Whether the process has ended; its status is then in {status}.
 sub has_exited
@@ -74,6 +91,7 @@ sub kill_it
 	return if $self->has_exited;
 	$self->signal('KILL');
 	waitpid $self->{pid}, 0;
+	$self->{status} = $?;
 	return;
 }
 
@@ -83,8 +101,7 @@ sub story
 	my ($self) = @_;
 	my @told = map { "@$_" } $self->lines;
 	splice @told, 20, -20, '...' if @told > 50;
-	open my $errors, '<', "$self->{base}.err" or return join "\n", @told;
-	return join "\n", "probe of $self->{name}:", @told, 'and on standard error:', map { chomp; $_ } readline $errors;
+	return join "\n", "probe of $self->{name}:", @told, 'and on standard error:', substr $self->messages, 0, 5000;
 }
 
 1;

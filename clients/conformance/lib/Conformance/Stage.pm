@@ -6,38 +6,106 @@ package Conformance::Stage;
 use strict;
 use warnings;
 
+use Conformance::Jobs;
 use Conformance::Probe;
+use Lease::Pooler;
 use Lease::Relay;
 use Lease::Session;
-use List::Util qw(min);
+use List::Util qw(max min);
 use PostgreSQL::Test::Utils;
 use Time::HiRes qw(sleep time);
 
-our $ttl = 3;    # seconds, unless a scenario says more
-our $start = 90;    # seconds in which a probe starts, also on a busy machine
+my $ttl = 3;    # seconds, unless a scenario says more
+my $start = 90;    # seconds in which a probe starts, also on a busy machine
+
+sub ttl { return $ttl }
+sub time_to_start { return $start }
 
 sub new
 {
 	my ($class, $node, $language, $id) = @_;
 	my $self = bless {
 		node => $node, language => $language, database => $id, base => $node->basedir . "/$id",
-		log => -s $node->logfile, probes => [], expiry => {}, renewals => {}, sample_at => 0 }, $class;
+		log => -s $node->logfile, probes => [], expiry => {}, renewals => {}, sample_at => 0,
+		log_lines => [], most_connections => 0 }, $class;
 	Lease::Session->connect($node)->must("CREATE DATABASE $id");
-	$self->look_at($id);
+	$self->{look} = $self->session;
 	return $self;
 }
 
-# Where the leases are
-sub look_at
+sub session
 {
-	my ($self, $database) = @_;
-	return $self->{look} = Lease::Session->connect($self->{node}, database => $database, log_statement => 'none');
+	my ($self) = @_;
+	return Lease::Session->connect($self->{node}, database => $self->{database}, log_statement => 'none', application_name => 'harness');
 }
 
 sub sql { my ($self, $sql) = @_; return $self->{look}->must($sql) }
 
+# Returns a session whose open transaction has run the statement.
+sub begin
+{
+	my ($self, $sql) = @_;
+	my $session = $self->session;
+	$session->must("BEGIN; $sql");
+	return $session;
+}
+
+# Changes a setting for new connections.
+sub configure { my ($self, $setting, $value) = @_; return $self->sql("ALTER DATABASE $self->{database} SET $setting = '$value'") }
+
+my $of_probes = q{FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND application_name <> 'harness'};
+
+# Ends the sessions of the probes, and waits until they are gone.
+sub terminate_sessions
+{
+	my ($self) = @_;
+	my $pids = join ',', $self->sql("SELECT pid, pg_terminate_backend(pid) $of_probes") =~ /(\d+)/g;
+	sleep 0.01 while $self->sql("SELECT count(*) $of_probes AND pid = ANY ('{$pids}')");
+	return;
+}
+
+sub connections
+{
+	my ($self) = @_;
+	return $self->sql("SELECT count(*) $of_probes") if !$self->{pooler};
+	return scalar grep { /\|transaction\|/ } split /\n/, $self->{console}->must('SHOW CLIENTS');
+}
+
+sub used_connections
+{
+	my ($self, $limit) = @_;
+	$self->sample;
+	return $self->expect($self->{most_connections} <= $limit, "at most $limit connections, not $self->{most_connections}");
+}
+
+# From now on probes reach the server through pgbouncer, which has that many server connections.
+sub use_pooler
+{
+	my ($self, $size) = @_;
+	$self->{pooler} = Lease::Pooler->start($self->{node}, transaction => $size, database => $self->{database});
+	$self->{console} = Lease::Session->connect($self->{pooler}, database => 'pgbouncer');
+	$self->{pool_size} = $size;
+	return;
+}
+
+# Returns the answers of all server connections of the pooler.
+sub ask_pool
+{
+	my ($self, $sql) = @_;
+	my @sessions = map { Lease::Session->connect($self->{pooler}, database => 'transaction') } 1 .. $self->{pool_size};
+	my $answers = join ' ', map { $_->must("BEGIN; $sql") } @sessions;
+	$_->end for @sessions;
+	return $answers;
+}
+
 # From now on probes reach the server through a relay. Call it before the first probe.
 sub relay { my ($self) = @_; return $self->{relay} //= Lease::Relay->new($self->{node}) }
+
+# Follows the name of a function in a call, but not in a search of the catalog.
+my $arguments = '\((?!text|pg_catalog\.text)';
+
+sub lose_answer { my ($self, $function) = @_; return $self->relay->order("swallow $function$arguments") }
+sub calls { my ($self, $function) = @_; return $self->logged("LOG: .*$function$arguments") }
 
 # probe(MODE, name => .., ttl => .., wait => .., env => {..})
 sub probe
@@ -45,6 +113,7 @@ sub probe
 	my ($self, $mode, %how) = @_;
 	my %env = (PGHOST => $self->{node}->host, PGPORT => $self->{node}->port, PGUSER => scalar getpwuid $>,
 		PGDATABASE => $self->{database}, $self->{relay} ? (PGHOST => '127.0.0.1', PGPORT => $self->{relay}{port}) : (),
+		$self->{pooler} ? (PGHOST => '127.0.0.1', PGPORT => $self->{pooler}->port, PGDATABASE => 'transaction') : (),
 		%{ $how{env} // {} });
 	my $probe = Conformance::Probe->start($self->{language}, $self->{base}, \%env,
 		$mode, $how{name} // 'job', $how{ttl} // $ttl, $how{wait} // ());
@@ -57,7 +126,7 @@ sub working
 {
 	my ($self, @how) = @_;
 	my $probe = $self->probe(@how);
-	$self->until(sub { $probe->has('held') || $probe->outcome }, 'the probe has the lease', $start);
+	$self->wait_until(sub { $probe->has('held') || $probe->outcome }, 'the probe has the lease', $start);
 	$self->expect($probe->has('held'), 'the probe works');
 	$self->sample;
 	return $probe;
@@ -69,8 +138,18 @@ sub queued
 	my ($self, %how) = @_;
 	my $place = 1 + $self->waiting($how{name});
 	my $probe = $self->probe('work', wait => 'forever', %how);
-	$self->until(sub { $self->waiting($how{name}) == $place }, 'the probe queues', $start);
+	$self->wait_until(sub { $self->waiting($how{name}) == $place }, 'the probe queues', $start);
 	return $probe;
+}
+
+# Starts a probe for many jobs. Their leases outlast the scenario, unless it gives them a ttl.
+sub jobs
+{
+	my ($self, %env) = @_;
+	my $probe = $self->probe('many', name => '-', ttl => 300, env => \%env);
+	$self->{has_jobs} = 1;
+	$self->wait_until(sub { $probe->has('ready') || $probe->has_exited }, 'the probe is ready', $start);
+	return Conformance::Jobs->new($self, $probe);
 }
 
 sub waiting
@@ -79,10 +158,12 @@ sub waiting
 	return $self->sql(sprintf "SELECT count(*) FROM lease_waiters WHERE kind = 'acquire' AND name = '%s'", $name // 'job');
 }
 
-# Notes the expiry and the last renewal of each lease that is held.
+# Notes the expiry and the last renewal of each lease that is held. Jobs do not tick, so with them it counts connections.
 sub sample
 {
 	my ($self) = @_;
+	$self->{sample_at} = time + 0.2;
+	return $self->{most_connections} = max($self->{most_connections}, $self->connections) if $self->{has_jobs};
 	my $rows = $self->{look}->query(q{SELECT token, extract(epoch FROM expiry), extract(epoch FROM renewed_at) FROM leases WHERE state = 'held'});
 	for (split /\n/, $rows)
 	{
@@ -91,12 +172,11 @@ sub sample
 		$self->{expiry}{$token} = $expiry;
 		$self->{renewals}{$token}{$renewed} = 1;
 	}
-	$self->{sample_at} = time + 0.2;
 	return;
 }
 
 # Waits for a condition; it is a failure if it does not come true in time.
-sub until
+sub wait_until
 {
 	my ($self, $condition, $what, $seconds) = @_;
 	my $until = time + ($seconds // 30);
@@ -109,17 +189,28 @@ sub until
 	}
 }
 
-sub pause { my ($self, $seconds) = @_; my $until = time + $seconds; return $self->until(sub { time >= $until }, 'time', $seconds + 60) }
+sub pause { my ($self, $seconds) = @_; my $until = time + $seconds; return $self->wait_until(sub { time >= $until }, 'time', $seconds + 60) }
 
-sub expect { my ($self, $condition, $what) = @_; return $condition || die "not true: $what\n" }
+# expect(CONDITION, WHAT). A match that fails is an empty list, so WHAT is found from the end.
+sub expect { my ($self, @arguments) = @_; my $what = pop @arguments; return $arguments[0] || die "not true: $what\n" }
+sub expect_is { my ($self, $got, $wanted, $what) = @_; return $self->expect($got eq $wanted, qq{$what: "$wanted", not "$got"}) }
+
+# Expects a time to be short. With more runnable processes than processors, the limit grows in proportion, at most fourfold.
+sub within
+{
+	my ($self, $limit, $seconds, $what) = @_;
+	my ($load) = split ' ', slurp_file('/proc/loadavg');
+	$limit *= min(4, max(1, $load / qx(nproc)));
+	return $self->expect($seconds < $limit, "$what within $limit s, not $seconds");
+}
 
 # Waits until the probe has said how the call ended, and expects it to be that.
 sub ends
 {
 	my ($self, $probe, $outcome, $seconds) = @_;
-	$self->until(sub { $probe->outcome }, "the end of the probe: $outcome", $seconds // $start);
+	$self->wait_until(sub { $probe->outcome }, "the end of the probe: $outcome", $seconds // $start);
 	$self->expect($probe->outcome eq $outcome, "$outcome, not " . $probe->outcome);
-	$self->until(sub { $probe->has_exited }, 'the process ends');
+	$self->wait_until(sub { $probe->has_exited }, 'the process ends');
 	$self->expect($probe->{status} == 0, "exit status 0, not $probe->{status}");
 	return;
 }
@@ -128,6 +219,7 @@ sub ends
 sub finish
 {
 	my ($self, $probe, $seconds) = @_;
+	$self->sample;
 	$probe->end_input;
 	return $self->ends($probe, 'done', $seconds);
 }
@@ -135,20 +227,47 @@ sub finish
 # Whether the next owner gets the lease now.
 sub is_free { my ($self, $name) = @_; return $self->sql(sprintf "SELECT lease_try('%s', 'next', '1 min')", $name // 'job') eq 't' }
 
+# A try of the harness holds the lease until release().
+sub hold { my ($self, $name) = @_; return $self->sql(sprintf "SELECT 1/lease_try('%s', 'harness', '5 min')::int", $name // 'job') }
+sub release { my ($self, $name) = @_; return $self->sql(sprintf "SELECT 1/lease_release('%s', 'harness')::int", $name // 'job') }
+sub break_it { my ($self, $name) = @_; $self->sql(sprintf "SELECT 1/lease_break('%s')::int", $name // 'job'); return time }
+
+# The next renewal notices that the lease is broken. A busy machine can delay it, so this does not look at the time.
+sub loses_by_next_renewal
+{
+	my ($self, $probe, $name) = @_;
+	$self->break_it($name);
+	my $renewals = $self->calls('lease_renew\w*');
+	$self->ends($probe, 'lost');
+	return $self->expect($self->calls('lease_renew\w*') <= $renewals + 1, 'the next renewal notices');
+}
+
+sub await_renewal
+{
+	my ($self, $name) = @_;
+	my $before = $self->expiries->{$name};
+	return $self->wait_until(sub { $self->expiries->{$name} > $before }, "$name is renewed");
+}
+
+sub expiries { my ($self) = @_; return { split /[|\n]/, $self->sql('SELECT name, extract(epoch FROM expiry) FROM dist_lock WHERE expiry IS NOT NULL') } }
+sub held { my ($self) = @_; return $self->sql(q{SELECT count(*) FROM leases WHERE state = 'held'}) }
 sub grants { my ($self, $name) = @_; return $self->sql(sprintf "SELECT grants FROM leases WHERE name = '%s'", $name // 'job') }
 
 # How many lines of the server's log are about this database and look like that
 sub logged
 {
 	my ($self, $pattern) = @_;
-	return scalar grep { /\] $self->{database} .*$pattern/ } split /\n/, slurp_file($self->{node}->logfile, $self->{log});
+	my $news = slurp_file($self->{node}->logfile, $self->{log});
+	$self->{log} += 1 + rindex $news, "\n";
+	push @{ $self->{log_lines} }, $news =~ s/\n\t/ /gr =~ /\] $self->{database} (.*)\n/g;
+	return scalar grep { /$pattern/ } @{ $self->{log_lines} };
 }
 
 sub restart_server
 {
 	my ($self) = @_;
 	system('pg_ctl', '-D', $self->{node}->data_dir, '-l', $self->{node}->logfile, '-w', '-s', '-m', 'fast', 'restart') == 0 or die "the server did not restart\n";
-	return $self->look_at($self->{database});
+	return $self->{look} = $self->session;
 }
 
 # Time between the last step of that work and the expiry of its leases
@@ -171,11 +290,13 @@ sub check_ticks
 
 sub story { my ($self) = @_; return join "\n", map { $_->story } @{ $self->{probes} } }
 
+sub kill_probes { my ($self) = @_; $_->kill_it for @{ $self->{probes} }; return }
+
 sub clean_up
 {
 	my ($self) = @_;
-	$_->kill_it for @{ $self->{probes} };
-	$self->{relay}->stop if $self->{relay};
+	$self->kill_probes;
+	$_->stop for grep { defined } @$self{qw(relay pooler)};
 	$self->{look}->quit;
 	Lease::Session->connect($self->{node})->must("DROP DATABASE $self->{database} WITH (FORCE)");
 	return;

@@ -11,7 +11,7 @@ use Time::HiRes qw(sleep);
 
 # start($node, transaction => server connections, session => server connections). With relay => port,
 # it reaches the node through a Lease::Relay. user => role is the role of its server connections, and settings => text has
-# more lines for its configuration.
+# more lines for its configuration. database => name replaces postgres.
 sub start
 {
 	my ($class, $node, %size) = @_;
@@ -21,10 +21,11 @@ sub start
 	my $base = $node->basedir . "/pgbouncer.$port";
 	my $self = bless { host => $node->host, port => $port }, $class;
 	my $user = delete $size{user} // getpwuid $>;
+	my $database = delete $size{database} // 'postgres';
 	my $settings = delete $size{settings} // '';
 
 	append_to_file("$base.ini", "[databases]\n"
-		  . join('', map { "$_ = $server dbname=postgres user=$user pool_mode=$_ pool_size=$size{$_}\n" } sort keys %size)
+		  . join('', map { "$_ = $server dbname=$database user=$user pool_mode=$_ pool_size=$size{$_}\n" } sort keys %size)
 		  . <<"SETTINGS");
 [pgbouncer]
 listen_addr = 127.0.0.1

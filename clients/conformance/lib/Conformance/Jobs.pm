@@ -1,0 +1,105 @@
+# The jobs of a probe in the mode `many`: gives them orders, and waits for their lines. See ../../README.md.
+package Conformance::Jobs;
+
+use strict;
+use warnings;
+
+use List::Util qw(max);
+use Time::HiRes qw(time);
+
+sub new
+{
+	my ($class, $stage, $probe) = @_;
+	return bless { stage => $stage, probe => $probe, read => 0, said => {} }, $class;
+}
+
+# Starts a job. Its ID is also the name of its lease, unless the options have a name.
+sub run
+{
+	my ($self, $id, %options) = @_;
+	my $name = delete $options{name} // $id;
+	return $self->{probe}->say_line('run', $id, $name, map { "$_=$options{$_}" } sort keys %options);
+}
+
+# Starts a job, and waits until it works.
+sub hold
+{
+	my ($self, $id, %options) = @_;
+	$self->run($id, %options);
+	return $self->latest(held => $id);
+}
+
+# Runs a job whose work returns at once, and expects its outcome.
+sub runs
+{
+	my ($self, $outcome, $id, %options) = @_;
+	$self->run($id, %options);
+	$self->order(return => $id);
+	$self->ends($outcome, $id);
+	return $self->{stage}->expect($outcome eq 'done' || !$self->clock(held => $id), "job $id does no work");
+}
+
+# Returns the time just before the order.
+sub order
+{
+	my ($self, $order, @ids) = @_;
+	my $time = time;
+	$self->{probe}->say_line($order, $_) for @ids;
+	return $time;
+}
+
+sub finish
+{
+	my ($self, @ids) = @_;
+	$self->order(return => @ids);
+	return $self->ends('done', @ids);
+}
+
+# Waits for the end of the jobs. Their outcomes have to match the pattern.
+sub ends
+{
+	my ($self, $pattern, @ids) = @_;
+	for my $id (@ids)
+	{
+		my $outcome = $self->value(end => $id);
+		$self->{stage}->expect($outcome =~ /^(?:$pattern)$/, "job $id ends with $pattern, not with $outcome");
+	}
+	return;
+}
+
+# Returns when the job has printed the word, or undef.
+sub clock
+{
+	my ($self, $word, $id) = @_;
+	my $lines = $self->{probe}->read_on;
+	while ($self->{read} < @$lines)
+	{
+		my ($clock, $said, $rest) = @{ $lines->[ $self->{read}++ ] };
+		my ($job, $value) = split / /, $rest // next, 2;
+		$self->{said}{"$said $job"} //= [ $clock, $value ];
+	}
+	return ($self->{said}{"$word $id"} // [])->[0];
+}
+
+# Waits until the job has printed the word. Returns the rest of that line.
+sub value
+{
+	my ($self, $word, $id) = @_;
+	my $stage = $self->{stage};
+	my $is_decided = sub { $self->clock($word, $id) || $self->{probe}->has_exited || $word eq 'held' && $self->clock(end => $id) };
+	$stage->wait_until($is_decided, "$word $id", $stage->time_to_start);
+	$stage->expect($self->clock($word, $id), "$word $id");
+	return $self->{said}{"$word $id"}[1];
+}
+
+# Waits until each job has printed the word. Returns the time of the last one.
+sub latest
+{
+	my ($self, $word, @ids) = @_;
+	$self->value($word, $_) for @ids;
+	return max map { $self->clock($word, $_) } @ids;
+}
+
+sub messages { my ($self) = @_; return $self->{probe}->messages }
+
+1;

@@ -1,0 +1,136 @@
+# Scenarios about what a library needs from its connections and its server.
+package Conformance::Scenarios::Connections;
+
+use strict;
+use warnings;
+
+use Time::HiRes qw(time);
+
+my %scenarios = (
+	28 => [ 'ten holders behind pgbouncer, with three server connections', 10, sub {
+		my ($s) = @_;
+		$s->use_pooler(3);
+		my @probes = map { $s->working('work', name => "job $_", ttl => 6) } 1 .. 10;
+		$s->wait_until(sub { 10 == grep { $_->has('tick') } @probes }, 'all work', $s->time_to_start);
+		$s->pause(7);
+		$_->end_input for @probes;
+		$s->ends($_, 'done') for @probes;
+		$s->expect_is($s->ask_pool('SELECT count(*) FROM pg_prepared_statements'), '0 0 0', 'prepared statements that are left');
+	} ],
+	30 => [ 'errors that would come again', 4, sub {
+		my ($s) = @_;
+		my $fails = sub {
+			my ($error, %how) = @_;
+			my $request = $error eq '42704' ? 'pg_extension' : 'ERROR: ';
+			for my $wait (undef, 'forever')
+			{
+				my $before = $s->logged($request);
+				$s->ends($s->probe('work', wait => $wait, %how), "error $error");
+				$s->expect($s->logged($request) == $before + 1, "$error: one request");
+			}
+		};
+		$fails->('22023', name => 'x' x 256);
+		$s->sql("ALTER DATABASE $s->{database} SET lease.max_ttl = '1 h'");
+		$fails->('22023', env => { PROBE_KEEP => 7200 });
+		$s->sql('REVOKE EXECUTE ON ALL ROUTINES IN SCHEMA public FROM PUBLIC');
+		$fails->('42501', env => { PGUSER => 'visitor' });
+		$s->sql('DROP SCHEMA public CASCADE');
+		$fails->('42704');
+	} ],
+	36 => [ 'the server refuses the connection: the first one, or a later one', 4, sub {
+		my ($s) = @_;
+		my $user = "user_$s->{database}";
+		my %how = (wait => 'forever', env => { PGUSER => $user });
+		$s->sql("CREATE ROLE $user NOLOGIN");
+		my @probes = ($s->probe('work', %how), $s->probe('work', %how, env => { PGDATABASE => 'missing' }));
+		for my $probe (@probes)
+		{
+			$s->wait_until(sub { $probe->outcome }, 'the wait ends', $s->time_to_start);
+			$s->expect($probe->outcome =~ /^error/, 'with an error, not with ' . $probe->outcome);
+		}
+
+		$s->sql("ALTER ROLE $user LOGIN");
+		$s->hold;
+		my $probe = $s->queued(%how);
+		my $refused = $s->logged('not permitted to log in');
+		$s->sql("ALTER ROLE $user NOLOGIN");
+		$s->sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '$user'");
+		$s->wait_until(sub { $s->logged('not permitted to log in') > $refused + 1 }, 'it tries again');
+		$s->sql("ALTER ROLE $user LOGIN");
+		$s->wait_until(sub { $s->waiting == 1 }, 'it waits again');
+		$s->release;
+		$s->wait_until(sub { $probe->has('tick') }, 'it works');
+		$s->finish($probe);
+	} ],
+	46 => [ 'without a free file descriptor, the lease is held or the work is told in time', 18, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		$jobs->runs('done', 'before');
+		$jobs->hold('job', ttl => 8);
+		$jobs->{probe}->limit_files(3);
+		$s->terminate_sessions;
+		$s->pause(16);
+		my $told = $jobs->clock(told => 'job');
+		$s->expect(($told // time) < $s->expiries->{job}, 'held, or told before the expiry');
+		$jobs->{probe}->limit_files(1024);
+		$jobs->order(return => 'job');
+		$jobs->ends($told ? 'lost' : 'done', 'job');
+		$jobs->hold('after', ttl => 9);
+		$s->await_renewal('after');
+		$jobs->finish('after');
+	}, load => 0.25 ],
+	47 => [ 'a run with keep is done in silence after the idle connection has ended', 2, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		$jobs->runs('done', 'before');
+		$s->wait_until(sub { $s->held == 0 }, 'it is released');
+		$s->terminate_sessions;
+		$jobs->runs('done', 'job', keep => 600);
+		$s->expect_is($jobs->messages, '', 'the log');
+	} ],
+	48 => [ 'a connection that cannot write is not used for the next run', 2, sub {
+		my ($s) = @_;
+		$s->configure(default_transaction_read_only => 'on');
+		my $jobs = $s->jobs;
+		$jobs->runs('error 25006', 'before');
+		$s->configure(default_transaction_read_only => 'off');
+		$jobs->runs('done', 'job');
+	} ],
+	60 => [ 'servers of version 1.0 and 1.1 renew beside a locked row, and refuse runs', 16, sub {
+		my ($s) = @_;
+		for my $version ('1.0', '1.1')
+		{
+			$s->sql("DROP EXTENSION lease CASCADE; CREATE EXTENSION lease VERSION '$version'");
+			my $jobs = $s->jobs;
+			$jobs->runs('error.*', 'run', once => 'key');
+			$jobs->hold('fenced', keep => 1);
+			$jobs->hold($_, ttl => 15) for qw(locked job);
+			my $lock = $s->begin(q{SELECT FROM dist_lock WHERE name = 'locked' FOR UPDATE; SELECT lease_fence(name, token) FROM leases WHERE name = 'fenced'});
+			$s->await_renewal('job');
+			$jobs->finish('fenced');
+			$lock->must('COMMIT');
+			$jobs->finish(qw(locked job));
+			$s->wait_until(sub { $s->held == 0 }, 'all are released');
+			$s->kill_probes;
+		}
+	}, load => 0.25, needs_extension => 1 ],
+	61 => [ 'steady use needs no login, no set_config and no search_path', 6, sub {
+		my ($s) = @_;
+		$s->configure(search_path => 'elsewhere');
+		my $jobs = $s->jobs(PROBE_CONNECTIONS => 1, PROBE_WAITS => 0);
+		$jobs->hold('job', ttl => 15);
+		$s->await_renewal('job');
+		my $logins = $s->logged('connection authorized');
+		$jobs->run('next', name => 'job', wait => 150);
+		$jobs->run($_) for 1 .. 50;
+		$jobs->finish(1 .. 50);
+		$jobs->finish('job', 'next');
+		$s->used_connections(2);
+		$s->expect_is($s->logged('connection authorized'), $logins, 'logins');
+		$s->expect_is($s->calls('(?:set_config|lease_acquire)'), 0, 'calls of set_config and lease_acquire');
+	}, load => 0.5 ],
+);
+
+sub scenarios { return %scenarios }
+
+1;

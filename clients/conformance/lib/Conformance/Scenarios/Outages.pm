@@ -1,0 +1,144 @@
+# Scenarios about networks and servers that fail.
+package Conformance::Scenarios::Outages;
+
+use strict;
+use warnings;
+
+use Conformance::Stage;
+use Time::HiRes qw(sleep time);
+
+my $ttl = Conformance::Stage->ttl;
+
+sub work_on_silent_network
+{
+	my ($s, $order) = @_;
+	my $relay = $s->relay;
+	my $probe = $s->working('work');
+	$s->pause(0.5);
+	$relay->order($order);
+	$s->ends($probe, 'lost');
+	my $late = $probe->ended_at - $probe->last_tick;
+	$s->expect($late < 1.5, "the call is back 1.5 s after the work, not $late");
+	$s->measure($probe);
+	return;
+}
+
+# A free lease is granted by a try. So this makes the probe queue first.
+sub grant_after_wait_is_lost
+{
+	my ($s, $names) = @_;
+	$s->hold;
+	$s->lose_answer('lease_acquire\w*');
+	my $probe = $s->probe('work', name => $names, wait => 'forever', ttl => 60);
+	$s->wait_until(sub { $s->waiting }, 'it queues', $s->time_to_start);
+	$s->release;
+	$s->wait_until(sub { $probe->has('tick') }, 'it works');
+	$s->finish($probe);
+	return $s->expect_is($s->grants, 2, 'tenures of the harness and the probe');
+}
+
+my %scenarios = (
+	10 => [ 'the network freezes', 6, sub { work_on_silent_network($_[0], 'freeze') } ],
+	11 => [ 'the network is cut, and new connections are refused', 5, sub { work_on_silent_network($_[0], 'cut') } ],
+	12 => [ 'the network freezes for a third of the ttl', 10, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $probe = $s->working('work', ttl => 6);
+		$s->pause(1);
+		$relay->order('freeze');
+		$s->pause(2);
+		$relay->order('thaw');
+		$s->pause(5);
+		$s->finish($probe);
+		$s->expect($s->grants == 1, 'one tenure');
+	} ],
+	13 => [ 'the session is terminated every 0.7 s', 8, sub {
+		my ($s) = @_;
+		my $probe = $s->working('work', ttl => 6);
+		for (1 .. 10)
+		{
+			$s->terminate_sessions;
+			$s->pause(0.7);
+		}
+		$s->finish($probe);
+		$s->expect($s->grants == 1, 'one tenure');
+	} ],
+	14 => [ 'the server restarts during the work', 10, sub {
+		my ($s) = @_;
+		my $probe = $s->working('work', ttl => 8);
+		$s->restart_server;
+		$s->pause(8);
+		$s->finish($probe);
+		$s->expect($s->grants == 1, 'one tenure');
+	}, restarts => 1 ],
+	18 => [ 'lost by the clock, the network is back, and the work stops slowly', 15, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $probe = $s->working('slow', ttl => 6);
+		$relay->order('freeze');
+		$s->wait_until(sub { $probe->has('late') }, 'it is lost');
+		$relay->order('thaw');
+		$s->pause(7);
+		$s->expect($s->sql("SELECT state = 'held' AND grants = 1 FROM leases") eq 't', 'held until the work ends');
+		$probe->end_input;
+		$s->ends($probe, 'lost');
+		$s->wait_until(sub { $s->is_free }, 'released afterwards', 1);
+	} ],
+	19 => [ 'the answer to the grant is lost', 3, sub {
+		my ($s) = @_;
+		$s->relay;
+		for my $wait (undef, 10)
+		{
+			$s->lose_answer('lease_(?:try|acquire)');
+			my $name = $wait ? 'by a wait' : 'by a try';
+			$s->finish($s->working('work', name => $name, wait => $wait, ttl => 30));
+			$s->expect($s->grants($name) == 1, 'one tenure');
+		}
+		grant_after_wait_is_lost($s, 'job');
+	} ],
+	20 => [ 'the answer to the release is lost', 2, sub {
+		my ($s) = @_;
+		$s->relay;
+		my $probe = $s->working('work');
+		$s->lose_answer('lease_release\w*');
+		$s->finish($probe);
+		$s->expect($s->is_free, 'it is released');
+	} ],
+	21 => [ 'the network freezes just before the work ends', 7, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $probe = $s->working('work', ttl => 12);
+		$relay->order('freeze');
+		my $ended = time;
+		$s->finish($probe);
+		$s->expect($probe->ended_at < $ended + 6, 'after 6 s at most');
+	} ],
+	31 => [ 'the server does not answer a try', 10, sub {
+		my ($s) = @_;
+		my $other = $s->begin('LOCK TABLE dist_lock');
+		my $probe = $s->probe('work');
+		my $until = time + 60;
+		sleep 0.02 until $probe->outcome || time > $until;    # without a look at the leases, whose table is locked
+		$s->expect(scalar(($probe->outcome // '') =~ /^error/), 'an error');
+		$other->must('COMMIT');
+		$s->wait_until(sub { $s->is_free }, 'the lease is free', $ttl + 1);
+	} ],
+	34 => [ 'two leases: the answers to the grant and to the release are lost', 5, sub {
+		my ($s) = @_;
+		$s->relay;
+		for my $wait (undef, 10)
+		{
+			my @names = $wait ? ('a', 'b') : ('c', 'd');
+			$s->lose_answer('lease_(?:try|acquire)_all');
+			my $probe = $s->working('work', name => join(',', @names), wait => $wait, ttl => 30);
+			$s->lose_answer('lease_release\w*');
+			$s->finish($probe);
+			$s->expect($s->grants($_) == 1 && $s->is_free($_), "$_: one tenure, released") for @names;
+		}
+		grant_after_wait_is_lost($s, 'job,second');
+	} ],
+);
+
+sub scenarios { return %scenarios }
+
+1;

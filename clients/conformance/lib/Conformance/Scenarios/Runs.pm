@@ -1,0 +1,93 @@
+# Scenarios about work that is done once for each key.
+package Conformance::Scenarios::Runs;
+
+use strict;
+use warnings;
+
+sub states { my ($s) = @_; return $s->sql(q{SELECT string_agg(state, ' ' ORDER BY token) FROM lease_runs}) }
+
+# Returns the key and the attempt that the work has seen.
+sub run_of { my ($jobs, $id) = @_; return $jobs->value(held => $id) =~ s/^\S+ //r }
+
+my %scenarios = (
+	50 => [ 'a key is tried until it succeeds or its attempts are used up', 3, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		my %how = (name => 'job', once => q{it's"\\$1%s?}, attempts => 3, wait => 60);
+		$jobs->hold(1, %how);
+		$jobs->run($_, %how) for 2, 3;
+		$jobs->order(return => 2, 3);
+		$s->wait_until(sub { $s->waiting }, 'the others queue');
+		$jobs->order(fail => 1);
+		$jobs->ends('own', 1);
+		$s->expect_is(join(' ', sort map { $jobs->value(end => $_) } 2, 3), 'busy done', 'the outcomes of two waiters');
+		$s->expect_is(run_of($jobs, grep { $jobs->clock(held => $_) } 2, 3), "$how{once} 2", 'key and attempt');
+		$s->expect_is(states($s), 'failed succeeded', 'the record');
+		$s->expect($s->sql('SELECT detail FROM lease_runs WHERE attempt = 1') =~ /the work failed/, 'the error is the detail');
+
+		$jobs->hold(4, name => 'job', once => 'single', wait => 60);
+		$jobs->order(fail => 4);
+		$jobs->ends('own', 4);
+		my $grants = $s->grants;
+		$jobs->runs('busy', 5, %how);
+		$jobs->runs('busy', 6, name => 'job', once => 'single', wait => 60);
+		$s->expect_is($s->grants, $grants, 'tenures after calls for keys that are over');
+	} ],
+	51 => [ 'the key of a period follows zone and start, and is fixed before the wait', 5, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		my $today = q{SELECT lease_period('1 day', 'Asia/Tokyo', '3 h') || ' 1'};
+		my $before = $s->sql($today);
+		$jobs->runs('done', 'daily', once_per => 86_400, zone => 'Asia/Tokyo', start => 10_800);
+		$s->expect(scalar(grep { $_ eq run_of($jobs, 'daily') } $before, $s->sql($today)), 'the key of today');
+
+		$s->hold;
+		$jobs->run('job', once_per => 1, wait => 150);
+		$s->wait_until(sub { $s->waiting }, 'it queues');
+		my $queued = $s->sql(q{SELECT lease_period('1 s') || ' 1'});
+		$s->pause(2);
+		$s->release;
+		$jobs->finish('job');
+		$s->expect(run_of($jobs, 'job') le $queued, 'the key is from before the wait');
+	}, load => 0.5 ],
+	52 => [ 'a run that is finished in the transaction of the work has one effect', 3, sub {
+		my ($s) = @_;
+		$s->sql('CREATE TABLE written (token bigint)');
+		my $jobs = $s->jobs;
+		my %how = (name => 'job', once => 'key', attempts => 5, wait => 60);
+		$jobs->hold(1, %how);
+		$s->break_it;
+		$jobs->order(finish => 1);
+		$jobs->ends('lost', 1);
+		$jobs->hold(2, %how);
+		$jobs->order($_ => 2) for qw(finish fail);
+		$jobs->ends('own', 2);
+		$jobs->runs('busy', 3, %how);
+		$s->expect_is(states($s), 'lost succeeded', 'the record');
+		$s->expect_is($s->sql(q{SELECT token || ' key 2' FROM written}), $jobs->value(held => 2), 'the effect');
+	} ],
+	53 => [ 'bad options of a run fail before a lease is taken', 2, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		my %bad = (
+			unknown_zone => [ once_per => 86_400, zone => 'Nowhere/Else' ], no_zone => [ once_per => 86_400 ],
+			no_period => [ once_per => 0 ], long_key => [ once => 'x' x 256 ],
+			two_keys => [ once => 'key', once_per => 60 ], no_attempt => [ once => 'key', attempts => 0 ]);
+		$jobs->runs('error.*', $_, @{ $bad{$_} }) for sort keys %bad;
+		$s->expect_is($s->sql('SELECT count(*) FROM leases'), 0, 'leases');
+	} ],
+	54 => [ 'a run is recorded once if the answers to its start and finish are lost', 3, sub {
+		my ($s) = @_;
+		$s->relay;
+		my $jobs = $s->jobs;
+		$s->lose_answer('lease_run_start');
+		$jobs->hold('job', once => 'key');
+		$s->lose_answer('lease_run_finish');
+		$jobs->finish('job');
+		$s->expect_is(states($s), 'succeeded', 'the record');
+	} ],
+);
+
+sub scenarios { return %scenarios }
+
+1;
