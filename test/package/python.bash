@@ -1,29 +1,40 @@
-# The library for Python, where nothing but Debian's packages is. Sourced by run, with the server of the
-# clean system running.
+#!/bin/bash
+# Installs the Python library as its page says, and runs the first example. Needs test/harness/beside-server.
 # Invariant: what is installed is outside of the checkout, and so is the program that uses it.
-# shellcheck disable=SC2154 # run sets the variables
-venv=/tmp/python
-pip() { inside "$clean" "$venv/bin/pip" --no-cache-dir --disable-pip-version-check "$@"; }
+set -euo pipefail
+# shellcheck source=test/harness/tap.bash
+. test/harness/tap.bash
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+mkdir -p "$work/clone/clients"
+cp -r clients/python "$work/clone/clients/"
+cp clients/python/examples/report.py "$work/"
+cd "$work/clone"
+git init -q
+git add .
+git -c user.name=test -c user.email=test@localhost commit -qm test
+/usr/bin/python3 -m venv "$work/venv"
+PATH=$work/venv/bin:$PATH
 
-make_venv() {
-    inside "$clean" "${apt[@]}" install python3-pip python3-psycopg python3-setuptools python3-venv python3-wheel &&
-        inside "$clean" python3 -m venv --system-site-packages "$venv"
+runs_example() {
+    python -c 'from pg_lease import Leases, testing; testing.free_all(Leases())' &&
+        diff <(printf 'page %s\n' 1 2 3) <(python "$work/report.py")
+}
+is_complete() {
+    [ "$(pip show --files pg-lease | grep -cE '/(LICENSE|py.typed)$')" = 2 ] &&
+        python -m pydoc pg_lease | grep once_per
 }
 
-build_wheel() { pip wheel --no-deps --no-build-isolation --wheel-dir /tmp/wheels /lease/clients/python; }
-install_wheel() { pip install --no-index --find-links /tmp/wheels pg-lease; }
-
-install_from_git() {
-    pip install --no-deps --no-build-isolation 'git+file:///tmp/clone#subdirectory=clients/python'
+# installs FROM ARGUMENT...
+installs() {
+    ok "Python: installed from $1" pip install "${@:2}"
+    ok 'Python: the first example runs' runs_example
+    ok 'Python: licence, types and API documentation are there' is_complete
+    ok 'Python: uninstalled' pip uninstall --yes pg-lease
 }
 
-runs_example() { answers $'page 1\npage 2\npage 3' as_postgres "$venv/bin/python" /tmp/example.py; }
-
-first_example clients/python/README.md python >"$clean/tmp/example.py"
-ok 'Python: pip and psycopg' make_venv
-ok 'Python: the package is built' build_wheel
-ok 'Python: and installed' install_wheel
-ok "Python: the README's first example" runs_example
-ok 'Python: uninstalled' pip uninstall --yes pg-lease
-ok 'Python: installed from a git URL' install_from_git
-ok "Python: the README's first example" runs_example
+installs 'a git URL' "pg-lease[psycopg] @ git+file://$PWD#subdirectory=clients/python"
+installs 'a clone' './clients/python[psycopg]'
+ok 'Python: a wheel is built' pip wheel --no-deps --wheel-dir "$work/wheels" ./clients/python
+installs 'the wheel' --no-index --find-links "$work/wheels" pg-lease
+totals

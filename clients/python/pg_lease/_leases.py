@@ -12,7 +12,7 @@ from typing import Any, ParamSpec, Self, TypedDict, TypeVar, Unpack
 from ._errors import Error, NotAcquired, Unconnected, for_caller
 from ._holding import Holding, Names, checked_names
 from ._lease import Lease
-from ._parts import Parts, exiting
+from ._parts import Parts, end_dismissed_thread
 from ._release import release
 from ._runs import Period, Run
 from ._session import Session
@@ -105,6 +105,7 @@ class BaseLeases:
             return self._by_process[pid]
 
     def _prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Take:
+        end_dismissed_thread()
         self._source.note_caller()
         parts = self._parts()
         holding = Holding(parts, name, times, run)
@@ -135,8 +136,7 @@ class BaseLeases:
             if self._is_closed:
                 holding.lose(_CLOSED)
         elif take.is_given_up:
-            if exiting.is_set():
-                raise SystemExit  # ends a daemon thread without a message
+            end_dismissed_thread()
             raise Error(_CLOSED)
         elif take.error:
             raise take.error

@@ -28,7 +28,13 @@ _STOP_TIME = 1  # at the exit, for work in other threads
 
 _all: set["weakref.ref[Parts]"] = set()
 _held: dict[str, Holding] = {}  # by any Leases object
-exiting = threading.Event()
+_dismissed: set[int] = set()  # the threads that worked or waited when the exit began
+
+
+def end_dismissed_thread() -> None:
+    """Ends a daemon thread without a message. A lease that it took now would outlast the exit."""
+    if threading.get_ident() in _dismissed:
+        raise SystemExit
 
 
 def _run_all(*jobs: Job) -> None:
@@ -97,15 +103,16 @@ class Parts:
 @atexit.register
 def _leave_all() -> None:
     """Releases the leases that a program has forgotten, and waits for releases under way."""
-    exiting.set()
     began = clock()
     here = [parts for ref in _all.copy() if (parts := ref()) and parts.pid == os.getpid()]
-    for parts in here:
-        parts.waits.give_up_all()
     others = {*sys._current_frames(), *(thread.ident for thread in threading.enumerate())}
     others.discard(threading.get_ident())
+    for parts in here:
+        for holding in parts.holdings.copy():
+            _dismissed.update(holding.threads & others)
+        parts.waits.give_up_all()
     holdings = [holding for parts in here for holding in parts.working()]
-    running = {holding for holding in holdings if not others.isdisjoint(holding.threads.copy())}
+    running = {holding for holding in holdings if holding.threads & others}
     for holding in running:
         holding.lose("the program exits")
     for holding in holdings:

@@ -38,6 +38,8 @@ class Renewer:
     def add(self, holding: Holding) -> None:
         due = holding.renewed + holding.times.renewal
         with self._lock:
+            if not self._due:
+                self.outage.end()
             self._due[holding] = due
             self._connections.is_reserving = True
             self._plan(due)

@@ -1,4 +1,4 @@
-"""Runs the examples of README.md, and shows what the scenarios of clients/conformance leave out.
+"""Runs the examples, and shows what the scenarios of clients/conformance leave out.
 
 Needs a database `jobs` with the extension, on the server of PGHOST.
 """
@@ -6,8 +6,6 @@ Needs a database `jobs` with the extension, on the server of PGHOST.
 import asyncio
 import contextlib
 import importlib
-import io
-import re
 import subprocess
 import sys
 import threading
@@ -15,7 +13,6 @@ import time
 import unittest
 from collections.abc import Callable
 from datetime import timedelta
-from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -23,61 +20,28 @@ import asyncpg
 import psycopg
 from psycopg.rows import dict_row
 
+import recipes
+from helpers import DSN, FOLDER, python, sql, state, until
 from pg_lease import Error, Lease, Leases, Lost, NotAcquired, aio
 
-FOLDER = Path(__file__).parent.parent
-DSN = "dbname=jobs client_encoding=UTF8"
 BLOCKED_RENEWAL = "FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'lease_renew'"
 
 
-def sql(statement: str, *arguments: object) -> Any:
-    with psycopg.connect(DSN, autocommit=True) as db:
-        cursor = db.execute(statement, arguments)
-        row = cursor.fetchone() if cursor.description else None
-        return row and row[0]
-
-
-def state(name: str) -> Any:
-    return sql("SELECT state || ', ' || last_end FROM leases WHERE name = %s", name)
-
-
-def until(query: str) -> None:
-    """Waits until the query returns a row."""
-    limit = time.monotonic() + 60
-    while not sql(f"SELECT EXISTS ({query})"):
-        assert time.monotonic() < limit, query
-        time.sleep(0.01)
-
-
 class Examples(unittest.TestCase):
-    """The examples share their names, as they do for a reader who goes on."""
-
-    names: dict[str, Any] = {}
-
-    def run_example(self, number: int) -> str:
-        readme = (FOLDER / "README.md").read_text()
-        examples = re.findall(r"^```python\n(.*?)^```", readme, re.M | re.S)
-        self.assertEqual(len(examples), 7)
-        self.assertLessEqual(len(examples[0].splitlines()), 10)
-        with contextlib.redirect_stdout(io.StringIO()) as output:
-            exec(examples[number], self.names)
-        return output.getvalue()
-
     def test_1_job(self) -> None:
-        self.assertEqual(self.run_example(0), "page 1\npage 2\npage 3\n")
-        self.assertEqual(state("nightly-report"), "free, released")
         with Leases(DSN).acquire("nightly-report"):
-            self.assertEqual(self.run_example(0), "another process does the job\n")
+            refusal = python("-m", "report").stdout
+        self.assertEqual(refusal, "not due, or another process does the job\n")
+        self.assertEqual(python("-m", "report").stdout, "page 1\npage 2\npage 3\n")
+        self.assertEqual(state("nightly-report"), "free, released")
+        self.assertEqual(sql("SELECT state FROM lease_runs"), "succeeded")
 
     def test_2_fence(self) -> None:
-        sql("CREATE TABLE sent (invoice int)")
-
         def send(db: psycopg.Connection[Any], invoice: int) -> None:
-            db.execute("INSERT INTO sent VALUES (%s)", (invoice,))
+            db.execute("INSERT INTO written VALUES (%s)", (invoice,))
 
-        self.names.update(invoices=lambda: range(3), send=send)
-        self.run_example(1)
-        self.assertEqual(sql("SELECT count(*) FROM sent"), 3)
+        recipes.send_invoices(range(3), send)
+        self.assertEqual(sql("SELECT count(*) FROM written"), 3)
 
     def test_3_leader(self) -> None:
         steps = 0
@@ -91,9 +55,8 @@ class Examples(unittest.TestCase):
         def stopping() -> bool:
             return steps == 60 or bool(sql("SELECT grants > 1 FROM leases WHERE name = 'leader'"))
 
-        self.names.update(lead=lead, stopping=stopping)
         with self.assertLogs() as logs:
-            self.run_example(2)
+            recipes.be_leader(lead, stopping)
         self.assertRegex(logs.output[-1], 'another process may lead now: lost lease "leader"')
         self.assertEqual(sql("SELECT grants FROM leases WHERE name = 'leader'"), 2)
 
@@ -103,11 +66,10 @@ class Examples(unittest.TestCase):
         def transfer(db: psycopg.Connection[Any], *accounts: int) -> None:
             fences.append(sql("SELECT count(*) FROM lease_waiters WHERE kind = 'fence'"))
 
-        self.names.update(transfer=transfer)
         with Leases(DSN).acquire("account-42"):
-            self.run_example(3)
+            recipes.lock_both_accounts(transfer)
         self.assertEqual(fences, [])
-        self.run_example(3)
+        recipes.lock_both_accounts(transfer)
         self.assertEqual(fences, [2])
         self.assertEqual(state("account-17"), "free, released")
 
@@ -116,9 +78,8 @@ class Examples(unittest.TestCase):
             sql("SELECT lease_break('leader')")
             await asyncio.sleep(60)
 
-        self.names.update(serve=serve)
         with self.assertRaises(Lost):
-            self.run_example(4)
+            asyncio.run(recipes.lead_in_event_loop(serve))
 
     def test_6_on_lost(self) -> None:
         def break_during_statement() -> None:
@@ -128,8 +89,7 @@ class Examples(unittest.TestCase):
         breaker = threading.Thread(target=break_during_statement)
         with psycopg.connect(DSN) as db, self.assertRaises(Lost):
             with Leases(DSN).acquire("long", ttl=6) as lease:
-                self.names.update(db=db, lease=lease)
-                self.run_example(5)
+                lease.on_lost(db.cancel)
                 breaker.start()
                 with self.assertRaises(psycopg.errors.QueryCanceled):
                     db.execute("SELECT pg_sleep(20)")
@@ -142,9 +102,8 @@ class Examples(unittest.TestCase):
 
         work = mock.Mock()
         successor = threading.Thread(target=Leases(DSN).run, args=("leader", work, 30, 60))
-        self.names.update(lead=lead, stopping=lambda: True)
         with self.assertNoLogs("pg_lease"):
-            self.run_example(6)
+            recipes.lead_until_a_successor_waits(lead, lambda: True)
         successor.join()
         work.assert_called_once()
 
@@ -192,7 +151,7 @@ class Calls(unittest.TestCase):
                 with Leases(DSN).acquire(["broken", name], ttl=9) as lease:
                     sql("SELECT lease_break('broken')")
                     self.assertRaises(Lost, lease.set_note, db, None)
-                    db.execute(f"BEGIN; SELECT FROM dist_lock WHERE name = '{name}' FOR UPDATE")
+                    db.execute("BEGIN; LOCK TABLE dist_lock")
                     until(f"SELECT {BLOCKED_RENEWAL}")
                     db.execute(f"SELECT {action} {BLOCKED_RENEWAL}; COMMIT")
             until(f"SELECT FROM leases WHERE name = '{name}' AND state <> 'held'")
@@ -217,6 +176,7 @@ class Calls(unittest.TestCase):
             return leases.run("moved", lambda lease: None)
 
         sql("CREATE DATABASE moving")
+        self.addCleanup(sql, "DROP DATABASE moving WITH (FORCE)")
         leases = Leases("dbname=moving")
         with psycopg.connect("dbname=moving", autocommit=True) as db:
             db.execute("CREATE EXTENSION lease")

@@ -1,0 +1,1 @@
+"""A Django application whose Celery task ships each order under a lease."""

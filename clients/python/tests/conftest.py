@@ -1,0 +1,46 @@
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+
+from helpers import DSN, TESTED, sql
+from pg_lease import Leases
+from pg_lease.testing import free_all
+
+
+def pytest_sessionstart():
+    if "LEASE_SOCKET_DIR" not in os.environ:
+        pytest.exit("These tests change their server. Run them by test/harness/beside-server.", 2)
+    sql("CREATE TABLE IF NOT EXISTS written (value bigint)")
+
+
+def pytest_unconfigure(config):
+    stats = config.pluginmanager.get_plugin("terminalreporter").stats
+    passed, failed, errors = (len(stats.get(kind, [])) for kind in ("passed", "failed", "error"))
+    print(f"{passed} passed, {failed + errors} failed")
+
+
+@pytest.fixture(autouse=True)
+def empty_database():
+    free_all(Leases(DSN))
+    sql("WITH gone AS (DELETE FROM written) SELECT lease_purge('0')")
+
+
+@pytest.fixture
+def leases():
+    with Leases(TESTED) as leases:
+        yield leases
+
+
+@pytest.fixture
+def db():
+    with psycopg.connect(DSN, autocommit=True) as db:
+        yield db
+
+
+@pytest.fixture
+def background():
+    threads = ThreadPoolExecutor(32)
+    yield threads.submit
+    threads.shutdown(wait=False)

@@ -1,0 +1,102 @@
+"""Work that is done once for a key or a period."""
+
+import asyncio
+from datetime import timedelta
+from zoneinfo import ZoneInfo
+
+import asyncpg
+import psycopg
+import pytest
+
+from helpers import database, nothing, sql, state, until
+from pg_lease import Error, Leases, Lost, aio
+from pg_lease.testing import lose
+
+
+def runs():
+    return sql("SELECT array_agg(concat_ws(': ', state, detail) ORDER BY attempt) FROM lease_runs")
+
+
+def fail(lease):
+    raise RuntimeError(f"{lease.run_key} {lease.run_attempt} €\0\udc80")
+
+
+def test_failed_run_is_repeated_until_a_success_or_the_last_attempt(leases):
+    pytest.raises(RuntimeError, leases.run, "k", fail, once="key")
+    assert not leases.run("k", pytest.fail, once="key")
+    assert leases.run("k", nothing, once="key", attempts=3)
+    assert not leases.run("k", pytest.fail, once="key", attempts=3, wait=None)
+    assert runs() == ["failed: key 1 €\\0\\udc80", "succeeded"]
+
+
+def test_failure_is_recorded_if_the_database_lacks_a_character_of_its_text():
+    with database("CREATE EXTENSION lease", "ENCODING LATIN1 LOCALE 'C'") as db:
+        pytest.raises(RuntimeError, Leases("dbname=other").run, "k", fail, once="key")
+        assert "\\u20ac" in db.execute("SELECT detail FROM lease_runs").fetchone()[0]
+
+
+@pytest.mark.parametrize("week", ["1 week", timedelta(weeks=1), 604800])
+def test_each_form_of_a_period_gives_the_servers_key(leases, week):
+    key = "SELECT lease_period('1 week', 'Asia/Tokyo', '3 h')"
+    before = sql(key)
+    assert leases.run("k", nothing, once_per=week, zone=ZoneInfo("Asia/Tokyo"), start=10800)
+    assert sql("SELECT key FROM lease_runs") in (before, sql(key))
+
+
+@pytest.mark.parametrize(
+    "options, error",
+    [
+        ({"once_per": 0}, psycopg.DataError),
+        ({"once_per": "1 day"}, psycopg.DataError),
+        ({"once_per": "1 day", "zone": "Mars/Base"}, psycopg.DataError),
+        ({"once": "x" * 256}, psycopg.DataError),
+        ({"once": "key", "attempts": 0}, psycopg.DataError),
+        ({"once": "key", "once_per": 60}, ValueError),
+        ({"zone": "UTC"}, ValueError),
+        ({"attempts": 3}, ValueError),
+        ({"once": True}, TypeError),
+        ({"onceper": 60}, TypeError),
+    ],
+)
+def test_bad_options_fail_before_the_lease_is_taken(leases, options, error):
+    pytest.raises(error, leases.run, "k", pytest.fail, wait=None, **options)
+    assert state("k") is None
+
+
+def test_waiter_does_not_repeat_the_run_that_it_has_waited_for(leases, background):
+    def work(lease):
+        waiters.append(background(leases.run, "k", fail, wait=None, keep=60, once="key"))
+        until("SELECT FROM lease_waiters")
+
+    waiters = []
+    assert leases.run("k", work, once="key")
+    assert waiters[0].result() is False
+    assert state("k") == "free, released"
+
+
+@pytest.mark.parametrize("rollback, outcome", [(False, "succeeded: 3 pages"), (True, "lost")])
+def test_finish_follows_a_transaction_that_outlasts_the_work(leases, db, rollback, outcome):
+    with db.transaction(force_rollback=rollback):
+        assert leases.run("k", lambda lease: lease.finish(db, "3 pages"), once="key")
+    leases.close()
+    assert (runs(), state("k")) == ([outcome], "free, released")
+
+
+def test_error_after_a_committed_finish_leaves_the_success():
+    async def work(lease):
+        db = await asyncpg.connect()
+        with pytest.raises(Error, match="needs a transaction"):
+            await lease.finish(db)
+        async with db.transaction():
+            await lease.finish(db)
+        await db.close()
+        fail(lease)
+
+    pytest.raises(RuntimeError, asyncio.run, aio.Leases().run("k", work, once="key"))
+    assert (runs(), state("k")) == (["succeeded"], "free, released")
+
+
+def test_work_that_returns_after_a_loss_is_no_success(leases):
+    for work in (lambda _: lose(leases, "k"), lambda _: sql("SELECT lease_break('k')")):
+        pytest.raises(Lost, leases.run, "k", work, once="key", attempts=2)
+    assert runs() == ["lost", "lost"]
