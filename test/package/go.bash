@@ -36,7 +36,7 @@ in_gopath() {
 
 # in_module NAME REPLACEMENT
 in_module() (
-    export GOMODCACHE=$dir/modules GOFLAGS=-modcacherw GOPRIVATE=lease.invalid GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 \
+    export GOMODCACHE=$dir/modules GOFLAGS=-modcacherw GOPRIVATE=lease.invalid GIT_ALLOW_PROTOCOL=file:https GIT_CONFIG_COUNT=1 \
         GIT_CONFIG_KEY_0=url.file://$dir/lease.insteadOf GIT_CONFIG_VALUE_0=https://lease.invalid/lease
     write_example "$dir/$1" && cd "$dir/$1" && go mod init report &&
         go mod edit -require github.com/lib/pq@v1.10.7 -replace "github.com/lib/pq=$drivers/src/github.com/lib/pq" &&

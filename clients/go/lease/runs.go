@@ -21,7 +21,7 @@ type runOptions struct {
 func Once(key string) Option { return func(o *options) { o.run.key = key } }
 
 // OncePer is Once with the current period as the key, by the clock of the database. The key is fixed before a wait.
-// A period of more than an hour needs a Zone. 24 hours are a day of its calendar, and weeks begin on Monday.
+// A period has whole seconds, and needs a Zone above an hour. 24 hours are a day of its calendar, and weeks begin on Monday.
 func OncePer(period time.Duration) Option { return func(o *options) { o.run.every = interval(period) } }
 
 // OncePerMonths is OncePer for a period of so many months.
@@ -130,10 +130,13 @@ func (l *Lease) finishStatement(failure any) statement {
 	return query("SELECT @.lease_run_finish($1, $2, $3, $4)", l.Name, digits(l.Token), strconv.FormatBool(failure == nil), failure)
 }
 
-// changeRun sends a start or finish. The server allows to repeat both.
+// changeRun sends a start or finish. It repeats the statement during an outage.
 func (l *Lease) changeRun(action string, statement statement) (answer string, err error) {
 	err = l.persist(action, releaseLimit, func(ctx context.Context, s *session) (err error) {
 		answer, err = s.ask(ctx, never, statement)
+		if l.RunAttempt > 0 && hasState(err, "55000") { // finished by the work, or by a request whose answer was lost
+			return nil
+		}
 		return err
 	})
 	switch {

@@ -34,7 +34,7 @@ func TestHandOverTellsEachOutcome(t *testing.T) {
 		s.equal(try(held.ctx, "next"), `false lost lease "given": it was handed over`)
 		s.is(held.ctx.Err(), context.Canceled)
 		s.is(held.end(held.ctx.Err()), nil)
-		s.equal(s.query("SELECT owner FROM leases"), "it's next")
+		s.equal(s.query("SELECT owner FROM leases WHERE name = 'given'"), "it's next")
 		s.equal(s.log(), "")
 
 		held = s.hold("gone", time.Minute)
@@ -127,6 +127,6 @@ func TestDatabaseSQLDoesNotRepeatAHandOver(t *testing.T) {
 		s.equal(fmt.Sprint(held.HandOver(held.ctx, pool, "")), "false <nil>")
 		_, err := held.HandOver(held.ctx, pool, "next")
 		s.is(err, lease.ErrLost)
-		s.equal(s.query("SELECT owner FROM leases"), "next")
+		s.equal(s.query("SELECT owner FROM leases WHERE name = 'job'"), "next")
 	}, "postgres")
 }

@@ -81,3 +81,13 @@ func TestBadOptionsOfARunFailBeforeAnyLeaseIsTaken(t *testing.T) {
 		s.equal(s.state("job"), "")
 	})
 }
+
+func TestRunCannotBeFinishedTwiceAndALaterErrorKeepsItsSuccess(t *testing.T) {
+	test(t, func(s *stage) {
+		held, first, second := s.hold("job", time.Minute, lease.Once("key")), s.begin(), s.begin()
+		s.is(held.Finish(held.ctx, first), nil)
+		s.is(first.Commit(), nil)
+		s.equal(sqlstate(held.end(held.Finish(held.ctx, second))), "55000")
+		s.equal(s.runs()+s.log(), "succeeded")
+	})
+}
