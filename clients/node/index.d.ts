@@ -1,5 +1,31 @@
 // The types and the documentation of all calls. `npm run lint` compares them with the code in lib/.
-import type { ClientBase, ClientConfig, Pool } from 'pg';
+import type { Client, ClientBase, ClientConfig, Pool } from 'pg';
+
+/** One name, or several whose leases are taken together: all or none. */
+export type Names = string | Iterable<string>;
+
+/** May return a promise. The lease is held until that has settled. */
+export type Work = (lease: Lease) => unknown;
+
+/** A client of pg after BEGIN, or a transaction of Knex, Drizzle (over pg) or TypeORM. */
+export type Transaction =
+  | ClientBase
+  | { isCompleted(): boolean } // Knex
+  | { rollback(): never } // Drizzle
+  | { isTransactionActive: boolean } // a QueryRunner of TypeORM
+  | { queryRunner?: { isTransactionActive: boolean } | undefined }; // an EntityManager
+
+/** The same, a pool, or the main object of Knex, Drizzle or TypeORM. */
+export type Database = Transaction | Pool | { transaction(...args: never[]): unknown };
+
+export interface LeasesOptions {
+  /** The most connections for tries and releases. Renewals have one more. Default: 4. */
+  connections?: number | undefined;
+  /** The most connections for waits. Further names are tried every 100 ms, outside the server's queue. Default: no limit. */
+  waits?: number | undefined;
+  /** Gets a line for each trouble. Default: `console.warn`. */
+  log?: ((line: string) => void) | undefined;
+}
 
 /** All times are in milliseconds. */
 export interface Options {
@@ -13,6 +39,19 @@ export interface Options {
   grace?: number | undefined;
   /** Ends the wait when it is aborted. Then it also aborts `lease.signal`, with the same reason, which `check()` throws. */
   signal?: AbortSignal | undefined;
+  /**
+   * Does the work once in each period of this length: milliseconds, or an interval of PostgreSQL such as `'1 month'`.
+   * Work that returns has succeeded. So work that stops early has to throw, as `check()` does.
+   */
+  oncePer?: number | string | undefined;
+  /** The time zone of the periods, such as `'Europe/Berlin'`. Periods of more than an hour need one. */
+  zone?: string | undefined;
+  /** Moves the beginning of each period, for example by `'3 hours'`. */
+  start?: number | string | undefined;
+  /** Does the work once for this key of at most 255 bytes, instead of a period. */
+  once?: string | undefined;
+  /** How often the work may start for one key. Each call makes at most one attempt. Default: 1. */
+  attempts?: number | undefined;
 }
 
 /** A lease that this process holds while the work runs, or several. They are lost as soon as one of them is lost. */
@@ -26,6 +65,10 @@ export interface Lease {
   readonly token: string;
   /** The fencing tokens by name. */
   readonly tokens: ReadonlyMap<string, string>;
+  /** With `once` or `oncePer`: the key of this run. */
+  readonly runKey: string | undefined;
+  /** With `once` or `oncePer`: the number of this attempt, from 1. */
+  readonly runAttempt: number | undefined;
   /** Whether the work has to stop. Reads the clock. */
   readonly lost: boolean;
   /** Is aborted when the lease is lost. The reason is the `Lost`. */
@@ -36,42 +79,70 @@ export interface Lease {
    */
   check(): void;
   /**
-   * Lets the transaction of `client` commit only before the next process gets the lease.
+   * Lets the transaction commit only before the next process gets the lease.
    * Call it first in the transaction. Rejects with `Lost` if the lease is lost.
+   *
+   * Refuses a pool, and a connection without a transaction. That check takes two statements with TypeORM, a wrapper of a
+   * client, or pg before 8.21.
    */
-  fence(client: ClientBase): Promise<void>;
+  fence(transaction: Transaction): Promise<void>;
+  /**
+   * Passes the fence, and records the success of the run in this transaction. Its writes then commit at most once for the
+   * key. After a rollback the run has not succeeded, even if the work returns.
+   */
+  finish(transaction: Transaction): Promise<void>;
+  /**
+   * Releases the lease before the work ends. Rejects with `Lost` if the lease was lost. A second call changes nothing.
+   * With `once` or `oncePer`, call `finish()` first.
+   */
+  release(): Promise<void>;
   /**
    * Sets a text that all roles can read in the view `leases` until the tenure ends. `null` removes the text. The client
    * needs the role that has taken the lease. Rejects with `Lost` if the lease is lost.
    */
-  setNote(client: ClientBase | Pool, note: string | null): Promise<void>;
+  setNote(client: Database, note: string | null): Promise<void>;
   /**
    * Gives the lease to the successor, or to the first in the queue. Call it between two steps of the work, outside of a
    * transaction. The client needs the role that has taken the lease.
    *
    * Returns true if the tenure is over, which is no loss. Returns false if the lease is still held. Rejects with `Lost`
-   * if the tenure had ended, or if the outcome is unknown.
+   * if the tenure had ended, or if no answer comes within 10 s or a shorter ttl.
    */
-  handOver(client: ClientBase | Pool, successor?: string | null): Promise<boolean>;
+  handOver(client: Database, successor?: string | null): Promise<boolean>;
 }
 
-/** The lease is lost. The work has to stop, because another process can take the lease. */
+/**
+ * The lease is lost. The work has to stop, because another process can take the lease. `cause` has the error of the
+ * server, if there is one.
+ *
+ * A loss can reach the work as an error of a driver or framework: SQLSTATE LEASE, or a wrapped cancellation. `run()`
+ * rejects with that very error, for which `instanceof Lost` is then true as well.
+ */
 export class Lost extends Error {}
 
 /** Takes leases in one database. */
 export class Leases {
   /**
-   * @param config As for `pg.Client`. `log` gets a line for each trouble, instead of `console.warn`.
+   * Connects at the first use.
+   *
+   * @param database The settings of `pg.Client`, a connection string, a pool, or a function that returns a new client,
+   * connected or not. A pool lends its settings, its `onConnect` and its listeners for `connect`, but no connections.
+   * Cancel requests follow the setting `stream`. For the client of a function, they go to its host and port.
    */
-  constructor(config?: string | (ClientConfig & { log?: ((line: string) => void) | undefined }));
+  constructor(
+    database?: string | (ClientConfig & LeasesOptions) | Pool | (() => Client | Promise<Client>),
+    options?: LeasesOptions,
+  );
 
+  /** Runs `work(lease)` under the lease, with the default options. */
+  run(names: Names, work: Work): Promise<boolean>;
   /**
    * Runs `work(lease)` while this process holds the lease, and then releases it.
    *
-   * Returns false if the lease was not available. Rejects with the error of the work, or with `Lost` if the lease was
-   * lost before the work ended. With several names, it takes all leases or none.
+   * Returns false if the lease was not available, or if the key of a run has succeeded or has no attempt left. Rejects
+   * with the error of the work, or with `Lost` if the lease was lost before the work ended.
    */
-  run(names: string | readonly string[], options: Options, work: (lease: Lease) => unknown): Promise<boolean>;
+  run(names: Names, options: Options, work: Work): Promise<boolean>;
 
   /**
    * Releases all leases of an owner, and returns their names. This does not stop the work of that owner. Rejects after
@@ -79,6 +150,12 @@ export class Leases {
    */
   releaseAll(owner: string): Promise<string[]>;
 
-  /** Closes the connection that is kept for the next lease. Leases that are held have their own. */
+  /**
+   * Refuses new work, rejects the calls that wait, and tells running work of its loss. Waits up to five seconds for work
+   * and releases, and closes the connections. Work that takes longer keeps its lease until it ends.
+   */
+  close(): Promise<void>;
+
+  /** Waits up to five seconds for releases, and closes the idle connections. The object stays usable. */
   end(): Promise<void>;
 }

@@ -1,120 +1,217 @@
-// Leases of the PostgreSQL extension `lease`, beside pg. index.d.ts documents the calls.
-import pg from 'pg';
+// Runs work under leases. index.d.ts documents the calls.
+// Invariant: a lease is released only after its work has ended, or by that work.
+'use strict';
+const { AsyncLocalStorage } = require('node:async_hooks');
+const { setMaxListeners } = require('node:events');
+const { isGeneratorFunction } = require('node:util').types;
 
-import { Holder, Lost, releaseAll } from './holder.js';
-import { Sessions } from './session.js';
+const { Calls } = require('./calls.js');
+const { now, sleep } = require('./clock.js');
+const { Connections } = require('./connections.js');
+const { afterLoss } = require('./errors.js');
+const { Holding } = require('./holding.js');
+const { Lease } = require('./lease.js');
+const { Renewer } = require('./renewer.js');
+const { Run } = require('./runs.js');
+const { isPool, sourceOf } = require('./source.js');
+const { interval } = require('./statements.js');
+const { RELEASE_TIME, timesOf } = require('./times.js');
+const { Waits } = require('./waits.js');
 
-export { Lost };
+/** @import * as Api from '../index.js' */
 
-// Returns a row in a transaction block. Before 8.21, pg does not tell. The two times are equal only in the first message
-// of a transaction, and a statement without parameters is one message.
-const IN_TRANSACTION = 'SELECT WHERE pg_catalog.transaction_timestamp() OPERATOR(pg_catalog.<>) pg_catalog.statement_timestamp()';
+const CLOSED = 'the Leases object is closed';
 
-/** @implements {Api.Lease} */
-class Lease {
-  #holder;
+/** @type {AsyncLocalStorage<Holding[]>} the holdings whose work has led to the current call */
+const enclosing = new AsyncLocalStorage();
 
-  /** @param {Holder} holder */
-  constructor(holder) {
-    this.#holder = holder;
+/** @type {WeakMap<object, {calls: Calls, holdings: Set<Holding>}>} by Leases object, for testing.js */
+const parts = new WeakMap();
+
+/**
+ * @param {string} option
+ * @param {number} limit
+ * @param {number} least
+ */
+function checkLimit(option, limit, least) {
+  if (limit === Infinity || (Number.isInteger(limit) && limit >= least)) return limit;
+  throw new RangeError(`${option} must be a whole number, at least ${least}`);
+}
+
+/**
+ * @param {any} options
+ * @param {any} work
+ * @returns {[Api.Options, Api.Work]}
+ */
+function checkArguments(options = {}, work) {
+  if (typeof options === 'function' && work === undefined) return checkArguments({}, options);
+  if (typeof options !== 'object' || options === null || Array.isArray(options))
+    throw new TypeError('the options must be an object, such as { ttl: 5000 }');
+  if (typeof work !== 'function' || isGeneratorFunction(work))
+    throw new TypeError('the work must be a plain or async function');
+  if (options.signal && !('aborted' in options.signal))
+    throw new TypeError('signal must be an AbortSignal, such as controller.signal');
+  return [options, work];
+}
+
+/** @implements {Api.Leases} */
+class Leases {
+  #log;
+  #connections;
+  #calls;
+  #waits;
+  #renewer;
+  /** @type {Set<Holding>} of the calls of run() that have not returned */
+  #holdings = new Set();
+  #isClosed = false;
+
+  /**
+   * @param {any} database
+   * @param {Api.LeasesOptions} [options]
+   */
+  constructor(database = {}, options = {}) {
+    const inSettings = typeof database === 'object' && !isPool(database) ? database : {};
+    const { log = console.warn, connections = 4, waits = Infinity } = { ...inSettings, ...options };
+    this.#log = (/** @type {string} */ line) => {
+      try {
+        log(line);
+      } catch (error) {
+        console.warn(line, error); // the work must still be told
+      }
+    };
+    this.#connections = new Connections(sourceOf(database));
+    this.#calls = new Calls(this.#connections, checkLimit('connections', connections, 1));
+    this.#waits = new Waits(this.#connections, this.#calls, checkLimit('waits', waits, 0));
+    this.#renewer = new Renewer(this.#connections, this.#log);
+    parts.set(this, { calls: this.#calls, holdings: this.#holdings });
   }
 
-  get name() {
-    if (!this.#holder.isSingle) throw new Error('several leases have no single name and token: use names and tokens');
-    return this.names[0];
-  }
-
-  get names() {
-    return this.#holder.names;
-  }
-
-  get owner() {
-    return this.#holder.owner;
-  }
-
-  get token() {
-    return this.tokens.get(this.name) ?? '';
-  }
-
-  get tokens() {
-    return this.#holder.tokens;
-  }
-
-  get lost() {
-    return this.#holder.isOver;
-  }
-
-  get signal() {
-    return this.#holder.signal;
-  }
-
-  check() {
-    if (this.lost) throw this.#holder.whyOver;
-    this.signal.throwIfAborted(); // by the caller of run()
-  }
-
-  /** @type {Api.Lease['fence']} */
-  async fence(client) {
-    this.check();
-    // Before pg 8.21, only the server can tell. It logs a warning.
-    if (client instanceof pg.Pool || client.getTransactionStatus?.() === 'I')
-      throw new Error('fence() needs a client in a transaction: BEGIN');
-    const claims = 'ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[]), pg_catalog.unnest($2::pg_catalog.int8[]))';
-    const fence = `SELECT ${this.#holder.schema}.lease_fence(name, token) FROM ${claims} AS claim (name, token)`;
+  /**
+   * @param {Api.Names} names
+   * @param {Api.Options | Api.Work} second
+   * @param {Api.Work} [third]
+   */
+  async run(names, second, third) {
+    const [options, work] = checkArguments(second, third);
+    const holding = new Holding(names, timesOf(options), this.#log);
+    const run = Run.of(this.#calls, holding, options);
+    const { signal } = options;
+    const abort = () => holding.abort(signal?.reason);
+    if (this.#isClosed) throw new Error(CLOSED);
+    signal?.throwIfAborted();
+    if (signal) setMaxListeners(0, signal); // many leases may share it
+    signal?.addEventListener('abort', abort);
+    this.#holdings.add(holding);
     try {
-      await client.query(fence, [this.names, [...this.tokens.values()]]);
-    } catch (/** @type {any} */ error) {
-      throw error.code === 'LEASE' ? this.#holder.lose(error.message) : error;
+      const hasRun = await this.#hold(holding, run, work);
+      if (hasRun && holding.loss) throw holding.loss;
+      return hasRun;
+    } catch (error) {
+      throw holding.loss ? afterLoss(error, holding.loss) : error;
+    } finally {
+      signal?.removeEventListener('abort', abort);
+      this.#holdings.delete(holding);
     }
   }
 
-  /** @type {Api.Lease['setNote']} */
-  async setNote(client, note) {
-    this.check();
-    const refused = `SELECT FROM pg_catalog.unnest($1::pg_catalog.text[]) AS name WHERE NOT ${this.#holder.schema}.lease_set_note(name, $2, $3)`;
-    const { rowCount } = await client.query(refused, [this.names, this.owner, note]);
-    if (rowCount) throw this.#holder.lose('it has ended, or belongs to another role');
-  }
-
-  /** @type {Api.Lease['handOver']} */
-  async handOver(client, successor) {
-    const { isSingle, schema } = this.#holder;
-    if (!isSingle) throw new Error('handOver() needs a single lease');
-    if (this.lost) throw this.#holder.whyOver; // not check(): work that the caller has told to stop may still hand over
-    if ((await client.query(IN_TRANSACTION)).rowCount) throw new Error('handOver() needs a client outside of a transaction');
-    const text =
-      `SELECT CASE WHEN ${schema}.lease_hand_over($1, $2, $3, $4) THEN 'handed over'` +
-      ` WHEN ${schema}.lease_token($1, $2) OPERATOR(pg_catalog.=) $4 THEN 'held' ELSE 'ended' END AS outcome`;
-    const values = [this.name, this.owner, successor, this.token];
-    return this.#holder.handOver(async () => (await client.query(text, values)).rows[0].outcome);
-  }
-}
-
-export class Leases {
-  #log;
-  #sessions;
-
-  /** @param {ConstructorParameters<typeof Api.Leases>[0]} config */
-  constructor(config = {}) {
-    const { log = console.warn, ...settings } = typeof config === 'string' ? { connectionString: config } : config;
-    this.#log = log;
-    this.#sessions = new Sessions(settings);
-  }
-
-  /** @type {Api.Leases['run']} */
-  async run(names, options, work) {
-    const holder = new Holder(this.#sessions, this.#log, [names].flat(), options);
-    return holder.run(() => work(new Lease(holder)));
-  }
-
-  /** @type {Api.Leases['releaseAll']} */
-  releaseAll(owner) {
-    return releaseAll(this.#sessions, owner);
+  /** @param {string} owner */
+  async releaseAll(owner) {
+    if (this.#isClosed) throw new Error(CLOSED);
+    return this.#calls.releaseAll(owner);
   }
 
   async end() {
-    await this.#sessions.end();
+    await this.#disconnectAfter(() => false);
+  }
+
+  async close() {
+    this.#isClosed = true;
+    for (const holding of this.#holdings) {
+      if (holding.state === 'held') holding.lose(CLOSED);
+      else if (holding.state === 'wanted') holding.abort(new Error(CLOSED));
+    }
+    const callers = this.#enclosing().length; // their work waits for this call
+    await this.#disconnectAfter(() => this.#holdings.size > callers);
+  }
+
+  /** @param {() => boolean} isWorking */
+  async #disconnectAfter(isWorking) {
+    const until = now() + RELEASE_TIME;
+    while ((isWorking() || this.#calls.releases > 0) && now() < until) await sleep(now() + 10);
+    if (this.#isClosed) this.#connections.keepsIdle = this.#calls.waitsForFences = false;
+    await this.#connections.closeIdle();
+  }
+
+  /**
+   * Takes the lease, does the work, and releases the lease. Returns whether the work has run.
+   *
+   * @param {Holding} holding
+   * @param {Run | undefined} run
+   * @param {Api.Work} work
+   */
+  async #hold(holding, run, work) {
+    const { wait, keep } = holding.times;
+    const until = now() + wait;
+    let hasBegun = false;
+    /** @type {Promise<void> | undefined} */
+    let released;
+    const release = () => (released ??= this.#release(holding, hasBegun ? keep : undefined));
+    try {
+      if (keep !== undefined) await this.#checkKeep(holding, until);
+      if (run && !(await this.#calls.persist(holding, until, () => run.isDue()))) return false;
+      if (wait > 0) this.#warnOfOwnLease(holding);
+      const grant = await this.#waits.acquire(holding, until);
+      holding.stop.throwIfSet();
+      if (!grant) return false;
+      this.#renewer.add(holding, grant.sent);
+      if (run && !(await run.start())) return false;
+      if (holding.isLost) throw holding.loss;
+      hasBegun = true;
+      const outer = enclosing.getStore()?.filter(({ state }) => state === 'held') ?? [];
+      const begin = () => enclosing.run([...outer, holding], work, new Lease(holding, grant.sql, run, release));
+      await (run ? run.perform(begin) : begin());
+      return true;
+    } finally {
+      if (holding.state !== 'wanted' || holding.mayHold) await release();
+    }
+  }
+
+  /**
+   * @param {Holding} holding
+   * @param {number} until
+   */
+  #checkKeep(holding, until) {
+    const values = [holding.names[0], holding.owner, interval(holding.times.keep)];
+    return this.#calls.persist(holding, until, () => this.#calls.ask(holding, 'checkKeep', values));
+  }
+
+  #enclosing() {
+    return enclosing.getStore()?.filter((holding) => this.#holdings.has(holding)) ?? [];
+  }
+
+  /**
+   * No error, because the work need not await the call.
+   *
+   * @param {Holding} holding
+   */
+  #warnOfOwnLease({ names }) {
+    const own = this.#enclosing().find((outer) => !outer.isOver && outer.names.some((name) => names.includes(name)));
+    if (own) this.#log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
+  }
+
+  /**
+   * @param {Holding} holding
+   * @param {number | undefined} keep
+   */
+  async #release(holding, keep) {
+    holding.end('released');
+    const batch = this.#renewer.remove(holding);
+    if (!holding.mayHold) return;
+    if (batch) await batch;
+    const wasHeld = await this.#calls.release(holding, keep);
+    if (!wasHeld && holding.state === 'released') holding.lose('it had ended before the work');
   }
 }
 
-/** @import * as Api from 'pg-lease' */
+exports.Leases = Leases;
+exports.parts = parts;

@@ -1,206 +1,183 @@
-// Talks to PostgreSQL through pg.
-// Invariant: each call ends in time, because pg fails at once when the stream of its connection is destroyed.
-import pg from 'pg';
+// One connection through pg.
+// Invariant: each call ends in time, also if the driver does not return.
+'use strict';
+const { setImmediate } = require('node:timers');
+const pg = require('pg');
 
-import { clock } from './times.js';
+const { Alarm, now, settles, sleep } = require('./clock.js');
+const { NoAnswer } = require('./errors.js');
+const { FIND_SCHEMA, statementsOf } = require('./statements.js');
+
+/** @import { Stop } from './clock.js' */
+/** @typedef {(string | null)[][]} Rows */
 
 const CANCEL_TIME = 2000;
+const CANCEL_PAUSE = 100;
+const CLOSE_TIME = 1000;
+const BLOCKED = 100; // an alarm that is so late shows that the event loop was blocked
+const LOGIN_STEPS = 12; // turns of the event loop
+const AS_TEXT = { getTypeParser: () => String };
 
-/**
- * Returns whether the server has refused a statement. After other errors, the server may have executed it.
- *
- * @param {any} error
- */
-export const isRefusal = (error) => error instanceof pg.DatabaseError && !error.code?.startsWith('57P');
-
-/**
- * Returns whether the server refuses the user, the password or the database. Without a password, pg itself refuses.
- *
- * @param {any} error
- */
-export const isLoginRefusal = (error) => /^(28|3D)/.test(error.code) || /^SASL: /.test(error.message);
-
-export class Session {
-  /** The quoted schema of the extension. The user of the session sets it. */
-  schema = '';
-  isOpen = false;
+class Session {
+  sql = statementsOf('public', false);
+  /** False after a cancel request, too: it could hit a later statement. */
+  isUsable = false;
+  /** When the session was last given back, or 0 if it is new. */
+  idleSince = 0;
+  #source;
+  /** @type {any} */
   #client;
-  #isBusy = false;
-  /** @type {NodeJS.Timeout | undefined} */
-  #timer;
-  /** @type {Promise<void> | undefined} */
-  #cancelRequest;
+  #isDropped = false;
+  #loginSteps = LOGIN_STEPS;
+  /** @type {((error: unknown) => void) | undefined} fails the current call */
+  #reject;
+  #deadline = new Alarm((delay) => this.#giveUp(delay));
 
-  /** @param {pg.ClientConfig} config */
-  constructor(config) {
-    this.#client = new pg.Client(config);
-    const close = () => {
-      this.isOpen = false;
-    };
-    this.#client.on('end', close);
-    this.#client.on('error', close); // without a handler, a lost connection ends the process
+  /** @param {import('./source.js').Source} source */
+  constructor(source) {
+    this.#source = source;
   }
 
   /**
    * @param {number} until
-   * @param {AbortSignal} [signal] gives up
+   * @param {Stop} [stop]
    */
-  async connect(until, signal) {
-    await this.#finish(this.#client.connect(), until, signal);
-    this.isOpen = true;
+  async connect(until, stop) {
+    await this.#call(until, stop, (done) => {
+      this.#source
+        .connect((client) => this.#adopt(client))
+        .then(
+          () => done(),
+          (error) => done(error ?? new Error('could not connect')),
+        );
+    });
+    this.#client.connection.stream.unref?.();
+    this.#client.connectionParameters.query_timeout = 0; // would end a wait
+    this.#loginSteps = 0;
+    this.isUsable = true;
   }
 
   /**
-   * Returns the first value of the answer as text, or undefined if there is none.
-   *
+   * @param {number} until
+   * @param {Stop} [stop]
+   */
+  async findSchema(until, stop) {
+    const [[schema, isCurrent] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
+    const why = 'the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql';
+    if (!schema) throw Object.assign(new Error(why), { code: '42704' });
+    this.sql = statementsOf(schema, isCurrent === 't');
+  }
+
+  /**
    * @param {string} text
    * @param {unknown[]} values
    * @param {number} until
-   * @param {AbortSignal} [signal] cancels the statement. The answer still tells what the server has done.
-   * @returns {Promise<string | undefined>}
+   * @param {Stop} [stop] cancels the statement. The answer still tells what the server has done.
    */
-  async ask(text, values, until, signal) {
-    await this.#cancelRequest; // a late one would cancel this statement
-    const asText = { getTypeParser: () => String };
-    const answer = this.#client.query({ text, values, rowMode: 'array', types: asText });
-    return (await this.#finish(answer, until, signal)).rows[0]?.[0] ?? undefined;
+  ask(text, values, until, stop) {
+    return this.#call(until, stop, (done) =>
+      this.#client.query({ text, values, rowMode: 'array', types: AS_TEXT }, done),
+    );
   }
 
-  /**
-   * Drops the connection at that time, unless the current call has ended.
-   *
-   * @param {number} until
-   */
-  limit(until) {
-    if (!this.#isBusy) return;
-    clearTimeout(this.#timer);
-    const left = until - clock();
-    if (left <= 0) this.drop(new Error('no answer in time'));
-    else this.#timer = setTimeout(() => this.limit(until), Math.min(left, 1000));
-  }
-
-  /**
-   * Ends the connection and its statement, even if the server does not answer.
-   *
-   * @param {Error} [why] for the current call
-   */
-  drop(why) {
-    if (this.isOpen && this.#isBusy) this.#cancel(); // the statement may still wait for a lock
-    this.isOpen = false;
-    this.#client.connection.stream.destroy(why);
+  /** @param {number} until an earlier end for the current call */
+  hurry(until) {
+    if (this.#reject && until < this.#deadline.at) this.#deadline.set(until);
   }
 
   /** Ends an idle connection. */
   async close() {
-    await this.#client.end();
+    if (this.#client && !this.#isDropped) await settles(this.#client.end(), now() + CLOSE_TIME);
+    this.#drop();
   }
 
-  /** From now on, the connection keeps the process alive. */
-  ref() {
-    /** @type {any} */ (this.#client).ref();
+  /** @param {pg.Client} client */
+  #adopt(client) {
+    const onEnd = () => (this.isUsable = false);
+    client.on('end', onEnd);
+    client.on('error', onEnd); // without a handler, a lost connection ends the process
+    this.#client = client;
+    if (!this.#isDropped) return;
+    this.#drop();
+    throw new NoAnswer();
   }
 
-  /** From now on, the process may end before the connection. */
-  unref() {
-    /** @type {any} */ (this.#client).unref();
+  /** @param {unknown} [why] for the current call */
+  #drop(why) {
+    this.isUsable = false;
+    this.#isDropped = true;
+    this.#deadline.clear();
+    this.#reject?.(why);
+    this.#reject = undefined;
+    this.#client?.connection.stream.destroy();
   }
 
   /**
-   * @template T
-   * @param {Promise<T>} call
    * @param {number} until
-   * @param {AbortSignal} [signal]
+   * @param {Stop | undefined} stop
+   * @param {(done: (error?: unknown, result?: {rows: Rows}) => void) => void} start
+   * @returns {Promise<Rows>}
    */
-  async #finish(call, until, signal) {
-    const interrupt = () => {
-      if (!this.isOpen) return this.drop();
-      this.#cancelRequest = this.#cancel();
-      this.limit(clock() + CANCEL_TIME);
-    };
-    this.#isBusy = true;
-    this.limit(until);
-    signal?.addEventListener('abort', interrupt);
-    if (signal?.aborted) interrupt();
-    try {
-      return await call;
-    } finally {
-      this.#isBusy = false;
-      clearTimeout(this.#timer);
-      signal?.removeEventListener('abort', interrupt);
-    }
-  }
-
-  /**
-   * Asks the server to cancel the current statement, over another connection. Ends when the server has done so.
-   *
-   * @returns {Promise<void>}
-   */
-  #cancel() {
-    const { host, port, processID, secretKey } = /** @type {any} */ (this.#client);
-    const connection = /** @type {any} */ (new pg.Connection());
-    const timer = setTimeout(() => connection.stream.destroy(), CANCEL_TIME);
-    connection.on('connect', () => connection.cancel(processID, secretKey));
-    connection.on('error', () => {}); // the server is gone, and so is the statement
-    if (host.startsWith('/')) connection.connect(`${host}/.s.PGSQL.${port}`);
-    else connection.connect(port, host);
-    return new Promise((resolve) => {
-      connection.on('end', () => {
-        clearTimeout(timer);
-        resolve();
+  #call(until, stop, start) {
+    return new Promise((resolve, reject) => {
+      stop?.throwIfSet();
+      start((error, result) => {
+        if (this.#reject !== reject) return;
+        this.#reject = undefined;
+        this.#deadline.clear();
+        if (error) reject(error);
+        else resolve(result?.rows ?? []);
       });
+      this.#reject = reject;
+      this.#deadline.set(until);
+      if (stop) stop.interrupt = () => this.#reject === reject && this.#interrupt(stop.reason);
     });
-  }
-}
-
-/** Connects to a database. Keeps one connection, which makes the next try faster. */
-export class Sessions {
-  hasConnected = false; // at least once
-  #config;
-  /** @type {Session | undefined} */
-  #kept;
-
-  /** @param {pg.ClientConfig} config */
-  constructor(config) {
-    this.#config = config;
-    new pg.Client(config.connectionString); // throws if the string is wrong
-  }
-
-  /** @param {number} connectTimeout */
-  open(connectTimeout) {
-    return new Session({
-      keepAlive: true,
-      keepAliveInitialDelayMillis: 30_000,
-      connectionTimeoutMillis: connectTimeout,
-      fallback_application_name: 'pg_lease',
-      ...this.#config,
-      // The application's limits are not for a call that waits for its lease.
-      query_timeout: 0,
-      statement_timeout: 0,
-      lock_timeout: 0,
-    });
-  }
-
-  /** Returns the session that was kept, if there is one. */
-  reuse() {
-    const session = this.#kept;
-    this.#kept = undefined;
-    if (!session?.isOpen) return undefined;
-    session.ref();
-    return session;
   }
 
   /**
-   * Takes over an idle session.
+   * Drops the connection, but first lets the event loop read its input: blocking work may have kept the answer unread.
    *
-   * @param {Session} session
+   * @param {number} delay
    */
-  keep(session) {
-    if (this.#kept?.isOpen) return void session.close();
-    this.#kept = session;
-    session.unref();
+  #giveUp(delay) {
+    const call = this.#reject;
+    setImmediate(() => {
+      if (this.#reject !== call) return;
+      if (delay > BLOCKED && this.#loginSteps-- > 0) return this.#deadline.set(now() + BLOCKED);
+      if (this.isUsable) void this.#cancel(); // the statement may still wait for a lock
+      this.#drop(new NoAnswer());
+    });
   }
 
-  async end() {
-    await this.reuse()?.close();
+  /** @param {unknown} why */
+  async #interrupt(why) {
+    if (!this.isUsable) return this.#drop(why);
+    this.isUsable = false;
+    this.hurry(now() + CANCEL_TIME);
+    // A request that overtakes the statement has no effect.
+    do {
+      await this.#cancel();
+      if (this.#reject) await sleep(now() + CANCEL_PAUSE);
+    } while (this.#reject);
+  }
+
+  /** Asks the server to cancel the current statement, over another connection. */
+  async #cancel() {
+    const { host, port, processID, secretKey } = this.#client;
+    const { stream } = this.#source.settings;
+    if (typeof stream === 'object') return; // the only way to the server is in use
+    /** @type {any} */
+    let connection;
+    const request = new Promise((resolve, reject) => {
+      connection = new pg.Connection({ stream });
+      connection.on('connect', () => connection.cancel(processID, secretKey));
+      connection.on('error', reject).on('end', resolve);
+      if (host.startsWith('/')) connection.connect(`${host}/.s.PGSQL.${port}`);
+      else connection.connect(port, host);
+    });
+    await settles(request, now() + CANCEL_TIME);
+    connection?.stream.destroy();
   }
 }
+
+exports.Session = Session;

@@ -28,7 +28,7 @@ my %languages = (
 		env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },
 	java => { has => [ 'test', '-e', "$java/probe.jar" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData),
 			'-cp', "$java/probe.jar:/usr/share/java/postgresql.jar", 'pg_lease.Probe' ] },
-	node => { has => [ 'node', "$top/clients/node/probe.js", 'numbers', '-', 30 ], run => [ 'node', "$top/clients/node/probe.js" ], blocks => 1 },
+	node => { has => [ 'node', "$top/build/clients/node/probe.mjs", 'numbers', '-', 30 ], run => [ 'node', "$top/build/clients/node/probe.mjs" ], blocks => 1 },
 	python => { has => [ $python, '-c', 'import psycopg' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ], forks => 1 },
 	python_psycopg2 => {
 		variant => 1, has => [ $python, '-c', 'import psycopg2' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],

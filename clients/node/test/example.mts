@@ -1,7 +1,11 @@
 // What an application in TypeScript writes. `npm run lint` checks its types, and nothing runs it.
+import type { NodePgDatabase } from 'drizzle-orm/node-postgres';
+import type { Knex } from 'knex';
 import pg from 'pg';
+import type { DataSource } from 'typeorm';
 
 import { type Lease, Leases, Lost, type Options } from 'pg-lease';
+import { freeAll, lose } from 'pg-lease/testing';
 
 const pool = new pg.Pool();
 const leases = new Leases({ connectionString: process.env.DATABASE_URL, log: (line: string) => console.error(line) });
@@ -24,7 +28,9 @@ async function write(lease: Lease): Promise<void> {
 try {
   const ran: boolean = await leases.run('invoices', options, write);
   console.log(ran);
-  await leases.run(['invoices', 'payments'], options, (lease) => console.log(lease.tokens.get('payments') satisfies string | undefined));
+  await leases.run(['invoices', 'payments'], options, (lease) =>
+    console.log(lease.tokens.get('payments') satisfies string | undefined),
+  );
 } catch (error) {
   if (error instanceof Lost) console.error(error.message);
 }
@@ -32,3 +38,18 @@ try {
 await leases.run('invoices', { ttl: '30 s' }, write);
 console.log((await leases.releaseAll('node-b')) satisfies string[]);
 await leases.end();
+
+declare const knex: Knex, drizzle: NodePgDatabase, typeorm: DataSource;
+await new Leases(pool, { waits: 4 }).run(new Set(['invoices']), async (lease) => {
+  await knex.transaction((transaction) => lease.fence(transaction));
+  await drizzle.transaction((transaction) => lease.fence(transaction));
+  await typeorm.transaction((manager) => lease.finish(manager));
+  await lease.fence(typeorm.createQueryRunner());
+  for (const db of [knex, drizzle, typeorm]) await lease.setNote(db, 'done');
+  // @ts-expect-error: no transaction
+  await lease.fence(typeorm);
+  await lease.release();
+});
+await freeAll(new Leases(() => new pg.Client()));
+lose(new Leases(pool.options), 'invoices');
+await leases.close();

@@ -1,21 +1,17 @@
 // Takes a lease and works, as clients/conformance/README.md describes.
-import { writeSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import pg from 'pg';
 
-import { Leases, Lost } from 'pg-lease';
+import { Leases } from 'pg-lease';
 
-import { timesOf } from './lib/times.js';
+import { timesOf } from './node_modules/pg-lease/lib/times.js';
+import { OwnError, connect, log, outcomeOf, tell } from './common.mjs';
+import { obeyOrders } from './many.mjs';
 
 const STEP = 5;
 const [mode, list, seconds, wait] = process.argv.slice(2);
 const names = list.split(',');
 const ttl = Number(seconds) * 1000;
-
-class OwnError extends Error {}
-
-/** @param {unknown[]} words */
-const tell = (...words) => writeSync(1, `${[(Date.now() / 1000).toFixed(6), ...words].join(' ')}\n`);
 
 const input = { hasEnded: false, lines: 0, end: new AbortController() };
 
@@ -33,12 +29,6 @@ function readInput() {
 async function goesOn() {
   await setTimeout(STEP);
   return !input.hasEnded;
-}
-
-async function connect() {
-  const db = new pg.Client();
-  await db.connect();
-  return db;
 }
 
 /** @typedef {(lease: import('pg-lease').Lease) => Promise<void>} Work */
@@ -151,16 +141,14 @@ async function outcome() {
     });
     return isHeld ? 'done' : 'busy';
   } catch (/** @type {any} */ error) {
-    if (error === input.end.signal.reason) return 'busy';
-    if (error instanceof Lost) return 'lost';
-    if (error instanceof OwnError) return 'own';
-    console.error(error);
-    return `error ${error.code}`;
+    return error === input.end.signal.reason ? 'busy' : outcomeOf(error);
   }
 }
 
-const leases = new Leases({ log: (line) => console.error((Date.now() / 1000).toFixed(6), line) });
-if (mode === 'numbers') {
+const leases = new Leases({ log });
+if (mode === 'many') {
+  await obeyOrders(ttl);
+} else if (mode === 'numbers') {
   const { grace, margin, renewal, silence, connect } = timesOf({ ttl });
   tell('numbers', ...[grace, margin, renewal, silence, connect].map((time) => Math.floor(time * 1000 + 0.001)));
 } else {

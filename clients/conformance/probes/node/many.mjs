@@ -1,0 +1,66 @@
+// The mode `many` of clients/conformance/README.md.
+import { EventEmitter, on } from 'node:events';
+import { createInterface } from 'node:readline';
+
+import { Leases } from 'pg-lease';
+
+import { OwnError, connect, log, outcomeOf, tell } from './common.mjs';
+
+const { PROBE_CONNECTIONS, PROBE_WAITS } = process.env;
+const leases = new Leases({
+  log,
+  connections: PROBE_CONNECTIONS && Number(PROBE_CONNECTIONS),
+  waits: PROBE_WAITS && Number(PROBE_WAITS),
+});
+const ordersById = new EventEmitter().setMaxListeners(0);
+
+async function connected(action) {
+  const db = await connect();
+  await action(db).finally(() => db.end());
+}
+
+const steps = {
+  fail: () => Promise.reject(new OwnError('the work failed')),
+  release: (lease) => lease.release(),
+  finish: (lease) =>
+    connected(async (db) => {
+      await db.query('BEGIN');
+      await db.query('INSERT INTO written VALUES ($1)', [lease.token]);
+      await lease.finish(db);
+      await db.query('COMMIT');
+    }),
+  hand_over: (lease) => connected((db) => lease.handOver(db)),
+  nest: (lease) => leases.run(lease.names, { wait: 1000 }, () => {}),
+};
+
+function optionOf(word) {
+  const [, name, value] = word.match(/(.*?)=(.*)/);
+  if (name === 'zone' || name === 'once') return [name, value];
+  return [name === 'once_per' ? 'oncePer' : name, Number(value) * (name === 'attempts' ? 1 : 1000)];
+}
+
+async function run(id, names, options) {
+  const orders = on(ordersById, `job ${id}`);
+  const result = leases.run(names, options, async (lease) => {
+    lease.signal.addEventListener('abort', () => tell('told', id));
+    tell('held', id, [...lease.tokens.values()].join(), ...(lease.runKey ? [lease.runKey, lease.runAttempt] : []));
+    for await (const [order] of orders) {
+      if (order === 'return') return;
+      await steps[order](lease);
+      tell('did', id);
+    }
+  });
+  tell('end', id, await result.then((hasRun) => (hasRun ? 'done' : 'busy'), outcomeOf));
+}
+
+export async function obeyOrders(ttl) {
+  const lines = createInterface({ input: process.stdin });
+  tell('ready');
+  for await (const line of lines) {
+    const [order, id, names, ...options] = line.split(' ');
+    if (order === 'run') void run(id, names.split(','), { ttl, ...Object.fromEntries(options.map(optionOf)) });
+    else if (order === 'close') void leases.close().then(() => tell('closed'));
+    else ordersById.emit(`job ${id}`, order);
+  }
+  process.exit();
+}

@@ -1,0 +1,139 @@
+// Tells what an error means, and when to repeat a statement that has failed.
+'use strict';
+const { now } = require('./clock.js');
+
+/** @type {WeakSet<object>} errors of a driver or a framework that a loss has caused */
+const symptoms = new WeakSet();
+
+class Lost extends Error {
+  get name() {
+    return 'Lost';
+  }
+
+  /** @param {any} error */
+  static [Symbol.hasInstance](error) {
+    return Object.prototype.isPrototypeOf.call(this.prototype, error) || (this === Lost && symptoms.has(error));
+  }
+}
+
+class NoAnswer extends Error {
+  constructor() {
+    super('no answer in time');
+  }
+}
+
+/**
+ * Returns the error and those that it wraps.
+ *
+ * @param {any} error
+ * @returns {any[]}
+ */
+function causesOf(error) {
+  const causes = new Set();
+  for (let each = error; each && !causes.has(each); each = each.cause ?? each.original) causes.add(each);
+  return [...causes];
+}
+
+/**
+ * Returns what run() throws for an error of work that has lost its lease. An error that reports the loss in its own
+ * way keeps its class and its fields, and also becomes an instance of Lost.
+ *
+ * @param {any} error
+ * @param {Error} loss
+ */
+function afterLoss(error, loss) {
+  if (error?.name === 'AbortError' && error.cause === loss) return loss;
+  if (error?.code === '57014') {
+    loss.cause ??= error;
+    return loss;
+  }
+  /** @param {any} cause */
+  const isSymptom = (cause) => cause === loss || cause.name === 'AbortError' || ['LEASE', '57014'].includes(cause.code);
+  if (causesOf(error).some(isSymptom)) symptoms.add(error);
+  return error;
+}
+
+/**
+ * Returns whether the server has refused a statement, and keeps the connection.
+ *
+ * @param {any} error
+ */
+const isRefusal = (error) => Boolean(error?.severity) && !/^(08|57P|25P0[34])/.test(error.code);
+
+/**
+ * Returns whether the server refuses the user, the password or the database. Without a password, pg itself refuses.
+ *
+ * @param {any} error
+ */
+const isLoginRefusal = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test(error?.message);
+
+/**
+ * Returns whether the same call would fail again.
+ *
+ * @param {any} error
+ */
+const isFinal = (error) => /^(22|42|0A|LEASE|ERR_INVALID_RETURN_VALUE)/.test(error?.code);
+
+/**
+ * Returns whether a statement has certainly changed nothing. Other errors can follow a commit.
+ *
+ * @param {any} error
+ */
+const isRolledBack = (error) => isFinal(error) || /^(25006|3F000|40001|40P01|53200|55P03)/.test(error?.code);
+
+/**
+ * Returns one line. An error for several addresses has only a code.
+ *
+ * @param {any} error
+ * @returns {string}
+ */
+const summary = (error) => String(error?.message || error?.code || error).split('\n')[0];
+
+/** A series of errors. It has one line in the log. */
+class Outage {
+  #log;
+  #shortestPause;
+  /** @type {number | undefined} */
+  #since;
+
+  /**
+   * @param {(line: string) => void} log
+   * @param {number} shortestPause
+   */
+  constructor(log, shortestPause = 500) {
+    this.#log = log;
+    this.#shortestPause = shortestPause;
+  }
+
+  /**
+   * Returns when to try again: first at once, then after growing pauses that leave time for more tries before `limit`.
+   *
+   * @param {string} what
+   * @param {unknown} error
+   * @param {number} limit
+   */
+  retryAt(what, error, limit) {
+    const time = now();
+    if (this.#since === undefined) {
+      this.#since = time;
+      this.#log(`could not ${what}: ${summary(error)}`);
+      return time;
+    }
+    return time + Math.max(Math.min((time - this.#since) / 4, (limit - time) / 10, 30_000), this.#shortestPause);
+  }
+
+  end() {
+    this.#since = undefined;
+  }
+}
+
+exports.Lost = Lost;
+exports.NoAnswer = NoAnswer;
+exports.Outage = Outage;
+exports.afterLoss = afterLoss;
+exports.causesOf = causesOf;
+exports.isFinal = isFinal;
+exports.isLoginRefusal = isLoginRefusal;
+exports.isRefusal = isRefusal;
+exports.isRolledBack = isRolledBack;
+exports.summary = summary;

@@ -1,0 +1,91 @@
+// Sends statements over the application's own connections: those of pg, Knex, Drizzle and TypeORM.
+// Invariant: a fence is sent only into a transaction that outlasts the statement.
+'use strict';
+const { causesOf } = require('./errors.js');
+const { isPool } = require('./source.js');
+
+/** @typedef {{query: (text: string, values?: unknown[]) => Promise<any>, getTransactionStatus?: () => string}} Client */
+
+/**
+ * Calls the action with the part of `db` that takes SQL as pg does.
+ *
+ * @template T
+ * @param {any} db
+ * @param {(client: Client) => Promise<T>} action
+ */
+async function withClient(db, action) {
+  if (typeof db?.query === 'function') return action(db);
+  if (typeof db?._?.session?.client?.query === 'function') return action(db._.session.client); // Drizzle
+  const knex = db?.client;
+  if (!knex?.acquireConnection)
+    throw new TypeError('expected a connection or transaction of pg, Knex, Drizzle or TypeORM');
+  if (db.isCompleted?.()) throw new Error('the transaction has ended');
+  const client = await knex.acquireConnection();
+  try {
+    return await action(client);
+  } finally {
+    await knex.releaseConnection(client);
+  }
+}
+
+/** @param {Client} client */
+async function isInTransaction(client) {
+  if (isPool(client)) return false;
+  if (client.getTransactionStatus) return client.getTransactionStatus() !== 'I';
+  // A wrapper, or pg before 8.21. Both statements succeed only in one and the same transaction block.
+  try {
+    await client.query('SAVEPOINT pg_lease', []);
+    await client.query('RELEASE SAVEPOINT pg_lease', []);
+    return true;
+  } catch (error) {
+    if (causesOf(error).some(({ code }) => code === '25P01' || code === '3B001')) return false;
+    throw error;
+  }
+}
+
+/**
+ * Sends a statement that passes the fence of a holding.
+ *
+ * @param {import('./holding.js').Holding} holding
+ * @param {unknown} transaction
+ * @param {string} call its name, for a message
+ * @param {string} text
+ * @param {unknown[]} values
+ */
+const fence = (holding, transaction, call, text, values) =>
+  withClient(transaction, async (client) => {
+    if (!(await isInTransaction(client))) throw new Error(`${call} needs a client in a transaction: BEGIN`);
+    try {
+      await client.query(text, values);
+    } catch (error) {
+      throw asLoss(holding, error);
+    }
+  });
+
+/**
+ * Returns the loss if the error is the refusal of a fence, and else the error.
+ *
+ * @param {import('./holding.js').Holding} holding
+ * @param {unknown} error
+ */
+function asLoss(holding, error) {
+  const refusal = causesOf(error).find(({ code }) => code === 'LEASE');
+  return refusal ? holding.lose(refusal.message, refusal) : error;
+}
+
+/**
+ * Returns the rows of a statement, in a transaction or not.
+ *
+ * @param {unknown} db
+ * @param {string} text
+ * @param {unknown[]} [values]
+ * @returns {Promise<Record<string, unknown>[]>}
+ */
+async function query(db, text, values) {
+  const result = await withClient(db, (client) => client.query(text, values));
+  return result.rows ?? result;
+}
+
+exports.asLoss = asLoss;
+exports.fence = fence;
+exports.query = query;

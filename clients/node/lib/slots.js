@@ -1,0 +1,63 @@
+// Lets a limited number of tasks go on at a time.
+// Invariant: tasks get their slots in the order of their arrival, the urgent ones first.
+'use strict';
+const { sleep } = require('./clock.js');
+
+/** @typedef {Set<(hasSlot: boolean) => void>} Queue */
+
+class Slots {
+  #free;
+  /** @type {Queue} */
+  #urgent = new Set();
+  /** @type {Queue} */
+  #ordinary = new Set();
+
+  /** @param {number} count */
+  constructor(count) {
+    this.#free = count;
+  }
+
+  get hasFree() {
+    return this.#free > 0;
+  }
+
+  /** Takes a slot if one is free. */
+  take() {
+    return this.hasFree && this.#free-- > 0;
+  }
+
+  /**
+   * Queues after take() has failed. Returns whether the task has got a slot.
+   *
+   * @param {number} until
+   * @param {import('./clock.js').Stop} [stop]
+   */
+  async wait(until, stop, isUrgent = false) {
+    const queue = isUrgent ? this.#urgent : this.#ordinary;
+    let hasSlot = false;
+    let wake = () => {};
+    /** @param {boolean} answer */
+    const tell = (answer) => {
+      queue.delete(tell);
+      hasSlot = answer;
+      wake();
+    };
+    queue.add(tell);
+    await sleep(until, stop, (end) => (wake = end));
+    queue.delete(tell);
+    return hasSlot;
+  }
+
+  giveBack() {
+    const [next] = this.#urgent.size > 0 ? this.#urgent : this.#ordinary;
+    if (next) next(true);
+    else this.#free++;
+  }
+
+  /** Ends the wait of all tasks. */
+  dismiss() {
+    for (const tell of [...this.#urgent, ...this.#ordinary]) tell(false);
+  }
+}
+
+exports.Slots = Slots;

@@ -1,0 +1,107 @@
+// The SQL of the library.
+// Invariant: no statement depends on search_path or leaves a setting behind, and all values are parameters.
+'use strict';
+
+const IS = 'OPERATOR(pg_catalog.=)';
+const TEXT = 'pg_catalog.text';
+const INTERVAL = 'pg_catalog.interval';
+const TOKEN = 'pg_catalog.int8';
+
+/** Returns the schema of the extension or of the hosted script, and whether the role can use version 1.2. */
+const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), EXISTS (SELECT FROM pg_catalog.pg_proc AS f
+    WHERE f.pronamespace ${IS} n.oid AND f.proname ${IS} 'lease_release_nowait'
+      AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))
+  FROM pg_catalog.pg_namespace AS n WHERE n.oid ${IS} COALESCE(
+    (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname ${IS} 'lease'),
+    (SELECT pronamespace FROM pg_catalog.pg_proc JOIN pg_catalog.pg_namespace AS i ON i.nspowner ${IS} proowner
+      WHERE i.nspname ${IS} 'lease_internal' AND proname ${IS} 'lease_try'
+        AND 'search_path=lease_internal, pg_temp' ${IS} ANY (proconfig) LIMIT 1),
+    (SELECT pronamespace FROM pg_catalog.pg_proc AS p
+      WHERE p.oid ${IS} pg_catalog.to_regprocedure('lease_try(${TEXT},${TEXT},${INTERVAL})')))`;
+
+/**
+ * Returns a row in a transaction block. The two times are equal only in the first message of a transaction, and a
+ * statement without parameters is one message.
+ */
+const IN_TRANSACTION =
+  'SELECT 1 WHERE pg_catalog.transaction_timestamp() OPERATOR(pg_catalog.<>) pg_catalog.statement_timestamp()';
+
+/** @param {number | undefined} time in milliseconds */
+const interval = (time) => (time === undefined || time === Infinity ? null : `${(time / 1000).toFixed(6)} s`);
+
+/**
+ * Returns a table whose columns are the arrays $1, $2 and so on.
+ *
+ * @param {Record<string, string>} types by column
+ */
+function table(types) {
+  const arrays = Object.values(types).map((type, i) => `pg_catalog.unnest($${i + 1}::${type}[])`);
+  return `ROWS FROM (${arrays.join(', ')}) AS given (${Object.keys(types).join(', ')})`;
+}
+
+/**
+ * Makes a call fail with 55P03 at a lock. Only where no function does that, because set_config pins RDS Proxy.
+ *
+ * @param {string} call
+ */
+const nowait = (call) => `CASE WHEN pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL THEN ${call} END`;
+
+/**
+ * @param {string} schema quoted
+ * @param {boolean} isCurrent whether the database has version 1.2
+ */
+function statementsOf(schema, isCurrent) {
+  const time = `$3::${INTERVAL}`;
+  const names = table({ name: TEXT });
+  const renewals = table({ name: TEXT, owner: TEXT, ttl: INTERVAL, token: TOKEN });
+  const renew = `${schema}.lease_renew(name, owner, ttl, token)`;
+  const finish = `${schema}.lease_run_finish($1, $2::${TOKEN}, $3::pg_catalog.bool, $4)`;
+  /** @param {string} name */
+  const release = (name) =>
+    isCurrent
+      ? `${schema}.lease_release_nowait(${name}, $2, ${time})`
+      : nowait(`${schema}.lease_release(${name}, $2, ${time})`);
+  return {
+    isCurrent,
+    // One lease needs only the functions of version 1.0.
+    one: {
+      try: `SELECT ${schema}.lease_token($1, $2) WHERE ${schema}.lease_try($1, $2, ${time})`,
+      acquire: `CALL ${schema}.lease_acquire($1, $2, ${time}, $4::${INTERVAL}, NULL)`,
+      release: `SELECT ${release('$1')}`,
+    },
+    several: {
+      try: `SELECT ${schema}.lease_try_all($1::${TEXT}[], $2, ${time})`,
+      acquire: `CALL ${schema}.lease_acquire_all($1::${TEXT}[], $2, ${time}, $4::${INTERVAL}, NULL)`,
+      release: `SELECT pg_catalog.bool_and(${release('name')}) FROM ${names}`,
+    },
+    tryEach: `SELECT CASE WHEN ${schema}.lease_try(name, owner, ttl) THEN ${schema}.lease_token(name, owner) END
+      FROM ${table({ name: TEXT, owner: TEXT, ttl: INTERVAL })}`,
+    // No tenure has token 0, so this renews nothing. The server checks the time as it does for a release.
+    checkKeep: `SELECT ${schema}.lease_renew($1, $2, ${time}, 0)`,
+    renew: `SELECT ${renew} FROM ${renewals}`,
+    renewNowait: `SELECT ${nowait(renew)} FROM ${renewals}`,
+    renewEach: `SELECT pg_catalog.unnest(${schema}.lease_renew_each($1::${TEXT}[], $2::${TEXT}[], ${time}[], $4::${TOKEN}[]))`,
+    releaseAll: `SELECT pg_catalog.unnest(${schema}.lease_release_all($1))`,
+    fence: `SELECT ${schema}.lease_fence(name, token) FROM ${table({ name: TEXT, token: TOKEN })}`,
+    setNote: `SELECT name AS refused FROM ${names} WHERE NOT ${schema}.lease_set_note(name, $2, $3)`,
+    handOver: `SELECT CASE WHEN ${schema}.lease_hand_over($1, $2, $3, $4::${TOKEN}) THEN 'handed over'
+      WHEN ${schema}.lease_token($1, $2) ${IS} $4 THEN 'held' ELSE 'ended' END AS outcome`,
+    period: `SELECT ${schema}.lease_period($1::${INTERVAL}, $2, ${time})`,
+    runDue: `SELECT ${schema}.lease_run_due($1, $2, $3::pg_catalog.int4)`,
+    runStart: `SELECT ${schema}.lease_run_start($1, $2, $3, $4::pg_catalog.int4)`,
+    runFinish: `SELECT ${finish}`,
+    runFinishNowait: `SELECT ${nowait(finish)}`,
+    // The views show an owner to the roles that may end its tenures.
+    freeAll: `SELECT CASE WHEN owner IS NULL THEN ${schema}.lease_reopen(name) ELSE ${schema}.lease_release(name, owner) END
+      FROM ${schema}.leases WHERE state ${IS} ANY ('{held,cooling}') AND COALESCE(owner, last_owner) IS NOT NULL`,
+    forgetRuns: `SELECT ${schema}.lease_run_forget(name, key)
+      FROM (SELECT DISTINCT name, key FROM ${schema}.lease_runs WHERE owner IS NOT NULL) AS run`,
+  };
+}
+
+/** @typedef {ReturnType<typeof statementsOf>} Statements */
+
+exports.FIND_SCHEMA = FIND_SCHEMA;
+exports.IN_TRANSACTION = IN_TRANSACTION;
+exports.interval = interval;
+exports.statementsOf = statementsOf;

@@ -1,0 +1,33 @@
+// Aids for the tests of an application. testing.d.ts documents them.
+'use strict';
+const { parts } = require('./leases.js');
+const { timesOf } = require('./times.js');
+
+/** @import * as Api from '../testing.js' */
+
+/** @param {object} leases */
+function partsOf(leases) {
+  const found = parts.get(leases);
+  if (!found) throw new TypeError('the first argument must be a Leases object');
+  return { calls: found.calls, held: [...found.holdings].filter(({ state }) => state === 'held') };
+}
+
+/** @type {typeof Api.freeAll} */
+const freeAll = async (leases) => {
+  const { calls, held } = partsOf(leases);
+  for (const holding of held) holding.lose('a test has freed it');
+  await calls.use({ times: timesOf({}) }, async (session, until) => {
+    await session.ask(session.sql.freeAll, [], until);
+    if (session.sql.isCurrent) await session.ask(session.sql.forgetRuns, [], until);
+  });
+};
+
+/** @type {typeof Api.lose} */
+const lose = (leases, name) => {
+  const holdings = partsOf(leases).held.filter(({ names }) => names.includes(name));
+  if (holdings.length === 0) throw new Error(`this Leases object does not hold lease "${name}"`);
+  for (const holding of holdings) holding.lose('a test has asked for its loss');
+};
+
+exports.freeAll = freeAll;
+exports.lose = lose;

@@ -1,0 +1,150 @@
+// Where the connections come from, and how many there are.
+import assert from 'node:assert/strict';
+import { Socket } from 'node:net';
+import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import pg from 'pg';
+
+import { breakLease, database, fail, holdElsewhere, open, pool, queued, sql, until } from './server.mjs';
+
+const roleOf = (name) => sql('SELECT role::text FROM leases WHERE name = $1', name);
+const sessionsOf = (name) => `(SELECT count(*)::int FROM pg_stat_activity WHERE application_name = '${name}')`;
+
+test('a pool and its options give their password, also while the work uses the whole pool', async (t) => {
+  const small = new pg.Pool({ database, user: 'secret', password: 'right', max: 1 });
+  const client = await small.connect();
+  for (const source of [small, small.options]) assert.equal(await open(t, source)[0].run('password', () => {}), true);
+  assert.equal(await roleOf('password'), 'secret');
+  client.release();
+  await small.end();
+});
+
+test('the hooks of a pool prepare the connections of the library', async (t) => {
+  const setRole = (client) => client.query('SET ROLE app');
+  const pools = {
+    hook: new pg.Pool({ database, onConnect: setRole }),
+    listener: new pg.Pool({ database }).on('connect', setRole),
+  };
+  for (const [name, source] of Object.entries(pools)) {
+    await open(t, source)[0].run(name, () => {});
+    assert.equal(await roleOf(name), 'app');
+  }
+});
+
+test('a function is asked for each connection, so the password may change', async (t) => {
+  let password;
+  const client = () => new pg.Client({ database, user: 'secret', password });
+  for (const source of [
+    client,
+    () => client().connect(),
+    { database, user: 'secret', password: async () => password },
+  ]) {
+    const [own] = open(t, source);
+    password = 'expired';
+    await assert.rejects(own.run('rotated', fail), { code: '28P01' });
+    password = 'right';
+    assert.equal(await own.run('rotated', () => {}), true);
+  }
+});
+
+test('a function that hangs or returns no client of its own fails the call', async (t) => {
+  for (const source of [() => {}, () => pool.connect()])
+    await assert.rejects(open(t, source)[0].run('none', { wait: Infinity }, fail), /must return a new pg.Client/);
+  assert.equal(pool.idleCount, pool.totalCount);
+  let connects = 0;
+  const [own] = open(t, () => new Promise(() => connects++), { connections: 1 });
+  await Promise.all(['a', 'b', 'c'].map((name) => assert.rejects(own.run(name, { ttl: 1000 }, fail), /in time/)));
+  assert.equal(connects, 1, 'the calls in the queue fail with the first');
+});
+
+test('the cancel request follows the option stream', async (t) => {
+  const path = `${process.env.LEASE_SOCKET_DIR}/.s.PGSQL.${process.env.PGPORT}`;
+  let answers = '';
+  class Tunnel extends Socket {
+    connect() {
+      return super.connect(path).on('data', (data) => (answers += data));
+    }
+  }
+  const [own] = open(t, { database, host: `${process.env.LEASE_SOCKET_DIR}/missing`, stream: () => new Tunnel() });
+  const stop = new AbortController();
+  await holdElsewhere('tunnel');
+  const waiting = own.run('tunnel', { wait: Infinity, signal: stop.signal }, fail);
+  await queued('tunnel');
+  stop.abort();
+  await assert.rejects(waiting, { name: 'AbortError' });
+  assert.match(answers, /C57014/);
+});
+
+test('a single lease is awaited, renewed and released over one connection', async (t) => {
+  let logins = 0;
+  const [own] = open(t, () => new pg.Client({ database, application_name: `login ${++logins}` }));
+  await holdElsewhere('single');
+  const renewed = () => until("SELECT renewed_at > acquired_at FROM leases WHERE name = 'single'");
+  const run = own.run('single', { ttl: 9000, wait: Infinity }, renewed);
+  await queued('single');
+  await breakLease('single');
+  assert.equal(await run, true);
+  assert.equal(logins, 1);
+});
+
+test('a renewal that hangs for a long ttl does not cost a later lease with a short one', async (t) => {
+  const sockets = [];
+  const stream = () => sockets[sockets.push(new Socket()) - 1];
+  const [own, lines] = open(t, { database, stream });
+  const renewed = (name) => until(`SELECT renewed_at > acquired_at FROM leases WHERE name = '${name}'`);
+  const ran = await own.run('long ttl', { ttl: 18_000 }, async () => {
+    sockets[0].pause();
+    await renewed('long ttl');
+    await own.run('short ttl', { ttl: 3000, grace: 100 }, () => renewed('short ttl'));
+  });
+  assert.equal(ran, true);
+  assert.match(lines[0], /^could not renew .*: no answer in time$/);
+});
+
+test('a burst of 1,000 calls keeps to the limit of connections, and close() ends them', async (t) => {
+  const [own, lines] = open(t, { database, application_name: 'burst', connections: 2 });
+  const results = await Promise.all(Array.from({ length: 1000 }, (_, i) => own.run(`burst ${i}`, () => {})));
+  assert.ok(results.every(Boolean));
+  assert.ok((await sql(`SELECT ${sessionsOf('burst')}`)) <= 3);
+  await own.close();
+  await until(`${sessionsOf('burst')} = 0`);
+  await assert.rejects(own.run('burst', fail), /closed/);
+  assert.deepEqual(lines, []);
+});
+
+test('the oldest name beyond the limit of waits gets the next free connection', async (t) => {
+  const [own] = open(t, { database }, { waits: 1, connections: 1 });
+  const names = ['first', 'second', 'third'];
+  for (const name of names) await holdElsewhere(name);
+  const runs = names.map((name) => own.run(name, { wait: Infinity }, () => {}));
+  for (const name of names) {
+    await queued(name);
+    assert.equal(await sql("SELECT count(*) FROM lease_waiters WHERE kind = 'acquire'"), '1');
+    await breakLease(name);
+  }
+  assert.deepEqual(await Promise.all(runs), [true, true, true]);
+});
+
+for (const waits of [0, 1, Infinity])
+  test(`with waits ${waits}, tasks that wait and give up at random never overlap, and leave no lease`, async (t) => {
+    let seed = 7;
+    const random = (below) => (seed = (seed * 48271) % 2147483647) % below;
+    const owners = [0, 1].map(() => open(t, { database }, { waits })[0]);
+    const busy = new Set();
+    const work = async ({ names }) => {
+      for (const name of names) assert.ok(!busy.has(name) && busy.add(name));
+      await setTimeout(2);
+      for (const name of names) busy.delete(name);
+    };
+    const task = async () => {
+      const signal = random(3) ? undefined : AbortSignal.timeout(random(300));
+      const run = owners[random(2)].run(
+        [`random ${random(3)}`, `random ${random(3)}`],
+        { ttl: 600_000, wait: 60_000, signal },
+        work,
+      );
+      assert.equal(await run.catch((error) => error === signal?.reason || error), true);
+    };
+    await Promise.all(Array.from({ length: 60 }, task));
+    await until("NOT EXISTS (SELECT FROM leases WHERE name ~ '^random' AND state = 'held')");
+  });

@@ -1,0 +1,151 @@
+// The library beside Knex, Drizzle, TypeORM, Jest and the oldest pg that it supports.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { after, test } from 'node:test';
+import { drizzle } from 'drizzle-orm/node-postgres';
+import makeKnex from 'knex';
+import oldPg from 'pg-oldest';
+import { DataSource } from 'typeorm';
+
+import { Leases, Lost } from 'pg-lease';
+import { lose } from 'pg-lease/testing';
+
+import { bill } from '../examples/daily.mjs';
+import { breakLease, database, db, fail, holdElsewhere, leases, open, pool, queued, sql, until } from './server.mjs';
+
+const knex = makeKnex({ client: 'pg', connection: { database } });
+const orm = drizzle(pool);
+const typeorm = await new DataSource({ type: 'postgres', database }).initialize();
+const oldPool = new oldPg.Pool({ database });
+after(() => Promise.all([knex.destroy(), typeorm.destroy(), oldPool.end()]));
+
+const wrap = (client) => ({ query: (text, values) => client.query(text, values) });
+const query = (client, text) => client.query(text);
+
+async function inTransaction(from, action) {
+  const client = await from.connect();
+  await client.query('BEGIN');
+  try {
+    return await action(client);
+  } finally {
+    await client.query('COMMIT');
+    client.release();
+  }
+}
+
+const frameworks = {
+  Knex: [knex, (action) => knex.transaction(action), (client, text) => client.raw(text)],
+  Drizzle: [orm, (action) => orm.transaction(action), (client, text) => client.execute(text)],
+  TypeORM: [typeorm, (action) => typeorm.transaction(action), query],
+  'pg 8.8': [oldPool, (action) => inTransaction(oldPool, action), query],
+  'a wrapper of pg': [wrap(pool), (action) => inTransaction(pool, (client) => action(wrap(client))), query],
+};
+
+for (const [name, [main, transact, execute]] of Object.entries(frameworks)) {
+  test(`${name}: a lease inside the transaction that it fences is free only after the commit`, async () => {
+    await transact(async (transaction) => {
+      assert.equal(await leases.run(name, { ttl: 600_000 }, (lease) => lease.fence(transaction)), true);
+      assert.equal(await leases.run(name, fail), false);
+    });
+    await until(`SELECT state = 'free' FROM leases WHERE name = '${name}'`);
+  });
+
+  test(`${name}: fence() refuses the main object, and a transaction that has ended`, async () => {
+    const [ended] = await transact(async (transaction) => [transaction]);
+    const ran = await leases.run(name, async (lease) => {
+      await assert.rejects(lease.fence(ended), /transaction|already released/);
+      await assert.rejects(lease.fence(main), /needs a client in a transaction/);
+    });
+    assert.equal(ran, true);
+  });
+
+  test(`${name}: fence() and setNote() report a broken lease as Lost`, async () => {
+    const fenced = leases.run(name, async (lease) => {
+      await breakLease(name);
+      await transact((transaction) => lease.fence(transaction));
+    });
+    await assert.rejects(fenced, (error) => error instanceof Lost && /broken/.test(error.cause.detail));
+    const noted = leases.run(name, async (lease) => {
+      await lease.setNote(main, 'why?');
+      assert.equal(await sql('SELECT note FROM leases WHERE name = $1', name), 'why?');
+      await breakLease(name);
+      await assert.rejects(lease.setNote(main, null), Lost);
+    });
+    await assert.rejects(noted, Lost);
+  });
+
+  test(`${name}: the error of a fence in SQL comes through, and is a Lost only if the lease is lost`, async () => {
+    for (const isBroken of [true, false]) {
+      let thrown;
+      const run = leases.run(name, async (lease) => {
+        if (isBroken) await breakLease(name);
+        const text = `SELECT lease_fence('${isBroken ? name : 'another'}', ${lease.token})`;
+        thrown = await transact((transaction) => execute(transaction, text)).catch((error) => error);
+        throw thrown;
+      });
+      await assert.rejects(run, (error) => error === thrown && error instanceof Lost === isBroken);
+      assert.equal(thrown.code ?? thrown.cause.code, 'LEASE');
+    }
+  });
+
+  test(`${name}: a statement that the loss cancels is a Lost`, async () => {
+    const run = leases.run(name, async () => {
+      lose(leases, name);
+      await execute(main, 'SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(60)');
+    });
+    await assert.rejects(run, Lost);
+  });
+
+  test(`${name}: handOver() works only outside a transaction`, async () => {
+    await leases.run(name, async (lease) => {
+      await transact((transaction) => assert.rejects(lease.handOver(transaction, 'next'), /outside of a transaction/));
+      assert.equal(await lease.handOver(main, 'next'), true);
+    });
+    assert.equal(await sql('SELECT owner FROM leases WHERE name = $1', name), 'next');
+  });
+}
+
+test('fence() refuses a wrapper that gives each statement a transaction', async () => {
+  const wrapper = { query: (text, values) => inTransaction(pool, (client) => client.query(text, values)) };
+  assert.ok(
+    await leases.run('wrapped', (lease) => assert.rejects(lease.fence(wrapper), /needs a client in a transaction/)),
+  );
+});
+
+test('an ORM or a client is not mistaken for settings', () => {
+  for (const wrong of [knex, orm, typeorm, db, Promise.resolve({})]) assert.throws(() => new Leases(wrong), TypeError);
+});
+
+test('the library takes, awaits and renews a lease through pg 8.8', async (t) => {
+  const [own, lines] = open(t, () => new oldPg.Client({ database }));
+  await holdElsewhere('old');
+  const run = own.run('old', { ttl: 6000, wait: Infinity }, () =>
+    until("SELECT renewed_at > acquired_at FROM leases WHERE name = 'old'"),
+  );
+  await queued('old');
+  await breakLease('old');
+  assert.equal(await run, true);
+  assert.deepEqual(lines, []);
+});
+
+test('example: the daily bill is repeated after a failure, and not after a success', async () => {
+  await sql('DROP TABLE IF EXISTS bills');
+  await assert.rejects(bill(leases, knex), { code: '42P01' });
+  await sql('CREATE TABLE bills (day text PRIMARY KEY)');
+  await bill(leases, knex);
+  await bill(leases, knex);
+  assert.equal(
+    await sql("SELECT bool_and(state = 'succeeded') FROM lease_runs JOIN bills ON key = day WHERE detail IS NULL"),
+    true,
+  );
+});
+
+test('Jest loads the library by require(), and exits by itself', () => {
+  const jest = ['node_modules/jest/bin/jest.js', '--runInBand', '--json', '--testTimeout=60000', 'application.spec'];
+  const report = execFileSync(process.execPath, jest, {
+    cwd: new URL('..', import.meta.url),
+    stdio: 'pipe',
+    timeout: 120_000,
+  });
+  assert.equal(JSON.parse(report).numPassedTests, 4);
+});

@@ -1,0 +1,146 @@
+// The arguments of run(), and work that blocks, nests, releases early or is done once.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+
+import { Leases, Lost } from 'pg-lease';
+import { freeAll, lose } from 'pg-lease/testing';
+
+import { breakLease, database, db, fail, leases, open, sql, state } from './server.mjs';
+
+const runsOf = (name) =>
+  sql("SELECT array_agg(concat_ws(': ', state, detail) ORDER BY token) FROM lease_runs WHERE name = $1", name);
+
+test('each kind of list gives all its names', async () => {
+  for (const names of [new Set(['b', 'a']), ['a', 'b'].values()]) {
+    const held = (lease) => sql('SELECT array_agg(name ORDER BY name) FROM leases WHERE owner = $1', lease.owner);
+    assert.ok(await leases.run(names, async (lease) => assert.deepEqual(await held(lease), ['a', 'b'])));
+  }
+  await leases.run(42, () => {});
+  assert.equal(await state('42'), 'free, released');
+});
+
+test('wrong arguments fail before a lease is taken', async () => {
+  for (const names of [
+    {},
+    undefined,
+    [null],
+    [['wrong']],
+    Buffer.from('wrong'),
+    new Map([['wrong', 1]]),
+    Promise.resolve('wrong'),
+  ])
+    await assert.rejects(leases.run(names, fail), TypeError);
+  for (const rest of [[5000, fail], ['other', fail], [{}], [fail, {}], [function* () {}], [async function* () {}]])
+    await assert.rejects(leases.run('wrong', ...rest), TypeError);
+  for (const options of [
+    { once: true },
+    { attempts: 3 },
+    { once: 'a', zone: 'UTC' },
+    { oncePer: '60000' },
+    { oncePer: NaN },
+  ])
+    await assert.rejects(leases.run('wrong', options, fail), TypeError);
+  await assert.rejects(leases.run(['wrong', 'other'], { once: 'a' }, fail), /single lease/);
+  await assert.rejects(leases.run('wrong', { keep: Infinity }, fail), RangeError);
+  assert.equal(await state('wrong'), undefined);
+  for (const options of [{ connections: 0 }, { waits: -1 }, { waits: '4' }])
+    assert.throws(() => new Leases(options), RangeError);
+});
+
+test('work that blocks the event loop in steps of 0.3 ttl keeps its lease', async (t) => {
+  const [own, lines] = open(t, { database });
+  const ran = await own.run('blocking', { ttl: 5000, grace: 600 }, async (lease) => {
+    for (let step = 0; step < 5; step++) {
+      await setImmediate();
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500);
+      lease.check();
+    }
+  });
+  assert.equal(ran, true);
+  assert.deepEqual(lines, []);
+});
+
+test('only work that waits for its own lease gets a message', async (t) => {
+  const [own, lines] = open(t, { database });
+  await Promise.all([1, 2].map(() => own.run('own', { wait: Infinity }, () => own.run('own', fail))));
+  assert.deepEqual(lines, []);
+  await own.run('own', () => own.run('inner', () => own.run('own', { wait: 1 }, fail)));
+  assert.match(lines.join(), /lease "own" waits for its own lease/);
+});
+
+test('the work is told of a loss although the log throws', async (t) => {
+  t.mock.method(console, 'warn', () => {});
+  const [own] = open(t, { database }, { log: fail });
+  await assert.rejects(
+    own.run('log', { ttl: 3000 }, (lease) => Promise.all([once(lease.signal, 'abort'), breakLease('log')])),
+    Lost,
+  );
+});
+
+test('release() applies keep, and ends check()', async () => {
+  const ran = await leases.run('early', { keep: 600_000 }, async (lease) => {
+    await Promise.all([lease.release(), lease.release()]);
+    assert.equal(await state('early'), 'cooling, released');
+    assert.throws(() => lease.check(), /was released/);
+  });
+  assert.equal(ran, true);
+});
+
+test('close() inside the work leaves the lease held until the work ends', async (t) => {
+  const [own] = open(t, { database });
+  const run = own.run('closing', async (lease) => {
+    await own.close();
+    assert.equal(lease.signal.aborted, true);
+    assert.equal(await leases.run('closing', fail), false);
+  });
+  await assert.rejects(run, /^Lost: .*closed/);
+  assert.equal(await state('closing'), 'free, released');
+});
+
+test('a finish() that is rolled back is no success', async () => {
+  const attempt = (end, then) =>
+    leases.run('undone', { once: 'key', attempts: 9 }, async (lease) => {
+      await assert.rejects(lease.release(), /finish\(\) first/);
+      await db.query('BEGIN');
+      await lease.finish(db);
+      await db.query(end);
+      return then?.();
+    });
+  await attempt('ROLLBACK');
+  await assert.rejects(
+    attempt('ROLLBACK', () => Promise.reject(new Error('no\0 paper'))),
+    /paper/,
+  );
+  assert.equal(await attempt('COMMIT'), true);
+  assert.equal(await attempt('COMMIT'), false);
+  assert.deepEqual(await runsOf('undone'), ['lost', 'failed: no paper', 'succeeded']);
+});
+
+test('a transaction that ends after the work decides on its run', async (t) => {
+  const [own, lines] = open(t, { database });
+  await db.query('BEGIN');
+  const run = own.run('outer', { oncePer: '1 month', zone: 'UTC', start: '3 hours' }, (lease) =>
+    lease.finish(db).then(fail),
+  );
+  await assert.rejects(run, assert.AssertionError);
+  await db.query('COMMIT');
+  assert.deepEqual(await runsOf('outer'), ['succeeded']);
+  assert.deepEqual(lines, []);
+});
+
+test("freeAll() needs no administrator, and leaves other roles' leases and runs", async (t) => {
+  const [own] = open(t, { database, user: 'app' });
+  const options = { once: 'key', keep: 600_000 };
+  await leases.run('foreign', options, () => {});
+  await own.run('done', options, () => {});
+  await assert.rejects(
+    own.run('left over', options, () => freeAll(own)),
+    Lost,
+  );
+  for (const name of ['done', 'left over']) assert.equal(await own.run(name, options, () => {}), true);
+  assert.equal(await state('foreign'), 'cooling, released');
+  assert.deepEqual(await runsOf('foreign'), ['succeeded']);
+  assert.throws(() => lose(own, 'done'), /does not hold/);
+});
