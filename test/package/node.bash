@@ -1,30 +1,33 @@
-# The library for Node.js. Sourced by run, with the server of the clean system running.
-# Debian 12 has an older Node.js. So this machine's own is used, in a folder outside of the checkout.
-# shellcheck disable=SC2154 # run sets the variables
-page=clients/node/README.md
-app=$tmp/app
+#!/bin/bash
+# Installs the library for Node.js in each way that its page shows, and runs the first example.
+# Run it from the top folder, under test/harness/beside-server.
+# Invariant: the application is outside of the checkout.
+set -euo pipefail
+# shellcheck source=test/harness/tap.bash
+. test/harness/tap.bash
 
-# as_printed COMMAND: in an empty folder with the clone beside it, as the README says
-as_printed() {
-    rm -rf "$app"
-    mkdir "$app"
-    (cd "$app" && bash -ec "$1")
-}
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+export npm_config_audit=false npm_config_fund=false npm_config_prefer_offline=true
 
-make_role() { as_postgres createuser --superuser "$(id -un)"; }
-runs_example() {
-    first_example "$page" js >"$app/report.mjs"
-    answers $'page 1\npage 2\npage 3' env "PGHOST=$clean/run/postgresql" "PGUSER=$(id -un)" node "$app/report.mjs"
-}
+mkdir "$tmp/lease"
+tar --exclude=node_modules -cf - clients/node | tar -C "$tmp/lease" -xf -
+git -C "$tmp/lease" init --quiet
+git -C "$tmp/lease" add .
+git -C "$tmp/lease" -c user.name=test -c user.email=test@lease.invalid commit --quiet --message 'Add the library'
 
-if command -v npm >/dev/null; then
-    ln -s "$clean/tmp/clone" "$tmp/lease"
-    ok 'Node.js: a role for this user' make_role
-    ok 'Node.js: the package is built and installed' as_printed "$(first_example "$page" sh)"
-    ok "Node.js: the README's first example" runs_example
-    # shellcheck disable=SC2016 # the pattern of sed ends with a dollar
-    ok 'Node.js: installed from a clone' as_printed "$(sed -n 's/^Or install .*`\(npm .*\)`$/\1/p' "$repo/$page")"
-    ok "Node.js: the README's first example" runs_example
-else
-    say '!!! npm CANNOT BE HAD HERE, and the library for Node.js is not tested.'
-fi
+from_package() { npm pack ../lease/clients/node && npm install ./pg-lease-*.tgz pg; }
+from_clone() { npm install --install-links ../lease/clients/node pg; }
+from_git() { npx --yes pnpm@10.34.10 add "git+file://$tmp/lease#path:clients/node" pg; }
+runs_example() { [ "$(node job.mjs)" = $'page 1\npage 2\npage 3' ]; }
+
+for install in from_package from_clone from_git; do
+    mkdir "$tmp/$install"
+    cd "$tmp/$install"
+    echo '{}' >package.json
+    cp ../lease/clients/node/examples/job.mjs .
+    ok "Node.js: the library installs ${install/_/ }" "$install"
+    ok "Node.js: ${install/_/ }, the first example runs" runs_example
+    ok "Node.js: ${install/_/ }, require() finds the testing aids" node -e 'require("pg-lease/testing")'
+done
+totals
