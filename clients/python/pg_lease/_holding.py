@@ -6,7 +6,6 @@ counts from when the last renewal that succeeded was sent. A lease that is lost 
 
 import math
 import os
-import socket
 import threading
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
@@ -48,7 +47,7 @@ class Holding:
         self.times = times
         self.run = run
         self.statements = ONE if self.is_single else SEVERAL
-        self.owner = f"{socket.gethostname()}:{parts.pid}:{os.urandom(8).hex()}"
+        self.owner = f"{parts.host}:{parts.pid}:{os.urandom(8).hex()}"
         self.parameters: dict[str, Any] = {  # that the statements have in common
             "name": self.names[0] if self.is_single else list(self.names),
             "owner": self.owner,

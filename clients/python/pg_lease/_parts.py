@@ -7,6 +7,7 @@ the Leases object and its last lease are gone.
 
 import atexit
 import os
+import socket
 import sys
 import threading
 import weakref
@@ -44,6 +45,7 @@ def _run_all(*jobs: Job) -> None:
 
 class Parts:
     def __init__(self, source: Source, connections: int, waits: float) -> None:
+        self.host = socket.gethostname()
         self.pid = os.getpid()
         self.holdings: set[Holding] = set()
         self.is_closed = False

@@ -5,6 +5,7 @@ import sys
 import time
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 
 Seconds = float | timedelta
 
@@ -12,11 +13,7 @@ RELEASE_TIME = 5  # limit for the answer to a release
 _LONGEST_WAIT = 100 * 365 * 86400  # a longer one has no limit
 
 if sys.platform == "linux":
-
-    def clock() -> float:
-        """Returns the time of a clock that also runs while the machine is suspended."""
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-
+    clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME)  # runs while the machine is suspended
 else:
     clock = time.monotonic
 
