@@ -8,6 +8,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/clone/clients"
 cp -r clients/python "$work/clone/clients/"
+cp LICENSE "$work/clone/"
 cp clients/python/examples/report.py "$work/"
 cd "$work/clone"
 git init -q
@@ -33,7 +34,7 @@ installs() {
     ok 'Python: uninstalled' pip uninstall --yes pg-lease
 }
 
-installs 'a git URL' "pg-lease[psycopg] @ git+file://$PWD#subdirectory=clients/python"
+installs 'a git URL' "pg-lease[psycopg] @ git+file://localhost$PWD#subdirectory=clients/python"
 installs 'a clone' './clients/python[psycopg]'
 ok 'Python: a wheel is built' pip wheel --no-deps --wheel-dir "$work/wheels" ./clients/python
 installs 'the wheel' --no-index --find-links "$work/wheels" pg-lease
