@@ -120,6 +120,8 @@ my %scenarios = (
 		my $jobs = $s->jobs(PROBE_CONNECTIONS => 1, PROBE_WAITS => 0);
 		$jobs->hold('job', ttl => 15);
 		$s->await_renewal('job');
+		$jobs->hold('second');    # the renewer may have kept the first connection
+		$jobs->finish('second');
 		my $logins = $s->logged('connection authorized');
 		$jobs->run('next', name => 'job', wait => 150);
 		$jobs->run($_) for 1 .. 50;
