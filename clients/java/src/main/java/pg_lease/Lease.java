@@ -246,7 +246,7 @@ public final class Lease implements AutoCloseable {
 
   /**
    * Releases the lease. If a fenced transaction is still open, the call returns after 0.2 seconds,
-   * and the release follows that transaction. A run that is not yet finished counts as lost.
+   * and the release follows that transaction. With once or oncePer, call {@link #finish} first.
    *
    * @throws Lost if the lease was lost before
    */

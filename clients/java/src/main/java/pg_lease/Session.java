@@ -17,6 +17,8 @@ import org.postgresql.core.TransactionState;
  * connection. A connection that was cut or got a cancel request is not used again.
  */
 final class Session implements AutoCloseable {
+  private static final int BUSY = 50; // after so many statements, it pays to prepare them
+
   final boolean isBorrowed; // from a pool of the application
   long idleSince = Clock.now();
   Statements statements; // of the last call
@@ -27,6 +29,8 @@ final class Session implements AutoCloseable {
   private final int networkTimeout; // of the pool
   private final boolean isAutoCommit;
   private volatile boolean isSpoiled;
+  private long asked;
+  private boolean isDirect; // known to have no pooler before the server
   private Alarm limit; // while a statement runs
 
   Session(Sessions home, Connection db, boolean mayBePooled) throws SQLException {
@@ -59,7 +63,11 @@ final class Session implements AutoCloseable {
         statements = Statements.of((Object[]) firstValue(db, Statements.FIND));
         home.statements = statements;
       }
-      return firstValue(db, statements.text(statement), values);
+      if (++asked == BUSY && driver != null) {
+        // A pooler that shares sessions announces a process ID of its own, for cancel requests.
+        isDirect = firstValue(db, Statements.BACKEND).equals(driver.getBackendPID());
+      }
+      return query(db, isDirect, statements.text(statement), values);
     } catch (SQLException | RuntimeException error) {
       if (statements != null && Errors.has(error, "42", "3F")) {
         home.statements = statements.without(statement);
@@ -110,8 +118,13 @@ final class Session implements AutoCloseable {
 
   /** Returns the first value of the first row, or null without a row. */
   static Object firstValue(Connection db, String sql, Object... values) throws SQLException {
+    return query(db, false, sql, values);
+  }
+
+  private static Object query(Connection db, boolean mayPrepare, String sql, Object[] values)
+      throws SQLException {
     try (PreparedStatement statement = db.prepareStatement(sql)) {
-      if (statement.isWrapperFor(PGStatement.class)) {
+      if (!mayPrepare && statement.isWrapperFor(PGStatement.class)) {
         // A pooler may pass the next statement to another session.
         statement.unwrap(PGStatement.class).setPrepareThreshold(0);
       }

@@ -33,6 +33,8 @@ final class Statements {
           'lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))
       """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
 
+  static final String BACKEND = "SELECT pg_catalog.pg_backend_pid()";
+
   // One lease needs only the functions of version 1.0.
   static final String TRY = "SELECT @.lease_token(?, ?) WHERE @.lease_try(?, ?, ?::interval)";
   static final String TRY_ALL = "SELECT @.lease_try_all(?::text[], ?, ?::interval)";
