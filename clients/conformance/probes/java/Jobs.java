@@ -6,6 +6,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.time.ZoneId;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -43,9 +44,10 @@ final class Jobs {
         Probe.tell("closed");
       }).start();
     } else if (words[0].equals("run")) {
+      List<String> names = List.of(words[2].split(","));
       orders.put(words[1], new LinkedBlockingQueue<>());
       Background.thread(() -> Probe.tell("end " + words[1] + " " + Probe.outcome(
-          () -> leases.run(words[2], options(words), lease -> work(words[1], lease))))).start();
+          () -> leases.run(names, options(words), lease -> work(words[1], lease))))).start();
     } else {
       orders.get(words[1]).add(words[0]);
     }
@@ -78,7 +80,7 @@ final class Jobs {
 
   private void work(String id, Lease lease) throws Exception {
     lease.onLost(() -> Probe.tell("told " + id));
-    Probe.tell("held " + id + " " + lease.token()
+    Probe.tell("held " + id + " " + Probe.tokens(lease)
         + (lease.runKey() == null ? "" : " " + lease.runKey() + " " + lease.runAttempt()));
     for (String order; !(order = Interruption.defer(orders.get(id)::take)).equals("return");) {
       obey(order, lease);

@@ -165,6 +165,10 @@ final class Probe {
     work(lease);
   }
 
+  static String tokens(Lease lease) {
+    return lease.tokens().values().stream().map(String::valueOf).collect(Collectors.joining(","));
+  }
+
   /** The driver knows only TCP. */
   static String url() {
     String host = System.getenv("PGHOST");
@@ -186,8 +190,7 @@ final class Probe {
       List<String> names, Leases.Options options, String wait, Leases.Work<Exception> work)
       throws Exception {
     Leases.Work<Exception> begin = lease -> {
-      tell("held " + lease.tokens().values().stream().map(String::valueOf)
-          .collect(Collectors.joining(",")));
+      tell("held " + tokens(lease));
       work.run(lease);
     };
     if (wait == null) {
