@@ -217,7 +217,7 @@ END;
 
 PERFORM set_config('search_path', target::text || ', pg_temp', true);
 
--- Creates the tables, at the first run of the script.
+-- Creates the tables, and upgrades those of an earlier version.
 -- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
 
 IF installed IS NULL THEN
@@ -237,8 +237,8 @@ IF installed IS NULL THEN
         min_margin    interval,
         last_owner    text COLLATE "C",
         last_end      text COLLATE "C"
-    ) WITH (fillfactor = 40, vacuum_truncate = off,
-            autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+    ) WITH (fillfactor = 40, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000,
+            vacuum_truncate = off);
     COMMENT ON TABLE dist_lock IS 'One row for each lease. Use lease_try() and the view "leases".';
 
     CREATE TABLE IF NOT EXISTS dist_lock_note (name text COLLATE "C", token bigint, note text, PRIMARY KEY (name, token));
@@ -249,8 +249,7 @@ IF installed IS NULL THEN
     CREATE VIEW lease_internal.lease_row AS SELECT * FROM ONLY dist_lock;
     CREATE VIEW lease_internal.note_row AS SELECT * FROM ONLY dist_lock_note;
 
-    -- A lease has a row in both of these tables, or in neither: see gate.sql.
-    CREATE TABLE lease_internal.entrance (name text COLLATE "C" PRIMARY KEY) WITH (vacuum_truncate = off);
+    -- Each start and end of a tenure writes this row, but no renewal: see gate.sql.
     CREATE TABLE lease_internal.gate (
         name       text COLLATE "C" PRIMARY KEY,
         last_token bigint NOT NULL DEFAULT 0,
@@ -283,10 +282,31 @@ IF installed IS NULL THEN
      WHERE seen_at BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp() + interval '3 s';
 END IF;
 
+-- The gate of version 1.1 is a row lock, which a new grant cannot see. Each call of that version reads lease_row before
+-- it takes a gate, so the lock waits for all its fences and grants. A call that waits behind the lock continues in its
+-- old function, and calls the new helpers. So these keep their names, arguments and results.
+IF installed OPERATOR(pg_catalog.=) '{1,1}' THEN
+    LOCK TABLE lease_internal.lease_row;
+    DROP TABLE lease_internal.entrance;
+    DROP FUNCTION lease_internal.create_gate, lease_internal.try_create_gate, lease_internal.signature,
+                  lease_internal.write_row, lease_internal.with_tenure, lease_internal.with_next_owner,
+                  lease_internal.purge_lease;
+END IF;
+
 IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,2}' THEN
     -- Returns the schema of the public objects. It returns a table, so that the planner puts it inline.
     CREATE FUNCTION lease_internal.home() RETURNS TABLE (schema oid) STABLE
     RETURN (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = 'dist_lock'::regclass::oid);
+
+    -- The seed is random, so that no list of names with the same gate exists.
+    EXECUTE pg_catalog.format('CREATE FUNCTION lease_internal.seed() RETURNS bigint IMMUTABLE RETURN bigint %L',
+                              pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0));
+
+    -- See settings.sql. Several calls may note a new timeline, and none of them must wait for another.
+    CREATE FUNCTION lease_internal.max_ttl() RETURNS interval STABLE RETURN interval '0';
+    CREATE FUNCTION lease_internal.recovery_grace() RETURNS interval STABLE RETURN interval '0';
+    CREATE TABLE lease_internal.timeline (name text COLLATE "C" NOT NULL, grants_from timestamptz NOT NULL);
+    CREATE INDEX ON lease_internal.timeline (name, grants_from);
 END IF;
 
 -- Checks the arguments and the transaction of a call, with the errors of the extension.
@@ -326,7 +346,8 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.checked_names(names text[]) RETURNS text[]
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
-    RETURN ARRAY(SELECT checked_text(n, 'name') FROM unnest(required(names, 'names')) AS n);
+    RETURN ARRAY(SELECT CASE WHEN octet_length(n) BETWEEN 1 AND 255 THEN n ELSE checked_text(n, 'name') END
+                   FROM unnest(required(names, 'names')) AS n);
 END $$;
 
 -- Returns each name once, in the order in which all calls lock leases.
@@ -349,7 +370,8 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.checked_duration(value interval, what text) RETURNS interval
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    max_ttl interval := NULLIF(current_setting('lease.max_ttl', true), '')::interval;
+    max_ttl interval := LEAST(NULLIF(max_ttl(), '0'),
+                              NULLIF(GREATEST(NULLIF(current_setting('lease.max_ttl', true), '')::interval, '0'), '0'));
 BEGIN
     IF NOT isfinite(value) THEN
         RAISE invalid_parameter_value USING MESSAGE = what || ' must not be infinite';
@@ -358,7 +380,7 @@ BEGIN
             DETAIL = 'A month has no fixed length.', HINT = 'Use days, which count as 24 hours, or smaller units.';
     ELSIF not_negative(value, what) > '9223372036854775807 us' THEN
         RAISE datetime_field_overflow USING MESSAGE = what || ' is out of range';
-    ELSIF max_ttl > '0' AND value > max_ttl THEN
+    ELSIF value > max_ttl THEN
         RAISE invalid_parameter_value USING MESSAGE = what || ' exceeds "lease.max_ttl"',
             DETAIL = format('The maximum is %s s.', date_part('epoch', max_ttl));
     END IF;
@@ -403,116 +425,199 @@ LANGUAGE sql STABLE AS $$
     SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
 $$;
 
--- The gate of a lease is a row lock. A fence takes it in shared mode. A grant, release or purge takes it in exclusive
--- mode. PostgreSQL lets shared row locks overtake a waiting exclusive one. So a waiting release also locks a second
--- row, the entrance, at which new fences wait.
--- Invariant: no session waits for a row of dist_lock while it holds the gate in exclusive mode.
---
--- Only a rollback releases a row lock early. For this purpose, blocks raise and catch SQLSTATE LUNDO.
+-- Returns the checked ttl of a call for one lease, after all checks of that call.
+CREATE OR REPLACE FUNCTION lease_internal.checked_call(routine text, name text, owner text, ttl interval)
+RETURNS interval LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    PERFORM checked_text(name, 'name'), checked_text(owner, 'owner');
+    ttl := checked_ttl(ttl);
+    PERFORM require_read_write(routine);
+    RETURN ttl;
+END $$;
 
--- Creates the gate if it is missing. Waits for transactions that create or delete it, but not for those that hold it.
-CREATE OR REPLACE FUNCTION lease_internal.create_gate(lease_name text) RETURNS void
+-- Returns true only if that function would neither fail nor change the ttl. The planner puts this one inline.
+CREATE OR REPLACE FUNCTION lease_internal.is_plain_call(name text, owner text, ttl interval) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT octet_length(name) <@ int4range(1, 256) AND octet_length(owner) <@ int4range(1, 256) AND ttl > '0'
+       AND (lease_internal.max_ttl() = '0' OR ttl <= lease_internal.max_ttl())
+       AND substr(interval_send(ttl), 9) = int8send(0) -- neither days nor months
+       AND current_setting('lease.max_ttl', true) IS NULL AND current_setting('transaction_read_only') = 'off'
+$$;
+
+-- The settings of the owner, and the recovery period.
+-- Invariant: grants wait for the disk. So only a new timeline can have lost one, and a restart begins no period.
+
+-- A restored dump may have the same number of the timeline, but is on another system.
+CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
+LANGUAGE sql AS $$
+    SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || (pg_control_system()).system_identifier::text
+$$;
+
+-- Sets 'max_ttl' or 'recovery_grace' for all sessions. Zero turns a setting off.
+-- A setting is a function that the planner puts inline. So it costs a call nothing, and no session can change it.
+-- It is not IMMUTABLE, because cached plans would then keep the old value.
+CREATE OR REPLACE PROCEDURE lease_internal.configure(setting text, value interval)
+LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    longest interval := CASE setting WHEN 'max_ttl' THEN '36500 days' WHEN 'recovery_grace' THEN interval '1 day' END;
+BEGIN
+    IF longest IS NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('unrecognized setting "%s"', setting),
+            HINT = 'The settings are "max_ttl" and "recovery_grace".';
+    ELSIF required(value, setting) NOT BETWEEN '0' AND longest THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('%s must be between 0 and %s', setting, longest);
+    ELSIF setting = 'recovery_grace' AND value > '0' AND recovery_grace() = '0' THEN
+        INSERT INTO timeline VALUES (current_timeline(), '-infinity');
+    END IF;
+    PERFORM run_each(ARRAY[format('CREATE OR REPLACE FUNCTION %I() RETURNS interval STABLE RETURN interval ''%s s''',
+                                  setting, extract(epoch FROM value))]);
+END $$;
+
+-- Returns the end of the recovery period, or NULL. It begins at the earliest instant at which this timeline is known
+-- to have accepted writes.
+CREATE OR REPLACE FUNCTION lease_internal.recovery_end() RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+DECLARE
+    here text COLLATE "C";
+    ends_at timestamptz;
+BEGIN
+    IF recovery_grace() = '0' OR pg_is_in_recovery() THEN
+        RETURN NULL;
+    END IF;
+    here := current_timeline();
+    SELECT grants_from INTO ends_at FROM timeline WHERE name = here ORDER BY grants_from LIMIT 1;
+    IF NOT FOUND THEN
+        ends_at := recovery_grace() + LEAST(clock_timestamp(),
+            (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
+            (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+        IF current_setting('transaction_read_only') = 'off' THEN
+            INSERT INTO timeline VALUES (here, ends_at);
+        END IF;
+    END IF;
+    RETURN CASE WHEN ends_at > clock_timestamp() THEN ends_at END;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.may_grant() RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT lease_internal.recovery_grace() = '0' OR lease_internal.recovery_end() IS NULL
+$$;
+
+CREATE OR REPLACE FUNCTION lease_recovery_end() RETURNS timestamptz
+LANGUAGE sql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+    SELECT recovery_end()
+$$;
+
+-- The gate of a lease is an advisory lock of the transaction. A fence takes it in shared mode. A grant or release takes
+-- it in exclusive mode.
+-- Invariant: no lock outlives its transaction, so a pooler may give the connection to another client.
+--
+-- Only a rollback releases a lock early. For this purpose, blocks raise and catch SQLSTATE LUNDO.
+-- A lock that a cursor has taken ends if the cursor fails later. The end of an exception block gives the lock to the
+-- transaction. So all calls take the gate in such a block.
+
+-- The first 16 bits of all keys are 19525, so that gate_locks() finds them. The empty name stands for a purge.
+CREATE OR REPLACE FUNCTION lease_internal.gate_key(lease_name text) RETURNS bigint
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT (hashtextextended(lease_name COLLATE "C", lease_internal.seed()) >> 16) + ((2 * 19525 + 1)::bigint << 47)
+$$;
+
+CREATE OR REPLACE FUNCTION lease_internal.gate_locks()
+RETURNS TABLE (key bigint, pid integer, virtualtransaction text, mode text) LANGUAGE sql AS $$
+    SELECT classid::bigint << 32 | objid::bigint, pid, virtualtransaction, mode FROM pg_locks
+     WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = 19525
+       AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+$$;
+
+-- Takes the gate in exclusive mode. Returns false if another transaction holds it or waits for it.
+CREATE OR REPLACE FUNCTION lease_internal.try_gate(lease_name text) RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT pg_try_advisory_xact_lock(lease_internal.gate_key(lease_name))
+$$;
+
+-- Waits for the gate in exclusive mode, within lock_timeout.
+CREATE OR REPLACE FUNCTION lease_internal.take_gate(lease_name text) RETURNS void
+LANGUAGE sql AS $$
+    SELECT pg_advisory_xact_lock(lease_internal.gate_key(lease_name))
+$$;
+
+-- Tries the gate after this transaction's own fence. Only a request that may wait overtakes those that wait for it.
+CREATE OR REPLACE FUNCTION lease_internal.try_own_gate(lease_name text) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
+BEGIN
+    PERFORM take_gate(lease_name);
+    RETURN true;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RETURN false;
+END $$;
+
+-- Waits for the gate in shared mode, within lock_timeout. Errors: 40001 if a tenure has started or ended after the
+-- snapshot of the transaction. Each of these events writes the row in the table `gate`, and so sets its xmax.
+CREATE OR REPLACE FUNCTION lease_internal.share_gate(lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO entrance VALUES (lease_name) ON CONFLICT DO NOTHING;
-    IF NOT EXISTS (SELECT FROM gate WHERE name = lease_name) THEN
-        INSERT INTO gate VALUES (lease_name);
+    BEGIN
+        PERFORM pg_advisory_xact_lock_shared(gate_key(lease_name));
+    EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    END;
+    IF has_fixed_snapshot() THEN
+        BEGIN
+            IF EXISTS (SELECT FROM gate WHERE name = lease_name AND xmax <> '0') THEN
+                PERFORM FROM gate WHERE name = lease_name FOR SHARE;
+                RAISE SQLSTATE 'LUNDO';
+            END IF;
+        EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+        END;
     END IF;
 END $$;
 
--- Does the same, but gives up after 100 ms, or after a second if it waits for a purge. INSERT has no SKIP LOCKED.
-CREATE OR REPLACE FUNCTION lease_internal.try_create_gate(lease_name text,
-    callers_timeout interval DEFAULT pg_catalog.current_setting('lock_timeout')::interval)
-RETURNS void LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+-- Raises 53200 before so many gates fill the lock table of all sessions. The limit is that of the extension.
+CREATE OR REPLACE FUNCTION lease_internal.require_room_for_gates(wanted integer) RETURNS void
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    began timestamptz := clock_timestamp();
-    context text;
+    room bigint := current_setting('max_locks_per_transaction')::bigint * (
+        SELECT 1 + sum(current_setting(s)::integer)
+          FROM unnest(ARRAY['max_connections', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders',
+                            'max_prepared_transactions']) AS s);
 BEGIN
-    LOOP
-        BEGIN
-            IF EXISTS (SELECT FROM entrance WHERE name = lease_name) THEN
-                SET LOCAL lock_timeout = '1s';
-            END IF;
-            PERFORM create_gate(lease_name);
-            RETURN;
-        EXCEPTION WHEN lock_not_available THEN
-            -- The context of a wait for a row has its TID. Other waits, such as that for a new page on a slow disk,
-            -- must not make the try of an available lease fail.
-            GET STACKED DIAGNOSTICS context = PG_EXCEPTION_CONTEXT;
-            EXIT WHEN split_part(context, 'create_gate', 1) ~ '[0-9], *[0-9]'; -- without the caller's statements
-            IF clock_timestamp() - began >= NULLIF(callers_timeout, '0') THEN
-                RAISE;
-            END IF;
-        END;
-    END LOOP;
-END $$;
-
--- Takes the gate in exclusive mode. Returns false if it is missing, or if another transaction holds it.
-CREATE OR REPLACE FUNCTION lease_internal.try_gate(lease_name text) RETURNS boolean
-LANGUAGE plpgsql AS $$
-BEGIN
-    PERFORM FROM gate WHERE name = lease_name FOR UPDATE SKIP LOCKED;
-    RETURN FOUND;
+    room := GREATEST(room, LEAST(room + room / 3, 10000)); -- the table can grow into spare memory
+    IF wanted > room THEN
+        RAISE out_of_memory USING MESSAGE = format('too many leases for one call (maximum is %s)', room),
+            DETAIL = 'Each grant and release holds a lock until its transaction ends.',
+            HINT = 'Take or release the leases in several transactions, or increase "max_locks_per_transaction".';
+    END IF;
 END $$;
 
 -- A transaction remembers its fences and grants in a setting, which a rollback restores. Any role can change a
 -- setting, so each entry is signed with the secret of the gate. The process ID and now() tie it to this transaction.
-CREATE OR REPLACE FUNCTION lease_internal.signature(event text, lease_name text) RETURNS text
-LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN (SELECT encode(sha256(textsend(event) || int4send(pg_backend_pid()) || timestamptz_send(now())
-                                 || uuid_send(secret)), 'base64')
-              FROM gate WHERE name = lease_name);
-END $$;
+CREATE OR REPLACE FUNCTION lease_internal.signature(event text, secret uuid) RETURNS text
+LANGUAGE sql STABLE AS $$
+    SELECT encode(sha256(textsend(event) || int4send(pg_backend_pid()) || timestamptz_send(now()) || uuid_send(secret)),
+                  'base64')
+$$;
+
+CREATE OR REPLACE FUNCTION lease_internal.events() RETURNS text
+LANGUAGE sql AS $$
+    SELECT COALESCE(current_setting('lease_internal.events', true), '')
+$$;
 
 CREATE OR REPLACE FUNCTION lease_internal.remembers(event text, lease_name text) RETURNS boolean
 LANGUAGE plpgsql AS $$
-DECLARE
-    events text := current_setting('lease_internal.events', true);
 BEGIN
-    RETURN CASE WHEN events <> '' THEN strpos(events, signature(event, lease_name)) > 0 END IS TRUE;
+    RETURN EXISTS (SELECT FROM gate WHERE name = lease_name AND strpos(events(), signature(event, secret)) > 0);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_internal.remember(event text, lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM set_config('lease_internal.events',
-                       concat(current_setting('lease_internal.events', true), signature(event, lease_name)), true);
-END $$;
-
--- Waits for the gate in exclusive mode, within lock_timeout.
-CREATE OR REPLACE FUNCTION lease_internal.take_gate(lease_name text) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    WHILE NOT try_gate(lease_name) LOOP
-        PERFORM create_gate(lease_name);
-        IF remembers('fence', lease_name) THEN -- a session that has locked the entrance waits for this transaction
-            PERFORM FROM entrance WHERE name = lease_name FOR UPDATE SKIP LOCKED;
-        ELSE
-            PERFORM FROM entrance WHERE name = lease_name FOR UPDATE;
-        END IF;
-        PERFORM FROM gate WHERE name = lease_name FOR UPDATE;
-    END LOOP;
-END $$;
-
--- Waits for the gate in shared mode, within lock_timeout. Errors: 40001 if a tenure has started or ended after the
--- snapshot of the transaction.
-CREATE OR REPLACE FUNCTION lease_internal.share_gate(lease_name text) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    BEGIN
-        PERFORM FROM entrance WHERE name = lease_name FOR SHARE;
-        RAISE SQLSTATE 'LUNDO';
-    EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
-    END;
     LOOP
-        PERFORM FROM gate WHERE name = lease_name FOR SHARE;
+        PERFORM set_config('lease_internal.events', events() || signature(event, secret), true)
+           FROM gate WHERE name = lease_name;
         EXIT WHEN FOUND;
-        PERFORM create_gate(lease_name);
+        INSERT INTO gate VALUES (lease_name) ON CONFLICT DO NOTHING; -- the lease was inserted manually
     END LOOP;
 END $$;
 
--- Reads, locks and writes the row of a lease. A missing row has NULL in all fields.
+-- Reads and locks the row of a lease, and checks its changes. A missing row has NULL in all fields.
 -- Invariant: a call locks a row before it decides to change it, and reads the clock after the lock.
 
 CREATE OR REPLACE FUNCTION lease_internal.find_row(lease_name text, OUT lease lease_internal.lease_row)
@@ -592,33 +697,6 @@ BEGIN
     END IF;
 END $$;
 
--- Writes a row that the caller has locked, or a new row. The commit then waits for the disk and for synchronous
--- standbys. Errors: 27000 if a trigger changes the result.
-CREATE OR REPLACE FUNCTION lease_internal.write_row(lease lease_internal.lease_row, is_new boolean DEFAULT false)
-RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-    written lease_internal.lease_row;
-BEGIN
-    IF is_new THEN
-        INSERT INTO lease_row VALUES (lease.*) RETURNING * INTO written;
-    ELSE
-        UPDATE lease_row
-           SET (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, session_pid, session_start,
-                grants, takeovers, min_margin, last_owner, last_end) = ROW(lease.*)
-         WHERE name = lease.name
-        RETURNING * INTO written;
-    END IF;
-    IF written IS DISTINCT FROM lease THEN
-        RAISE triggered_data_change_violation USING
-            MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
-                             CASE WHEN FOUND THEN 'changed' ELSE 'suppressed' END),
-            HINT = 'Check the triggers and rules on "dist_lock".';
-    END IF;
-    IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply') THEN
-        SET LOCAL synchronous_commit = on;
-    END IF;
-END $$;
-
 -- Decides whether the caller holds a lease, and explains why not.
 -- Invariant: no message for the client names an owner.
 
@@ -675,7 +753,7 @@ CREATE OR REPLACE FUNCTION lease_internal.holds(lease lease_internal.lease_row, 
 RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (lease.owner = claimant AND lease.expiry > instant AND lease.token = COALESCE(token, lease.token)) IS TRUE
-       AND (lease.granted_to IS NULL OR has_privileges_of(lease.granted_to));
+       AND (lease.granted_to IS NULL OR lease.granted_to = caller() OR has_privileges_of(lease.granted_to));
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_internal.time_since(instant timestamptz) RETURNS text
@@ -684,6 +762,21 @@ LANGUAGE sql AS $$
                 THEN format(' %s s ago', round(extract(epoch FROM clock_timestamp()) - extract(epoch FROM instant), 1))
                 ELSE '' END
 $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.wrong_role(lease lease_internal.lease_row) RETURNS text
+LANGUAGE sql STABLE AS $$
+    SELECT format('The lease was granted to role "%s", whose privileges role "%s" does not have.',
+                  lease.granted_to, lease_internal.caller())
+$$;
+
+-- Returns true if the holder's role may be another login of the caller, as with a rotation of passwords.
+CREATE OR REPLACE FUNCTION lease_internal.is_held_by_other_login(lease lease_internal.lease_row) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN lease.owner IS NOT NULL AND lease.expiry > clock_timestamp() AND NOT has_privileges_of(lease.granted_to)
+       AND EXISTS (SELECT FROM pg_auth_members
+                    WHERE member = to_regrole(quote_ident(lease.granted_to)) AND pg_has_role(caller(), roleid, 'MEMBER'));
+END $$;
 
 -- Explains why holds() has returned false.
 CREATE OR REPLACE FUNCTION lease_internal.refusal(lease lease_internal.lease_row, claimant text, token bigint,
@@ -694,6 +787,9 @@ BEGIN
         condition := 'held by another tenure';
         reason := format('Token %s %s. The current token is %s.', token,
                          CASE WHEN token < lease.token THEN 'is out of date' ELSE 'was never issued' END, lease.token);
+    ELSIF lease.owner = claimant AND is_held_by_other_login(lease) THEN
+        condition := format('held by role "%s"', lease.granted_to);
+        reason := wrong_role(lease);
     ELSIF lease.owner IS NOT NULL AND lease.expiry > instant THEN
         condition := 'held by another owner';
         reason := format(CASE WHEN lease.last_owner = claimant AND lease.last_end = 'expired'
@@ -748,7 +844,7 @@ CREATE OR REPLACE FUNCTION lease_internal.living_processes() RETURNS integer[]
 LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM pg_stat_clear_snapshot();
-    RETURN ARRAY(SELECT pid FROM pg_stat_activity);
+    RETURN ARRAY(SELECT pid FROM pg_stat_get_activity(NULL));
 END $$;
 
 -- Returns true if another session has its turn first.
@@ -792,7 +888,7 @@ BEGIN
 END $$;
 
 -- Extends tenures.
--- Invariant: a renewal does not take the gate, so it never waits for a fence.
+-- Invariant: the renewal of a current tenure does not take the gate, so it never waits for a fence.
 
 -- Extends tenures and returns their tokens. Returns NULL for a tenure that has ended, or whose row another transaction
 -- has locked. `tokens` may be NULL.
@@ -831,8 +927,9 @@ BEGIN
 END $$;
 
 -- Tells why a tenure was not extended. Returns true if it has ended, and false if a lock was the reason.
-CREATE OR REPLACE FUNCTION lease_internal.has_lost(lease_name text, claimant text, token bigint) RETURNS boolean
-LANGUAGE plpgsql AS $$
+-- Also ends a tenure that the token proves stale: see release.sql.
+CREATE OR REPLACE FUNCTION lease_internal.has_lost(lease_name text, claimant text, token bigint, waits boolean)
+RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     lease lease_internal.lease_row := find_row(lease_name);
     instant timestamptz := clock_timestamp();
@@ -841,6 +938,14 @@ BEGIN
         RETURN false;
     END IF;
     PERFORM require_current_snapshot(lease_name);
+    IF lease.owner = claimant AND is_held_by_other_login(lease) THEN
+        RAISE WARNING 'lease "%" is held by role "%"', lease_name, lease.granted_to USING DETAIL = wrong_role(lease);
+    ELSIF may_release('stale', lease, NULL, token, instant) THEN
+        IF NOT waits AND NOT (try_gate(lease_name) AND (try_row(lease_name)).name IS NOT NULL) THEN
+            RETURN false;
+        END IF;
+        PERFORM end_tenure('stale', lease_name, NULL, token);
+    END IF;
     RETURN true;
 END $$;
 
@@ -848,7 +953,7 @@ CREATE OR REPLACE FUNCTION lease_internal.renew(lease_name text, claimant text, 
 RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     WHILE extend(lease_name, claimant, token, ttl) IS NULL LOOP
-        IF has_lost(lease_name, claimant, token) THEN
+        IF has_lost(lease_name, claimant, token, true) THEN
             RETURN false;
         END IF;
         PERFORM wait_for_row(lease_name);
@@ -858,13 +963,11 @@ END $$;
 
 CREATE OR REPLACE FUNCTION lease_renew(name text, owner text, ttl interval, token bigint DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
-DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_ttl(ttl);
 BEGIN
-    PERFORM require_read_write('lease_renew');
-    RETURN renew(lease_name, claimant, token, duration);
+    IF is_plain_call(name, owner, ttl) IS NOT TRUE THEN
+        ttl := checked_call('lease_renew', name, owner, ttl);
+    END IF;
+    RETURN renew(name COLLATE "C", owner, token, ttl);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_renew_all(names text[], owner text, ttl interval) RETURNS text[]
@@ -878,6 +981,16 @@ DECLARE
     renewed text[];
 BEGIN
     PERFORM require_read_write('lease_renew_all');
+    -- Renews all at once, or none. So the loop below waits for the rows in the order of their names.
+    BEGIN
+        IF cardinality(sorted(lease_names)) = cardinality(lease_names) AND array_position(
+            extend_all(lease_names, array_fill(claimant, ARRAY[cardinality(lease_names)]), NULL, duration), NULL) IS NULL
+        THEN
+            RETURN lease_names;
+        END IF;
+        RAISE SQLSTATE 'LUNDO';
+    EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    END;
     renewed := array_fill(NULL::text, ARRAY[cardinality(lease_names)]);
     FOR lease_name, place IN
         SELECT n, min(i) FROM unnest(lease_names) WITH ORDINALITY AS given (n, i) GROUP BY n ORDER BY n
@@ -921,7 +1034,7 @@ BEGIN
             CONTINUE;
         END;
         FOR place, answer IN
-            SELECT i, CASE WHEN extended IS NOT NULL THEN true WHEN has_lost(n, o, t) THEN false END
+            SELECT i, CASE WHEN extended IS NOT NULL THEN true WHEN has_lost(n, o, t, false) THEN false END
               FROM unnest(batch.places, batch.names, batch.owners, batch.tokens,
                           extend_all(batch.names, batch.owners, batch.tokens, duration)) AS b (i, n, o, t, extended)
         LOOP
@@ -943,74 +1056,161 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT token IS NULL OR token < 9000000000000000000
 $$;
 
--- Returns the row of a new tenure, which follows the given row. The caller holds the gate.
--- The token is the clock in microseconds, so that it also rises after the loss of commits. It is above all earlier
--- tokens, so that it also rises if the clock is set back.
-CREATE OR REPLACE FUNCTION lease_internal.with_tenure(INOUT lease lease_internal.lease_row, claimant text, role text,
-                                                      ttl interval, instant timestamptz)
+CREATE OR REPLACE FUNCTION lease_internal.refuse_token(lease_name text, token bigint) RETURNS bigint
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF NOT has_next_token(lease.token) THEN
-        RAISE numeric_value_out_of_range USING MESSAGE = format('no token is left for lease "%s"', lease.name),
-            DETAIL = format('Token %s in its row is too close to the maximum of type bigint.', lease.token),
-            HINT = 'If the token was inserted manually, set it to 0 in "dist_lock".';
+    RAISE numeric_value_out_of_range USING MESSAGE = format('no token is left for lease "%s"', lease_name),
+        DETAIL = format('Token %s in its row is too close to the maximum of type bigint.', token),
+        HINT = 'If the token was inserted manually, set it to 0 in "dist_lock".';
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.microseconds(instant timestamptz) RETURNS bigint
+LANGUAGE sql STABLE AS $$
+    SELECT (date_part('epoch', instant) * 1000000)::bigint
+$$;
+
+-- Starts tenures, and returns the token for each name. The caller holds the gates, and has locked the rows that exist.
+-- A token is the clock in microseconds, so that it also rises after the loss of commits. It is above all earlier
+-- tokens, so that it also rises if the clock is set back.
+-- The statements have no join that a plan for small tables could turn into a scan.
+CREATE OR REPLACE FUNCTION lease_internal.start_tenures(names text[], claimant text, role text, duration interval,
+                                                        is_hand_over boolean, OUT token_of jsonb)
+LANGUAGE plpgsql AS $$
+DECLARE
+    instant timestamptz := clock_timestamp();
+    until timestamptz := instant_after(instant, duration, 'expiry');
+    before bigint := microseconds(instant) - 1;
+    without_row text[];
+    without_gate text[];
+    with_owner text[];
+    checks boolean[];
+BEGIN
+    SELECT jsonb_object_agg(n, GREATEST(before + i,
+               CASE WHEN has_next_token(l.token) THEN l.token + 1 ELSE refuse_token(n, l.token) END,
+               COALESCE(NULLIF(g.last_token, 0), (SELECT max(token) FROM purged)) + 1)),
+           array_agg(n) FILTER (WHERE l.token IS NULL), array_agg(n) FILTER (WHERE g.last_token IS NULL),
+           array_agg(n) FILTER (WHERE (l.owner, l.expiry) IS NOT NULL)
+      INTO token_of, without_row, without_gate, with_owner
+      FROM unnest(names) WITH ORDINALITY AS given (n, i)
+           LEFT JOIN LATERAL (SELECT token, owner, expiry FROM lease_row WHERE name = n OFFSET 0) AS l ON true
+           LEFT JOIN LATERAL (SELECT last_token FROM gate WHERE name = n OFFSET 0) AS g ON true;
+    IF with_owner IS NOT NULL AND NOT is_hand_over THEN
+        PERFORM log_end(l, 'taken over because its last tenure expired' || time_since(expiry))
+           FROM lease_row AS l WHERE name = ANY (with_owner);
     END IF;
-    UPDATE gate
-       SET last_token = GREATEST((extract(epoch FROM instant) * 1000000)::bigint, last_token + 1, lease.token + 1,
-                                 CASE WHEN last_token = 0 THEN (SELECT max(token) + 1 FROM purged) END),
-           handed_to = NULL
-     WHERE name = lease.name
-    RETURNING last_token INTO STRICT lease.token;
+
+    UPDATE gate SET last_token = (token_of -> name)::bigint, handed_to = NULL WHERE name = ANY (names);
+    IF without_gate IS NOT NULL THEN -- a conflict with a row that the snapshot hides raises 40001
+        INSERT INTO gate SELECT n, (token_of -> n)::bigint FROM unnest(without_gate) AS n ON CONFLICT DO NOTHING;
+    END IF;
+    IF without_row IS DISTINCT FROM names THEN
+        WITH written AS (
+            UPDATE lease_row
+               SET owner = claimant, expiry = until, token = (token_of -> name)::bigint, granted_to = role,
+                   acquired_at = instant, renewed_at = instant, ttl = duration, session_pid = NULL,
+                   session_start = NULL, grants = LEAST(grants, 9223372036854775806) + 1, min_margin = NULL,
+                   takeovers = CASE WHEN is_hand_over OR owner IS NULL OR expiry IS NULL THEN takeovers
+                                    ELSE LEAST(takeovers, 9223372036854775806) + 1 END,
+                   last_owner = CASE WHEN owner IS NULL OR expiry IS NULL THEN last_owner ELSE owner END,
+                   last_end = CASE WHEN owner IS NULL OR expiry IS NULL THEN last_end
+                                   WHEN is_hand_over THEN 'released' ELSE 'expired' END
+             WHERE name = ANY (names)
+            RETURNING owner = claimant AND expiry = until AND token = (token_of -> name)::bigint)
+        SELECT ARRAY(TABLE written) INTO checks;
+    END IF;
+    IF without_row IS NOT NULL THEN
+        WITH written AS (
+            INSERT INTO lease_row (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, grants)
+            SELECT n, claimant, until, (token_of -> n)::bigint, role, instant, instant, duration, 1
+              FROM unnest(without_row) AS n
+            RETURNING owner = claimant AND expiry = until AND token = (token_of -> name)::bigint)
+        SELECT checks || ARRAY(TABLE written) INTO checks;
+    END IF;
+    PERFORM confirm_writes(checks, cardinality(names));
     IF has_fixed_snapshot() THEN
-        PERFORM remember('grant', lease.name);
+        PERFORM set_config('lease_internal.events', events() || string_agg(signature('grant', secret), ''), true)
+           FROM gate WHERE name = ANY (names);
     END IF;
-    lease.owner := claimant;
-    lease.expiry := instant_after(instant, ttl, 'expiry');
-    lease.granted_to := role;
-    lease.acquired_at := instant;
-    lease.renewed_at := instant;
-    lease.ttl := ttl;
-    lease.session_pid := NULL;
-    lease.session_start := NULL;
-    lease.grants := LEAST(lease.grants, 9223372036854775806) + 1;
-    lease.min_margin := NULL;
+END $$;
+
+-- Waits up to a second for a purge that may have locked the row.
+CREATE OR REPLACE FUNCTION lease_internal.wait_for_purge(lease_name text) RETURNS void
+LANGUAGE plpgsql SET lock_timeout = 0 AS $$
+BEGIN
+    PERFORM wait_for_row(lease_name, clock_timestamp() + '1 s')
+      WHERE EXISTS (SELECT FROM gate_locks() WHERE key = gate_key(''));
+END $$;
+
+-- Takes the gates and locks the rows of distinct names. Returns NULL, or a lease that is locked or not available.
+CREATE OR REPLACE FUNCTION lease_internal.lock_available(names text[], OUT obstacle text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    locked text[] COLLATE "C";
+BEGIN
+    SELECT n INTO obstacle FROM unnest(names) AS n
+     WHERE CASE WHEN try_gate(n) THEN false WHEN remembers('fence', n) THEN NOT try_own_gate(n) ELSE true END;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    FOR attempt IN 1 .. 2 LOOP
+        locked := ARRAY(SELECT name FROM lease_row WHERE name = ANY (names) AND (expiry > clock_timestamp()) IS NOT TRUE
+                           FOR NO KEY UPDATE SKIP LOCKED);
+        obstacle := NULL;
+        EXIT WHEN cardinality(locked) = cardinality(names);
+        SELECT name INTO obstacle FROM lease_row WHERE name = ANY (names) AND name NOT IN (SELECT unnest(locked));
+        EXIT WHEN NOT FOUND OR attempt = 2 OR (find_row(obstacle)).expiry > clock_timestamp();
+        PERFORM wait_for_purge(obstacle);
+    END LOOP;
 END $$;
 
 -- Starts a tenure and returns its token. Returns NULL and keeps no lock if the lease is locked or no longer available.
 CREATE OR REPLACE FUNCTION lease_internal.grant_available(lease_name text, claimant text, ttl interval) RETURNS bigint
 LANGUAGE plpgsql AS $$
-DECLARE
-    lease lease_internal.lease_row;
-    is_new boolean;
-    instant timestamptz;
 BEGIN
-    IF NOT try_gate(lease_name) THEN
-        PERFORM try_create_gate(lease_name);
-        IF NOT try_gate(lease_name) THEN
-            RAISE SQLSTATE 'LUNDO';
-        END IF;
-    END IF;
-    lease := try_row(lease_name);
-    is_new := lease.name IS NULL;
-    instant := clock_timestamp();
-    IF lease.expiry > instant OR (is_new AND (find_row(lease_name)).name IS NOT NULL) THEN
+    IF lock_available(ARRAY[lease_name]) IS NOT NULL THEN
         RAISE SQLSTATE 'LUNDO';
-    ELSIF is_new THEN
-        lease.name := lease_name;
-        lease.grants := 0;
-        lease.takeovers := 0;
-    ELSIF lease.owner IS NOT NULL AND lease.expiry IS NOT NULL THEN
-        PERFORM log_end(lease, 'taken over because its last tenure expired' || time_since(lease.expiry));
-        lease.last_owner := lease.owner;
-        lease.last_end := 'expired';
-        lease.takeovers := LEAST(lease.takeovers, 9223372036854775806) + 1;
     END IF;
-    lease := with_tenure(lease, claimant, caller(), ttl, instant);
-    PERFORM write_row(lease, is_new);
-    RETURN lease.token;
+    RETURN (start_tenures(ARRAY[lease_name], claimant, caller(), ttl, false) -> lease_name)::bigint;
 EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
     RETURN NULL;
 END $$;
+
+-- Does the same in two statements, for the usual case: a released lease whose queue is empty, unless the caller is the
+-- first in it. Returns NULL in each other case. The caller has no fixed snapshot, and has checked may_grant().
+CREATE OR REPLACE FUNCTION lease_internal.grant_released(lease_name text, claimant text, duration interval,
+                                                         is_first boolean)
+RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    instant timestamptz := clock_timestamp();
+    granted bigint := microseconds(instant);
+    is_intact boolean;
+BEGIN
+    UPDATE lease_row
+       SET owner = claimant, expiry = instant + duration, token = granted, granted_to = caller(), acquired_at = instant,
+           renewed_at = instant, ttl = duration, session_pid = NULL, session_start = NULL, grants = grants + 1,
+           min_margin = NULL
+     WHERE name = (SELECT name FROM lease_row
+                    WHERE name = lease_name
+                      AND CASE WHEN owner IS NULL AND expiry <= instant AND token < granted
+                                    AND (is_first OR NOT EXISTS (SELECT FROM queue WHERE name = lease_name))
+                               THEN try_gate(name) END
+                      FOR NO KEY UPDATE SKIP LOCKED)
+    RETURNING owner = claimant AND expiry = instant + duration AND token = granted INTO is_intact;
+    IF is_intact THEN
+        UPDATE gate SET last_token = granted, handed_to = NULL
+         WHERE name = lease_name AND last_token < granted;
+        -- The second look at the clock notices a wait for the table, which must not shorten the tenure.
+        IF FOUND AND clock_timestamp() - instant < '50 ms' AND commit_durably() THEN
+            RETURN granted;
+        END IF;
+    END IF;
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' OR numeric_value_out_of_range OR datetime_field_overflow THEN
+    RETURN NULL;
+END $$;
+
+-- Takes leases without waiting in a queue.
+-- Invariant: a try of a lease that another owner holds only reads.
 
 -- Looks at a lease without a lock. Returns 'own', 'available' or 'unavailable'.
 CREATE OR REPLACE FUNCTION lease_internal.prospect(lease_name text, claimant text, ticket uuid) RETURNS text
@@ -1019,7 +1219,9 @@ DECLARE
     lease lease_internal.lease_row := find_row(lease_name);
     instant timestamptz := clock_timestamp();
 BEGIN
-    IF lease.expiry > instant THEN
+    IF NOT may_grant() THEN
+        RETURN 'unavailable';
+    ELSIF lease.expiry > instant THEN
         RETURN CASE WHEN holds(lease, claimant, NULL, instant) THEN 'own' ELSE 'unavailable' END;
     END IF;
     RETURN CASE WHEN is_awaited(lease_name, ticket) THEN 'unavailable' ELSE 'available' END;
@@ -1045,45 +1247,74 @@ BEGIN
     RETURN grant_available(lease_name, claimant, ttl) IS NOT NULL;
 END $$;
 
--- Takes or extends all leases, and returns their tokens. Or changes nothing, and returns the first lease that prevents
+-- Takes or extends all leases, and returns their tokens. Or changes nothing, and returns a lease that prevents
 -- this. With `only_new`, the claimant's own tenures prevent it, too.
 CREATE OR REPLACE FUNCTION lease_internal.attempt_all(names text[], claimant text, ttl interval, only_new boolean,
                                                       ticket uuid, OUT tokens bigint[], OUT obstacle text)
 LANGUAGE plpgsql AS $$
 DECLARE
-    in_order text[] := sorted(names);
-    is_own boolean[];
-    outlook text;
+    wanted text[] COLLATE "C" := sorted(names);
+    own text[] COLLATE "C";
+    token_of jsonb := jsonb '{}';
 BEGIN
-    -- Looks at all leases first, so that most failed calls write nothing.
-    FOREACH obstacle IN ARRAY in_order LOOP
-        outlook := prospect(obstacle, claimant, ticket);
-        IF outlook = 'unavailable' OR (outlook = 'own' AND only_new) THEN
-            RETURN;
-        END IF;
-        is_own := array_append(is_own, outlook = 'own');
-    END LOOP;
-    FOR i IN 1 .. cardinality(in_order) LOOP
-        obstacle := in_order[i];
-        IF (CASE WHEN is_own[i] THEN extend(obstacle, claimant, NULL, ttl)
-                 ELSE grant_available(obstacle, claimant, ttl) END) IS NULL THEN
-            RAISE SQLSTATE 'LUNDO';
-        END IF;
-    END LOOP;
-    obstacle := NULL;
-    tokens := ARRAY(SELECT (find_row(n)).token FROM unnest(names) AS n);
+    IF NOT may_grant() AND cardinality(wanted) > 0 THEN
+        obstacle := wanted[1];
+        RETURN;
+    END IF;
+    -- Looks at all leases first, so that most failed calls write nothing. A held lease comes before one that only has a
+    -- queue. Otherwise calls for the same leases would drive each other from queue to queue.
+    SELECT min(name) FILTER (WHERE only_new OR NOT holds(l, claimant, NULL, '-infinity')), array_agg(name)
+      INTO obstacle, own FROM lease_row AS l WHERE name = ANY (wanted) AND expiry > clock_timestamp();
+    IF obstacle IS NOT NULL THEN
+        RETURN;
+    ELSIF own IS NOT NULL THEN
+        wanted := ARRAY(SELECT unnest(wanted) EXCEPT SELECT unnest(own) ORDER BY 1);
+    END IF;
+    -- A call stays in its queue while the lease has an open fence or change, for the same reason.
+    SELECT q.name INTO obstacle FROM queue AS q
+     WHERE cardinality(wanted) > 1 AND q.ticket = attempt_all.ticket
+       AND gate_key(q.name) IN (SELECT key FROM gate_locks());
+    IF NOT FOUND THEN
+        SELECT name INTO obstacle FROM (SELECT DISTINCT name FROM queue WHERE name = ANY (wanted) OFFSET 0) AS q
+         WHERE is_awaited(name, ticket);
+    END IF;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    IF cardinality(wanted) > 0 THEN
+        PERFORM require_room_for_gates(cardinality(wanted));
+        obstacle := lock_available(wanted);
+    END IF;
+    IF obstacle IS NULL AND own IS NOT NULL THEN
+        SELECT jsonb_object_agg(n, t), min(n) FILTER (WHERE t IS NULL) INTO token_of, obstacle
+          FROM unnest(own, extend_all(own, array_fill(claimant, ARRAY[cardinality(own)]), NULL, ttl)) AS e (n, t);
+    END IF;
+    IF obstacle IS NOT NULL THEN
+        RAISE SQLSTATE 'LUNDO';
+    ELSIF cardinality(wanted) > 0 THEN
+        token_of := token_of || start_tenures(wanted, claimant, caller(), ttl, false);
+    END IF;
+    tokens := ARRAY(SELECT (token_of -> n)::bigint FROM unnest(names) AS n);
 EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_try(name text, owner text, ttl interval) RETURNS boolean
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_ttl(ttl);
+    holder text COLLATE "C";
+    until timestamptz;
 BEGIN
-    PERFORM require_read_write('lease_try');
-    RETURN try(lease_name, claimant, duration);
+    IF is_plain_call(name, owner, ttl) IS NOT TRUE THEN
+        ttl := checked_call('lease_try', name, owner, ttl);
+    END IF;
+    SELECT l.owner, l.expiry INTO holder, until FROM lease_row AS l WHERE l.name = lease_try.name COLLATE "C";
+    IF until > clock_timestamp() AND holder IS DISTINCT FROM owner COLLATE "C" THEN
+        RETURN false;
+    END IF;
+    RETURN FOUND AND holder IS NULL AND NOT has_fixed_snapshot() AND may_grant()
+           AND grant_released(name COLLATE "C", owner, ttl, false) IS NOT NULL
+        OR try(name COLLATE "C", owner, ttl);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_try_any(names text[], owner text, ttl interval) RETURNS text
@@ -1147,22 +1378,21 @@ BEGIN
      ORDER BY since LIMIT 1 FOR KEY SHARE SKIP LOCKED;
 END $$;
 
--- Returns the row of the tenure after a hand-over. A candidate has 10 s to accept it. The caller holds the gate.
--- Errors: LNONE if there is neither a successor nor a candidate.
-CREATE OR REPLACE FUNCTION lease_internal.with_next_owner(INOUT lease lease_internal.lease_row, successor text,
-                                                          instant timestamptz)
-LANGUAGE plpgsql AS $$
+-- Starts the tenure of the next owner. A candidate has 10 s to accept it. The caller holds the gate and the row.
+-- Errors: LNONE in a recovery period, or if there is neither a successor nor a candidate.
+CREATE OR REPLACE FUNCTION lease_internal.hand_over(lease lease_internal.lease_row, successor text, instant timestamptz)
+RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     last_role text := COALESCE(lease.granted_to, caller());
     place lease_internal.confirmed_place := choose_candidate(lease.name, successor, last_role);
 BEGIN
-    IF place.ticket IS NOT NULL THEN
-        lease := with_tenure(lease, place.owner, place.role, LEAST(place.ttl, '10 s'), instant);
-        UPDATE gate SET handed_to = place.ticket WHERE name = lease.name;
-    ELSIF successor IS NOT NULL THEN
-        lease := with_tenure(lease, successor, last_role, COALESCE(lease.ttl, lease.expiry - instant), instant);
-    ELSE
+    IF NOT may_grant() OR (place.ticket IS NULL AND successor IS NULL) THEN
         RAISE SQLSTATE 'LNONE';
+    ELSIF place.ticket IS NULL THEN
+        PERFORM start_tenures(ARRAY[lease.name], successor, last_role, COALESCE(lease.ttl, lease.expiry - instant), true);
+    ELSE
+        PERFORM start_tenures(ARRAY[lease.name], place.owner, place.role, LEAST(place.ttl, '10 s'), true);
+        UPDATE gate SET handed_to = place.ticket WHERE name = lease.name;
     END IF;
 END $$;
 
@@ -1197,6 +1427,8 @@ END $$;
 --   to queue  does the same, and begins a tenure of the first waiting session
 --   reopen    ends the cooling time after a tenure of the caller's role
 --   break     ends any tenure or cooling time
+--   stale     ends a tenure that a failover has brought back, as a larger token proves. Its holder works until it
+--             notices, so the lease cools until the old expiry.
 -- Invariant: a release holds the gate, so that it commits after all fenced transactions of the tenure.
 
 CREATE OR REPLACE FUNCTION lease_internal.require_last_role(lease lease_internal.lease_row) RETURNS void
@@ -1218,6 +1450,8 @@ RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     IF kind IN ('release', 'to queue') THEN
         RETURN holds(lease, claimant, token, instant) AND (kind = 'release' OR is_awaited(lease.name, NULL));
+    ELSIF kind = 'stale' THEN
+        RETURN (token > lease.token) IS TRUE AND NOT may_grant() AND holds(lease, lease.owner, NULL, instant);
     ELSIF kind = 'reopen' AND lease.owner IS NULL AND lease.expiry > instant THEN
         PERFORM require_last_role(lease);
         RETURN true;
@@ -1228,25 +1462,33 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.write_release(kind text, lease lease_internal.lease_row, keep interval,
                                                         successor text, instant timestamptz)
 RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    checks boolean[];
 BEGIN
-    IF kind = 'break' THEN
+    IF kind = 'to queue' OR successor IS NOT NULL THEN
+        PERFORM hand_over(lease, successor, instant);
+        RETURN;
+    ELSIF kind = 'break' THEN
         PERFORM log_end(lease, format('broken by role "%s"', caller()));
     END IF;
     IF lease.owner IS NOT NULL THEN
         lease.last_owner := lease.owner;
         lease.last_end := CASE WHEN kind = 'break' THEN 'broken' ELSE 'released' END;
     END IF;
-    IF kind = 'to queue' OR successor IS NOT NULL THEN
-        lease := with_next_owner(lease, successor, instant);
-    ELSE
-        lease.owner := NULL;
+    IF kind <> 'stale' THEN
         lease.expiry := GREATEST(instant, instant_after(COALESCE(lease.acquired_at, instant), keep, 'keep'));
-        lease.session_pid := NULL;
-        lease.session_start := NULL;
-        -- A new row version makes the fences of older snapshots fail.
-        UPDATE gate SET last_token = last_token WHERE name = lease.name;
     END IF;
-    PERFORM write_row(lease);
+    UPDATE lease_row
+       SET owner = NULL, expiry = lease.expiry, last_owner = lease.last_owner, last_end = lease.last_end,
+           session_pid = NULL, session_start = NULL
+     WHERE name = lease.name
+    RETURNING ARRAY[owner IS NULL AND expiry = lease.expiry AND token = lease.token] INTO checks;
+    PERFORM confirm_writes(checks, 1);
+    -- A new row version makes the fences of older snapshots fail.
+    UPDATE gate SET last_token = last_token WHERE name = lease.name;
+    IF NOT FOUND THEN
+        INSERT INTO gate VALUES (lease.name);
+    END IF;
 END $$;
 
 -- Returns false if there was nothing to end. A claimant then gets a WARNING with the reason.
@@ -1283,6 +1525,7 @@ BEGIN
     PERFORM require_current_snapshot(lease_name);
     IF holds(lease, claimant, token, instant) THEN
         RAISE WARNING 'lease "%" was not handed over', lease_name USING DETAIL = CASE
+            WHEN NOT may_grant() THEN 'The server is in a recovery period. The owner still holds the lease.'
             WHEN is_awaited(lease_name, NULL)
             THEN 'The first waiting session cannot accept the lease, for example because it waits for several leases.'
             ELSE 'No session waits for the lease. Its owner still holds it.' END;
@@ -1296,13 +1539,37 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
 RETURNS boolean
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+#variable_conflict use_variable
 DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_duration(keep, 'keep');
+    is_intact boolean;
 BEGIN
+    -- The usual release takes two statements. Each other case is undone, and left to end_tenure().
+    IF keep IS NULL THEN
+        BEGIN
+            UPDATE lease_row AS l
+               SET owner = NULL, expiry = clock_timestamp(), last_owner = l.owner, last_end = 'released',
+                   session_pid = NULL, session_start = NULL
+             WHERE l.name = (SELECT r.name FROM lease_row AS r
+                              WHERE r.name = name COLLATE "C"
+                                AND CASE WHEN r.owner = owner COLLATE "C" AND r.token = COALESCE(token, r.token)
+                                              AND r.granted_to = caller() AND r.expiry > clock_timestamp()
+                                         THEN try_gate(r.name) END
+                                FOR NO KEY UPDATE SKIP LOCKED)
+            RETURNING l.owner IS NULL INTO is_intact;
+            IF is_intact THEN
+                UPDATE gate AS g SET last_token = g.last_token WHERE g.name = name COLLATE "C";
+                IF FOUND THEN
+                    RETURN commit_durably();
+                END IF;
+            END IF;
+            RAISE SQLSTATE 'LUNDO';
+        EXCEPTION WHEN SQLSTATE 'LUNDO' OR read_only_sql_transaction THEN
+        END;
+    END IF;
+    PERFORM checked_text(name, 'name'), checked_text(owner, 'owner');
+    keep := checked_duration(keep, 'keep');
     PERFORM require_read_write('lease_release');
-    RETURN end_tenure('release', lease_name, claimant, token, duration);
+    RETURN end_tenure('release', name COLLATE "C", owner, token, keep);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_release_nowait(name text, owner text, keep interval DEFAULT NULL,
@@ -1315,13 +1582,14 @@ LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, p
 DECLARE
     claimant text COLLATE "C" := checked_text(owner, 'owner');
     lease_name text COLLATE "C";
+    held text[];
     released text[] := ARRAY[]::text[];
 BEGIN
     PERFORM require_read_write('lease_release_all');
-    FOR lease_name IN
-        SELECT l.name FROM lease_row AS l
-         WHERE l.owner = claimant AND holds(l, claimant, NULL, clock_timestamp()) ORDER BY l.name
-    LOOP
+    held := ARRAY(SELECT l.name FROM lease_row AS l
+                   WHERE l.owner = claimant AND holds(l, claimant, NULL, clock_timestamp()) ORDER BY l.name);
+    PERFORM require_room_for_gates(cardinality(held));
+    FOREACH lease_name IN ARRAY held LOOP
         IF end_tenure('release', lease_name, claimant) THEN
             released := array_append(released, lease_name COLLATE "C");
         END IF;
@@ -1368,40 +1636,46 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.require_current_token(lease_name text, token bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
-    lease lease_internal.lease_row := find_row(lease_name);
-    instant timestamptz := clock_timestamp();
-    why record;
+    lease lease_internal.lease_row;
+    instant timestamptz;
 BEGIN
-    IF holds(lease, lease.owner, token, instant) THEN
+    SELECT * INTO lease FROM lease_row WHERE name = lease_name;
+    instant := clock_timestamp();
+    IF token IS NOT NULL AND holds(lease, lease.owner, token, instant) THEN
         RETURN;
     END IF;
+    PERFORM checked_text(lease_name, 'name'), required(token, 'token');
     PERFORM require_current_snapshot(lease_name);
-    why := refusal(lease, lease.owner, token, instant);
+    IF lease.owner IS NOT NULL AND lease.expiry > instant AND lease.token = token THEN
+        RAISE SQLSTATE 'LEASE' USING MESSAGE = format('lease "%s" is held by role "%s"', lease_name, lease.granted_to),
+            DETAIL = wrong_role(lease), HINT = 'Let all logins of an application use one role: ALTER ROLE .. SET role.';
+    END IF;
     RAISE SQLSTATE 'LEASE' USING MESSAGE = format('token %s is not the current token of lease "%s"', token, lease_name),
-        DETAIL = CASE WHEN why.condition = 'held by another owner'
-                      THEN 'The lease was granted to a role whose privileges the current user does not have.'
-                      ELSE why.reason END,
+        DETAIL = (refusal(lease, lease.owner, token, instant)).reason,
         HINT = 'Stop the work that the lease protects, because the lease was lost.';
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_fence(name text, token bigint) RETURNS void
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
+    lease_name text COLLATE "C" := name;
 BEGIN
-    PERFORM required(token, 'token'), require_read_write('lease_fence');
-    -- Checks the token before the gate, because a caller with an old token must not block other sessions.
-    PERFORM require_current_token(lease_name, token);
-    IF remembers('grant', lease_name) THEN
-        RAISE serialization_failure USING
-            MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
-                      || 'the transaction''s snapshot is older than the grant',
-            HINT = 'Take the lease before the transaction begins, and call lease_fence() in its first statement.';
-    ELSIF NOT remembers('fence', lease_name) THEN
-        PERFORM share_gate(lease_name);
+    IF pg_is_in_recovery() THEN -- a lock on a standby stops no grant
+        RAISE read_only_sql_transaction USING MESSAGE = 'cannot execute lease_fence() during recovery';
+    ELSIF events() <> '' THEN
         PERFORM require_current_token(lease_name, token);
-        PERFORM remember('fence', lease_name);
+        IF remembers('grant', lease_name) THEN
+            RAISE serialization_failure USING
+                MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
+                          || 'the transaction''s snapshot is older than the grant',
+                HINT = 'Take the lease before the transaction begins, and call lease_fence() in its first statement.';
+        ELSIF remembers('fence', lease_name) THEN
+            RETURN;
+        END IF;
     END IF;
+    -- Also checks the token before the gate, because a caller with an old token must not block other sessions.
+    PERFORM require_current_token(lease_name, token), share_gate(lease_name),
+            require_current_token(lease_name, token), remember('fence', lease_name);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_fenced() RETURNS trigger
@@ -1429,6 +1703,79 @@ BEGIN
         RETURN OLD;
     END IF;
     RETURN NEW;
+END $$;
+
+-- Lets a call in a queue sleep until its turn. Each call holds a lock on its ticket during a round, and sleeps on the
+-- ticket before it. Only the first call polls, because a holder keeps no lock on which it could sleep.
+-- Invariant: a sleeping call has no lock on a table, and its round ends within a second.
+
+-- Returns the lease for which the ticket waits, and the place before it except those of the `ignored` processes.
+CREATE OR REPLACE FUNCTION lease_internal.look_ahead(own_ticket uuid, ignored integer[], OUT is_in_use boolean,
+    OUT holder text, OUT held_since timestamptz, OUT ticket_before uuid, OUT pid_before integer)
+LANGUAGE plpgsql AS $$
+BEGIN
+    LOCK TABLE lease_row IN ACCESS SHARE MODE; -- before the queue, as in a move
+    SELECT l.expiry > clock_timestamp(), l.owner, l.acquired_at, p.ticket, p.pid
+      INTO is_in_use, holder, held_since, ticket_before, pid_before
+      FROM queue AS q
+           LEFT JOIN LATERAL (SELECT expiry, owner, acquired_at FROM lease_row WHERE name = q.name OFFSET 0) AS l ON true
+           LEFT JOIN LATERAL (SELECT ticket, pid FROM confirmed_place
+                               WHERE name = q.name AND since < q.since AND pid <> ALL (ignored)
+                               ORDER BY since DESC LIMIT 1) AS p ON true
+     WHERE q.ticket = own_ticket;
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+END $$;
+
+-- Sleeps until the round of another call ends. Keeps no lock.
+CREATE OR REPLACE FUNCTION lease_internal.wait_for_ticket(ticket uuid, longest interval) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM set_config('lock_timeout', GREATEST(ceil(date_part('epoch', longest) * 1000), 1)::text, true),
+            pg_advisory_xact_lock_shared(19525, uuid_hash(ticket));
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
+END $$;
+
+-- Returns 'released' if the call is the first in the queue of a released lease, 'look' for other news or without a
+-- place, and 'none' at the end of the round. The first call's rounds end those of the others. So lock_timeout seldom
+-- fires, which could hide a cancel request at the same instant.
+CREATE OR REPLACE FUNCTION lease_internal.await_turn(own_ticket uuid, claimant text, time_left interval) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+    began timestamptz := clock_timestamp();
+    waited interval;
+    ignored integer[] := ARRAY[pg_backend_pid()];
+    ahead record;
+    last_ticket uuid;
+    nap float8 := 0.001;
+BEGIN
+    PERFORM pg_try_advisory_xact_lock(19525, uuid_hash(own_ticket));
+    LOOP
+        ahead := look_ahead(own_ticket, ignored);
+        waited := clock_timestamp() - began;
+        IF ahead.ticket_before IS NULL AND ahead.is_in_use IS NOT TRUE THEN
+            RETURN CASE WHEN NOT ahead.is_in_use AND ahead.holder IS NULL THEN 'released' ELSE 'look' END;
+        ELSIF ahead.is_in_use AND ahead.holder = claimant THEN
+            RETURN 'look';
+        ELSIF waited < '0' OR waited >= LEAST(time_left, CASE WHEN ahead.ticket_before IS NULL THEN interval '400 ms'
+                                                              ELSE '200 ms' END) THEN
+            EXIT;
+        ELSIF ahead.ticket_before IS NULL THEN -- a young tenure is likely to end soon
+            PERFORM pg_sleep(GREATEST(0.0005, LEAST(0.02,
+                (date_part('epoch', clock_timestamp()) - date_part('epoch', ahead.held_since)) / 10)));
+        ELSIF nap > 0.004 AND ahead.pid_before <> ALL (living_processes()) THEN
+            ignored := ignored || ahead.pid_before;
+        ELSE
+            IF ahead.ticket_before = last_ticket THEN -- that call is between two rounds
+                PERFORM pg_sleep(nap);
+                nap := LEAST(nap * 2, 0.05);
+            END IF;
+            last_ticket := ahead.ticket_before;
+            PERFORM wait_for_ticket(last_ticket, LEAST(time_left, '900 ms') - waited);
+        END IF;
+    END LOOP;
+    RETURN 'none';
 END $$;
 
 -- The procedures that wait. They look at the lease in rounds, and sleep in between.
@@ -1467,8 +1814,8 @@ BEGIN
         AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL;
 END $$;
 
--- Returns the seconds until the next round, or NULL if the time is over. Sessions look less often if they are further
--- back, and if they have waited longer.
+-- Returns the seconds until the next round, or NULL if the time is over. The pause grows with the time that the call
+-- has waited, and is `place` times as long at its limits.
 CREATE OR REPLACE FUNCTION lease_internal.pause(lease_name text, began timestamptz, wait interval, place integer)
 RETURNS float8 LANGUAGE plpgsql AS $$
 DECLARE
@@ -1492,23 +1839,34 @@ DECLARE
     duration interval := checked_ttl(ttl);
     routine text COLLATE "C" := CASE WHEN is_joint THEN 'lease_acquire_all' ELSE 'lease_acquire' END;
     obstacle text COLLATE "C";
-    handed bigint;
+    granted bigint;
+    news text;
 BEGIN
     PERFORM not_negative(wait, 'wait'), require_read_write(routine), require_execute('procedure', routine);
     IF is_joint THEN
         PERFORM require_execute('function', 'lease_try');
     END IF;
-    SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, only_new, ticket);
-    handed := accept_hand_over(lease_names[1], ticket, claimant, duration);
-    IF handed IS NOT NULL THEN
-        tokens := ARRAY[handed];
+    IF ticket IS NOT NULL THEN
+        news := await_turn(ticket, claimant, LEAST(wait, '36500 days') - (clock_timestamp() - began));
+    END IF;
+    IF news = 'released' AND NOT is_joint AND NOT has_fixed_snapshot() AND may_grant() THEN
+        granted := grant_released(lease_names[1], claimant, duration, true);
+    END IF;
+    IF granted IS NULL THEN
+        SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, only_new, ticket);
+        granted := accept_hand_over(lease_names[1], ticket, claimant, duration);
+    END IF;
+    IF granted IS NOT NULL THEN
+        tokens := ARRAY[granted];
     ELSIF obstacle IS NOT NULL THEN
-        seconds := pause(obstacle, began, wait, cardinality(processes_before(obstacle, ticket)) + 1);
+        seconds := pause(obstacle, began, wait, 1);
         -- A session that a holder has chosen just before the deadline waits for the commit.
         IF seconds IS NULL THEN
             IF withdraw_candidacy(obstacle, ticket) THEN
                 seconds := pause(obstacle, began, wait + '1 s', 1);
             END IF;
+        ELSIF news = 'none' OR (ticket IS NOT NULL AND seconds < 0.003) THEN -- the next round sleeps by itself
+            seconds := 0;
         END IF;
     END IF;
     IF seconds IS NULL THEN
@@ -1652,32 +2010,6 @@ BEGIN
         THEN clock_timestamp() - lease.expiry >= idle ELSE lease.expiry IS DISTINCT FROM 'infinity' END;
 END $$;
 
--- Deletes a lease if it is still idle and no other transaction uses it. Returns its last token, and whether it had a
--- row in dist_lock.
-CREATE OR REPLACE FUNCTION lease_internal.purge_lease(lease_name text, idle interval, OUT newest bigint,
-                                                      OUT had_row boolean)
-LANGUAGE plpgsql AS $$
-DECLARE
-    lease lease_internal.lease_row;
-BEGIN
-    PERFORM try_create_gate(lease_name) WHERE NOT EXISTS (SELECT FROM gate WHERE name = lease_name);
-    -- Deletes the entrance first. So a try that finds the gate locked waits for the purge, in create_gate().
-    DELETE FROM entrance WHERE name = (SELECT name FROM entrance WHERE name = lease_name FOR UPDATE SKIP LOCKED);
-    IF NOT FOUND OR NOT try_gate(lease_name) THEN
-        RAISE SQLSTATE 'LUNDO';
-    END IF;
-    SELECT * INTO lease FROM lease_row WHERE name = lease_name FOR UPDATE SKIP LOCKED;
-    IF lease.name IS DISTINCT FROM (find_row(lease_name)).name OR NOT is_idle(lease, idle) THEN
-        RAISE SQLSTATE 'LUNDO';
-    END IF;
-    PERFORM delete_notes(lease_name, 9223372036854775807);
-    DELETE FROM gate WHERE name = lease_name RETURNING GREATEST(last_token, lease.token) INTO newest;
-    DELETE FROM lease_row WHERE name = lease.name;
-    had_row := FOUND;
-EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
-    had_row := false;
-END $$;
-
 -- Purges those of the next `size` leases after the name `after` that are idle. NULL stands for all of them. Also
 -- deletes the gates of rows that were deleted manually. Returns the last name, or NULL at the end of the table.
 CREATE OR REPLACE FUNCTION lease_internal.purge(idle interval, size integer, INOUT after text, OUT deleted bigint)
@@ -1692,9 +2024,22 @@ DECLARE
 BEGIN
     PERFORM require_intact_rights();
     after := names[size];
-    names := ARRAY(SELECT n FROM unnest(names) AS n WHERE is_idle(find_row(n), idle));
-    SELECT count(*) FILTER (WHERE had_row), max(newest) INTO deleted, largest
-      FROM unnest(names) AS n, purge_lease(n, idle);
+    -- A purge takes no gates, which would fill the lock table. The next grant still has to wait for a fence.
+    PERFORM pg_advisory_xact_lock_shared(gate_key('')); -- tells a try why the row is locked
+    names := ARRAY(SELECT n FROM unnest(names) AS n
+                    WHERE gate_key(n) NOT IN (SELECT key FROM gate_locks() WHERE pid IS DISTINCT FROM pg_backend_pid()));
+    WITH gone AS (
+        DELETE FROM lease_row WHERE name = ANY (ARRAY(
+            SELECT name FROM lease_row AS l WHERE name = ANY (names) AND is_idle(l, idle) FOR UPDATE SKIP LOCKED))
+        RETURNING token)
+    SELECT count(*), max(token) INTO deleted, largest FROM gone;
+    names := ARRAY(SELECT unnest(names) EXCEPT SELECT name FROM lease_row WHERE name = ANY (names));
+    PERFORM delete_notes(name, LEAST(token, 9223372036854775806) + 1) FROM note_row AS n
+      WHERE name = ANY (names) AND NOT EXISTS (SELECT FROM lease_row WHERE name = n.name OFFSET 0);
+    WITH gone AS (
+        DELETE FROM gate WHERE name = ANY (ARRAY(SELECT name FROM gate WHERE name = ANY (names) FOR UPDATE SKIP LOCKED))
+        RETURNING last_token)
+    SELECT GREATEST(largest, max(last_token)) INTO largest FROM gone;
     IF largest > (SELECT COALESCE(max(token), 0) FROM purged) THEN
         DELETE FROM purged
          WHERE (token, id) IN (SELECT token, id FROM purged WHERE token < largest FOR UPDATE SKIP LOCKED);
@@ -1709,8 +2054,7 @@ BEGIN
     RETURN (purge(idle, NULL, '')).deleted;
 END $$;
 
--- A round of lease_purge_batches(), as in wait.sql. Each lease takes a subtransaction, and more than 64 of them would
--- slow down the snapshots of all sessions.
+-- A round of lease_purge_batches(), as in wait.sql.
 CREATE OR REPLACE FUNCTION lease_internal.purge_round(idle interval, commits boolean, INOUT after text,
                                                       OUT deleted bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -1723,7 +2067,7 @@ BEGIN
             DETAIL = 'The procedure commits after each batch of rows.',
             HINT = 'Call it outside of a transaction block, or use the function lease_purge().';
     END IF;
-    SELECT * INTO after, deleted FROM purge(idle, 50, after);
+    SELECT * INTO after, deleted FROM purge(idle, 500, after);
 END $$;
 
 CREATE OR REPLACE PROCEDURE lease_purge_batches(idle interval, INOUT deleted bigint DEFAULT NULL)
@@ -1742,7 +2086,7 @@ BEGIN
     END LOOP;
 END $$;
 
--- The functions of features that need code in the server: attached leases, and the recovery period.
+-- The functions for attached leases, which need code in the server.
 
 CREATE OR REPLACE FUNCTION lease_attach(name text, owner text) RETURNS boolean
 LANGUAGE plpgsql COST 10000 AS $$
@@ -1760,14 +2104,10 @@ BEGIN
     RETURN false;
 END $$;
 
--- The server grants leases at once after a recovery.
-CREATE OR REPLACE FUNCTION lease_recovery_end() RETURNS timestamptz
-LANGUAGE sql COST 10000 RETURN NULL::timestamptz;
-
 -- The views leases, lease_waiters and lease_recovery.
--- Invariant: the views are defined as in the extension. Only lease_activity() differs.
+-- Invariant: the views are defined as in the extension. Only the search for waiting sessions differs.
 
--- pg_locks shows no row locks. So it tells that a transaction holds a gate, but not which one.
+-- Names no lease for a fence or change. pg_locks has only a hash of the name, and a search would read the whole table.
 CREATE OR REPLACE FUNCTION lease_activity(OUT name text, OUT pid integer, OUT kind text, OUT waits_since timestamptz)
 RETURNS SETOF record
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -1779,14 +2119,13 @@ BEGIN
         SELECT p.name, p.pid, 'acquire', p.since FROM confirmed_place AS p
          WHERE p.pid IN (SELECT unnest(living_processes()));
     RETURN QUERY
-        SELECT NULL, l.pid,
-               CASE WHEN bool_and(l.mode = 'RowShareLock') FILTER (WHERE l.relation <> 'lease_row'::regclass)
-                    THEN 'fence' ELSE 'busy' END,
-               NULL::timestamptz
-          FROM pg_locks AS l JOIN pg_database AS d ON d.oid = l.database
-         WHERE d.datname = current_database() AND l.locktype = 'relation'
-           AND l.relation IN ('entrance'::regclass, 'gate'::regclass, 'lease_row'::regclass)
-           AND l.mode IN ('RowShareLock', 'RowExclusiveLock')
+        SELECT NULL, l.pid, CASE WHEN bool_and(l.is_fence) THEN 'fence' ELSE 'busy' END, NULL::timestamptz
+          FROM (SELECT g.virtualtransaction, g.pid, g.mode = 'ShareLock' AND g.key <> gate_key('') AS is_fence
+                  FROM gate_locks() AS g
+                UNION ALL
+                SELECT r.virtualtransaction, r.pid, NULL FROM pg_locks AS r JOIN pg_database AS d ON d.oid = r.database
+                 WHERE d.datname = current_database() AND r.relation = 'lease_row'::regclass
+                   AND r.mode IN ('RowShareLock', 'RowExclusiveLock')) AS l
          GROUP BY l.virtualtransaction, l.pid;
 END $$;
 
@@ -2154,7 +2493,7 @@ LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(
         SELECT DISTINCT format('GRANT USAGE ON SCHEMA lease_internal TO %1$s; GRANT EXECUTE ON ROUTINE'
             ' refusal_to_commit, may_commit, owns_transaction, acquire, acquire_round, leave_queue, watch_round,'
-            ' purge_round, script_version TO %1$s', role)
+            ' purge_round, script_version, max_ttl, recovery_grace TO %1$s', role)
           FROM rights() WHERE kind = 'SCHEMA' OR (kind = 'ROUTINE' AND name IS NOT NULL)))
 $$;
 
@@ -2225,6 +2564,10 @@ PERFORM lease_internal.run_each(ARRAY(
       FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
            JOIN lease_internal.rights() AS m ON m.name = n.model
      WHERE o.name <> ALL (old_objects) AND (n.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))
+    UNION ALL -- a role that could dump the internal tables still can
+    SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
+      FROM lease_internal.rights() AS m, (VALUES ('lease_internal.timeline')) AS o (object)
+     WHERE o.object <> ALL (old_objects) AND m.object = 'lease_internal.gate' AND m.privilege = 'SELECT'
     UNION ALL
     SELECT format('GRANT %s ON %s %s TO PUBLIC', n.privileges, o.kind, o.object)
       FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)

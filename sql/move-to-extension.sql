@@ -22,6 +22,17 @@ LOCK TABLE lease_internal.lease_row;
 
 SELECT GREATEST((SELECT max(last_token) FROM lease_internal.gate), (SELECT max(token) FROM lease_internal.purged), 0)
        AS last_token \gset
+DO $$ BEGIN
+    SET LOCAL search_path = lease_internal, pg_temp;
+    IF recovery_end() IS NOT NULL THEN
+        RAISE object_in_use USING MESSAGE = 'cannot move the leases while the server is in a recovery period',
+            HINT = 'Run the script again later.';
+    END IF;
+    SET LOCAL search_path = pg_catalog, pg_temp;
+END $$;
+SELECT format('ALTER DATABASE %I SET lease.%s = ''%s s''', current_database(), name, ceil(extract(epoch FROM value)))
+  FROM (VALUES ('max_ttl', lease_internal.max_ttl()), ('recovery_grace', lease_internal.recovery_grace())) AS s (name, value)
+ WHERE value > '0' \gexec
 CREATE TEMP TABLE routine (oid) ON COMMIT DROP AS SELECT lease_internal.public_routines(:'schema')::oid;
 \ir move/save.sql
 \ir hosted/drop.sql

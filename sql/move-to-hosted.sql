@@ -33,7 +33,8 @@ BEGIN
 END $$;
 DROP VIEW obstacle;
 
-SELECT last_value AS last_token FROM :schema.dist_lock_token \gset
+SELECT last_value AS last_token, current_setting('lease.max_ttl') AS max_ttl,
+       current_setting('lease.recovery_grace') AS recovery_grace FROM :schema.dist_lock_token \gset
 CREATE TEMP TABLE routine (oid) ON COMMIT DROP AS
 SELECT objid FROM pg_depend
  WHERE classid = 'pg_proc'::regclass AND refclassid = 'pg_extension'::regclass AND refobjid = :extension;
@@ -47,7 +48,8 @@ SET LOCAL search_path = :schema;
 SET LOCAL search_path = pg_catalog, pg_temp;
 RESET ROLE;
 INSERT INTO lease_internal.purged VALUES (:last_token);
-INSERT INTO lease_internal.entrance SELECT name FROM saved_lease;
+CALL lease_internal.configure('max_ttl', :'max_ttl');
+CALL lease_internal.configure('recovery_grace', :'recovery_grace');
 INSERT INTO lease_internal.gate SELECT name FROM saved_lease;
 \ir move/restore.sql
 SELECT FROM lease_internal.share_internals() \gset

@@ -35,7 +35,8 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.checked_names(names text[]) RETURNS text[]
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
-    RETURN ARRAY(SELECT checked_text(n, 'name') FROM unnest(required(names, 'names')) AS n);
+    RETURN ARRAY(SELECT CASE WHEN octet_length(n) BETWEEN 1 AND 255 THEN n ELSE checked_text(n, 'name') END
+                   FROM unnest(required(names, 'names')) AS n);
 END $$;
 
 -- Returns each name once, in the order in which all calls lock leases.
@@ -58,7 +59,8 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.checked_duration(value interval, what text) RETURNS interval
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    max_ttl interval := NULLIF(current_setting('lease.max_ttl', true), '')::interval;
+    max_ttl interval := LEAST(NULLIF(max_ttl(), '0'),
+                              NULLIF(GREATEST(NULLIF(current_setting('lease.max_ttl', true), '')::interval, '0'), '0'));
 BEGIN
     IF NOT isfinite(value) THEN
         RAISE invalid_parameter_value USING MESSAGE = what || ' must not be infinite';
@@ -67,7 +69,7 @@ BEGIN
             DETAIL = 'A month has no fixed length.', HINT = 'Use days, which count as 24 hours, or smaller units.';
     ELSIF not_negative(value, what) > '9223372036854775807 us' THEN
         RAISE datetime_field_overflow USING MESSAGE = what || ' is out of range';
-    ELSIF max_ttl > '0' AND value > max_ttl THEN
+    ELSIF value > max_ttl THEN
         RAISE invalid_parameter_value USING MESSAGE = what || ' exceeds "lease.max_ttl"',
             DETAIL = format('The maximum is %s s.', date_part('epoch', max_ttl));
     END IF;
@@ -110,4 +112,23 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.has_fixed_snapshot() RETURNS boolean
 LANGUAGE sql STABLE AS $$
     SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
+$$;
+
+-- Returns the checked ttl of a call for one lease, after all checks of that call.
+CREATE OR REPLACE FUNCTION lease_internal.checked_call(routine text, name text, owner text, ttl interval)
+RETURNS interval LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    PERFORM checked_text(name, 'name'), checked_text(owner, 'owner');
+    ttl := checked_ttl(ttl);
+    PERFORM require_read_write(routine);
+    RETURN ttl;
+END $$;
+
+-- Returns true only if that function would neither fail nor change the ttl. The planner puts this one inline.
+CREATE OR REPLACE FUNCTION lease_internal.is_plain_call(name text, owner text, ttl interval) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT octet_length(name) <@ int4range(1, 256) AND octet_length(owner) <@ int4range(1, 256) AND ttl > '0'
+       AND (lease_internal.max_ttl() = '0' OR ttl <= lease_internal.max_ttl())
+       AND substr(interval_send(ttl), 9) = int8send(0) -- neither days nor months
+       AND current_setting('lease.max_ttl', true) IS NULL AND current_setting('transaction_read_only') = 'off'
 $$;

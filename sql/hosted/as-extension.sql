@@ -1,7 +1,16 @@
 -- The script as the text of an extension, for pg_tle.
 \ir all.sql
 -- Otherwise pg_dump would leave out the rows of an extension's tables.
-SELECT pg_extension_config_dump(c.oid, '') FROM pg_class AS c, lease_internal.home()
- WHERE relkind = 'r' AND relpersistence = 'p'
-   AND (relnamespace = 'lease_internal'::regnamespace::oid
-        OR c.oid IN (SELECT lease_internal.public_relations(home.schema)::oid));
+DO $$
+DECLARE
+    relation oid;
+BEGIN
+    FOR relation IN
+        SELECT c.oid FROM pg_class AS c, lease_internal.home()
+         WHERE relkind = 'r' AND relpersistence = 'p'
+           AND (relnamespace = 'lease_internal'::regnamespace::oid
+                OR c.oid IN (SELECT lease_internal.public_relations(home.schema)::oid))
+    LOOP
+        PERFORM pg_catalog.pg_extension_config_dump(relation, '');
+    END LOOP;
+END $$;

@@ -18,22 +18,21 @@ BEGIN
      ORDER BY since LIMIT 1 FOR KEY SHARE SKIP LOCKED;
 END $$;
 
--- Returns the row of the tenure after a hand-over. A candidate has 10 s to accept it. The caller holds the gate.
--- Errors: LNONE if there is neither a successor nor a candidate.
-CREATE OR REPLACE FUNCTION lease_internal.with_next_owner(INOUT lease lease_internal.lease_row, successor text,
-                                                          instant timestamptz)
-LANGUAGE plpgsql AS $$
+-- Starts the tenure of the next owner. A candidate has 10 s to accept it. The caller holds the gate and the row.
+-- Errors: LNONE in a recovery period, or if there is neither a successor nor a candidate.
+CREATE OR REPLACE FUNCTION lease_internal.hand_over(lease lease_internal.lease_row, successor text, instant timestamptz)
+RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     last_role text := COALESCE(lease.granted_to, caller());
     place lease_internal.confirmed_place := choose_candidate(lease.name, successor, last_role);
 BEGIN
-    IF place.ticket IS NOT NULL THEN
-        lease := with_tenure(lease, place.owner, place.role, LEAST(place.ttl, '10 s'), instant);
-        UPDATE gate SET handed_to = place.ticket WHERE name = lease.name;
-    ELSIF successor IS NOT NULL THEN
-        lease := with_tenure(lease, successor, last_role, COALESCE(lease.ttl, lease.expiry - instant), instant);
-    ELSE
+    IF NOT may_grant() OR (place.ticket IS NULL AND successor IS NULL) THEN
         RAISE SQLSTATE 'LNONE';
+    ELSIF place.ticket IS NULL THEN
+        PERFORM start_tenures(ARRAY[lease.name], successor, last_role, COALESCE(lease.ttl, lease.expiry - instant), true);
+    ELSE
+        PERFORM start_tenures(ARRAY[lease.name], place.owner, place.role, LEAST(place.ttl, '10 s'), true);
+        UPDATE gate SET handed_to = place.ticket WHERE name = lease.name;
     END IF;
 END $$;
 

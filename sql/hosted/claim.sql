@@ -54,7 +54,7 @@ CREATE OR REPLACE FUNCTION lease_internal.holds(lease lease_internal.lease_row, 
 RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (lease.owner = claimant AND lease.expiry > instant AND lease.token = COALESCE(token, lease.token)) IS TRUE
-       AND (lease.granted_to IS NULL OR has_privileges_of(lease.granted_to));
+       AND (lease.granted_to IS NULL OR lease.granted_to = caller() OR has_privileges_of(lease.granted_to));
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_internal.time_since(instant timestamptz) RETURNS text
@@ -63,6 +63,21 @@ LANGUAGE sql AS $$
                 THEN format(' %s s ago', round(extract(epoch FROM clock_timestamp()) - extract(epoch FROM instant), 1))
                 ELSE '' END
 $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.wrong_role(lease lease_internal.lease_row) RETURNS text
+LANGUAGE sql STABLE AS $$
+    SELECT format('The lease was granted to role "%s", whose privileges role "%s" does not have.',
+                  lease.granted_to, lease_internal.caller())
+$$;
+
+-- Returns true if the holder's role may be another login of the caller, as with a rotation of passwords.
+CREATE OR REPLACE FUNCTION lease_internal.is_held_by_other_login(lease lease_internal.lease_row) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN lease.owner IS NOT NULL AND lease.expiry > clock_timestamp() AND NOT has_privileges_of(lease.granted_to)
+       AND EXISTS (SELECT FROM pg_auth_members
+                    WHERE member = to_regrole(quote_ident(lease.granted_to)) AND pg_has_role(caller(), roleid, 'MEMBER'));
+END $$;
 
 -- Explains why holds() has returned false.
 CREATE OR REPLACE FUNCTION lease_internal.refusal(lease lease_internal.lease_row, claimant text, token bigint,
@@ -73,6 +88,9 @@ BEGIN
         condition := 'held by another tenure';
         reason := format('Token %s %s. The current token is %s.', token,
                          CASE WHEN token < lease.token THEN 'is out of date' ELSE 'was never issued' END, lease.token);
+    ELSIF lease.owner = claimant AND is_held_by_other_login(lease) THEN
+        condition := format('held by role "%s"', lease.granted_to);
+        reason := wrong_role(lease);
     ELSIF lease.owner IS NOT NULL AND lease.expiry > instant THEN
         condition := 'held by another owner';
         reason := format(CASE WHEN lease.last_owner = claimant AND lease.last_end = 'expired'

@@ -3,6 +3,7 @@
 
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
+SET LOCAL citus.enable_ddl_propagation = off;
 
 DO $$
 DECLARE

@@ -5,40 +5,46 @@
 CREATE OR REPLACE FUNCTION lease_internal.require_current_token(lease_name text, token bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
-    lease lease_internal.lease_row := find_row(lease_name);
-    instant timestamptz := clock_timestamp();
-    why record;
+    lease lease_internal.lease_row;
+    instant timestamptz;
 BEGIN
-    IF holds(lease, lease.owner, token, instant) THEN
+    SELECT * INTO lease FROM lease_row WHERE name = lease_name;
+    instant := clock_timestamp();
+    IF token IS NOT NULL AND holds(lease, lease.owner, token, instant) THEN
         RETURN;
     END IF;
+    PERFORM checked_text(lease_name, 'name'), required(token, 'token');
     PERFORM require_current_snapshot(lease_name);
-    why := refusal(lease, lease.owner, token, instant);
+    IF lease.owner IS NOT NULL AND lease.expiry > instant AND lease.token = token THEN
+        RAISE SQLSTATE 'LEASE' USING MESSAGE = format('lease "%s" is held by role "%s"', lease_name, lease.granted_to),
+            DETAIL = wrong_role(lease), HINT = 'Let all logins of an application use one role: ALTER ROLE .. SET role.';
+    END IF;
     RAISE SQLSTATE 'LEASE' USING MESSAGE = format('token %s is not the current token of lease "%s"', token, lease_name),
-        DETAIL = CASE WHEN why.condition = 'held by another owner'
-                      THEN 'The lease was granted to a role whose privileges the current user does not have.'
-                      ELSE why.reason END,
+        DETAIL = (refusal(lease, lease.owner, token, instant)).reason,
         HINT = 'Stop the work that the lease protects, because the lease was lost.';
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_fence(name text, token bigint) RETURNS void
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
+    lease_name text COLLATE "C" := name;
 BEGIN
-    PERFORM required(token, 'token'), require_read_write('lease_fence');
-    -- Checks the token before the gate, because a caller with an old token must not block other sessions.
-    PERFORM require_current_token(lease_name, token);
-    IF remembers('grant', lease_name) THEN
-        RAISE serialization_failure USING
-            MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
-                      || 'the transaction''s snapshot is older than the grant',
-            HINT = 'Take the lease before the transaction begins, and call lease_fence() in its first statement.';
-    ELSIF NOT remembers('fence', lease_name) THEN
-        PERFORM share_gate(lease_name);
+    IF pg_is_in_recovery() THEN -- a lock on a standby stops no grant
+        RAISE read_only_sql_transaction USING MESSAGE = 'cannot execute lease_fence() during recovery';
+    ELSIF events() <> '' THEN
         PERFORM require_current_token(lease_name, token);
-        PERFORM remember('fence', lease_name);
+        IF remembers('grant', lease_name) THEN
+            RAISE serialization_failure USING
+                MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
+                          || 'the transaction''s snapshot is older than the grant',
+                HINT = 'Take the lease before the transaction begins, and call lease_fence() in its first statement.';
+        ELSIF remembers('fence', lease_name) THEN
+            RETURN;
+        END IF;
     END IF;
+    -- Also checks the token before the gate, because a caller with an old token must not block other sessions.
+    PERFORM require_current_token(lease_name, token), share_gate(lease_name),
+            require_current_token(lease_name, token), remember('fence', lease_name);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_fenced() RETURNS trigger

@@ -1,108 +1,109 @@
--- The gate of a lease is a row lock. A fence takes it in shared mode. A grant, release or purge takes it in exclusive
--- mode. PostgreSQL lets shared row locks overtake a waiting exclusive one. So a waiting release also locks a second
--- row, the entrance, at which new fences wait.
--- Invariant: no session waits for a row of dist_lock while it holds the gate in exclusive mode.
+-- The gate of a lease is an advisory lock of the transaction. A fence takes it in shared mode. A grant or release takes
+-- it in exclusive mode.
+-- Invariant: no lock outlives its transaction, so a pooler may give the connection to another client.
 --
--- Only a rollback releases a row lock early. For this purpose, blocks raise and catch SQLSTATE LUNDO.
+-- Only a rollback releases a lock early. For this purpose, blocks raise and catch SQLSTATE LUNDO.
+-- A lock that a cursor has taken ends if the cursor fails later. The end of an exception block gives the lock to the
+-- transaction. So all calls take the gate in such a block.
 
--- Creates the gate if it is missing. Waits for transactions that create or delete it, but not for those that hold it.
-CREATE OR REPLACE FUNCTION lease_internal.create_gate(lease_name text) RETURNS void
+-- The first 16 bits of all keys are 19525, so that gate_locks() finds them. The empty name stands for a purge.
+CREATE OR REPLACE FUNCTION lease_internal.gate_key(lease_name text) RETURNS bigint
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT (hashtextextended(lease_name COLLATE "C", lease_internal.seed()) >> 16) + ((2 * 19525 + 1)::bigint << 47)
+$$;
+
+CREATE OR REPLACE FUNCTION lease_internal.gate_locks()
+RETURNS TABLE (key bigint, pid integer, virtualtransaction text, mode text) LANGUAGE sql AS $$
+    SELECT classid::bigint << 32 | objid::bigint, pid, virtualtransaction, mode FROM pg_locks
+     WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = 19525
+       AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+$$;
+
+-- Takes the gate in exclusive mode. Returns false if another transaction holds it or waits for it.
+CREATE OR REPLACE FUNCTION lease_internal.try_gate(lease_name text) RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT pg_try_advisory_xact_lock(lease_internal.gate_key(lease_name))
+$$;
+
+-- Waits for the gate in exclusive mode, within lock_timeout.
+CREATE OR REPLACE FUNCTION lease_internal.take_gate(lease_name text) RETURNS void
+LANGUAGE sql AS $$
+    SELECT pg_advisory_xact_lock(lease_internal.gate_key(lease_name))
+$$;
+
+-- Tries the gate after this transaction's own fence. Only a request that may wait overtakes those that wait for it.
+CREATE OR REPLACE FUNCTION lease_internal.try_own_gate(lease_name text) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
+BEGIN
+    PERFORM take_gate(lease_name);
+    RETURN true;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RETURN false;
+END $$;
+
+-- Waits for the gate in shared mode, within lock_timeout. Errors: 40001 if a tenure has started or ended after the
+-- snapshot of the transaction. Each of these events writes the row in the table `gate`, and so sets its xmax.
+CREATE OR REPLACE FUNCTION lease_internal.share_gate(lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO entrance VALUES (lease_name) ON CONFLICT DO NOTHING;
-    IF NOT EXISTS (SELECT FROM gate WHERE name = lease_name) THEN
-        INSERT INTO gate VALUES (lease_name);
+    BEGIN
+        PERFORM pg_advisory_xact_lock_shared(gate_key(lease_name));
+    EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    END;
+    IF has_fixed_snapshot() THEN
+        BEGIN
+            IF EXISTS (SELECT FROM gate WHERE name = lease_name AND xmax <> '0') THEN
+                PERFORM FROM gate WHERE name = lease_name FOR SHARE;
+                RAISE SQLSTATE 'LUNDO';
+            END IF;
+        EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+        END;
     END IF;
 END $$;
 
--- Does the same, but gives up after 100 ms, or after a second if it waits for a purge. INSERT has no SKIP LOCKED.
-CREATE OR REPLACE FUNCTION lease_internal.try_create_gate(lease_name text,
-    callers_timeout interval DEFAULT pg_catalog.current_setting('lock_timeout')::interval)
-RETURNS void LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+-- Raises 53200 before so many gates fill the lock table of all sessions. The limit is that of the extension.
+CREATE OR REPLACE FUNCTION lease_internal.require_room_for_gates(wanted integer) RETURNS void
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    began timestamptz := clock_timestamp();
-    context text;
+    room bigint := current_setting('max_locks_per_transaction')::bigint * (
+        SELECT 1 + sum(current_setting(s)::integer)
+          FROM unnest(ARRAY['max_connections', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders',
+                            'max_prepared_transactions']) AS s);
 BEGIN
-    LOOP
-        BEGIN
-            IF EXISTS (SELECT FROM entrance WHERE name = lease_name) THEN
-                SET LOCAL lock_timeout = '1s';
-            END IF;
-            PERFORM create_gate(lease_name);
-            RETURN;
-        EXCEPTION WHEN lock_not_available THEN
-            -- The context of a wait for a row has its TID. Other waits, such as that for a new page on a slow disk,
-            -- must not make the try of an available lease fail.
-            GET STACKED DIAGNOSTICS context = PG_EXCEPTION_CONTEXT;
-            EXIT WHEN split_part(context, 'create_gate', 1) ~ '[0-9], *[0-9]'; -- without the caller's statements
-            IF clock_timestamp() - began >= NULLIF(callers_timeout, '0') THEN
-                RAISE;
-            END IF;
-        END;
-    END LOOP;
-END $$;
-
--- Takes the gate in exclusive mode. Returns false if it is missing, or if another transaction holds it.
-CREATE OR REPLACE FUNCTION lease_internal.try_gate(lease_name text) RETURNS boolean
-LANGUAGE plpgsql AS $$
-BEGIN
-    PERFORM FROM gate WHERE name = lease_name FOR UPDATE SKIP LOCKED;
-    RETURN FOUND;
+    room := GREATEST(room, LEAST(room + room / 3, 10000)); -- the table can grow into spare memory
+    IF wanted > room THEN
+        RAISE out_of_memory USING MESSAGE = format('too many leases for one call (maximum is %s)', room),
+            DETAIL = 'Each grant and release holds a lock until its transaction ends.',
+            HINT = 'Take or release the leases in several transactions, or increase "max_locks_per_transaction".';
+    END IF;
 END $$;
 
 -- A transaction remembers its fences and grants in a setting, which a rollback restores. Any role can change a
 -- setting, so each entry is signed with the secret of the gate. The process ID and now() tie it to this transaction.
-CREATE OR REPLACE FUNCTION lease_internal.signature(event text, lease_name text) RETURNS text
-LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN (SELECT encode(sha256(textsend(event) || int4send(pg_backend_pid()) || timestamptz_send(now())
-                                 || uuid_send(secret)), 'base64')
-              FROM gate WHERE name = lease_name);
-END $$;
+CREATE OR REPLACE FUNCTION lease_internal.signature(event text, secret uuid) RETURNS text
+LANGUAGE sql STABLE AS $$
+    SELECT encode(sha256(textsend(event) || int4send(pg_backend_pid()) || timestamptz_send(now()) || uuid_send(secret)),
+                  'base64')
+$$;
+
+CREATE OR REPLACE FUNCTION lease_internal.events() RETURNS text
+LANGUAGE sql AS $$
+    SELECT COALESCE(current_setting('lease_internal.events', true), '')
+$$;
 
 CREATE OR REPLACE FUNCTION lease_internal.remembers(event text, lease_name text) RETURNS boolean
 LANGUAGE plpgsql AS $$
-DECLARE
-    events text := current_setting('lease_internal.events', true);
 BEGIN
-    RETURN CASE WHEN events <> '' THEN strpos(events, signature(event, lease_name)) > 0 END IS TRUE;
+    RETURN EXISTS (SELECT FROM gate WHERE name = lease_name AND strpos(events(), signature(event, secret)) > 0);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_internal.remember(event text, lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM set_config('lease_internal.events',
-                       concat(current_setting('lease_internal.events', true), signature(event, lease_name)), true);
-END $$;
-
--- Waits for the gate in exclusive mode, within lock_timeout.
-CREATE OR REPLACE FUNCTION lease_internal.take_gate(lease_name text) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    WHILE NOT try_gate(lease_name) LOOP
-        PERFORM create_gate(lease_name);
-        IF remembers('fence', lease_name) THEN -- a session that has locked the entrance waits for this transaction
-            PERFORM FROM entrance WHERE name = lease_name FOR UPDATE SKIP LOCKED;
-        ELSE
-            PERFORM FROM entrance WHERE name = lease_name FOR UPDATE;
-        END IF;
-        PERFORM FROM gate WHERE name = lease_name FOR UPDATE;
-    END LOOP;
-END $$;
-
--- Waits for the gate in shared mode, within lock_timeout. Errors: 40001 if a tenure has started or ended after the
--- snapshot of the transaction.
-CREATE OR REPLACE FUNCTION lease_internal.share_gate(lease_name text) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    BEGIN
-        PERFORM FROM entrance WHERE name = lease_name FOR SHARE;
-        RAISE SQLSTATE 'LUNDO';
-    EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
-    END;
     LOOP
-        PERFORM FROM gate WHERE name = lease_name FOR SHARE;
+        PERFORM set_config('lease_internal.events', events() || signature(event, secret), true)
+           FROM gate WHERE name = lease_name;
         EXIT WHEN FOUND;
-        PERFORM create_gate(lease_name);
+        INSERT INTO gate VALUES (lease_name) ON CONFLICT DO NOTHING; -- the lease was inserted manually
     END LOOP;
 END $$;

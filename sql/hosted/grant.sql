@@ -7,186 +7,155 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT token IS NULL OR token < 9000000000000000000
 $$;
 
--- Returns the row of a new tenure, which follows the given row. The caller holds the gate.
--- The token is the clock in microseconds, so that it also rises after the loss of commits. It is above all earlier
--- tokens, so that it also rises if the clock is set back.
-CREATE OR REPLACE FUNCTION lease_internal.with_tenure(INOUT lease lease_internal.lease_row, claimant text, role text,
-                                                      ttl interval, instant timestamptz)
+CREATE OR REPLACE FUNCTION lease_internal.refuse_token(lease_name text, token bigint) RETURNS bigint
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF NOT has_next_token(lease.token) THEN
-        RAISE numeric_value_out_of_range USING MESSAGE = format('no token is left for lease "%s"', lease.name),
-            DETAIL = format('Token %s in its row is too close to the maximum of type bigint.', lease.token),
-            HINT = 'If the token was inserted manually, set it to 0 in "dist_lock".';
+    RAISE numeric_value_out_of_range USING MESSAGE = format('no token is left for lease "%s"', lease_name),
+        DETAIL = format('Token %s in its row is too close to the maximum of type bigint.', token),
+        HINT = 'If the token was inserted manually, set it to 0 in "dist_lock".';
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.microseconds(instant timestamptz) RETURNS bigint
+LANGUAGE sql STABLE AS $$
+    SELECT (date_part('epoch', instant) * 1000000)::bigint
+$$;
+
+-- Starts tenures, and returns the token for each name. The caller holds the gates, and has locked the rows that exist.
+-- A token is the clock in microseconds, so that it also rises after the loss of commits. It is above all earlier
+-- tokens, so that it also rises if the clock is set back.
+-- The statements have no join that a plan for small tables could turn into a scan.
+CREATE OR REPLACE FUNCTION lease_internal.start_tenures(names text[], claimant text, role text, duration interval,
+                                                        is_hand_over boolean, OUT token_of jsonb)
+LANGUAGE plpgsql AS $$
+DECLARE
+    instant timestamptz := clock_timestamp();
+    until timestamptz := instant_after(instant, duration, 'expiry');
+    before bigint := microseconds(instant) - 1;
+    without_row text[];
+    without_gate text[];
+    with_owner text[];
+    checks boolean[];
+BEGIN
+    SELECT jsonb_object_agg(n, GREATEST(before + i,
+               CASE WHEN has_next_token(l.token) THEN l.token + 1 ELSE refuse_token(n, l.token) END,
+               COALESCE(NULLIF(g.last_token, 0), (SELECT max(token) FROM purged)) + 1)),
+           array_agg(n) FILTER (WHERE l.token IS NULL), array_agg(n) FILTER (WHERE g.last_token IS NULL),
+           array_agg(n) FILTER (WHERE (l.owner, l.expiry) IS NOT NULL)
+      INTO token_of, without_row, without_gate, with_owner
+      FROM unnest(names) WITH ORDINALITY AS given (n, i)
+           LEFT JOIN LATERAL (SELECT token, owner, expiry FROM lease_row WHERE name = n OFFSET 0) AS l ON true
+           LEFT JOIN LATERAL (SELECT last_token FROM gate WHERE name = n OFFSET 0) AS g ON true;
+    IF with_owner IS NOT NULL AND NOT is_hand_over THEN
+        PERFORM log_end(l, 'taken over because its last tenure expired' || time_since(expiry))
+           FROM lease_row AS l WHERE name = ANY (with_owner);
     END IF;
-    UPDATE gate
-       SET last_token = GREATEST((extract(epoch FROM instant) * 1000000)::bigint, last_token + 1, lease.token + 1,
-                                 CASE WHEN last_token = 0 THEN (SELECT max(token) + 1 FROM purged) END),
-           handed_to = NULL
-     WHERE name = lease.name
-    RETURNING last_token INTO STRICT lease.token;
+
+    UPDATE gate SET last_token = (token_of -> name)::bigint, handed_to = NULL WHERE name = ANY (names);
+    IF without_gate IS NOT NULL THEN -- a conflict with a row that the snapshot hides raises 40001
+        INSERT INTO gate SELECT n, (token_of -> n)::bigint FROM unnest(without_gate) AS n ON CONFLICT DO NOTHING;
+    END IF;
+    IF without_row IS DISTINCT FROM names THEN
+        WITH written AS (
+            UPDATE lease_row
+               SET owner = claimant, expiry = until, token = (token_of -> name)::bigint, granted_to = role,
+                   acquired_at = instant, renewed_at = instant, ttl = duration, session_pid = NULL,
+                   session_start = NULL, grants = LEAST(grants, 9223372036854775806) + 1, min_margin = NULL,
+                   takeovers = CASE WHEN is_hand_over OR owner IS NULL OR expiry IS NULL THEN takeovers
+                                    ELSE LEAST(takeovers, 9223372036854775806) + 1 END,
+                   last_owner = CASE WHEN owner IS NULL OR expiry IS NULL THEN last_owner ELSE owner END,
+                   last_end = CASE WHEN owner IS NULL OR expiry IS NULL THEN last_end
+                                   WHEN is_hand_over THEN 'released' ELSE 'expired' END
+             WHERE name = ANY (names)
+            RETURNING owner = claimant AND expiry = until AND token = (token_of -> name)::bigint)
+        SELECT ARRAY(TABLE written) INTO checks;
+    END IF;
+    IF without_row IS NOT NULL THEN
+        WITH written AS (
+            INSERT INTO lease_row (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, grants)
+            SELECT n, claimant, until, (token_of -> n)::bigint, role, instant, instant, duration, 1
+              FROM unnest(without_row) AS n
+            RETURNING owner = claimant AND expiry = until AND token = (token_of -> name)::bigint)
+        SELECT checks || ARRAY(TABLE written) INTO checks;
+    END IF;
+    PERFORM confirm_writes(checks, cardinality(names));
     IF has_fixed_snapshot() THEN
-        PERFORM remember('grant', lease.name);
+        PERFORM set_config('lease_internal.events', events() || string_agg(signature('grant', secret), ''), true)
+           FROM gate WHERE name = ANY (names);
     END IF;
-    lease.owner := claimant;
-    lease.expiry := instant_after(instant, ttl, 'expiry');
-    lease.granted_to := role;
-    lease.acquired_at := instant;
-    lease.renewed_at := instant;
-    lease.ttl := ttl;
-    lease.session_pid := NULL;
-    lease.session_start := NULL;
-    lease.grants := LEAST(lease.grants, 9223372036854775806) + 1;
-    lease.min_margin := NULL;
+END $$;
+
+-- Waits up to a second for a purge that may have locked the row.
+CREATE OR REPLACE FUNCTION lease_internal.wait_for_purge(lease_name text) RETURNS void
+LANGUAGE plpgsql SET lock_timeout = 0 AS $$
+BEGIN
+    PERFORM wait_for_row(lease_name, clock_timestamp() + '1 s')
+      WHERE EXISTS (SELECT FROM gate_locks() WHERE key = gate_key(''));
+END $$;
+
+-- Takes the gates and locks the rows of distinct names. Returns NULL, or a lease that is locked or not available.
+CREATE OR REPLACE FUNCTION lease_internal.lock_available(names text[], OUT obstacle text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    locked text[] COLLATE "C";
+BEGIN
+    SELECT n INTO obstacle FROM unnest(names) AS n
+     WHERE CASE WHEN try_gate(n) THEN false WHEN remembers('fence', n) THEN NOT try_own_gate(n) ELSE true END;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    FOR attempt IN 1 .. 2 LOOP
+        locked := ARRAY(SELECT name FROM lease_row WHERE name = ANY (names) AND (expiry > clock_timestamp()) IS NOT TRUE
+                           FOR NO KEY UPDATE SKIP LOCKED);
+        obstacle := NULL;
+        EXIT WHEN cardinality(locked) = cardinality(names);
+        SELECT name INTO obstacle FROM lease_row WHERE name = ANY (names) AND name NOT IN (SELECT unnest(locked));
+        EXIT WHEN NOT FOUND OR attempt = 2 OR (find_row(obstacle)).expiry > clock_timestamp();
+        PERFORM wait_for_purge(obstacle);
+    END LOOP;
 END $$;
 
 -- Starts a tenure and returns its token. Returns NULL and keeps no lock if the lease is locked or no longer available.
 CREATE OR REPLACE FUNCTION lease_internal.grant_available(lease_name text, claimant text, ttl interval) RETURNS bigint
 LANGUAGE plpgsql AS $$
-DECLARE
-    lease lease_internal.lease_row;
-    is_new boolean;
-    instant timestamptz;
 BEGIN
-    IF NOT try_gate(lease_name) THEN
-        PERFORM try_create_gate(lease_name);
-        IF NOT try_gate(lease_name) THEN
-            RAISE SQLSTATE 'LUNDO';
-        END IF;
-    END IF;
-    lease := try_row(lease_name);
-    is_new := lease.name IS NULL;
-    instant := clock_timestamp();
-    IF lease.expiry > instant OR (is_new AND (find_row(lease_name)).name IS NOT NULL) THEN
+    IF lock_available(ARRAY[lease_name]) IS NOT NULL THEN
         RAISE SQLSTATE 'LUNDO';
-    ELSIF is_new THEN
-        lease.name := lease_name;
-        lease.grants := 0;
-        lease.takeovers := 0;
-    ELSIF lease.owner IS NOT NULL AND lease.expiry IS NOT NULL THEN
-        PERFORM log_end(lease, 'taken over because its last tenure expired' || time_since(lease.expiry));
-        lease.last_owner := lease.owner;
-        lease.last_end := 'expired';
-        lease.takeovers := LEAST(lease.takeovers, 9223372036854775806) + 1;
     END IF;
-    lease := with_tenure(lease, claimant, caller(), ttl, instant);
-    PERFORM write_row(lease, is_new);
-    RETURN lease.token;
+    RETURN (start_tenures(ARRAY[lease_name], claimant, caller(), ttl, false) -> lease_name)::bigint;
 EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
     RETURN NULL;
 END $$;
 
--- Looks at a lease without a lock. Returns 'own', 'available' or 'unavailable'.
-CREATE OR REPLACE FUNCTION lease_internal.prospect(lease_name text, claimant text, ticket uuid) RETURNS text
-LANGUAGE plpgsql AS $$
+-- Does the same in two statements, for the usual case: a released lease whose queue is empty, unless the caller is the
+-- first in it. Returns NULL in each other case. The caller has no fixed snapshot, and has checked may_grant().
+CREATE OR REPLACE FUNCTION lease_internal.grant_released(lease_name text, claimant text, duration interval,
+                                                         is_first boolean)
+RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
-    lease lease_internal.lease_row := find_row(lease_name);
     instant timestamptz := clock_timestamp();
+    granted bigint := microseconds(instant);
+    is_intact boolean;
 BEGIN
-    IF lease.expiry > instant THEN
-        RETURN CASE WHEN holds(lease, claimant, NULL, instant) THEN 'own' ELSE 'unavailable' END;
+    UPDATE lease_row
+       SET owner = claimant, expiry = instant + duration, token = granted, granted_to = caller(), acquired_at = instant,
+           renewed_at = instant, ttl = duration, session_pid = NULL, session_start = NULL, grants = grants + 1,
+           min_margin = NULL
+     WHERE name = (SELECT name FROM lease_row
+                    WHERE name = lease_name
+                      AND CASE WHEN owner IS NULL AND expiry <= instant AND token < granted
+                                    AND (is_first OR NOT EXISTS (SELECT FROM queue WHERE name = lease_name))
+                               THEN try_gate(name) END
+                      FOR NO KEY UPDATE SKIP LOCKED)
+    RETURNING owner = claimant AND expiry = instant + duration AND token = granted INTO is_intact;
+    IF is_intact THEN
+        UPDATE gate SET last_token = granted, handed_to = NULL
+         WHERE name = lease_name AND last_token < granted;
+        -- The second look at the clock notices a wait for the table, which must not shorten the tenure.
+        IF FOUND AND clock_timestamp() - instant < '50 ms' AND commit_durably() THEN
+            RETURN granted;
+        END IF;
     END IF;
-    RETURN CASE WHEN is_awaited(lease_name, ticket) THEN 'unavailable' ELSE 'available' END;
-END $$;
-
--- Takes or extends one lease. Waits only if the claimant holds it, and at most until the expiry.
-CREATE OR REPLACE FUNCTION lease_internal.try(lease_name text, claimant text, ttl interval) RETURNS boolean
-LANGUAGE plpgsql AS $$
-DECLARE
-    outlook text;
-BEGIN
-    LOOP
-        outlook := prospect(lease_name, claimant, NULL);
-        EXIT WHEN outlook <> 'own';
-        IF extend(lease_name, claimant, NULL, ttl) IS NOT NULL THEN
-            RETURN true;
-        END IF;
-        PERFORM wait_for_row(lease_name, (find_row(lease_name)).expiry);
-    END LOOP;
-    IF outlook = 'unavailable' THEN
-        RETURN false;
-    END IF;
-    RETURN grant_available(lease_name, claimant, ttl) IS NOT NULL;
-END $$;
-
--- Takes or extends all leases, and returns their tokens. Or changes nothing, and returns the first lease that prevents
--- this. With `only_new`, the claimant's own tenures prevent it, too.
-CREATE OR REPLACE FUNCTION lease_internal.attempt_all(names text[], claimant text, ttl interval, only_new boolean,
-                                                      ticket uuid, OUT tokens bigint[], OUT obstacle text)
-LANGUAGE plpgsql AS $$
-DECLARE
-    in_order text[] := sorted(names);
-    is_own boolean[];
-    outlook text;
-BEGIN
-    -- Looks at all leases first, so that most failed calls write nothing.
-    FOREACH obstacle IN ARRAY in_order LOOP
-        outlook := prospect(obstacle, claimant, ticket);
-        IF outlook = 'unavailable' OR (outlook = 'own' AND only_new) THEN
-            RETURN;
-        END IF;
-        is_own := array_append(is_own, outlook = 'own');
-    END LOOP;
-    FOR i IN 1 .. cardinality(in_order) LOOP
-        obstacle := in_order[i];
-        IF (CASE WHEN is_own[i] THEN extend(obstacle, claimant, NULL, ttl)
-                 ELSE grant_available(obstacle, claimant, ttl) END) IS NULL THEN
-            RAISE SQLSTATE 'LUNDO';
-        END IF;
-    END LOOP;
-    obstacle := NULL;
-    tokens := ARRAY(SELECT (find_row(n)).token FROM unnest(names) AS n);
-EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
-END $$;
-
-CREATE OR REPLACE FUNCTION lease_try(name text, owner text, ttl interval) RETURNS boolean
-LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
-DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_ttl(ttl);
-BEGIN
-    PERFORM require_read_write('lease_try');
-    RETURN try(lease_name, claimant, duration);
-END $$;
-
-CREATE OR REPLACE FUNCTION lease_try_any(names text[], owner text, ttl interval) RETURNS text
-LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
-DECLARE
-    lease_names text[] COLLATE "C" := checked_names(names);
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_ttl(ttl);
-    lease_name text COLLATE "C";
-BEGIN
-    PERFORM require_read_write('lease_try_any');
-    -- The first available lease depends on the owner, so that owners do not all compete for the same one.
-    FOR lease_name IN
-        SELECT n FROM unnest(lease_names) WITH ORDINALITY AS given (n, i), prospect(n, claimant, NULL) AS outlook
-         WHERE outlook <> 'unavailable'
-         ORDER BY outlook <> 'own',
-                  outlook <> 'own' AND i <= (hashtext(claimant) & 4294967295) % NULLIF(cardinality(lease_names), 0), i
-    LOOP
-        IF try(lease_name, claimant, duration) THEN
-            RETURN lease_name;
-        END IF;
-    END LOOP;
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' OR numeric_value_out_of_range OR datetime_field_overflow THEN
     RETURN NULL;
-END $$;
-
-CREATE OR REPLACE FUNCTION lease_try_all(names text[], owner text, ttl interval) RETURNS bigint[]
-LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
-DECLARE
-    lease_names text[] COLLATE "C" := checked_names(names);
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_ttl(ttl);
-    tokens bigint[];
-    obstacle text COLLATE "C";
-BEGIN
-    PERFORM require_execute('function', 'lease_try'), require_read_write('lease_try_all');
-    LOOP
-        SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, false, NULL);
-        EXIT WHEN obstacle IS NULL OR prospect(obstacle, claimant, NULL) <> 'own';
-        PERFORM wait_for_row(obstacle, (find_row(obstacle)).expiry);
-    END LOOP;
-    RETURN tokens;
 END $$;

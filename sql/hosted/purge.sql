@@ -8,32 +8,6 @@ BEGIN
         THEN clock_timestamp() - lease.expiry >= idle ELSE lease.expiry IS DISTINCT FROM 'infinity' END;
 END $$;
 
--- Deletes a lease if it is still idle and no other transaction uses it. Returns its last token, and whether it had a
--- row in dist_lock.
-CREATE OR REPLACE FUNCTION lease_internal.purge_lease(lease_name text, idle interval, OUT newest bigint,
-                                                      OUT had_row boolean)
-LANGUAGE plpgsql AS $$
-DECLARE
-    lease lease_internal.lease_row;
-BEGIN
-    PERFORM try_create_gate(lease_name) WHERE NOT EXISTS (SELECT FROM gate WHERE name = lease_name);
-    -- Deletes the entrance first. So a try that finds the gate locked waits for the purge, in create_gate().
-    DELETE FROM entrance WHERE name = (SELECT name FROM entrance WHERE name = lease_name FOR UPDATE SKIP LOCKED);
-    IF NOT FOUND OR NOT try_gate(lease_name) THEN
-        RAISE SQLSTATE 'LUNDO';
-    END IF;
-    SELECT * INTO lease FROM lease_row WHERE name = lease_name FOR UPDATE SKIP LOCKED;
-    IF lease.name IS DISTINCT FROM (find_row(lease_name)).name OR NOT is_idle(lease, idle) THEN
-        RAISE SQLSTATE 'LUNDO';
-    END IF;
-    PERFORM delete_notes(lease_name, 9223372036854775807);
-    DELETE FROM gate WHERE name = lease_name RETURNING GREATEST(last_token, lease.token) INTO newest;
-    DELETE FROM lease_row WHERE name = lease.name;
-    had_row := FOUND;
-EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
-    had_row := false;
-END $$;
-
 -- Purges those of the next `size` leases after the name `after` that are idle. NULL stands for all of them. Also
 -- deletes the gates of rows that were deleted manually. Returns the last name, or NULL at the end of the table.
 CREATE OR REPLACE FUNCTION lease_internal.purge(idle interval, size integer, INOUT after text, OUT deleted bigint)
@@ -48,9 +22,22 @@ DECLARE
 BEGIN
     PERFORM require_intact_rights();
     after := names[size];
-    names := ARRAY(SELECT n FROM unnest(names) AS n WHERE is_idle(find_row(n), idle));
-    SELECT count(*) FILTER (WHERE had_row), max(newest) INTO deleted, largest
-      FROM unnest(names) AS n, purge_lease(n, idle);
+    -- A purge takes no gates, which would fill the lock table. The next grant still has to wait for a fence.
+    PERFORM pg_advisory_xact_lock_shared(gate_key('')); -- tells a try why the row is locked
+    names := ARRAY(SELECT n FROM unnest(names) AS n
+                    WHERE gate_key(n) NOT IN (SELECT key FROM gate_locks() WHERE pid IS DISTINCT FROM pg_backend_pid()));
+    WITH gone AS (
+        DELETE FROM lease_row WHERE name = ANY (ARRAY(
+            SELECT name FROM lease_row AS l WHERE name = ANY (names) AND is_idle(l, idle) FOR UPDATE SKIP LOCKED))
+        RETURNING token)
+    SELECT count(*), max(token) INTO deleted, largest FROM gone;
+    names := ARRAY(SELECT unnest(names) EXCEPT SELECT name FROM lease_row WHERE name = ANY (names));
+    PERFORM delete_notes(name, LEAST(token, 9223372036854775806) + 1) FROM note_row AS n
+      WHERE name = ANY (names) AND NOT EXISTS (SELECT FROM lease_row WHERE name = n.name OFFSET 0);
+    WITH gone AS (
+        DELETE FROM gate WHERE name = ANY (ARRAY(SELECT name FROM gate WHERE name = ANY (names) FOR UPDATE SKIP LOCKED))
+        RETURNING last_token)
+    SELECT GREATEST(largest, max(last_token)) INTO largest FROM gone;
     IF largest > (SELECT COALESCE(max(token), 0) FROM purged) THEN
         DELETE FROM purged
          WHERE (token, id) IN (SELECT token, id FROM purged WHERE token < largest FOR UPDATE SKIP LOCKED);
@@ -65,8 +52,7 @@ BEGIN
     RETURN (purge(idle, NULL, '')).deleted;
 END $$;
 
--- A round of lease_purge_batches(), as in wait.sql. Each lease takes a subtransaction, and more than 64 of them would
--- slow down the snapshots of all sessions.
+-- A round of lease_purge_batches(), as in wait.sql.
 CREATE OR REPLACE FUNCTION lease_internal.purge_round(idle interval, commits boolean, INOUT after text,
                                                       OUT deleted bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -79,7 +65,7 @@ BEGIN
             DETAIL = 'The procedure commits after each batch of rows.',
             HINT = 'Call it outside of a transaction block, or use the function lease_purge().';
     END IF;
-    SELECT * INTO after, deleted FROM purge(idle, 50, after);
+    SELECT * INTO after, deleted FROM purge(idle, 500, after);
 END $$;
 
 CREATE OR REPLACE PROCEDURE lease_purge_batches(idle interval, INOUT deleted bigint DEFAULT NULL)

@@ -15,7 +15,7 @@ CREATE OR REPLACE FUNCTION lease_internal.living_processes() RETURNS integer[]
 LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM pg_stat_clear_snapshot();
-    RETURN ARRAY(SELECT pid FROM pg_stat_activity);
+    RETURN ARRAY(SELECT pid FROM pg_stat_get_activity(NULL));
 END $$;
 
 -- Returns true if another session has its turn first.

@@ -3,6 +3,8 @@
 --   to queue  does the same, and begins a tenure of the first waiting session
 --   reopen    ends the cooling time after a tenure of the caller's role
 --   break     ends any tenure or cooling time
+--   stale     ends a tenure that a failover has brought back, as a larger token proves. Its holder works until it
+--             notices, so the lease cools until the old expiry.
 -- Invariant: a release holds the gate, so that it commits after all fenced transactions of the tenure.
 
 CREATE OR REPLACE FUNCTION lease_internal.require_last_role(lease lease_internal.lease_row) RETURNS void
@@ -24,6 +26,8 @@ RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     IF kind IN ('release', 'to queue') THEN
         RETURN holds(lease, claimant, token, instant) AND (kind = 'release' OR is_awaited(lease.name, NULL));
+    ELSIF kind = 'stale' THEN
+        RETURN (token > lease.token) IS TRUE AND NOT may_grant() AND holds(lease, lease.owner, NULL, instant);
     ELSIF kind = 'reopen' AND lease.owner IS NULL AND lease.expiry > instant THEN
         PERFORM require_last_role(lease);
         RETURN true;
@@ -34,25 +38,33 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.write_release(kind text, lease lease_internal.lease_row, keep interval,
                                                         successor text, instant timestamptz)
 RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    checks boolean[];
 BEGIN
-    IF kind = 'break' THEN
+    IF kind = 'to queue' OR successor IS NOT NULL THEN
+        PERFORM hand_over(lease, successor, instant);
+        RETURN;
+    ELSIF kind = 'break' THEN
         PERFORM log_end(lease, format('broken by role "%s"', caller()));
     END IF;
     IF lease.owner IS NOT NULL THEN
         lease.last_owner := lease.owner;
         lease.last_end := CASE WHEN kind = 'break' THEN 'broken' ELSE 'released' END;
     END IF;
-    IF kind = 'to queue' OR successor IS NOT NULL THEN
-        lease := with_next_owner(lease, successor, instant);
-    ELSE
-        lease.owner := NULL;
+    IF kind <> 'stale' THEN
         lease.expiry := GREATEST(instant, instant_after(COALESCE(lease.acquired_at, instant), keep, 'keep'));
-        lease.session_pid := NULL;
-        lease.session_start := NULL;
-        -- A new row version makes the fences of older snapshots fail.
-        UPDATE gate SET last_token = last_token WHERE name = lease.name;
     END IF;
-    PERFORM write_row(lease);
+    UPDATE lease_row
+       SET owner = NULL, expiry = lease.expiry, last_owner = lease.last_owner, last_end = lease.last_end,
+           session_pid = NULL, session_start = NULL
+     WHERE name = lease.name
+    RETURNING ARRAY[owner IS NULL AND expiry = lease.expiry AND token = lease.token] INTO checks;
+    PERFORM confirm_writes(checks, 1);
+    -- A new row version makes the fences of older snapshots fail.
+    UPDATE gate SET last_token = last_token WHERE name = lease.name;
+    IF NOT FOUND THEN
+        INSERT INTO gate VALUES (lease.name);
+    END IF;
 END $$;
 
 -- Returns false if there was nothing to end. A claimant then gets a WARNING with the reason.
@@ -89,6 +101,7 @@ BEGIN
     PERFORM require_current_snapshot(lease_name);
     IF holds(lease, claimant, token, instant) THEN
         RAISE WARNING 'lease "%" was not handed over', lease_name USING DETAIL = CASE
+            WHEN NOT may_grant() THEN 'The server is in a recovery period. The owner still holds the lease.'
             WHEN is_awaited(lease_name, NULL)
             THEN 'The first waiting session cannot accept the lease, for example because it waits for several leases.'
             ELSE 'No session waits for the lease. Its owner still holds it.' END;
@@ -102,13 +115,37 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
 RETURNS boolean
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+#variable_conflict use_variable
 DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_duration(keep, 'keep');
+    is_intact boolean;
 BEGIN
+    -- The usual release takes two statements. Each other case is undone, and left to end_tenure().
+    IF keep IS NULL THEN
+        BEGIN
+            UPDATE lease_row AS l
+               SET owner = NULL, expiry = clock_timestamp(), last_owner = l.owner, last_end = 'released',
+                   session_pid = NULL, session_start = NULL
+             WHERE l.name = (SELECT r.name FROM lease_row AS r
+                              WHERE r.name = name COLLATE "C"
+                                AND CASE WHEN r.owner = owner COLLATE "C" AND r.token = COALESCE(token, r.token)
+                                              AND r.granted_to = caller() AND r.expiry > clock_timestamp()
+                                         THEN try_gate(r.name) END
+                                FOR NO KEY UPDATE SKIP LOCKED)
+            RETURNING l.owner IS NULL INTO is_intact;
+            IF is_intact THEN
+                UPDATE gate AS g SET last_token = g.last_token WHERE g.name = name COLLATE "C";
+                IF FOUND THEN
+                    RETURN commit_durably();
+                END IF;
+            END IF;
+            RAISE SQLSTATE 'LUNDO';
+        EXCEPTION WHEN SQLSTATE 'LUNDO' OR read_only_sql_transaction THEN
+        END;
+    END IF;
+    PERFORM checked_text(name, 'name'), checked_text(owner, 'owner');
+    keep := checked_duration(keep, 'keep');
     PERFORM require_read_write('lease_release');
-    RETURN end_tenure('release', lease_name, claimant, token, duration);
+    RETURN end_tenure('release', name COLLATE "C", owner, token, keep);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_release_nowait(name text, owner text, keep interval DEFAULT NULL,
@@ -121,13 +158,14 @@ LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, p
 DECLARE
     claimant text COLLATE "C" := checked_text(owner, 'owner');
     lease_name text COLLATE "C";
+    held text[];
     released text[] := ARRAY[]::text[];
 BEGIN
     PERFORM require_read_write('lease_release_all');
-    FOR lease_name IN
-        SELECT l.name FROM lease_row AS l
-         WHERE l.owner = claimant AND holds(l, claimant, NULL, clock_timestamp()) ORDER BY l.name
-    LOOP
+    held := ARRAY(SELECT l.name FROM lease_row AS l
+                   WHERE l.owner = claimant AND holds(l, claimant, NULL, clock_timestamp()) ORDER BY l.name);
+    PERFORM require_room_for_gates(cardinality(held));
+    FOREACH lease_name IN ARRAY held LOOP
         IF end_tenure('release', lease_name, claimant) THEN
             released := array_append(released, lease_name COLLATE "C");
         END IF;

@@ -1,5 +1,5 @@
 -- Extends tenures.
--- Invariant: a renewal does not take the gate, so it never waits for a fence.
+-- Invariant: the renewal of a current tenure does not take the gate, so it never waits for a fence.
 
 -- Extends tenures and returns their tokens. Returns NULL for a tenure that has ended, or whose row another transaction
 -- has locked. `tokens` may be NULL.
@@ -38,8 +38,9 @@ BEGIN
 END $$;
 
 -- Tells why a tenure was not extended. Returns true if it has ended, and false if a lock was the reason.
-CREATE OR REPLACE FUNCTION lease_internal.has_lost(lease_name text, claimant text, token bigint) RETURNS boolean
-LANGUAGE plpgsql AS $$
+-- Also ends a tenure that the token proves stale: see release.sql.
+CREATE OR REPLACE FUNCTION lease_internal.has_lost(lease_name text, claimant text, token bigint, waits boolean)
+RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     lease lease_internal.lease_row := find_row(lease_name);
     instant timestamptz := clock_timestamp();
@@ -48,6 +49,14 @@ BEGIN
         RETURN false;
     END IF;
     PERFORM require_current_snapshot(lease_name);
+    IF lease.owner = claimant AND is_held_by_other_login(lease) THEN
+        RAISE WARNING 'lease "%" is held by role "%"', lease_name, lease.granted_to USING DETAIL = wrong_role(lease);
+    ELSIF may_release('stale', lease, NULL, token, instant) THEN
+        IF NOT waits AND NOT (try_gate(lease_name) AND (try_row(lease_name)).name IS NOT NULL) THEN
+            RETURN false;
+        END IF;
+        PERFORM end_tenure('stale', lease_name, NULL, token);
+    END IF;
     RETURN true;
 END $$;
 
@@ -55,7 +64,7 @@ CREATE OR REPLACE FUNCTION lease_internal.renew(lease_name text, claimant text, 
 RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     WHILE extend(lease_name, claimant, token, ttl) IS NULL LOOP
-        IF has_lost(lease_name, claimant, token) THEN
+        IF has_lost(lease_name, claimant, token, true) THEN
             RETURN false;
         END IF;
         PERFORM wait_for_row(lease_name);
@@ -65,13 +74,11 @@ END $$;
 
 CREATE OR REPLACE FUNCTION lease_renew(name text, owner text, ttl interval, token bigint DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
-DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_ttl(ttl);
 BEGIN
-    PERFORM require_read_write('lease_renew');
-    RETURN renew(lease_name, claimant, token, duration);
+    IF is_plain_call(name, owner, ttl) IS NOT TRUE THEN
+        ttl := checked_call('lease_renew', name, owner, ttl);
+    END IF;
+    RETURN renew(name COLLATE "C", owner, token, ttl);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_renew_all(names text[], owner text, ttl interval) RETURNS text[]
@@ -85,6 +92,16 @@ DECLARE
     renewed text[];
 BEGIN
     PERFORM require_read_write('lease_renew_all');
+    -- Renews all at once, or none. So the loop below waits for the rows in the order of their names.
+    BEGIN
+        IF cardinality(sorted(lease_names)) = cardinality(lease_names) AND array_position(
+            extend_all(lease_names, array_fill(claimant, ARRAY[cardinality(lease_names)]), NULL, duration), NULL) IS NULL
+        THEN
+            RETURN lease_names;
+        END IF;
+        RAISE SQLSTATE 'LUNDO';
+    EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    END;
     renewed := array_fill(NULL::text, ARRAY[cardinality(lease_names)]);
     FOR lease_name, place IN
         SELECT n, min(i) FROM unnest(lease_names) WITH ORDINALITY AS given (n, i) GROUP BY n ORDER BY n
@@ -128,7 +145,7 @@ BEGIN
             CONTINUE;
         END;
         FOR place, answer IN
-            SELECT i, CASE WHEN extended IS NOT NULL THEN true WHEN has_lost(n, o, t) THEN false END
+            SELECT i, CASE WHEN extended IS NOT NULL THEN true WHEN has_lost(n, o, t, false) THEN false END
               FROM unnest(batch.places, batch.names, batch.owners, batch.tokens,
                           extend_all(batch.names, batch.owners, batch.tokens, duration)) AS b (i, n, o, t, extended)
         LOOP

@@ -16,6 +16,10 @@ PERFORM lease_internal.run_each(ARRAY(
       FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
            JOIN lease_internal.rights() AS m ON m.name = n.model
      WHERE o.name <> ALL (old_objects) AND (n.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))
+    UNION ALL -- a role that could dump the internal tables still can
+    SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
+      FROM lease_internal.rights() AS m, (VALUES ('lease_internal.timeline')) AS o (object)
+     WHERE o.object <> ALL (old_objects) AND m.object = 'lease_internal.gate' AND m.privilege = 'SELECT'
     UNION ALL
     SELECT format('GRANT %s ON %s %s TO PUBLIC', n.privileges, o.kind, o.object)
       FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)

@@ -1,4 +1,4 @@
--- Reads, locks and writes the row of a lease. A missing row has NULL in all fields.
+-- Reads and locks the row of a lease, and checks its changes. A missing row has NULL in all fields.
 -- Invariant: a call locks a row before it decides to change it, and reads the clock after the lock.
 
 CREATE OR REPLACE FUNCTION lease_internal.find_row(lease_name text, OUT lease lease_internal.lease_row)
@@ -75,32 +75,5 @@ BEGIN
             MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
                              CASE WHEN cardinality(checks) = expected THEN 'changed' ELSE 'suppressed' END),
             HINT = 'Check the triggers and rules on "dist_lock".';
-    END IF;
-END $$;
-
--- Writes a row that the caller has locked, or a new row. The commit then waits for the disk and for synchronous
--- standbys. Errors: 27000 if a trigger changes the result.
-CREATE OR REPLACE FUNCTION lease_internal.write_row(lease lease_internal.lease_row, is_new boolean DEFAULT false)
-RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-    written lease_internal.lease_row;
-BEGIN
-    IF is_new THEN
-        INSERT INTO lease_row VALUES (lease.*) RETURNING * INTO written;
-    ELSE
-        UPDATE lease_row
-           SET (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, session_pid, session_start,
-                grants, takeovers, min_margin, last_owner, last_end) = ROW(lease.*)
-         WHERE name = lease.name
-        RETURNING * INTO written;
-    END IF;
-    IF written IS DISTINCT FROM lease THEN
-        RAISE triggered_data_change_violation USING
-            MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
-                             CASE WHEN FOUND THEN 'changed' ELSE 'suppressed' END),
-            HINT = 'Check the triggers and rules on "dist_lock".';
-    END IF;
-    IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply') THEN
-        SET LOCAL synchronous_commit = on;
     END IF;
 END $$;

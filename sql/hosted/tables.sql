@@ -1,4 +1,4 @@
--- Creates the tables, at the first run of the script.
+-- Creates the tables, and upgrades those of an earlier version.
 -- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
 
 IF installed IS NULL THEN
@@ -18,8 +18,8 @@ IF installed IS NULL THEN
         min_margin    interval,
         last_owner    text COLLATE "C",
         last_end      text COLLATE "C"
-    ) WITH (fillfactor = 40, vacuum_truncate = off,
-            autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+    ) WITH (fillfactor = 40, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000,
+            vacuum_truncate = off);
     COMMENT ON TABLE dist_lock IS 'One row for each lease. Use lease_try() and the view "leases".';
 
     CREATE TABLE IF NOT EXISTS dist_lock_note (name text COLLATE "C", token bigint, note text, PRIMARY KEY (name, token));
@@ -30,8 +30,7 @@ IF installed IS NULL THEN
     CREATE VIEW lease_internal.lease_row AS SELECT * FROM ONLY dist_lock;
     CREATE VIEW lease_internal.note_row AS SELECT * FROM ONLY dist_lock_note;
 
-    -- A lease has a row in both of these tables, or in neither: see gate.sql.
-    CREATE TABLE lease_internal.entrance (name text COLLATE "C" PRIMARY KEY) WITH (vacuum_truncate = off);
+    -- Each start and end of a tenure writes this row, but no renewal: see gate.sql.
     CREATE TABLE lease_internal.gate (
         name       text COLLATE "C" PRIMARY KEY,
         last_token bigint NOT NULL DEFAULT 0,
@@ -64,8 +63,29 @@ IF installed IS NULL THEN
      WHERE seen_at BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp() + interval '3 s';
 END IF;
 
+-- The gate of version 1.1 is a row lock, which a new grant cannot see. Each call of that version reads lease_row before
+-- it takes a gate, so the lock waits for all its fences and grants. A call that waits behind the lock continues in its
+-- old function, and calls the new helpers. So these keep their names, arguments and results.
+IF installed OPERATOR(pg_catalog.=) '{1,1}' THEN
+    LOCK TABLE lease_internal.lease_row;
+    DROP TABLE lease_internal.entrance;
+    DROP FUNCTION lease_internal.create_gate, lease_internal.try_create_gate, lease_internal.signature,
+                  lease_internal.write_row, lease_internal.with_tenure, lease_internal.with_next_owner,
+                  lease_internal.purge_lease;
+END IF;
+
 IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,2}' THEN
     -- Returns the schema of the public objects. It returns a table, so that the planner puts it inline.
     CREATE FUNCTION lease_internal.home() RETURNS TABLE (schema oid) STABLE
     RETURN (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = 'dist_lock'::regclass::oid);
+
+    -- The seed is random, so that no list of names with the same gate exists.
+    EXECUTE pg_catalog.format('CREATE FUNCTION lease_internal.seed() RETURNS bigint IMMUTABLE RETURN bigint %L',
+                              pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0));
+
+    -- See settings.sql. Several calls may note a new timeline, and none of them must wait for another.
+    CREATE FUNCTION lease_internal.max_ttl() RETURNS interval STABLE RETURN interval '0';
+    CREATE FUNCTION lease_internal.recovery_grace() RETURNS interval STABLE RETURN interval '0';
+    CREATE TABLE lease_internal.timeline (name text COLLATE "C" NOT NULL, grants_from timestamptz NOT NULL);
+    CREATE INDEX ON lease_internal.timeline (name, grants_from);
 END IF;

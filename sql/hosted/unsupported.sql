@@ -1,4 +1,4 @@
--- The functions of features that need code in the server: attached leases, and the recovery period.
+-- The functions for attached leases, which need code in the server.
 
 CREATE OR REPLACE FUNCTION lease_attach(name text, owner text) RETURNS boolean
 LANGUAGE plpgsql COST 10000 AS $$
@@ -15,7 +15,3 @@ BEGIN
     PERFORM checked_text(name, 'name'), checked_text(owner, 'owner'), require_read_write('lease_detach');
     RETURN false;
 END $$;
-
--- The server grants leases at once after a recovery.
-CREATE OR REPLACE FUNCTION lease_recovery_end() RETURNS timestamptz
-LANGUAGE sql COST 10000 RETURN NULL::timestamptz;

@@ -1,7 +1,7 @@
 -- The views leases, lease_waiters and lease_recovery.
--- Invariant: the views are defined as in the extension. Only lease_activity() differs.
+-- Invariant: the views are defined as in the extension. Only the search for waiting sessions differs.
 
--- pg_locks shows no row locks. So it tells that a transaction holds a gate, but not which one.
+-- Names no lease for a fence or change. pg_locks has only a hash of the name, and a search would read the whole table.
 CREATE OR REPLACE FUNCTION lease_activity(OUT name text, OUT pid integer, OUT kind text, OUT waits_since timestamptz)
 RETURNS SETOF record
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -13,14 +13,13 @@ BEGIN
         SELECT p.name, p.pid, 'acquire', p.since FROM confirmed_place AS p
          WHERE p.pid IN (SELECT unnest(living_processes()));
     RETURN QUERY
-        SELECT NULL, l.pid,
-               CASE WHEN bool_and(l.mode = 'RowShareLock') FILTER (WHERE l.relation <> 'lease_row'::regclass)
-                    THEN 'fence' ELSE 'busy' END,
-               NULL::timestamptz
-          FROM pg_locks AS l JOIN pg_database AS d ON d.oid = l.database
-         WHERE d.datname = current_database() AND l.locktype = 'relation'
-           AND l.relation IN ('entrance'::regclass, 'gate'::regclass, 'lease_row'::regclass)
-           AND l.mode IN ('RowShareLock', 'RowExclusiveLock')
+        SELECT NULL, l.pid, CASE WHEN bool_and(l.is_fence) THEN 'fence' ELSE 'busy' END, NULL::timestamptz
+          FROM (SELECT g.virtualtransaction, g.pid, g.mode = 'ShareLock' AND g.key <> gate_key('') AS is_fence
+                  FROM gate_locks() AS g
+                UNION ALL
+                SELECT r.virtualtransaction, r.pid, NULL FROM pg_locks AS r JOIN pg_database AS d ON d.oid = r.database
+                 WHERE d.datname = current_database() AND r.relation = 'lease_row'::regclass
+                   AND r.mode IN ('RowShareLock', 'RowExclusiveLock')) AS l
          GROUP BY l.virtualtransaction, l.pid;
 END $$;
 

@@ -34,8 +34,8 @@ BEGIN
         AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL;
 END $$;
 
--- Returns the seconds until the next round, or NULL if the time is over. Sessions look less often if they are further
--- back, and if they have waited longer.
+-- Returns the seconds until the next round, or NULL if the time is over. The pause grows with the time that the call
+-- has waited, and is `place` times as long at its limits.
 CREATE OR REPLACE FUNCTION lease_internal.pause(lease_name text, began timestamptz, wait interval, place integer)
 RETURNS float8 LANGUAGE plpgsql AS $$
 DECLARE
@@ -59,23 +59,34 @@ DECLARE
     duration interval := checked_ttl(ttl);
     routine text COLLATE "C" := CASE WHEN is_joint THEN 'lease_acquire_all' ELSE 'lease_acquire' END;
     obstacle text COLLATE "C";
-    handed bigint;
+    granted bigint;
+    news text;
 BEGIN
     PERFORM not_negative(wait, 'wait'), require_read_write(routine), require_execute('procedure', routine);
     IF is_joint THEN
         PERFORM require_execute('function', 'lease_try');
     END IF;
-    SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, only_new, ticket);
-    handed := accept_hand_over(lease_names[1], ticket, claimant, duration);
-    IF handed IS NOT NULL THEN
-        tokens := ARRAY[handed];
+    IF ticket IS NOT NULL THEN
+        news := await_turn(ticket, claimant, LEAST(wait, '36500 days') - (clock_timestamp() - began));
+    END IF;
+    IF news = 'released' AND NOT is_joint AND NOT has_fixed_snapshot() AND may_grant() THEN
+        granted := grant_released(lease_names[1], claimant, duration, true);
+    END IF;
+    IF granted IS NULL THEN
+        SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, only_new, ticket);
+        granted := accept_hand_over(lease_names[1], ticket, claimant, duration);
+    END IF;
+    IF granted IS NOT NULL THEN
+        tokens := ARRAY[granted];
     ELSIF obstacle IS NOT NULL THEN
-        seconds := pause(obstacle, began, wait, cardinality(processes_before(obstacle, ticket)) + 1);
+        seconds := pause(obstacle, began, wait, 1);
         -- A session that a holder has chosen just before the deadline waits for the commit.
         IF seconds IS NULL THEN
             IF withdraw_candidacy(obstacle, ticket) THEN
                 seconds := pause(obstacle, began, wait + '1 s', 1);
             END IF;
+        ELSIF news = 'none' OR (ticket IS NOT NULL AND seconds < 0.003) THEN -- the next round sleeps by itself
+            seconds := 0;
         END IF;
     END IF;
     IF seconds IS NULL THEN

@@ -10,7 +10,6 @@ use lib "$FindBin::Bin/../harness/lib";
 use File::Basename;
 use File::Path qw(make_path);
 use Lease::Node;
-use List::Util qw(uniq);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -58,18 +57,12 @@ sub adapt_regress
 	return write_test("sql/expected/$name.out", @output, $skips ? () : @expected);
 }
 
-# A try waits 100 ms for the first grant of a name, and isolationtester would continue meanwhile. So each word in a
-# literal gets a gate beforehand. 030_transactions.pl tests new names.
 sub adapt_isolation
 {
 	my ($name) = @_;
 	my $spec = slurp_file("$top/test/isolation/specs/$name.spec");
 	my ($head, @results) = split /(?=^\nstarting permutation)/m, slurp_file("$top/test/isolation/expected/$name.out");
 	my @permutations = $spec =~ /^permutation .*/mg;
-	my $names = join ', ', map { "'$_'" } uniq map { ($_, /\w+/g) } ($spec =~ s/#.*//gr) =~ /'([^'\n]*)'/g;
-	$names =~ tr/{}//d;
-	$spec =~ s/CREATE EXTENSION lease;/$& SET search_path = lease_internal;
-		DO \$\$ BEGIN PERFORM create_gate(n) FROM unnest(ARRAY[$names]) n; END \$\$; RESET search_path;/;
 	$spec =~ s/^permutation .* # extension only\n//mg;
 	my %is_used = map { $_ => 1 } map { /\w+/g } $spec =~ /^permutation .*/mg;
 	my @unused = sort grep { !$is_used{$_} } $spec =~ /^step (\w+)/mg;

@@ -6,7 +6,6 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Hosted;
 use Lease::Node;
-use Lease::Pages;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -31,7 +30,7 @@ like(Lease::Hosted::script($node, 'postgres', 'lease-hosted'), qr/already has th
 $owner->must("ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO guest") for qw(TABLES FUNCTIONS SCHEMAS);
 {
 	local @ENV{qw(PGHOST PGPORT PGUSER)} = ($node->host, $node->port, 'tenant');
-	command_ok([ 'sh', '-ec', $_ ], 'the installation of the page') for examples('doc/hosted.md', 'Install', 'sh');
+	command_ok([ 'env', '-C', $Lease::Hosted::top, 'examples/hosted/install.sh' ], 'the installation of the page');
 }
 
 my $relations = q{c.relnamespace = 'public'::regnamespace AND relkind IN ('r', 'v')};

@@ -18,16 +18,16 @@ sub is_blocked { return eventually($look, "SELECT pg_blocking_pids($_[0]{pid}) <
 $one->must(q{BEGIN; SELECT lease_try('new', 'a', '1 h')});
 my $answer = $two->send(q{SELECT lease_try('new', 'b', '1 h'), current_setting('lock_timeout')})->answer;
 is_deeply($answer->{rows}, [ [ 'f', '0' ] ], 'a try fails beside the uncommitted first grant of a name');
-cmp_ok($answer->{seconds}, '>=', 0.1, 'after 100 ms');
+is($two->must(q{SELECT lease_try('new', 'b', '1 h'), pg_current_xact_id_if_assigned()}), 'f|', 'such a try takes no transaction ID');
 is($two->must(q{SELECT lease_try_all('{first,new}', 'b', '1 h'), lease_token('first', 'b'), lease_try_any('{new,other}', 'b', '1 h')}), '||other', 'and so do the calls for several leases');
 is($look->must('SELECT name, pid, kind FROM lease_waiters'), "|$one->{pid}|busy", 'lease_waiters shows the transaction, without the name');
 $one->must('ROLLBACK');
 is($two->must(q{SELECT lease_try('new', 'b', '1 h')}), 't', 'the name is available after the rollback');
 
-$one->must('BEGIN; LOCK TABLE lease_internal.entrance IN SHARE MODE');
+$one->must('BEGIN; LOCK TABLE lease_internal.gate IN SHARE MODE');
 is($two->query(q{SET LOCAL lock_timeout = '200ms'; SELECT lease_try('slow', 'b', '1 h')}), '55P03', 'lock_timeout limits other waits');
 is($two->query(q{SET LOCAL lock_timeout = '200ms'; DO $$ BEGIN PERFORM (1,2), lease_try('slow', 'b', '1 h'); END $$}), '55P03', 'also if the statement looks like a TID');
-ok(!$two->send(q{SELECT lease_try('slow', 'b', '1 h')})->done(0.5), 'a wait for another lock');
+ok(is_blocked($two->send(q{SELECT lease_try('slow', 'b', '1 h')})) && !$two->done(0.5), 'a wait for another lock');
 $one->must('COMMIT');
 is($two->got, 't', 'does not make the try fail');
 
@@ -40,16 +40,18 @@ for my $end ('COMMIT', 'ROLLBACK')
 	take("purged $end", '1 us');
 	is($one->must(q{BEGIN; SELECT lease_purge('0')}), 1, 'a purge is open');
 	is($two->must("SELECT lease_try('purged $end', 'b', '1 h')"), 'f', 'a try gives up');
-	is_blocked($two->send("SELECT lease_try('purged $end', 'b', '1 h')"));
-	$one->must($end);
+	# The try waits for only a second. So the server itself ends the purge as soon as it sees that wait.
+	$one->send("DO \$\$ BEGIN WHILE pg_blocking_pids($two->{pid}) = '{}' LOOP PERFORM pg_sleep(0.001); END LOOP; END \$\$; $end");
+	$two->send("SELECT lease_try('purged $end', 'b', '1 h')");
+	$one->answer;
 	is($two->got, 't', "or gets the lease after the $end");
 }
 $look->must(q{TRUNCATE dist_lock; SELECT lease_purge('0')});
-is($look->must('SELECT count(*) FROM lease_internal.gate FULL JOIN lease_internal.entrance USING (name)'), 0, 'a purge deletes the gates of deleted rows');
+is($look->must('SELECT count(*) FROM lease_internal.gate'), 0, 'a purge deletes the gates of deleted rows');
 
 my $token = take('fenced');
 $look->must(q{CREATE TABLE work (); CREATE TRIGGER fenced BEFORE INSERT ON work EXECUTE FUNCTION lease_fenced('fenced')});
-is($one->query("BEGIN READ ONLY; SELECT lease_fence('fenced', $token)"), '25006', 'a fence needs a transaction that can write');
+is($one->query("BEGIN READ ONLY; SELECT lease_fence('fenced', $token), pg_current_xact_id_if_assigned()"), '|', 'a fence works in a read-only transaction, and takes no transaction ID');
 $one->must("ROLLBACK; BEGIN; SELECT lease_fence('fenced', $token)");
 my $events = $one->must('SHOW lease_internal.events');
 is($look->must('SELECT pid, kind FROM lease_waiters'), "$one->{pid}|fence", 'lease_waiters shows a fence');

@@ -12,7 +12,6 @@ use Lease::Queue;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
-use Time::HiRes qw(sleep);
 
 $ENV{HOSTED} = 1;
 my $node = Lease::Node::make('service', streaming => 1, max_connections => 50, shared_buffers => '32MB', synchronous_commit => 'off');
@@ -28,13 +27,15 @@ SKIP:
 	is(scalar(() = $out =~ /^ok /mg), 9, 'doctor --conformance: each promise holds behind the pooler') or diag($out, $err);
 
 	my $dir = PostgreSQL::Test::Utils::tempdir();
-	my @runs = map { Lease::Ctl::start($node, qw(run job --ttl 9s --wait forever --note here sh -c), "mkdir $dir/alone && sleep 3.5 && rmdir $dir/alone", $pooled) } 1 .. 3;
-	$node->poll_query_until('postgres', q{SELECT waiters = 2 FROM leases WHERE name = 'job'});
+	my @runs = map { Lease::Ctl::start($node, qw(run job --ttl 9s --wait forever --note here sh -c), "mkdir $dir/alone && until [ -e $dir/end ]; do sleep 0.1; done && rmdir $dir/alone", $pooled) } 1 .. 3;
+	$node->poll_query_until('postgres', q{SELECT waiters = 2 AND note = 'here' FROM leases WHERE name = 'job'}) or die 'the jobs do not wait';
 	for (1, 2)
 	{
 		sql(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'tenant' AND pid <> pg_backend_pid()});
-		sleep 1;
+		my $ended = sql('SELECT now()');
+		$node->poll_query_until('postgres', "SELECT renewed_at > '$ended' AND waiters = 2 FROM leases WHERE name = 'job'") or die 'the jobs do not return';
 	}
+	append_to_file("$dir/end", '');
 	is($_->status(90), 0, 'a job runs alone, although its connections end') or diag($_->err) for @runs;
 	is(sql(q{SELECT grants, takeovers FROM leases WHERE name = 'job'}), '3|0', 'each in one tenure');
 	$pooler->stop;

@@ -7,7 +7,6 @@ use lib "$FindBin::Bin/../harness/lib";
 use Lease::Ctl;
 use Lease::Hosted;
 use Lease::Node;
-use Lease::Pages;
 use Lease::Queue;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
@@ -18,7 +17,7 @@ my $node = Lease::Node::make('move');
 $node->safe_psql('postgres', 'CREATE ROLE guest; CREATE DATABASE jobs');
 Lease::Node::install($node, 'jobs');
 @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
-my ($to_extension, $to_hosted) = examples('doc/hosted.md', 'Move to the extension and back', 'sh');
+my ($to_extension, $to_hosted) = map { "psql -d jobs -f $Lease::Hosted::top/sql/move-to-$_.sql" } qw(extension hosted);
 my ($owner, $other) = map { Lease::Session->connect($node, database => 'jobs', user => 'tenant') } 1, 2;
 
 my $token = $owner->must(q{CALL lease_acquire('held', 'a', '1 h')});
@@ -47,7 +46,7 @@ $other->answer;
 
 my $end = $node->basedir . '/end';
 my $job = Lease::Ctl::start($node, qw(run job --ttl 12s -U tenant -d jobs sh -c), "until [ -e $end ]; do sleep 0.1; done");
-eventually($owner, q{SELECT count(*) = 1 FROM leases WHERE name = 'job'});
+eventually($owner, q{SELECT count(*) = 1 FROM leases WHERE name = 'job'}) or die 'the job does not start';
 
 for ([ 'extension', $to_extension, 1 ], [ 'hosted', $to_hosted, 0 ])
 {

@@ -17,6 +17,13 @@ sub script
 	return $out . ($? ? 'status ' . ($? >> 8) : '');
 }
 
+# Does the same with a script of version 1.1.
+sub old_script
+{
+	my ($node, $database, $name, @options) = @_;
+	return script($node, $database, "../build/1.1/sql/$name", @options);
+}
+
 sub install
 {
 	my ($node, $database) = @_;

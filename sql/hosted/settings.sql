@@ -1,0 +1,62 @@
+-- The settings of the owner, and the recovery period.
+-- Invariant: grants wait for the disk. So only a new timeline can have lost one, and a restart begins no period.
+
+-- A restored dump may have the same number of the timeline, but is on another system.
+CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
+LANGUAGE sql AS $$
+    SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || (pg_control_system()).system_identifier::text
+$$;
+
+-- Sets 'max_ttl' or 'recovery_grace' for all sessions. Zero turns a setting off.
+-- A setting is a function that the planner puts inline. So it costs a call nothing, and no session can change it.
+-- It is not IMMUTABLE, because cached plans would then keep the old value.
+CREATE OR REPLACE PROCEDURE lease_internal.configure(setting text, value interval)
+LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    longest interval := CASE setting WHEN 'max_ttl' THEN '36500 days' WHEN 'recovery_grace' THEN interval '1 day' END;
+BEGIN
+    IF longest IS NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('unrecognized setting "%s"', setting),
+            HINT = 'The settings are "max_ttl" and "recovery_grace".';
+    ELSIF required(value, setting) NOT BETWEEN '0' AND longest THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('%s must be between 0 and %s', setting, longest);
+    ELSIF setting = 'recovery_grace' AND value > '0' AND recovery_grace() = '0' THEN
+        INSERT INTO timeline VALUES (current_timeline(), '-infinity');
+    END IF;
+    PERFORM run_each(ARRAY[format('CREATE OR REPLACE FUNCTION %I() RETURNS interval STABLE RETURN interval ''%s s''',
+                                  setting, extract(epoch FROM value))]);
+END $$;
+
+-- Returns the end of the recovery period, or NULL. It begins at the earliest instant at which this timeline is known
+-- to have accepted writes.
+CREATE OR REPLACE FUNCTION lease_internal.recovery_end() RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+DECLARE
+    here text COLLATE "C";
+    ends_at timestamptz;
+BEGIN
+    IF recovery_grace() = '0' OR pg_is_in_recovery() THEN
+        RETURN NULL;
+    END IF;
+    here := current_timeline();
+    SELECT grants_from INTO ends_at FROM timeline WHERE name = here ORDER BY grants_from LIMIT 1;
+    IF NOT FOUND THEN
+        ends_at := recovery_grace() + LEAST(clock_timestamp(),
+            (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
+            (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+        IF current_setting('transaction_read_only') = 'off' THEN
+            INSERT INTO timeline VALUES (here, ends_at);
+        END IF;
+    END IF;
+    RETURN CASE WHEN ends_at > clock_timestamp() THEN ends_at END;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_internal.may_grant() RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT lease_internal.recovery_grace() = '0' OR lease_internal.recovery_end() IS NULL
+$$;
+
+CREATE OR REPLACE FUNCTION lease_recovery_end() RETURNS timestamptz
+LANGUAGE sql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+    SELECT recovery_end()
+$$;

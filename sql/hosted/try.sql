@@ -1,0 +1,148 @@
+-- Takes leases without waiting in a queue.
+-- Invariant: a try of a lease that another owner holds only reads.
+
+-- Looks at a lease without a lock. Returns 'own', 'available' or 'unavailable'.
+CREATE OR REPLACE FUNCTION lease_internal.prospect(lease_name text, claimant text, ticket uuid) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+    lease lease_internal.lease_row := find_row(lease_name);
+    instant timestamptz := clock_timestamp();
+BEGIN
+    IF NOT may_grant() THEN
+        RETURN 'unavailable';
+    ELSIF lease.expiry > instant THEN
+        RETURN CASE WHEN holds(lease, claimant, NULL, instant) THEN 'own' ELSE 'unavailable' END;
+    END IF;
+    RETURN CASE WHEN is_awaited(lease_name, ticket) THEN 'unavailable' ELSE 'available' END;
+END $$;
+
+-- Takes or extends one lease. Waits only if the claimant holds it, and at most until the expiry.
+CREATE OR REPLACE FUNCTION lease_internal.try(lease_name text, claimant text, ttl interval) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    outlook text;
+BEGIN
+    LOOP
+        outlook := prospect(lease_name, claimant, NULL);
+        EXIT WHEN outlook <> 'own';
+        IF extend(lease_name, claimant, NULL, ttl) IS NOT NULL THEN
+            RETURN true;
+        END IF;
+        PERFORM wait_for_row(lease_name, (find_row(lease_name)).expiry);
+    END LOOP;
+    IF outlook = 'unavailable' THEN
+        RETURN false;
+    END IF;
+    RETURN grant_available(lease_name, claimant, ttl) IS NOT NULL;
+END $$;
+
+-- Takes or extends all leases, and returns their tokens. Or changes nothing, and returns a lease that prevents
+-- this. With `only_new`, the claimant's own tenures prevent it, too.
+CREATE OR REPLACE FUNCTION lease_internal.attempt_all(names text[], claimant text, ttl interval, only_new boolean,
+                                                      ticket uuid, OUT tokens bigint[], OUT obstacle text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    wanted text[] COLLATE "C" := sorted(names);
+    own text[] COLLATE "C";
+    token_of jsonb := jsonb '{}';
+BEGIN
+    IF NOT may_grant() AND cardinality(wanted) > 0 THEN
+        obstacle := wanted[1];
+        RETURN;
+    END IF;
+    -- Looks at all leases first, so that most failed calls write nothing. A held lease comes before one that only has a
+    -- queue. Otherwise calls for the same leases would drive each other from queue to queue.
+    SELECT min(name) FILTER (WHERE only_new OR NOT holds(l, claimant, NULL, '-infinity')), array_agg(name)
+      INTO obstacle, own FROM lease_row AS l WHERE name = ANY (wanted) AND expiry > clock_timestamp();
+    IF obstacle IS NOT NULL THEN
+        RETURN;
+    ELSIF own IS NOT NULL THEN
+        wanted := ARRAY(SELECT unnest(wanted) EXCEPT SELECT unnest(own) ORDER BY 1);
+    END IF;
+    -- A call stays in its queue while the lease has an open fence or change, for the same reason.
+    SELECT q.name INTO obstacle FROM queue AS q
+     WHERE cardinality(wanted) > 1 AND q.ticket = attempt_all.ticket
+       AND gate_key(q.name) IN (SELECT key FROM gate_locks());
+    IF NOT FOUND THEN
+        SELECT name INTO obstacle FROM (SELECT DISTINCT name FROM queue WHERE name = ANY (wanted) OFFSET 0) AS q
+         WHERE is_awaited(name, ticket);
+    END IF;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    IF cardinality(wanted) > 0 THEN
+        PERFORM require_room_for_gates(cardinality(wanted));
+        obstacle := lock_available(wanted);
+    END IF;
+    IF obstacle IS NULL AND own IS NOT NULL THEN
+        SELECT jsonb_object_agg(n, t), min(n) FILTER (WHERE t IS NULL) INTO token_of, obstacle
+          FROM unnest(own, extend_all(own, array_fill(claimant, ARRAY[cardinality(own)]), NULL, ttl)) AS e (n, t);
+    END IF;
+    IF obstacle IS NOT NULL THEN
+        RAISE SQLSTATE 'LUNDO';
+    ELSIF cardinality(wanted) > 0 THEN
+        token_of := token_of || start_tenures(wanted, claimant, caller(), ttl, false);
+    END IF;
+    tokens := ARRAY(SELECT (token_of -> n)::bigint FROM unnest(names) AS n);
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_try(name text, owner text, ttl interval) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    holder text COLLATE "C";
+    until timestamptz;
+BEGIN
+    IF is_plain_call(name, owner, ttl) IS NOT TRUE THEN
+        ttl := checked_call('lease_try', name, owner, ttl);
+    END IF;
+    SELECT l.owner, l.expiry INTO holder, until FROM lease_row AS l WHERE l.name = lease_try.name COLLATE "C";
+    IF until > clock_timestamp() AND holder IS DISTINCT FROM owner COLLATE "C" THEN
+        RETURN false;
+    END IF;
+    RETURN FOUND AND holder IS NULL AND NOT has_fixed_snapshot() AND may_grant()
+           AND grant_released(name COLLATE "C", owner, ttl, false) IS NOT NULL
+        OR try(name COLLATE "C", owner, ttl);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_try_any(names text[], owner text, ttl interval) RETURNS text
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+    lease_name text COLLATE "C";
+BEGIN
+    PERFORM require_read_write('lease_try_any');
+    -- The first available lease depends on the owner, so that owners do not all compete for the same one.
+    FOR lease_name IN
+        SELECT n FROM unnest(lease_names) WITH ORDINALITY AS given (n, i), prospect(n, claimant, NULL) AS outlook
+         WHERE outlook <> 'unavailable'
+         ORDER BY outlook <> 'own',
+                  outlook <> 'own' AND i <= (hashtext(claimant) & 4294967295) % NULLIF(cardinality(lease_names), 0), i
+    LOOP
+        IF try(lease_name, claimant, duration) THEN
+            RETURN lease_name;
+        END IF;
+    END LOOP;
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_try_all(names text[], owner text, ttl interval) RETURNS bigint[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+DECLARE
+    lease_names text[] COLLATE "C" := checked_names(names);
+    claimant text COLLATE "C" := checked_text(owner, 'owner');
+    duration interval := checked_ttl(ttl);
+    tokens bigint[];
+    obstacle text COLLATE "C";
+BEGIN
+    PERFORM require_execute('function', 'lease_try'), require_read_write('lease_try_all');
+    LOOP
+        SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, false, NULL);
+        EXIT WHEN obstacle IS NULL OR prospect(obstacle, claimant, NULL) <> 'own';
+        PERFORM wait_for_row(obstacle, (find_row(obstacle)).expiry);
+    END LOOP;
+    RETURN tokens;
+END $$;

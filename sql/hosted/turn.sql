@@ -1,0 +1,72 @@
+-- Lets a call in a queue sleep until its turn. Each call holds a lock on its ticket during a round, and sleeps on the
+-- ticket before it. Only the first call polls, because a holder keeps no lock on which it could sleep.
+-- Invariant: a sleeping call has no lock on a table, and its round ends within a second.
+
+-- Returns the lease for which the ticket waits, and the place before it except those of the `ignored` processes.
+CREATE OR REPLACE FUNCTION lease_internal.look_ahead(own_ticket uuid, ignored integer[], OUT is_in_use boolean,
+    OUT holder text, OUT held_since timestamptz, OUT ticket_before uuid, OUT pid_before integer)
+LANGUAGE plpgsql AS $$
+BEGIN
+    LOCK TABLE lease_row IN ACCESS SHARE MODE; -- before the queue, as in a move
+    SELECT l.expiry > clock_timestamp(), l.owner, l.acquired_at, p.ticket, p.pid
+      INTO is_in_use, holder, held_since, ticket_before, pid_before
+      FROM queue AS q
+           LEFT JOIN LATERAL (SELECT expiry, owner, acquired_at FROM lease_row WHERE name = q.name OFFSET 0) AS l ON true
+           LEFT JOIN LATERAL (SELECT ticket, pid FROM confirmed_place
+                               WHERE name = q.name AND since < q.since AND pid <> ALL (ignored)
+                               ORDER BY since DESC LIMIT 1) AS p ON true
+     WHERE q.ticket = own_ticket;
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+END $$;
+
+-- Sleeps until the round of another call ends. Keeps no lock.
+CREATE OR REPLACE FUNCTION lease_internal.wait_for_ticket(ticket uuid, longest interval) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM set_config('lock_timeout', GREATEST(ceil(date_part('epoch', longest) * 1000), 1)::text, true),
+            pg_advisory_xact_lock_shared(19525, uuid_hash(ticket));
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
+END $$;
+
+-- Returns 'released' if the call is the first in the queue of a released lease, 'look' for other news or without a
+-- place, and 'none' at the end of the round. The first call's rounds end those of the others. So lock_timeout seldom
+-- fires, which could hide a cancel request at the same instant.
+CREATE OR REPLACE FUNCTION lease_internal.await_turn(own_ticket uuid, claimant text, time_left interval) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+    began timestamptz := clock_timestamp();
+    waited interval;
+    ignored integer[] := ARRAY[pg_backend_pid()];
+    ahead record;
+    last_ticket uuid;
+    nap float8 := 0.001;
+BEGIN
+    PERFORM pg_try_advisory_xact_lock(19525, uuid_hash(own_ticket));
+    LOOP
+        ahead := look_ahead(own_ticket, ignored);
+        waited := clock_timestamp() - began;
+        IF ahead.ticket_before IS NULL AND ahead.is_in_use IS NOT TRUE THEN
+            RETURN CASE WHEN NOT ahead.is_in_use AND ahead.holder IS NULL THEN 'released' ELSE 'look' END;
+        ELSIF ahead.is_in_use AND ahead.holder = claimant THEN
+            RETURN 'look';
+        ELSIF waited < '0' OR waited >= LEAST(time_left, CASE WHEN ahead.ticket_before IS NULL THEN interval '400 ms'
+                                                              ELSE '200 ms' END) THEN
+            EXIT;
+        ELSIF ahead.ticket_before IS NULL THEN -- a young tenure is likely to end soon
+            PERFORM pg_sleep(GREATEST(0.0005, LEAST(0.02,
+                (date_part('epoch', clock_timestamp()) - date_part('epoch', ahead.held_since)) / 10)));
+        ELSIF nap > 0.004 AND ahead.pid_before <> ALL (living_processes()) THEN
+            ignored := ignored || ahead.pid_before;
+        ELSE
+            IF ahead.ticket_before = last_ticket THEN -- that call is between two rounds
+                PERFORM pg_sleep(nap);
+                nap := LEAST(nap * 2, 0.05);
+            END IF;
+            last_ticket := ahead.ticket_before;
+            PERFORM wait_for_ticket(last_ticket, LEAST(time_left, '900 ms') - waited);
+        END IF;
+    END LOOP;
+    RETURN 'none';
+END $$;

@@ -1,0 +1,58 @@
+# The max_ttl of the owner binds all roles, and a failover begins the recovery period.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Node;
+use Lease::Queue;
+use Lease::Session;
+use Test::More;
+
+local $ENV{HOSTED} = 1;
+my $node = Lease::Node::make('settings', streaming => 1);
+$node->safe_psql('postgres', 'CREATE ROLE app LOGIN');
+my ($owner, $app) = map { Lease::Session->connect($node, user => $_) } qw(tenant app);
+
+my @long = map { "$_('long', 'a', '2 h')" } 'SELECT lease_try', 'SELECT lease_renew', 'CALL lease_acquire', 'SELECT lease_release';
+$app->must($_) for @long;
+$owner->must(q{CALL lease_internal.configure('max_ttl', '1 h')});
+is($app->query($_), '22023', "max_ttl binds an open session: $_") for @long, "SET lease.max_ttl = '3 h'; $long[0]";
+is($app->query(q{CALL lease_internal.configure('max_ttl', '0')}), '42501', 'only the owner changes a setting');
+is($owner->query("CALL lease_internal.configure($_)"), '22023', "configure refuses $_") for q{'other', '1 s'}, q{'max_ttl', '-1 s'}, q{'recovery_grace', '2 days'};
+$owner->must(q{CALL lease_internal.configure('recovery_grace', '1 h')});
+Lease::Node::install($node, 'postgres');
+is($app->must('SELECT lease_internal.max_ttl(), lease_internal.recovery_grace()'), '01:00:00|01:00:00', 'a later run of the script keeps the settings');
+
+$node->stop('immediate');
+$node->start;
+$app = Lease::Session->connect($node, user => 'app');
+is($app->must(q{SELECT cardinality(lease_try_all('{kept,one,each,released}', 'a', '1 h')), lease_release('released', 'a')}), '4|t', 'a crash begins no recovery period');
+my $standby = Lease::Node::standby_of($node, 'standby');
+is((Lease::Node::answer($standby, q{SELECT lease_fence('kept', lease_token('kept', 'a'))}))[1], '25006', 'a standby refuses a fence');
+Lease::Node::cut_off($node, $standby);
+$app->must(q{SELECT lease_try_all('{lost,released}', 'a', '1 h'), lease_hand_over('one', 'a', 'b'), lease_hand_over('each', 'a', 'b')});
+my %token = map { $_ => $app->must("SELECT lease_token('$_', 'b')") } qw(one each);
+$standby->promote;
+
+($owner, $app) = map { Lease::Session->connect($standby, user => $_) } qw(tenant app);
+is($app->must(q{SELECT lease_try('lost', 'b', '1 h'), lease_try('released', 'b', '1 h'), lease_try_any('{lost}', 'b', '1 h'),
+	lease_try_all('{lost}', 'b', '1 h'), lease_try('kept', 'a', '1 h'), lease_hand_over('kept', 'a', 'b')}), 'f|f|||f|f', 'no call grants a lease after a failover');
+is(acquire($app, 'released', 'b', '1 h', '100 ms')->got, '', 'the first in a queue gets no lease in the recovery period');
+is($app->must(q{SELECT remaining BETWEEN '50 min' AND '1 h' FROM lease_recovery}), 't', 'lease_recovery shows the period');
+is($app->must(q{SELECT lease_renew('kept', 'a', '1 h')}), 't', 'a holder renews in the recovery period');
+$owner->must("SELECT lease_renew('one', 'b', '1 h', $token{one})");
+is($app->must(q{SELECT state FROM leases WHERE name = 'one'}), 'held', 'a larger token of another role ends no tenure');
+is($app->must("SELECT lease_renew('one', 'b', '1 h', $token{one}), lease_renew_each('{each}', '{b}', '{1 h}', '{$token{each}}')"),
+	'f|{f}', 'a successor whose hand-over was lost cannot renew');
+is($app->must(q{SELECT DISTINCT state FROM leases WHERE name IN ('one', 'each')}), 'cooling', 'the larger token of a successor ends the stale tenure');
+
+acquire($app, 'lost', 'b', '1 h');
+my $end = $owner->must(q{UPDATE lease_internal.timeline SET grants_from = now() + '500 ms'; SELECT now() + '500 ms'});
+$app->answer;
+is($app->must("SELECT acquired_at >= '$end' FROM leases WHERE name = 'lost'"), 't', 'a waiting call gets the lease at the end of the period');
+$standby->stop;
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
