@@ -6,7 +6,7 @@ CREATE OR REPLACE FUNCTION @extschema@.lease_period(
 RETURNS text
 LANGUAGE plpgsql STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-    origin CONSTANT timestamp := '2001-01-01'; -- a Monday
+    origin CONSTANT timestamp := timestamp '2001-01-01'; -- a Monday
     months numeric := extract(year FROM every) * 12 + extract(month FROM every);
     start_months numeric := extract(year FROM start) * 12 + extract(month FROM start);
     start_time interval;
