@@ -119,7 +119,10 @@ class Run {
   async #fail(detail) {
     const holding = this.#holding;
     try {
-      await this.#finish(false, detail);
+      await this.#finish(false, detail).catch((error) => {
+        if (error?.code !== '22P05') throw error;
+        return this.#finish(false, detail.replace(/\P{ASCII}/gu, '?')); // the database's encoding lacks a character
+      });
     } catch (error) {
       if (!holding.loss) holding.log(`could not record the failure of ${holding.title}: ${summary(error)}`);
     }

@@ -91,9 +91,10 @@ function statementsOf(schema, isCurrent) {
     runStart: `SELECT ${schema}.lease_run_start($1, $2, $3, $4::pg_catalog.int4)`,
     runFinish: `SELECT ${finish}`,
     runFinishNowait: `SELECT ${nowait(finish)}`,
-    // The views show an owner to the roles that may end its tenures.
+    // The views show an owner to the roles that may end its tenures. Each release takes a place in the lock table.
     freeAll: `SELECT CASE WHEN owner IS NULL THEN ${schema}.lease_reopen(name) ELSE ${schema}.lease_release(name, owner) END
-      FROM ${schema}.leases WHERE state ${IS} ANY ('{held,cooling}') AND COALESCE(owner, last_owner) IS NOT NULL`,
+      FROM ${schema}.leases WHERE state ${IS} ANY ('{held,cooling}') AND COALESCE(owner, last_owner) IS NOT NULL
+      LIMIT 250`,
     forgetRuns: `SELECT ${schema}.lease_run_forget(name, key)
       FROM (SELECT DISTINCT name, key FROM ${schema}.lease_runs WHERE owner IS NOT NULL) AS run`,
   };

@@ -16,8 +16,11 @@ function partsOf(leases) {
 const freeAll = async (leases) => {
   const { calls, held } = partsOf(leases);
   for (const holding of held) holding.lose('a test has freed it');
-  await calls.use({ times: timesOf({}) }, async (session, until) => {
-    await session.ask(session.sql.freeAll, [], until);
+  const caller = { times: timesOf({}) };
+  let freed;
+  do freed = await calls.use(caller, (session, until) => session.ask(session.sql.freeAll, [], until));
+  while (freed.flat().includes('t'));
+  await calls.use(caller, async (session, until) => {
     if (session.sql.isCurrent) await session.ask(session.sql.forgetRuns, [], until);
   });
 };

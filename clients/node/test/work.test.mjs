@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import pg from 'pg';
 
 import { Leases, Lost } from 'pg-lease';
 import { freeAll, lose } from 'pg-lease/testing';
 
-import { breakLease, database, db, fail, leases, open, sql, state } from './server.mjs';
+import { breakLease, database, db, fail, leases, needsExtension, open, sql, state } from './server.mjs';
 
 const runsOf = (name) =>
   sql("SELECT array_agg(concat_ws(': ', state, detail) ORDER BY token) FROM lease_runs WHERE name = $1", name);
@@ -116,6 +117,27 @@ test('a finish() that is rolled back is no success', async () => {
   assert.equal(await attempt('COMMIT'), true);
   assert.equal(await attempt('COMMIT'), false);
   assert.deepEqual(await runsOf('undone'), ['lost', 'failed: no paper', 'succeeded']);
+});
+
+test("a failure is recorded although the database's encoding lacks a character of it", needsExtension, async (t) => {
+  await sql("CREATE DATABASE node_latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0");
+  const latin = await new pg.Client({ database: 'node_latin' }).connect();
+  t.after(() => latin.end().then(() => sql('DROP DATABASE node_latin WITH (FORCE)')));
+  await latin.query('CREATE EXTENSION lease');
+  const [own] = open(t, { database: 'node_latin' });
+  await assert.rejects(
+    own.run('price', { once: 'key' }, () => assert.fail('5 €')),
+    /5 €/,
+  );
+  assert.deepEqual((await latin.query('SELECT state, detail FROM lease_runs')).rows, [
+    { state: 'failed', detail: '5 ?' },
+  ]);
+});
+
+test('freeAll() frees more leases than one statement takes', async () => {
+  await sql("SELECT lease_try('crowd ' || i, 'dead', '10 min') FROM generate_series(1, 600) AS i");
+  await freeAll(leases);
+  assert.equal(await sql("SELECT count(*) FROM leases WHERE state IN ('held', 'cooling')"), '0');
 });
 
 test('a transaction that ends after the work decides on its run', async (t) => {
