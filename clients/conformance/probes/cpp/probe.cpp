@@ -1,6 +1,6 @@
-// probe.cpp: takes one lease with pg_lease.hpp and works, as clients/conformance/README.md
+// probe.cpp: takes leases with pg_lease.hpp and works, as clients/conformance/README.md
 // describes.
-#include "pg_lease.hpp"
+#include <pg_lease.hpp>
 
 #include <cstdlib>
 #include <iomanip>
@@ -24,6 +24,8 @@ void print(const std::string &words) {
     std::ostringstream line;
     line << microseconds / 1000000 << '.' << std::setw(6) << std::setfill('0')
          << microseconds % 1000000 << ' ' << words << '\n';
+    static std::mutex mutex;
+    const std::lock_guard guard(mutex);
     std::cout << line.str() << std::flush;
 }
 
@@ -228,7 +230,7 @@ void fork_child() {
 void hold_twice(Lease &lease, Input &input) {
     Leases others;
     for (const Leases *each : {&leases(), &others})
-        print(each->try_acquire(lease.name(), 3s) ? "second held" : "second busy");
+        print(each->run(lease.name(), 3s, [](Lease &) {}) ? "second held" : "second busy");
     fork_child();
     work(lease, input);
 }
@@ -252,14 +254,18 @@ Work work_of(const std::string &mode) {
     return modes.at(mode);
 }
 
+std::string tokens_of(const Lease &lease) {
+    std::string tokens;
+    for (const auto &[name, token] : lease.tokens())
+        tokens += (tokens.empty() ? "" : ",") + std::to_string(token);
+    return tokens;
+}
+
 // Without a time to wait it tries once, by run(). Returns false if the lease is not acquired.
 bool hold(const std::string &list, pg_lease::Options options, const char *wait, Work work) {
     const std::vector<std::string> names = names_in(list);
     const auto begin = [work](Lease &lease) {
-        std::string tokens;
-        for (const auto &[name, token] : lease.tokens())
-            tokens += (tokens.empty() ? "" : ",") + std::to_string(token);
-        print("held " + tokens);
+        print("held " + tokens_of(lease));
         Input input;
         work(lease, input);
     };
@@ -275,6 +281,124 @@ bool hold(const std::string &list, pg_lease::Options options, const char *wait, 
     begin(*lease);
     lease->release();
     return true;
+}
+
+std::string outcome_of(const std::function<bool()> &call) {
+    try {
+        return call() ? "done" : "busy";
+    } catch (const pg_lease::Lost &) {
+        return "lost";
+    } catch (const pg_lease::NotAcquired &) {
+        return "busy";
+    } catch (const OwnError &) {
+        return "own";
+    } catch (const pg_lease::Error &error) {
+        std::cerr << error.what() << '\n';
+        return "error " + error.sqlstate();
+    }
+}
+
+// A job of the mode `many`
+class Job {
+public:
+    void order(const std::string &word) {
+        const std::lock_guard guard(mutex_);
+        orders_.push_back(word);
+        changed_.notify_one();
+    }
+
+    void obey(const std::string &id, Lease &lease) {
+        lease.on_lost([id] { print("told " + id); });
+        const std::string run = " " + lease.run_key() + " " + std::to_string(lease.run_attempt());
+        print("held " + id + " " + tokens_of(lease) + (lease.run_attempt() > 0 ? run : ""));
+        for (std::string word; (word = next()) != "return"; print("did " + id)) {
+            if (word == "fail")
+                throw OwnError();
+            if (word == "release")
+                lease.release();
+            if (word == "hand_over")
+                lease.hand_over(Database().get());
+            if (word == "nest") {
+                pg_lease::Options options;
+                options.wait = 1s;
+                leases().run(lease.name(), options, [](Lease &) {});
+            }
+            if (word == "finish") {
+                const Database database;
+                database.run("BEGIN; INSERT INTO written VALUES (" + tokens_of(lease) + ")");
+                lease.finish(database.get());
+                database.run("COMMIT");
+            }
+        }
+    }
+
+private:
+    std::string next() {
+        std::unique_lock lock(mutex_);
+        changed_.wait(lock, [this] { return obeyed_ < orders_.size(); });
+        return orders_[obeyed_++];
+    }
+
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::vector<std::string> orders_;
+    std::size_t obeyed_ = 0;
+};
+
+pg_lease::Options read_options(std::istream &words) {
+    pg_lease::Options options(ttl);
+    const std::map<std::string, pg_lease::OptionalDuration *> times = {
+        {"wait", &options.wait},
+        {"keep", &options.keep},
+        {"once_per", &options.once_per},
+        {"start", &options.start}};
+    for (std::string option, value; std::getline(words >> std::ws, option, '=') >> value;)
+        if (option == "ttl")
+            options.ttl = seconds(value.c_str());
+        else if (option == "zone")
+            options.zone = value;
+        else if (option == "once")
+            options.once = value;
+        else if (option == "attempts")
+            options.attempts = std::stoi(value);
+        else
+            *times.at(option) = seconds(value.c_str());
+    return options;
+}
+
+[[noreturn]] void run_many() {
+    pg_lease::Limits limits;
+    // NOLINTBEGIN(concurrency-mt-unsafe): there is no other thread yet
+    if (const char *const connections = std::getenv("PROBE_CONNECTIONS"))
+        limits.connections = std::stoi(connections);
+    if (const char *const waits = std::getenv("PROBE_WAITS"))
+        limits.waits = std::stoi(waits);
+    // NOLINTEND(concurrency-mt-unsafe)
+    leases() = Leases("", limits);
+    print("ready");
+    std::map<std::string, Job> jobs;
+    for (std::string line; std::getline(std::cin, line);) {
+        std::istringstream words(line);
+        std::string order;
+        std::string id;
+        std::string names;
+        words >> order >> id >> names;
+        Job &job = jobs[id];
+        const auto run = [&job, id, names, options = read_options(words)] {
+            return leases().run(names_in(names), options,
+                                [&](Lease &lease) { job.obey(id, lease); });
+        };
+        if (order == "run")
+            std::thread([id, run] { print("end " + id + " " + outcome_of(run)); }).detach();
+        else if (order == "close")
+            std::thread([] {
+                leases().close();
+                print("closed");
+            }).detach();
+        else
+            job.order(order);
+    }
+    std::_Exit(0);
 }
 
 void print_numbers(const pg_lease::Options &options) {
@@ -294,6 +418,11 @@ extern "C" const char *__tsan_default_suppressions() {
     return "race:krb5\nrace:k5crypto\n";
 }
 
+// Most scenarios with many jobs end by SIGKILL, so a race must end the probe at once.
+extern "C" const char *__tsan_default_options() {
+    return "halt_on_error=1";
+}
+
 int main(int argc, char **argv) {
     if (argc < 4) {
         std::cerr << "usage: probe MODE NAME TTL [WAIT]\n";
@@ -307,20 +436,17 @@ int main(int argc, char **argv) {
             options.keep = seconds(keep);
         if (std::string(argv[1]) == "numbers")
             print_numbers(options);
+        else if (std::string(argv[1]) == "many")
+            run_many();
         else
-            print(hold(argv[2], options, argc > 4 ? argv[4] : nullptr, work_of(argv[1])) ? "done"
-                                                                                         : "busy");
+            print(outcome_of([&] {
+                return hold(argv[2], options, argc > 4 ? argv[4] : nullptr, work_of(argv[1]));
+            }));
     } catch (const ForkedChild &) {
         return 0;
-    } catch (const pg_lease::Lost &) {
-        print("lost");
-    } catch (const pg_lease::NotAcquired &) {
-        print("busy");
-    } catch (const OwnError &) {
-        print("own");
-    } catch (const pg_lease::Error &error) {
-        print("error " + error.sqlstate());
+    } catch (const std::exception &error) {
         std::cerr << error.what() << '\n';
+        return 1;
     }
     return 0;
 }

@@ -1,0 +1,43 @@
+// Fences transactions of libpqxx.
+// Invariant: a pqxx::nontransaction, which would fence nothing, does not compile.
+#pragma once
+
+#include "pg_lease.hpp"
+
+#include <pqxx/pqxx>
+
+namespace pg_lease {
+namespace detail {
+
+// Runs a statement about a name and a token. They are literals, because each version of libpqxx has
+// other calls for parameters.
+inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char *statement) {
+    tenure.check();
+    std::string sql = qualified(statement, tenure.claim.schema);
+    sql.replace(sql.rfind("$2"), 2, transaction.quote(tenure.claim.token));
+    sql.replace(sql.rfind("$1"), 2, transaction.quote(tenure.claim.name));
+    try {
+        transaction.exec(sql);
+    } catch (const pqxx::sql_error &error) {
+        if (error.sqlstate() == "LEASE")
+            tenure.lose(one_line(error.what()));
+        tenure.check();
+        throw;
+    }
+}
+
+} // namespace detail
+
+// As Lease::fence(). Errors other than a loss are those of libpqxx.
+inline void fence(const Lease &lease, pqxx::dbtransaction &transaction) {
+    detail::Tenure &tenure = *detail::Access::holding(lease).tenure;
+    detail::execute(tenure, transaction, tenure.claim.statements->fence);
+}
+
+// As Lease::finish()
+inline void finish(const Lease &lease, pqxx::dbtransaction &transaction) {
+    detail::Holding &holding = detail::Access::holding(lease);
+    detail::execute(*holding.tenure, transaction, holding.finish_statement());
+}
+
+} // namespace pg_lease

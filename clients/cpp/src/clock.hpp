@@ -1,0 +1,44 @@
+// Knows the leases that are held, and tells each work of its loss.
+// Invariant: it never calls libpq, so no server can delay it.
+#pragma once
+
+#include "tenure.hpp"
+
+namespace pg_lease::detail {
+
+class Clock {
+public:
+    void add(const std::shared_ptr<Tenure> &tenure) {
+        {
+            const std::lock_guard guard(mutex_);
+            tenures_.insert(tenure);
+        }
+        timer_.plan(tenure->deadline());
+    }
+    void remove(const std::shared_ptr<Tenure> &tenure) {
+        const std::lock_guard guard(mutex_);
+        tenures_.erase(tenure);
+    }
+    Tenures tenures() {
+        const std::lock_guard guard(mutex_);
+        return {tenures_.begin(), tenures_.end()};
+    }
+    void wake() { timer_.plan(now()); }
+
+private:
+    Instant look() {
+        Instant next = never;
+        for (const auto &tenure : tenures())
+            if (!tenure->is_lost())
+                next = std::min(next, tenure->deadline());
+            else if (!tenure->tell())
+                next = now();
+        return std::max(next, now() + 5ms);
+    }
+
+    std::mutex mutex_;
+    std::set<std::shared_ptr<Tenure>> tenures_;
+    Timer timer_{[this] { return look(); }};
+};
+
+} // namespace pg_lease::detail

@@ -1,0 +1,148 @@
+// Renews all leases of a Leases object in batches, over one connection.
+// Invariant: renewals go on after a loss by the clock. So a work that is slow to stop keeps other
+// owners out.
+#pragma once
+
+#include "calls.hpp"
+#include "clock.hpp"
+
+namespace pg_lease::detail {
+
+class Renewer {
+public:
+    Renewer(Calls &calls, Clock &clock) : calls_(calls), clock_(clock) {}
+    ~Renewer() { is_over_.give(); }
+    Renewer(const Renewer &) = delete;
+    Renewer &operator=(const Renewer &) = delete;
+
+    void plan(Instant time) { timer_.plan(time); }
+
+private:
+    // Renews what is due. Returns when to go on.
+    Instant renew() {
+        Tenures all = clock_.tenures();
+        all.erase(std::remove_if(all.begin(), all.end(),
+                                 [](const auto &each) { return each->is_over.load(); }),
+                  all.end());
+        if (all.empty()) {
+            outage_.end();
+            return never;
+        }
+        const Times times =
+            (*std::min_element(all.begin(), all.end(), [](const auto &a, const auto &b) {
+                return a->claim.times.ttl < b->claim.times.ttl;
+            }))->claim.times;
+        for (const Tenures &batch : batches(all)) {
+            const Answer answer =
+                calls_.with(Calls::Use::renewal, times, never, &is_over_, [&](Session &session) {
+                    return send(session, batch, times.patience());
+                });
+            if (!answer.is_result())
+                return report(answer, times);
+            outage_.end();
+        }
+        Instant next = never;
+        for (const auto &tenure : all)
+            next = std::min(next, tenure->renew_at.load());
+        return next;
+    }
+
+    // Returns when to try again.
+    Instant report(const Answer &failure, const Times &times) {
+        const Tenures all = clock_.tenures();
+        for (const auto &tenure : all)
+            tenure->note_trouble(failure.message);
+        if (!all.empty() && outage_.is_news())
+            all[0]->say("could not renew " + all[0]->claim.title +
+                        (all.size() > 1 ? " and others" : "") + ", retrying: " + failure.message);
+        return now() + std::min(outage_.add(), std::max<Duration>(times.ttl / 10, 200ms));
+    }
+
+    // The earliest deadline comes first, and leases whose rows were locked come last.
+    static std::vector<Tenures> batches(const Tenures &all) {
+        std::multimap<std::pair<bool, Instant>, std::shared_ptr<Tenure>> due;
+        const Instant time = now();
+        for (const auto &tenure : all) {
+            const Times &times = tenure->claim.times;
+            const Instant renew_at = tenure->renew_at;
+            const bool was_locked =
+                renew_at != tenure->expiry() - times.ttl + times.between_renewals();
+            if (renew_at <= time + times.ttl / 12)
+                due.insert({{was_locked, tenure->deadline()}, tenure});
+        }
+        std::vector<Tenures> result;
+        for (const auto &each : due) {
+            if (result.empty() || result.back().size() == 250)
+                result.emplace_back();
+            result.back().push_back(each.second);
+        }
+        return result;
+    }
+
+    Answer send(Session &session, const Tenures &batch, Duration patience) {
+        if (session.is_old || now() < is_old_until_)
+            return send_singly(session, batch, patience);
+        std::vector<std::string> names;
+        std::vector<std::string> owners;
+        std::vector<std::string> ttls;
+        std::vector<std::string> tokens;
+        for (const auto &tenure : batch)
+            for (const auto &[name, token] : tenure->claim.tokens()) {
+                names.push_back(name);
+                owners.push_back(tenure->claim.owner);
+                ttls.push_back(interval(tenure->claim.times.ttl));
+                tokens.push_back(std::to_string(token));
+            }
+        const Instant sent = now();
+        Answer answer =
+            session.ask(renew_each_statement,
+                        {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
+                        sent + patience, &is_over_);
+        // Behind a pooler, a session can still have the server's library from before an update.
+        if (answer.sqlstate == "42883")
+            is_old_until_ = now() + 60s;
+        if (!answer.is_result())
+            return answer;
+        std::size_t next = 0;
+        for (const auto &tenure : batch) {
+            std::set<std::string> verdicts;
+            for (std::size_t i = 0; i < tenure->claim.names.size(); i++)
+                verdicts.insert(answer.cells.at(next++));
+            apply(*tenure, verdicts, sent);
+        }
+        return answer;
+    }
+
+    Answer send_singly(Session &session, const Tenures &batch, Duration patience) const {
+        for (const auto &tenure : batch) {
+            const Claim &claim = tenure->claim;
+            const Instant sent = now();
+            Answer answer =
+                session.ask(for_old_server(claim.statements->renew),
+                            claim.for_renewal(claim.times.ttl), sent + patience, &is_over_);
+            if (!answer.is_result() && !answer.has_sqlstate({"55P03", "22"}))
+                return answer;
+            apply(*tenure, {answer.value}, sent);
+        }
+        return {};
+    }
+
+    // Of several leases, the others are kept until the work ends.
+    static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent) {
+        if (verdicts.count("f") > 0)
+            tenure.note_refusal();
+        if (verdicts.count("") == 0)
+            return tenure.note_renewal(sent);
+        tenure.note_trouble("its row is locked, or the server refuses its ttl");
+        tenure.renew_at = now() + 200ms;
+    }
+
+    Calls &calls_;
+    Clock &clock_;
+    Outage outage_{200ms, 30s};
+    Instant is_old_until_ = 0s;
+    Signal is_over_;
+    Timer timer_{[this] { return renew(); }};
+};
+
+} // namespace pg_lease::detail

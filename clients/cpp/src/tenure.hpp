@@ -1,0 +1,193 @@
+// What the work, the clock and the renewer know about a lease that is held.
+// Invariant: a loss is final. The time counts from when the last successful request was sent.
+#pragma once
+
+#include "claim.hpp"
+
+namespace pg_lease::detail {
+
+class Tenure {
+public:
+    Tenure(Claim its_claim, Log log, Instant granted)
+        : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
+          counted_from_(granted), log_(std::move(log)) {}
+
+    const Claim claim;
+    const std::thread::id taken_by = std::this_thread::get_id();
+    std::atomic<Instant> renew_at;
+    std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
+    std::atomic<bool> is_handing_over{false};
+
+    bool is_of_this_process() const { return process_ == getpid(); }
+    Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
+    Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
+
+    // Reads the clock, so that the answer is right even if all threads were stopped for a while.
+    bool is_lost() {
+        if (!is_of_this_process())
+            return true;
+        std::string why;
+        {
+            const std::lock_guard<std::mutex> guard(mutex_);
+            if (!loss_.empty() || has_ended_)
+                return true;
+            if (now() < deadline())
+                return false;
+            why = trouble_.empty() ? "it could not be renewed in time" : trouble_;
+        }
+        lose(why);
+        return true;
+    }
+
+    void check() {
+        if (!is_lost())
+            return;
+        if (!is_of_this_process())
+            throw Lost("the parent process holds " + claim.title);
+        const std::lock_guard<std::mutex> guard(mutex_);
+        const char *const why = is_handed_over_ ? ": it was handed over" : ": it was released";
+        throw Lost(loss_.empty() ? "lost " + claim.title + why : loss_);
+    }
+
+    void sleep(Instant until) {
+        for (check(); now() < until; check()) {
+            std::unique_lock lock(mutex_);
+            await(changed_, lock, std::min(until, deadline()), nullptr,
+                  [this] { return has_ended_ || !loss_.empty(); });
+        }
+    }
+
+    void on_lost(const std::function<void()> &call) {
+        {
+            const std::lock_guard guard(mutex_);
+            if (has_ended_)
+                return;
+            listeners_.push_back(call);
+        }
+        tell();
+    }
+
+    // Starts the listeners after a loss. Returns false if that has to be repeated, for lack of
+    // threads.
+    bool tell() {
+        const std::lock_guard guard(mutex_);
+        try {
+            told_.reserve(told_.size() + listeners_.size());
+            for (; !loss_.empty() && !listeners_.empty(); listeners_.pop_back())
+                told_.push_back(start_thread(listeners_.back()));
+            return true;
+        } catch (const std::system_error &) {
+            return false;
+        }
+    }
+
+    void lose(const std::string &why) { lose(why, false); }
+    // Only the release can find a loss after the end of the work.
+    void lose_at_release() { lose("it was over before the work ended", true); }
+
+    bool has_loss() {
+        const std::lock_guard<std::mutex> guard(mutex_);
+        return !loss_.empty();
+    }
+
+    void note_renewal(Instant sent) {
+        is_lost(); // a loss is final, also if no call has noticed it yet
+        const std::lock_guard<std::mutex> guard(mutex_);
+        counted_from_ = sent;
+        trouble_.clear();
+        renew_at = sent + claim.times.between_renewals();
+    }
+
+    // Ends the renewals without a loss. Returns false if the lease was lost before.
+    bool note_hand_over() {
+        const std::lock_guard<std::mutex> guard(mutex_);
+        if (!loss_.empty())
+            return false;
+        is_handed_over_ = true;
+        has_ended_ = true;
+        is_over = true;
+        changed_.notify_all();
+        return true;
+    }
+
+    // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
+    // that call tells whether this is a loss.
+    void note_refusal() {
+        if (is_handing_over)
+            return;
+        lose("the server says that it is over");
+        if (claim.is_single && has_loss())
+            is_over = true;
+    }
+
+    void note_trouble(const std::string &why) {
+        const std::lock_guard<std::mutex> guard(mutex_);
+        trouble_ = why;
+    }
+
+    // Notes the end of the work, and waits for the listeners. Returns false if it was called
+    // before.
+    bool leave() {
+        is_lost();
+        tell();
+        std::vector<std::function<void()>> unused;
+        std::unique_lock lock(mutex_);
+        if (std::exchange(is_left_, true))
+            return false;
+        has_ended_ = true;
+        unused.swap(listeners_);
+        std::vector<std::thread> told = std::exchange(told_, {});
+        lock.unlock();
+        changed_.notify_all();
+        for (std::thread &listener : told)
+            if (listener.get_id() == std::this_thread::get_id())
+                listener.detach();
+            else
+                listener.join();
+        return true;
+    }
+
+    void say(const std::string &line) {
+        const std::lock_guard guard(log_mutex_);
+        write_log(log_, line);
+    }
+    // The application's function may refer to a scope that ends with the lease.
+    void drop_log() {
+        const std::lock_guard guard(log_mutex_);
+        log_ = nullptr;
+    }
+
+private:
+    void lose(const std::string &why, bool is_at_release) {
+        const std::string line = "lost " + claim.title + ": " + why;
+        std::unique_lock lock(mutex_);
+        if (!loss_.empty() || (has_ended_ && !is_at_release))
+            return;
+        loss_ = line;
+        // Without this lock, the work could drop the log before it has the line.
+        const std::unique_lock keeps_log(log_mutex_, std::try_to_lock);
+        lock.unlock();
+        changed_.notify_all();
+        tell();
+        say(line);
+    }
+
+    const pid_t process_ = getpid();
+    std::atomic<Instant> counted_from_;
+    std::recursive_mutex log_mutex_;
+    Log log_;
+
+    std::mutex mutex_; // for all below
+    std::condition_variable changed_;
+    std::string trouble_;    // why the last renewal failed
+    std::string loss_;       // empty: not lost
+    bool has_ended_ = false; // the work has ended, or has handed the lease over
+    bool is_handed_over_ = false;
+    bool is_left_ = false;
+    std::vector<std::function<void()>> listeners_;
+    std::vector<std::thread> told_;
+};
+
+using Tenures = std::vector<std::shared_ptr<Tenure>>;
+
+} // namespace pg_lease::detail

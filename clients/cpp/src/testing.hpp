@@ -1,0 +1,38 @@
+// Aids for the tests of an application. Do not use them on a database that is in production.
+#pragma once
+
+#include "leases.hpp"
+
+namespace pg_lease::testing {
+
+// Tells the work that its lease is lost, as a failure of the network would.
+inline void lose(const Lease &lease) {
+    detail::Access::holding(lease).tenure->lose("a test has asked for the loss");
+}
+
+// The same for a lease inside the code under test. Returns false if this object does not hold it.
+inline bool lose(const Leases &leases, const std::string &name) {
+    for (const auto &tenure : detail::Access::parts(leases).clock.tenures())
+        if (tenure->claim.names.count(name) > 0 && !tenure->is_lost()) {
+            tenure->lose("a test has asked for the loss");
+            return true;
+        }
+    return false;
+}
+
+// Frees all leases of the database, ends their cooling times, and forgets all runs. Needs the role
+// that has made them.
+inline void free_all(const Leases &leases) {
+    using detail::Access;
+    Access::ask(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
+                        "OPERATOR(pg_catalog.=) 'held'")
+        .or_throw();
+    for (const char *const sql :
+         {"SELECT @.lease_reopen(name) FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'cooling'",
+          "SELECT @.lease_run_forget(name, key) FROM @.lease_runs GROUP BY name, key"})
+        if (const detail::Answer answer = Access::ask(leases, sql);
+            !answer.has_sqlstate({"42883", "42P01"})) // an older server
+            answer.or_throw();
+}
+
+} // namespace pg_lease::testing

@@ -1,0 +1,235 @@
+// What the parts need to wait and to work in the background.
+// Invariant: only a Signal needs file descriptors, and only when it is made.
+#pragma once
+
+#include "times.hpp"
+
+#include <atomic>
+#include <cerrno>
+#include <condition_variable>
+#include <csignal>
+#include <list>
+#include <mutex>
+#include <system_error>
+#include <thread>
+#include <utility>
+#include <fcntl.h>
+#include <poll.h>
+#include <unistd.h>
+
+namespace pg_lease::detail {
+
+// Ends the waits of other threads. A signal handler may call give().
+class Signal {
+public:
+    Signal() {
+        if (pipe(ends_) != 0)
+            throw std::system_error(errno, std::generic_category(), "could not create a pipe");
+        for (const int end : ends_) {
+            fcntl(end, F_SETFD, FD_CLOEXEC);
+            fcntl(end, F_SETFL, O_NONBLOCK);
+        }
+    }
+    ~Signal() {
+        for (const int end : ends_)
+            close(end);
+    }
+    Signal(const Signal &) = delete;
+    Signal &operator=(const Signal &) = delete;
+
+    void give() noexcept {
+        const int error = errno;
+        is_given_ = true;
+        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
+            errno = error;
+    }
+    bool is_given() const noexcept { return is_given_; }
+    int fd() const noexcept { return ends_[0]; } // readable when the signal is given
+
+    // A forked child shares the pipe. Its signal is not ours.
+    void ignore_child() const noexcept {
+        char byte = 0;
+        while (!is_given_ && read(ends_[0], &byte, 1) > 0) {
+        }
+    }
+
+private:
+    int ends_[2] = {-1, -1};
+    std::atomic<bool> is_given_{false};
+};
+
+// Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
+inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
+    for (;;) {
+        const Duration left = until - now();
+        if (left <= 0s || (interrupt != nullptr && interrupt->is_given()))
+            return false;
+        pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
+        // Timers stand still while the machine is suspended. So no single wait is long.
+        const auto pause =
+            std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
+        poll(fds, 2, static_cast<int>(pause.count()));
+        if (fds[0].revents != 0)
+            return true;
+        if (fds[1].revents != 0)
+            interrupt->ignore_child();
+    }
+}
+
+// Starts a thread that handles no signals, so that the application's own threads do.
+inline std::thread start_thread(const std::function<void()> &work) {
+    struct Blocked {
+        Blocked() {
+            sigset_t all;
+            sigfillset(&all);
+            pthread_sigmask(SIG_SETMASK, &all, &before);
+        }
+        ~Blocked() { pthread_sigmask(SIG_SETMASK, &before, nullptr); }
+        Blocked(const Blocked &) = delete;
+        Blocked &operator=(const Blocked &) = delete;
+        sigset_t before = {};
+    };
+    const Blocked blocked;
+    return std::thread(work);
+}
+
+// Runs work that may block, in a detached thread. Returns false if the system has no thread left.
+inline bool run_apart(const std::function<void()> &work) {
+    try {
+        start_thread(work).detach();
+        return true;
+    } catch (const std::system_error &) {
+        return false;
+    }
+}
+
+// Waits until the condition is true. Returns false at `until`, or soon after the signal.
+template <class Condition>
+bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
+           const Signal *interrupt, const Condition &condition) {
+    while (!condition()) {
+        const Duration left = until - now();
+        if (left <= 0s || (interrupt != nullptr && interrupt->is_given()))
+            return false;
+        changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
+    }
+    return true;
+}
+
+// Admits a limited number of threads, in the order of their arrival.
+class Queue {
+public:
+    explicit Queue(int size = 1) : free_(size) {}
+
+    // A place in the queue, and later the admission
+    class Turn {
+    public:
+        explicit Turn(Queue &queue) : queue_(queue) {
+            const std::lock_guard guard(queue_.mutex_);
+            place_ = queue_.waiting_.insert(queue_.waiting_.end(), this);
+            queue_.admit();
+        }
+        ~Turn() {
+            const std::lock_guard guard(queue_.mutex_);
+            if (has_come_)
+                queue_.free_++;
+            else
+                queue_.waiting_.erase(place_);
+            queue_.admit();
+        }
+        Turn(const Turn &) = delete;
+        Turn &operator=(const Turn &) = delete;
+
+        bool has_come() const { return has_come_; }
+        bool comes(Instant until, const Signal *interrupt) {
+            std::unique_lock lock(queue_.mutex_);
+            return await(changed_, lock, until, interrupt, [this] { return has_come(); });
+        }
+
+    private:
+        friend class Queue;
+        Queue &queue_;
+        std::list<Turn *>::iterator place_;
+        std::condition_variable changed_;
+        std::atomic<bool> has_come_{false};
+    };
+
+private:
+    void admit() {
+        for (; free_ > 0 && !waiting_.empty(); free_--, waiting_.pop_front()) {
+            waiting_.front()->has_come_ = true;
+            waiting_.front()->changed_.notify_one();
+        }
+    }
+
+    std::mutex mutex_;
+    int free_;
+    std::list<Turn *> waiting_;
+};
+
+// Calls a step, which returns the time of the next one. Has a thread only while a step is planned.
+// No error ends it.
+class Timer {
+public:
+    explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
+    ~Timer() {
+        {
+            const std::lock_guard guard(mutex_);
+            is_over_ = true;
+        }
+        changed_.notify_one();
+        if (thread_.joinable())
+            thread_.join();
+    }
+    Timer(const Timer &) = delete;
+    Timer &operator=(const Timer &) = delete;
+
+    // Plans a step for that time at the latest.
+    void plan(Instant time) {
+        const std::lock_guard guard(mutex_);
+        if (!is_running_) {
+            if (thread_.joinable())
+                thread_.join();
+            thread_ = start_thread([this] { run(); });
+            is_running_ = true;
+        }
+        if (time < next_) {
+            next_ = time;
+            changed_.notify_one();
+        }
+    }
+
+private:
+    void run() {
+        std::unique_lock lock(mutex_);
+        while (!is_over_ && next_ != never) {
+            const Instant planned = next_;
+            if (await(changed_, lock, planned, nullptr,
+                      [&] { return is_over_ || next_ != planned; }))
+                continue;
+            next_ = never;
+            lock.unlock();
+            const Instant wanted = step();
+            lock.lock();
+            next_ = std::min(next_, wanted);
+        }
+        is_running_ = false;
+    }
+    Instant step() const {
+        try {
+            return step_();
+        } catch (const std::exception &) { // for example without memory
+            return now() + 100ms;
+        }
+    }
+
+    const std::function<Instant()> step_;
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    Instant next_ = never;
+    bool is_running_ = false;
+    bool is_over_ = false;
+    std::thread thread_;
+};
+
+} // namespace pg_lease::detail
