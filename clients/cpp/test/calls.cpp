@@ -1,112 +1,69 @@
-// Tests of pg_lease.hpp that the examples and clients/conformance leave out. 051_cpp.pl runs them.
-// The argument is the name of a test. Without an argument, the program lists the names.
-#include <pg_lease.hpp>
+// Tests the calls that the examples and clients/conformance leave out.
+#define BOOST_TEST_MODULE pg_lease
+#include "database.hpp"
 
-#include <cassert>
+#include <filesystem>
+#include <future>
 
-namespace {
-
-using namespace std::chrono_literals;
-using pg_lease::Lease;
-using pg_lease::Leases;
-using pg_lease::Lost;
-
-class Database {
-public:
-    PGconn *get() const { return connection_.get(); }
-
-    // Returns the first value of the answer.
-    std::string sql(const std::string &statement) const {
-        PGresult *const result = PQexec(get(), statement.c_str());
-        const pg_lease::detail::Answer answer = pg_lease::detail::read_result(result);
-        PQclear(result);
-        if (!answer.is_result())
-            throw std::runtime_error(answer.message);
-        return answer.value;
-    }
-
-private:
-    std::shared_ptr<PGconn> connection_{PQconnectdb(""), PQfinish};
-};
-
-// Waits until the query returns a row.
-void until(const std::string &query) {
-    const Database db;
-    while (db.sql("SELECT EXISTS (" + query + ")") != "t")
-        std::this_thread::sleep_for(10ms);
-}
-
-std::string column(const std::string &expression, const std::string &name) {
-    return Database().sql("SELECT " + expression + " FROM leases WHERE name = '" + name + "'");
-}
-
-template <class Kind = pg_lease::Error>
-bool throws(const std::string &words, const std::function<void()> &call) {
-    try {
-        call();
-    } catch (const Kind &error) {
-        return std::string(error.what()).find(words) != std::string::npos;
-    }
-    return false;
-}
+#include <sys/wait.h>
 
 void end_during_renewal(const std::string &name, const std::string &action) {
-    const std::string renewal =
-        " FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'lease_renew'";
+    const std::string renewal = " FROM pg_stat_activity WHERE datname = current_database() AND "
+                                "wait_event_type = 'Lock' AND query ~ 'lease_renew_each[(]'";
     const Database db;
     const Lease lease = Leases().acquire({"broken", name}, 9s);
     db.sql("SELECT lease_break('broken')");
-    assert(throws<Lost>("", [&] { lease.set_note(db.get(), ""); }));
-    db.sql("BEGIN; SELECT 1 FROM dist_lock WHERE name = '" + name + "' FOR UPDATE");
+    BOOST_REQUIRE(throws<Lost>("", [&] { lease.set_note(db.get(), ""); }));
+    db.sql("BEGIN; LOCK dist_lock");
     until("SELECT" + renewal);
     db.sql("SELECT " + action + renewal + "; COMMIT");
-    assert(throws<Lost>("", [&] { lease.release(); }));
+    BOOST_REQUIRE(throws<Lost>("", [&] { lease.release(); }));
     until("SELECT FROM leases WHERE name = '" + name + "' AND state <> 'held'");
-    assert(column("last_end", name) == "released");
+    BOOST_REQUIRE(column("last_end", name) == "released");
 }
 
-void release_after_loss() {
+BOOST_AUTO_TEST_CASE(other_leases_are_released_if_the_work_ends_during_a_renewal) {
     end_during_renewal("answered", "pid");
     end_during_renewal("cut", "pg_terminate_backend(pid)");
 }
 
-void stop_before_call() {
+BOOST_AUTO_TEST_CASE(a_call_after_stop_takes_no_lease) {
     const Leases leases;
     leases.acquire("connected").release();
     leases.stop();
-    assert(!leases.try_acquire("too late"));
-    assert(throws<pg_lease::NotAcquired>("", [&] { leases.acquire("too late"); }));
-    assert(column("count(*)", "too late") == "0");
+    BOOST_REQUIRE(leases.try_acquire("too late") == std::nullopt);
+    BOOST_REQUIRE(throws<pg_lease::NotAcquired>("", [&] { leases.acquire("too late").check(); }));
+    BOOST_REQUIRE(column("count(*)", "too late") == "0");
 }
 
-void slow_first_answer() {
+BOOST_AUTO_TEST_CASE(a_try_waits_longer_than_a_renewal_for_a_slow_server) {
     const Database db;
     db.sql("BEGIN; LOCK pg_extension");
     std::thread unlock([&] { db.sql("SELECT pg_sleep(2); COMMIT"); });
-    assert(Leases().try_acquire("slow", 9s));
+    BOOST_REQUIRE(Leases().run("slow", 9s, nothing));
     unlock.join();
 }
 
 // Delays the answer until a renewal has found the tenure ended. libpq calls this for a notice.
 void wait_for_renewal(void *, const char *) {
     until("SELECT FROM pg_stat_activity WHERE application_name = 'racing' AND state = 'idle'"
-          " AND query ~ 'lease_renew'");
+          " AND query ~ 'lease_renew_each[(]'");
     std::this_thread::sleep_for(100ms);
 }
 
 void hand_over_without_loss(const std::string &name, const Database &db) {
     pg_lease::Options options(9s);
     options.log = [](const std::string &) { std::abort(); };
-    assert(Leases("application_name=" + name).run(name, options, [&](Lease &lease) {
+    BOOST_REQUIRE(Leases("application_name=" + name).run(name, options, [&](Lease &lease) {
         lease.on_lost([] { std::abort(); });
-        assert(lease.hand_over(db.get(), "next"));
-        assert(throws<Lost>("it was handed over", [&] { lease.check(); }));
-        assert(throws<Lost>("it was handed over", [&] { lease.hand_over(db.get()); }));
+        BOOST_REQUIRE(lease.hand_over(db.get(), "next"));
+        BOOST_REQUIRE(throws<Lost>("it was handed over", [&] { lease.check(); }));
+        BOOST_REQUIRE(throws<Lost>("it was handed over", [&] { lease.hand_over(db.get()); }));
     }));
-    assert(column("owner", name) == "next");
+    BOOST_REQUIRE(column("owner", name) == "next");
 }
 
-void hand_over_to_successor() {
+BOOST_AUTO_TEST_CASE(a_hand_over_is_no_loss_also_beside_a_renewal) {
     const Database db;
     hand_over_without_loss("named", db);
     db.sql("SET log_statement = 'all'; SET client_min_messages = log");
@@ -114,30 +71,32 @@ void hand_over_to_successor() {
     hand_over_without_loss("racing", db);
 }
 
-void hand_over_refused() {
+BOOST_AUTO_TEST_CASE(a_refused_hand_over_keeps_the_lease) {
     const Database db;
-    assert(throws("single lease", [&] { Leases().acquire({"a", "b"}).hand_over(db.get()); }));
+    BOOST_REQUIRE(throws("single lease", [&] {
+        Leases().acquire({"a", "b"}).hand_over(db.get());
+    }));
     const Lease lease = Leases().acquire("kept");
-    assert(!lease.hand_over(db.get()));
-    assert(throws("successor", [&] { lease.hand_over(db.get(), ""); }));
+    BOOST_REQUIRE(!lease.hand_over(db.get()));
+    BOOST_REQUIRE(throws("successor", [&] { lease.hand_over(db.get(), ""); }));
     db.sql("BEGIN");
-    assert(throws("transaction", [&] { lease.hand_over(db.get(), "next"); }));
+    BOOST_REQUIRE(throws("transaction", [&] { lease.hand_over(db.get(), "next"); }));
     db.sql("COMMIT");
     lease.release();
 }
 
-void hand_over_lost() {
+BOOST_AUTO_TEST_CASE(a_hand_over_is_a_loss_after_the_tenure_and_without_an_answer) {
     const Database db;
     const Lease ended = Leases().acquire("ended", 600s);
     db.sql("SELECT lease_break('ended')");
-    assert(throws<Lost>("it has ended", [&] { ended.hand_over(db.get()); }));
+    BOOST_REQUIRE(throws<Lost>("it has ended", [&] { ended.hand_over(db.get()); }));
     const Lease unknown = Leases().acquire("unknown");
     Database().sql("SELECT pg_terminate_backend(" + db.sql("SELECT pg_backend_pid()") + ", 30000)");
-    assert(throws<Lost>("may have been", [&] { unknown.hand_over(db.get(), "next"); }));
-    assert(throws<Lost>("may have been", [&] { unknown.release(); }));
+    BOOST_REQUIRE(throws<Lost>("may have been", [&] { unknown.hand_over(db.get(), "next"); }));
+    BOOST_REQUIRE(throws<Lost>("may have been", [&] { unknown.release(); }));
 }
 
-void release_all() {
+BOOST_AUTO_TEST_CASE(release_all_returns_the_names_or_fails_in_time) {
     const Database db;
     const Leases leases;
     const std::set<std::string> names = {" ", "NULL", "a\"\\ {,}'\n", "plain", "z", "€"};
@@ -145,29 +104,125 @@ void release_all() {
         db.sql("SELECT lease_try($$" + name + "$$, 'dead', '10 min')");
     leases.stop();
     const std::vector<std::string> released = leases.release_all("dead");
-    assert(std::set<std::string>(released.begin(), released.end()) == names);
-    assert(leases.release_all("dead").empty());
-    assert(throws("owner", [&] { leases.release_all(""); }));
+    BOOST_REQUIRE(std::set<std::string>(released.begin(), released.end()) == names);
+    BOOST_REQUIRE(leases.release_all("dead").empty());
+    BOOST_REQUIRE(throws("owner", [&] { leases.release_all(""); }));
     db.sql("SELECT lease_try('fenced', 'dead', '10 min')");
     db.sql("BEGIN; SELECT lease_fence('fenced', lease_token('fenced', 'dead'))");
-    assert(throws("in time", [&] { leases.release_all("dead"); }));
+    BOOST_REQUIRE(throws("in time", [&] { leases.release_all("dead"); }));
 }
 
-} // namespace
+BOOST_AUTO_TEST_CASE(the_functions_are_found_again_after_a_move_to_another_schema) {
+    const Leases leases;
+    BOOST_CHECK(leases.run("moved", 30s, nothing));
+    Database().sql("DROP SCHEMA IF EXISTS public, lease_internal CASCADE; CREATE SCHEMA public; "
+                   "CREATE SCHEMA other; CREATE EXTENSION lease SCHEMA other");
+    BOOST_CHECK_EXCEPTION(leases.run("moved", 30s, nothing), pg_lease::Error,
+                          [](const auto &error) { return error.sqlstate() == "42883"; });
+    BOOST_CHECK(leases.run("moved", 30s, nothing));
+}
 
-int main(int count, char **arguments) {
-    const std::map<std::string, void (*)()> tests = {
-        {"other leases are released if the work ends during a renewal", release_after_loss},
-        {"a call after stop() takes no lease", stop_before_call},
-        {"a try waits longer than a renewal for a slow server", slow_first_answer},
-        {"hand_over() is no loss, also beside a renewal", hand_over_to_successor},
-        {"hand_over() keeps the lease if it is refused", hand_over_refused},
-        {"hand_over() throws Lost after the tenure, and without an answer", hand_over_lost},
-        {"release_all() returns the names, or fails in time", release_all},
-    };
-    if (count > 1)
-        tests.at(arguments[1])();
-    else
-        for (const auto &test : tests)
-            std::cout << test.first << '\n';
+BOOST_AUTO_TEST_CASE(the_longest_duration_waits_without_limit) {
+    const Leases leases;
+    const Lease first = leases.acquire("job");
+    pg_lease::Options options;
+    options.wait = std::chrono::seconds::max();
+    auto second =
+        std::async(std::launch::async, [&] { return leases.run("job", options, nothing); });
+    until("SELECT FROM lease_waiters WHERE kind = 'acquire'");
+    first.release();
+    BOOST_CHECK(second.get());
+}
+
+BOOST_AUTO_TEST_CASE(bad_input_fails_before_a_lease_is_taken) {
+    const Leases leases;
+    pg_lease::Options once;
+    once.once = "key";
+    BOOST_CHECK(throws("empty", [&] { leases.run(std::vector<std::string>(), 30s, nothing); }));
+    BOOST_CHECK(throws("zero byte", [&] { leases.run(std::string("a\0b", 3), 30s, nothing); }));
+    BOOST_CHECK(throws("", [&] { leases.run("a", std::chrono::hours::max(), nothing); }));
+    BOOST_CHECK(throws("single lease", [&] { leases.run({"a", "b"}, once, nothing); }));
+    BOOST_CHECK(throws("need run()", [&] { leases.acquire("a", once).check(); }));
+    BOOST_CHECK(throws("connections", [] { Leases("", {0}).close(); }));
+    BOOST_CHECK(throws("invalid connection URI",
+                       [] { Leases("postgresql://app:secret%zz@/jobs").run("a", 30s, nothing); }));
+    BOOST_CHECK(column("count(*)", "a") == "0");
+}
+
+BOOST_AUTO_TEST_CASE(a_function_that_connects_can_change_the_password) {
+    std::string password = "wrong";
+    const Leases leases([&] { return PQconnectdb(("user=secret password=" + password).c_str()); });
+    BOOST_CHECK(throws("password authentication", [&] { leases.acquire("job").check(); }));
+    password = "right";
+    BOOST_CHECK(leases.run("job", 30s, nothing));
+}
+
+long entries(const char *folder) {
+    return std::distance(std::filesystem::directory_iterator(folder), {});
+}
+
+BOOST_AUTO_TEST_CASE(a_lease_needs_no_thread_or_descriptor_and_close_ends_all_threads) {
+    const Leases leases;
+    const long files = entries("/proc/self/fd");
+    std::list<Lease> held;
+    for (int i = 0; i < 200; i++)
+        held.emplace_back(leases.acquire(std::to_string(i), 600s)).on_lost([] {});
+    BOOST_CHECK_LE(entries("/proc/self/task"), 5);
+    BOOST_CHECK_LE(entries("/proc/self/fd"), files + 2);
+    held.clear();
+    leases.close();
+    while (entries("/proc/self/task") > 1)
+        std::this_thread::sleep_for(10ms);
+    BOOST_CHECK_EQUAL(entries("/proc/self/fd"), files);
+}
+
+BOOST_AUTO_TEST_CASE(a_forked_child_renews_its_own_leases) {
+    const Leases leases;
+    const Lease parent = leases.acquire("parent");
+    if (fork() == 0) {
+        const bool has_run = leases.run("child", 9s, [](Lease &) {
+            until("SELECT FROM leases WHERE name = 'child' AND renewed_at > acquired_at");
+        });
+        std::_Exit(has_run && throws<Lost>("parent process", [&] { parent.release(); }) ? 0 : 1);
+    }
+    int status = -1;
+    wait(&status);
+    BOOST_CHECK_EQUAL(status, 0);
+    parent.release();
+}
+
+BOOST_AUTO_TEST_CASE(a_lease_inside_its_own_fence_is_free_after_the_commit) {
+    const Leases leases;
+    const Database db;
+    db.sql("BEGIN");
+    BOOST_CHECK(leases.run("job", 600s, [&](Lease &lease) { lease.fence(db.get()); }));
+    BOOST_CHECK(column("state", "job") == "held");
+    db.sql("COMMIT");
+    until("SELECT FROM leases WHERE last_end = 'released'");
+}
+
+BOOST_AUTO_TEST_CASE(a_failure_is_recorded_also_if_its_text_is_not_valid) {
+    pg_lease::Options options;
+    options.once = "key";
+    BOOST_CHECK(throws<std::logic_error>("bad", [&] {
+        Leases().run("job", options, [](Lease &) { throw std::logic_error("bad \xff"); });
+    }));
+    BOOST_CHECK_EQUAL(Database().sql("SELECT state || ' ' || detail FROM lease_runs"),
+                      "failed bad ?");
+}
+
+BOOST_AUTO_TEST_CASE(a_test_can_free_all_leases_and_cause_a_loss) {
+    const Leases leases("user=app");
+    pg_lease::Options options;
+    options.once = "key";
+    options.keep = 1h;
+    BOOST_CHECK(leases.run("job", options, nothing));
+    const Lease left = leases.acquire("left");
+    pg_lease::testing::free_all(leases);
+    BOOST_CHECK(leases.run("job", options, nothing));
+    BOOST_CHECK(throws<Lost>("a test", [&] {
+        leases.run("left", 30s, [](Lease &lease) { pg_lease::testing::lose(lease); });
+    }));
+    BOOST_CHECK(!pg_lease::testing::lose(leases, "job"));
+    BOOST_CHECK(pg_lease::testing::lose(leases, "left") && left.lost());
 }

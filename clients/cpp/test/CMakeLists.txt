@@ -1,0 +1,26 @@
+# The tests need a server: run ctest through test/harness/beside-server.
+find_package(Boost REQUIRED COMPONENTS unit_test_framework)
+set(CMAKE_CXX_STANDARD 17)
+add_compile_options(-Wall -Wextra -Wpedantic -Wshadow -Werror)
+
+add_library(stop_token OBJECT stop_token.cpp)
+target_compile_features(stop_token PRIVATE cxx_std_20)
+target_link_libraries(stop_token pg_lease)
+add_executable(tests calls.cpp recipes.cpp)
+target_link_libraries(tests stop_token pqxx pg_lease Boost::unit_test_framework)
+
+foreach(source calls.cpp recipes.cpp)
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
+    file(STRINGS ${source} cases REGEX "^BOOST_AUTO_TEST_CASE")
+    list(TRANSFORM cases REPLACE ".*\\((.*)\\).*" "\\1")
+    foreach(name ${cases})
+        add_test(NAME ${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/in-database $<TARGET_FILE:tests> --run_test=${name})
+        set_tests_properties(${name} PROPERTIES TIMEOUT 120)
+    endforeach()
+endforeach()
+
+foreach(compiler g++ clang++)
+    set(name ${compiler}_builds_the_first_example_and_warns_only_of_dropped_leases)
+    add_test(NAME ${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/compiler ${compiler} -I${PostgreSQL_INCLUDE_DIR})
+    set_tests_properties(${name} PROPERTIES RESOURCE_LOCK nightly-report COST 100)
+endforeach()

@@ -1,0 +1,52 @@
+// What the tests share. Each test has its own process and database: see in-database.
+#pragma once
+
+#include <pg_lease.hpp>
+
+#include <boost/test/unit_test.hpp>
+
+using namespace std::chrono_literals;
+using pg_lease::Lease;
+using pg_lease::Leases;
+using pg_lease::Lost;
+
+class Database {
+public:
+    PGconn *get() const { return connection_.get(); }
+
+    // Returns the first value of the answer.
+    std::string sql(const std::string &statement) const {
+        PGresult *const result = PQexec(get(), statement.c_str());
+        const pg_lease::detail::Answer answer = pg_lease::detail::read_result(result);
+        PQclear(result);
+        if (!answer.is_result())
+            throw std::runtime_error(answer.message);
+        return answer.value;
+    }
+
+private:
+    std::shared_ptr<PGconn> connection_{PQconnectdb(""), PQfinish};
+};
+
+// Waits until the query returns a row.
+inline void until(const std::string &query) {
+    const Database db;
+    while (db.sql("SELECT EXISTS (" + query + ")") != "t")
+        std::this_thread::sleep_for(10ms);
+}
+
+inline std::string column(const std::string &expression, const std::string &name) {
+    return Database().sql("SELECT " + expression + " FROM leases WHERE name = '" + name + "'");
+}
+
+template <class Kind = pg_lease::Error>
+bool throws(const std::string &words, const std::function<void()> &call) {
+    try {
+        call();
+    } catch (const Kind &error) {
+        return std::string(error.what()).find(words) != std::string::npos;
+    }
+    return false;
+}
+
+inline void nothing(Lease &) {}
