@@ -1181,26 +1181,25 @@ CREATE OR REPLACE FUNCTION lease_internal.grant_released(lease_name text, claima
                                                          is_first boolean)
 RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
-    instant timestamptz := clock_timestamp();
-    granted bigint := microseconds(instant);
+    granted bigint := microseconds(clock_timestamp());
     is_intact boolean;
 BEGIN
+    -- The statement reads the clock itself, because a wait for the table must not shorten the tenure.
     UPDATE lease_row
-       SET owner = claimant, expiry = instant + duration, token = granted, granted_to = caller(), acquired_at = instant,
-           renewed_at = instant, ttl = duration, session_pid = NULL, session_start = NULL, grants = grants + 1,
-           min_margin = NULL
+       SET (acquired_at, renewed_at, expiry) = (SELECT t, t, t + duration FROM (SELECT clock_timestamp() AS t) AS c),
+           owner = claimant, token = granted, granted_to = caller(), ttl = duration, session_pid = NULL,
+           session_start = NULL, grants = grants + 1, min_margin = NULL
      WHERE name = (SELECT name FROM lease_row
                     WHERE name = lease_name
-                      AND CASE WHEN owner IS NULL AND expiry <= instant AND token < granted
+                      AND CASE WHEN owner IS NULL AND expiry <= clock_timestamp() AND token < granted
                                     AND (is_first OR NOT EXISTS (SELECT FROM queue WHERE name = lease_name))
                                THEN try_gate(name) END
                       FOR NO KEY UPDATE SKIP LOCKED)
-    RETURNING owner = claimant AND expiry = instant + duration AND token = granted INTO is_intact;
+    RETURNING owner = claimant AND expiry = acquired_at + duration AND token = granted INTO is_intact;
     IF is_intact THEN
         UPDATE gate SET last_token = granted, handed_to = NULL
          WHERE name = lease_name AND last_token < granted;
-        -- The second look at the clock notices a wait for the table, which must not shorten the tenure.
-        IF FOUND AND clock_timestamp() - instant < '50 ms' AND commit_durably() THEN
+        IF FOUND AND commit_durably() THEN
             RETURN granted;
         END IF;
     END IF;
