@@ -49,7 +49,7 @@ BEGIN
         RETURN false;
     END IF;
     PERFORM require_current_snapshot(lease_name);
-    IF lease.owner = claimant AND is_held_by_other_login(lease) THEN
+    IF lease.owner = claimant AND lease.token = token AND is_held_by_other_login(lease) THEN
         RAISE WARNING 'lease "%" is held by role "%"', lease_name, lease.granted_to USING DETAIL = wrong_role(lease);
     ELSIF may_release('stale', lease, NULL, token, instant) THEN
         IF NOT waits AND NOT (try_gate(lease_name) AND (try_row(lease_name)).name IS NOT NULL) THEN

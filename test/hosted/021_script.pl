@@ -29,7 +29,7 @@ my $token = $clone->must(q{CALL lease_acquire('rotated', 'a', '1 h')});
 my $message = 'lease "rotated" is held by role "clone"';
 is($owner->send("SELECT lease_fence('rotated', $token)")->answer->{message}, $message, 'the fence of another login names the role');
 is_deeply($owner->send("SELECT $_")->answer->{notices}, ["WARNING: $message"], "$_ of another login names the role")
-  for q{lease_renew('rotated', 'a', '1 h')}, q{lease_release('rotated', 'a')};
+  for q{lease_renew('rotated', 'a', '1 h', token) FROM leases}, q{lease_release('rotated', 'a')};
 $clone->must('ALTER ROLE clone SET role = tenant');
 Lease::Session->connect($node, user => 'clone')->must(q{SELECT lease_try('shared', 'a', '1 h')});
 is($owner->must(q{SELECT lease_renew('shared', 'a', '1 h')}), 't', 'after ALTER ROLE .. SET role, both logins hold the same leases');
