@@ -19,7 +19,7 @@ my $build = text_of('test/pgxs/build.sh');
 is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $install =~ /^(?:sudo )?(make(?: [a-z]+\b(?!=))?)/mg ], [], 'README: installing is what its test does');
 is_deeply([ grep { $build !~ /\b$_=/ } $install =~ /\b([a-z]+)=/g ], [], 'by these variables');
 my $deps = text_of('test/harness/needs.bash');
-is_deeply([ grep { $deps !~ /(?:echo|programs) "?\Q$_\E/ } map { s/-15$//r } grep { !/^make$/ } split ' ', ($install =~ /apt-get install ([^#]*)/)[0] ], [], 'with the packages that the tests install');
+is_deeply([ grep { $deps !~ /(?:echo|programs) "?\Q$_\E/ } map { s/-15$//r } grep { !/^make$/ } split ' ', ($install =~ /apt-get install ([^#\n]*)/)[0] ], [], 'with the packages that the tests install');
 
 my $node = Lease::Node::make('examples');
 $node->safe_psql('postgres', 'DROP EXTENSION lease');
