@@ -110,8 +110,13 @@ std::vector<Message> Cast::hurt(const Message &message) {
                        operation.transaction == 0 && yes;
     if (keeps && plan_.nemeses.count("crash after keep") != 0)
         return crash("server stopped after a release that keeps");
-    if (yes && is_take(operation.kind) && plan_.nemeses.count("crash after grant") != 0 &&
-        dice_.one_in(30))
+    if (!yes || plan_.nemeses.count("crash after grant") == 0)
+        return {};
+    // Of a careful client's releases, only lease_release_all names no token.
+    if (operation.kind == Kind::attached ||
+        (operation.kind == Kind::released && operation.token == 0))
+        abandoned_.insert(operation.lease);
+    if (is_take(operation.kind) && (abandoned_.erase(operation.lease) != 0 || dice_.one_in(100)))
         return crash("server stopped after a grant");
     return {};
 }

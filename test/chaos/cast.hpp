@@ -49,6 +49,7 @@ private:
     std::vector<pid_t> clients_;
     std::vector<pid_t> nemeses_;
     std::map<pid_t, Usec> stopped_; // until then
+    std::set<int> abandoned_;       // leases whose holder is absent, until their next grant
 };
 
 } // namespace chaos

@@ -95,7 +95,7 @@ private:
                                 : caller_.acquire(which, plan_.grace, wait)) != Outcome::yes)
             return;
         think(40 * millisecond);
-        if (dice_.one_in(12))
+        if (dice_.one_in(25))
             be_absent(which);
         if (caller_.renew(which, plan_.grace, true) == Outcome::yes && dice_.one_in(10))
             write_block(which);
@@ -113,7 +113,7 @@ private:
         else
             caller_.release_all();
         caller_.connect();
-        sleep_for(plan_.grace / 3);
+        sleep_for(plan_.grace / 4);
         caller_.connect();
     }
 

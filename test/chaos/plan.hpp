@@ -39,7 +39,7 @@ struct Plan {
 // Crashes undo grants. Tenures last for longer than the server takes to start again.
 inline void with_recovery_grace(Plan &plan) {
     plan.habit = Habit::careful;
-    plan.grace = 1500 * millisecond;
+    plan.grace = 3 * second;
     plan.nemeses = {"crash after grant", "cancel", "terminate"};
     plan.haste = 1;
     plan.clients = 5;
