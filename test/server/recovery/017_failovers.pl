@@ -11,6 +11,7 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Judge;
 use Lease::Node;
+use POSIX ();
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(clock_gettime CLOCK_MONOTONIC sleep time);
@@ -29,7 +30,7 @@ for (
 }
 
 my $seconds = 60 * ($ENV{MINUTES} // 0.25);
-my $longest_ttl = $ENV{MINUTES} ? 5 : 2;
+my $longest_ttl = $ENV{MINUTES} || $ENV{LEASE_FAULT} ? 5 : 2;
 my $seed = srand($ENV{SEED} // int time);
 diag("SEED=$seed");
 my %count = map { $_ => 0 } qw(sessions servers restarts promotions);
@@ -63,17 +64,32 @@ my @crashes = (
 # or after the end of that time.
 sub let_work { sleep rand 3 * $longest_ttl; return }
 
+# Holders attach leases and hand them over in the first 0.4 s of every two seconds. Waits until just after that.
+sub let_burst_pass { sleep 2.7 - POSIX::fmod(clock_gettime(CLOCK_MONOTONIC), 2); return }
+
+# The WAL writer would pass each full page to the system, where it survives the death of processes.
+sub crash_after_burst
+{
+	$primary->poll_query_until('postgres', 'SELECT lease_recovery_end() IS NULL') or die 'the recovery period does not end';
+	my $wal_writer = Lease::Node::stop_wal_writer($primary);
+	let_burst_pass();
+	Lease::Node::crash_backend($primary, $wal_writer);
+	$count{servers}++;
+	return;
+}
+
 sub fail_over
 {
 	my $standby = Lease::Node::standby_of($primary, 'node' . ++$count{promotions}, port => $ports[ $count{promotions} % 2 ]);
+	crash_after_burst();
 	for (1 .. int rand 3)
 	{
 		let_work();
 		$crashes[ rand @crashes ]->();
 	}
 	let_work();
-	Lease::Node::cut_off($primary, $standby) if rand() < 0.5;
-	sleep rand 1;
+	Lease::Node::cut_off($primary, $standby) if rand() < 0.75;
+	let_burst_pass();
 	kill_server();
 	$standby->promote;
 	Lease::Node::unhurt($primary, killed => 1);
@@ -102,7 +118,7 @@ sub first_works
 my $shown_by = $ENV{LEASE_FAULT} && { 'no-grace-period' => qr/^two holders/, 'tokens-not-moved' => qr/^token/,
 	'unasked-end-lost' => qr/^two holders|^token fell/, 'hand-over-repeated' => qr/^two holders|^token fell/ }->{ $ENV{LEASE_FAULT} };
 my $began = time;
-fail_over() while time < $began + $seconds || $shown_by && time < $began + 600 && !grep { /$shown_by/ } Lease::Judge::violations(work());
+fail_over() while time < $began + $seconds || $shown_by && time < $began + 400 && !grep { /$shown_by/ } Lease::Judge::violations(work());
 my $last_failover = 1e6 * clock_gettime(CLOCK_MONOTONIC);
 sleep $longest_ttl + 1;
 my $patience = time + $Lease::Session::patience;
