@@ -40,9 +40,7 @@ func (l *Lease) prepare(ctx context.Context, until instant) error {
 	if l.options.keep == 0 && !l.options.run.isWanted() {
 		return nil
 	}
-	connecting, cancel := limited(ctx, until)
-	defer cancel()
-	return l.leases.calls.with(connecting, l.options.times, func(s *session) (err error) {
+	return l.leases.calls.with(ctx, until, l.options.times, func(s *session) (err error) {
 		if l.options.keep != 0 {
 			_, err = s.ask(ctx, l.options.answer(), l.keepStatement())
 		}
@@ -51,15 +49,6 @@ func (l *Lease) prepare(ctx context.Context, until instant) error {
 		}
 		return err
 	})
-}
-
-// limited returns the context in which a call has to get its connection. It ends with the wait, if there is one.
-// The last moments of a wait would not suffice for a login.
-func limited(ctx context.Context, until instant) (context.Context, func()) {
-	if left := until - now(); left > 0 {
-		return context.WithTimeout(ctx, clamp(left, time.Second, never))
-	}
-	return ctx, func() {}
 }
 
 func (l *Lease) takeInTurn(ctx context.Context, until instant) error {
@@ -79,7 +68,7 @@ func (l *Lease) warnIfNested() {
 	for outer := l.outer; outer != nil; outer = outer.outer {
 		for _, name := range l.Names {
 			if outer.hasName(name) && outer.Err() == nil {
-				l.leases.say(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
+				l.leases.log.say(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
 			}
 		}
 	}
@@ -131,9 +120,7 @@ func (l *Lease) take(ctx context.Context, until instant) error {
 func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired, title(l.Names)) }
 
 func (l *Lease) try(ctx context.Context, until instant) (isHeld bool, err error) {
-	connecting, cancel := limited(ctx, until)
-	defer cancel()
-	err = l.leases.calls.with(connecting, l.options.times, func(s *session) (err error) {
+	err = l.leases.calls.with(ctx, until, l.options.times, func(s *session) (err error) {
 		isHeld, err = l.request(ctx, s, l.options.answer(), l.tryStatement())
 		return err
 	})

@@ -14,8 +14,9 @@ type calls struct {
 	answers  atomic.Int64 // counts the calls that have succeeded
 }
 
-// with lends a session to the call, as sessions.with does.
-func (c *calls) with(ctx context.Context, t times, call func(*session) error) error {
+// with lends a session to the call, as sessions.with does. until is the end of the caller's wait, or never.
+// It limits only the login, so a short wait gets its turn among many calls, as a try does.
+func (c *calls) with(ctx context.Context, until instant, t times, call func(*session) error) error {
 	select {
 	case c.slots <- struct{}{}:
 	default:
@@ -24,6 +25,11 @@ func (c *calls) with(ctx context.Context, t times, call func(*session) error) er
 		}
 	}
 	defer func() { <-c.slots }()
+	if until != never && until > now() {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, clamp(until-now(), 2*time.Second, never))
+		defer cancel()
+	}
 	err := c.sessions.with(ctx, t, call)
 	if err == nil {
 		c.answers.Add(1)
@@ -52,7 +58,7 @@ func (c *calls) awaitSlot(ctx context.Context, patience time.Duration) bool {
 
 // ask sends a statement that may be repeated, and returns the first value of the answer.
 func (c *calls) ask(ctx context.Context, t times, statement statement) (answer string, err error) {
-	err = c.with(ctx, t, func(s *session) (err error) {
+	err = c.with(ctx, never, t, func(s *session) (err error) {
 		answer, err = s.ask(ctx, t.answer(), statement)
 		return err
 	})
@@ -65,7 +71,7 @@ func (l *Lease) persist(action string, limit time.Duration, call func(context.Co
 	defer cancel()
 	var outage outage
 	for {
-		err := l.leases.calls.with(ctx, l.options.times, func(s *session) error { return call(ctx, s) })
+		err := l.leases.calls.with(ctx, never, l.options.times, func(s *session) error { return call(ctx, s) })
 		if err == nil || hasState(err, "55P03", "LEASE") {
 			return err
 		}

@@ -123,7 +123,7 @@ func (l *Lease) tell(why string, cause error) error {
 		l.loss = &lossError{l.Names, why, cause}
 		l.cancel(l.loss)
 		if l.isWorking {
-			l.leases.say(l.loss.Error())
+			l.leases.log.say(l.loss.Error())
 		}
 	}
 	return l.loss

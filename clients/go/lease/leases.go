@@ -19,7 +19,7 @@ import (
 
 // Leases takes leases in one database. All goroutines of a process should use the same one.
 type Leases struct {
-	log      func(string)
+	log      logger
 	sessions *sessions
 	clock    *clock
 	renewer  *renewer
@@ -74,7 +74,7 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	}
 	sessions := newSessions(source, config.connections)
 	calls := &calls{sessions: sessions, slots: make(chan struct{}, config.connections)}
-	return &Leases{log: config.log, sessions: sessions, calls: calls,
+	return &Leases{log: logger{write: config.log}, sessions: sessions, calls: calls,
 		clock: newClock(), renewer: newRenewer(sessions), waits: newWaits(calls, config.waits)}, nil
 }
 

@@ -84,7 +84,7 @@ func Connections(most int) Setting { return func(c *config) { c.connections = mo
 func Waits(most int) Setting { return func(c *config) { c.waits = most } }
 
 // Log passes each message to that function instead of the package log. A message is one line about a loss or an outage.
-// Several goroutines can call the function at once.
+// A goroutine of the library calls the function, for one message after the other.
 func Log(write func(message string)) Setting { return func(c *config) { c.log = write } }
 
 func (c *config) check() error {

@@ -20,8 +20,5 @@ func (o *outage) add(action string, l *Lease, err error, shortest, longest time.
 }
 
 func (l *Lease) complain(action string, err error) {
-	l.leases.say("could not " + action + " lease " + title(l.Names) + ": " + oneLine(err))
+	l.leases.log.say("could not " + action + " lease " + title(l.Names) + ": " + oneLine(err))
 }
-
-// say does not wait for the log, because standard error may be blocked.
-func (l *Leases) say(message string) { go l.log(message) }

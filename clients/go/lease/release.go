@@ -53,7 +53,7 @@ func (l *Lease) giveUp(failure error) *end {
 	answer := l.release(limit, l.options.keep, l.expiresAt())
 	if err == nil && answer == no {
 		err = &lossError{l.Names, "it had ended before the work", nil}
-		l.leases.say(err.Error())
+		l.leases.log.say(err.Error())
 	}
 	return &end{err: err, isConfirmed: answer == yes}
 }
