@@ -54,15 +54,21 @@ CREATE OR REPLACE FUNCTION lease_internal.acquire_round(is_joint boolean, names 
     only_new boolean, began timestamptz, wait interval, ticket uuid, OUT tokens bigint[], OUT seconds float8)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
-    lease_names text[] COLLATE "C" := checked_names(names);
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    duration interval := checked_ttl(ttl);
+    lease_names text[] COLLATE "C" := names;
+    claimant text COLLATE "C" := owner;
+    duration interval := ttl;
     routine text COLLATE "C" := CASE WHEN is_joint THEN 'lease_acquire_all' ELSE 'lease_acquire' END;
     obstacle text COLLATE "C";
     granted bigint;
     news text;
 BEGIN
-    PERFORM not_negative(wait, 'wait'), require_read_write(routine), require_execute('procedure', routine);
+    IF (cardinality(names) = 1 AND is_plain_call(names[1], owner, ttl)) IS NOT TRUE OR wait < '0' THEN
+        lease_names := checked_names(names);
+        claimant := checked_text(owner, 'owner');
+        duration := checked_ttl(ttl);
+        PERFORM not_negative(wait, 'wait'), require_read_write(routine);
+    END IF;
+    PERFORM require_execute('procedure', routine);
     IF is_joint THEN
         PERFORM require_execute('function', 'lease_try');
     END IF;
