@@ -9,13 +9,21 @@ DO $$ BEGIN
     END IF;
 END $$;
 
--- Brings both forms to the same version, and locks the views.
-SELECT nspowner::regrole AS owner FROM pg_namespace WHERE nspname = 'lease_internal' \gset
+-- Brings both forms to the same version, and locks the views. After a restore, the owner may lack the right for that.
+SELECT nspowner::regrole AS owner, pronamespace::regnamespace AS schema,
+       NOT has_schema_privilege(nspowner, pronamespace, 'CREATE') AS lacks_right
+  FROM pg_proc JOIN pg_namespace ON nspowner = proowner AND nspname = 'lease_internal'
+ WHERE proname = 'lease_try' AND 'search_path=lease_internal, pg_temp' = ANY (proconfig) \gset
+\if :lacks_right
+    GRANT CREATE ON SCHEMA :schema TO :owner;
+\endif
 SET LOCAL client_min_messages = error;
 SET LOCAL ROLE :owner;
 \ir lease-hosted-plain.sql
 RESET ROLE;
-SELECT schema::regnamespace FROM lease_internal.home() \gset
+\if :lacks_right
+    REVOKE CREATE ON SCHEMA :schema FROM :owner;
+\endif
 
 -- This also waits for all open fences.
 LOCK TABLE lease_internal.lease_row;

@@ -67,6 +67,13 @@ command_ok([ 'pg_dump', '-U', 'backup', '-f', $node->basedir . '/dump', $node->c
 like(Lease::Hosted::old_script($node, 'postgres', $_, '-U', 'tenant'), qr/newer than this script.*status 3$/s, "$_ of version 1.1 refuses the upgraded installation")
   for qw(lease-hosted remove-hosted move-to-extension);
 
+$node->safe_psql('postgres', 'CREATE DATABASE moved OWNER tenant');
+Lease::Hosted::old_script($node, 'moved', 'lease-hosted', '-U', 'tenant');
+$token = $node->safe_psql('moved', q{ALTER DATABASE moved OWNER TO app; CALL lease_acquire('held', 'a', '1 h')});
+is(Lease::Hosted::script($node, 'moved', 'move-to-extension'), '', 'version 1.1 moves to the extension, although its owner may create nothing');
+is($node->safe_psql('moved', q{SELECT lease_token('held', 'a'), has_schema_privilege('tenant', 'public', 'CREATE')}),
+	"$token|f", 'the move keeps the leases of version 1.1, and the rights on the schema');
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();

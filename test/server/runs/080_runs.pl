@@ -25,7 +25,8 @@ for my $level ('REPEATABLE READ', 'SERIALIZABLE')
 		$holder->must(try_once($name, 'a', 3)) if $moment eq 'during';
 		$late->must("BEGIN ISOLATION LEVEL $level; SELECT 1");
 		$holder->must($_) for try_once($name, 'a', 3), finish($name), "SELECT lease_release('$name', 'a')";
-		is($late->query(try_once($name, 'b', 3)), '40001', "$level: a try with a snapshot from $moment a successful run gets 40001");
+		my $refusal = $ENV{HOSTED} && $moment eq 'during' ? 'NULL' : '40001';    # the hosted try still sees the holder
+		is($late->query(try_once($name, 'b', 3)) || 'NULL', $refusal, "$level: a try with a snapshot from $moment a successful run gets $refusal");
 		$late->must('ROLLBACK');
 	}
 
