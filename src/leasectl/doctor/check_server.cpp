@@ -33,6 +33,7 @@ constexpr const char *invalid_parameter_value = "22023";
 // Until a call has loaded the library, the server shows the text of a setting, valid or not.
 void Examination::settings() {
     first_call_ = client_.ask("SELECT @.lease_token('x', 'x')", {}, never);
+    // cppcheck-suppress redundantCopyLocalConst ; the next statement clears them
     const std::vector<Notice> notices = client_.session().notices();
     if (!client_.session().is_extension()) {
         script_version_ = look(script_version).at(0)[0];
