@@ -60,6 +60,25 @@ like(leasectl(qw(hand-over leader plain --to next -h 127.0.0.1 -p), $relay->{por
 	'outside a run, a hand-over without an answer tells the owner to stop');
 $relay->stop;
 
+sql(q{INSERT INTO dist_lock (name, token) SELECT n, n FROM generate_series(1, 20000) AS n; ANALYZE dist_lock});
+$new = Lease::Ctl::start($node, qw(run undone --wait 5min true));
+$node->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases WHERE name = 'undone'}) or die $new->err;
+# In the extension, lease_activity() scans the table.
+my $reads_all = $ENV{HOSTED} ? qr/Seq Scan on dist_lock / : qr/Seq Scan on dist_lock |Function Scan on lease_activity/;
+my $plans = join ' ', '-c session_preload_libraries=auto_explain', map { "-c auto_explain.log_$_" } qw(min_duration=0 analyze=on nested_statements=on);
+for my $command (qw(watch ls))
+{
+	my $offset = -s $node->logfile;
+	my $reader = Lease::Ctl::start($node, $command, 'undone', { PGOPTIONS => $plans });
+	$reader->prints(qr/held/) or die $reader->err;
+	$reader->signal('TERM');
+	$reader->status;
+	like(slurp_file($node->logfile, $offset), qr/\A(?!.*$reads_all[^\n]*actual).*dist_lock_pkey/s,
+		"$command NAME reads one lease by its index while a session waits");
+}
+$new->signal('TERM');
+$new->status;
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
