@@ -14,10 +14,11 @@ END $$;
 COMMENT ON FUNCTION lease_renew_each(text[], text[], interval[], bigint[]) IS
 'Renews several leases, each with its own owner, ttl and token, and never waits for a row. Returns an answer for each lease. True: renewed. False: the owner does not hold the lease. NULL: unchanged, because the row is locked or the ttl was refused.';
 
+-- It shares the C function of lease_release, which sessions with an older library have, too.
 CREATE FUNCTION lease_release_nowait(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
 RETURNS boolean
-LANGUAGE sql VOLATILE PARALLEL UNSAFE COST 10000 SET lock_timeout TO '10ms'
-RETURN lease_release(name, owner, keep, token);
+AS 'MODULE_PATHNAME', 'lease_release'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000 SET lock_timeout TO '10ms';
 
 COMMENT ON FUNCTION lease_release_nowait(text, text, interval, bigint) IS
 'Does the same as lease_release(), but raises SQLSTATE 55P03 after 10 ms at a lock, such as that of a fence.';

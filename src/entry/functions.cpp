@@ -4,6 +4,7 @@
 #include "entry/arguments.hpp"
 #include "entry/writing.hpp"
 #include "keeper/attach.hpp"
+#include "lease/caller.hpp"
 #include "lease/fence.hpp"
 #include "lease/grant.hpp"
 #include "lease/note.hpp"
@@ -55,7 +56,9 @@ Datum lease_renew(PG_FUNCTION_ARGS) {
     PG_RETURN_BOOL(renewed);
 }
 
+// Also runs lease_release_nowait().
 Datum lease_release(PG_FUNCTION_ARGS) {
+    require_right_to_release(fcinfo->flinfo->fn_oid);
     const std::string_view name = text_argument(fcinfo, 0, "name");
     const Claim claim{text_argument(fcinfo, 1, "owner"), token_argument(fcinfo, 3)};
     const std::optional<Usec> keep = keep_argument(fcinfo, 2);

@@ -67,4 +67,14 @@ void require_right_to_renew(Oid called) {
     require_right_to_call(called, "lease_renew", {TEXTOID, TEXTOID, INTERVALOID, INT8OID});
 }
 
+void require_right_to_release(Oid called) {
+    static Oid original = InvalidOid; // saves the lookup for lease_release() itself
+    if (called == original)
+        return;
+    const std::initializer_list<Oid> arguments = {TEXTOID, TEXTOID, INTERVALOID, INT8OID};
+    original = function_beside(called, "lease_release", arguments);
+    if (OidIsValid(original) && called != original)
+        require_right_to_call(called, "lease_release", arguments);
+}
+
 } // namespace lease

@@ -23,6 +23,9 @@ void require_right_to_try(Oid called);
 // Does the same for lease_renew().
 void require_right_to_renew(Oid called);
 
+// Does the same for lease_release(), unless that is the called function.
+void require_right_to_release(Oid called);
+
 } // namespace lease
 
 #endif
