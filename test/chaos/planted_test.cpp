@@ -42,6 +42,15 @@ void long_kept(Plan &plan) {
     plan.longest_ttl = 3 * second;
 }
 
+// The tenure of an absent holder must outlast even a slow start of the server.
+void long_absent(Plan &plan) {
+    with_recovery_grace(plan);
+    plan.grace = 12 * second;
+    plan.chaos = 5 * second;
+    plan.clients = 3;
+    plan.nemeses = {"crash after grant"};
+}
+
 void in_peace(Plan &plan) {
     plan.calm = 10 * second;
     plan.chaos = 0;
@@ -59,7 +68,7 @@ const std::map<std::string, Planted> faults = {
     {"hint-not-checked", {{"purge"}, {Promise::one_holder, Promise::holder_is_told_so}}},
     {"missing-believed", {{"move", "snapshot"}, {Promise::holder_is_told_so}, rows_on_the_move}},
     {"keep-asynchronous", {{"crash after keep"}, {Promise::kept_free}, long_kept}},
-    {"unasked-end-lost", {{}, {Promise::one_holder}, with_recovery_grace}},
+    {"unasked-end-lost", {{}, {Promise::one_holder}, long_absent}},
     {"wake-up-lost", {{}, {Promise::prompt}, in_peace}},
     {"purge-not-awaited", {{"purge"}, {Promise::free_is_granted}}},
     {"row-triggers-left-out", {{"repack"}, {Promise::one_holder, Promise::holder_is_told_so}}},

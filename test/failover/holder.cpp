@@ -143,8 +143,10 @@ private:
         return renewed;
     }
 
-    // Half of the answers count as lost on their way.
+    // The holder takes its time, so that a standby can have the tenure but lack the hand-over. Half
+    // of the answers count as lost on their way.
     bool hand_over() {
+        sleep_for(longest_ttl_ / 3);
         const char *sql = "SELECT lease_hand_over($1, $2, NULL, $3)";
         const auto answer = value_of(ask(sql, {names_[0], owner_, tokens_[0]}));
         if (answer == "f")

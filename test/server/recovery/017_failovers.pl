@@ -64,7 +64,7 @@ my @crashes = (
 # or after the end of that time.
 sub let_work { sleep rand 3 * $longest_ttl; return }
 
-# Holders attach leases and hand them over in the first 0.4 s of every two seconds. Waits until just after that.
+# Holders attach leases and prepare hand-overs in the first 0.4 s of every two seconds. Waits until just after that.
 sub let_burst_pass { sleep 2.7 - POSIX::fmod(clock_gettime(CLOCK_MONOTONIC), 2); return }
 
 # The WAL writer would pass each full page to the system, where it survives the death of processes.
@@ -88,6 +88,7 @@ sub fail_over
 		$crashes[ rand @crashes ]->();
 	}
 	let_work();
+	let_burst_pass();
 	Lease::Node::cut_off($primary, $standby) if rand() < 0.75;
 	let_burst_pass();
 	kill_server();
