@@ -28,7 +28,7 @@ final class Calls {
       if (Clock.now() >= limit) {
         throw new Unconnected("no connection in time");
       }
-      try (Session reserve = isUrgent ? sessions.takeReserve() : null) {
+      try (Session reserve = isUrgent && sessions.isShort() ? sessions.takeReserve() : null) {
         if (reserve != null) {
           return call.on(reserve);
         }

@@ -13,6 +13,7 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 import pg_lease.Session.Unconnected;
 
 /**
@@ -29,6 +30,7 @@ final class Sessions {
   volatile boolean hasConnected; // at least once
   volatile Statements statements; // null: the next call looks for the functions
 
+  private final AtomicInteger awaited = new AtomicInteger(); // new connections
   private final Source source;
   private final boolean mayBePool;
   private final Queue<CompletableFuture<Session>> unclaimed = new ConcurrentLinkedQueue<>();
@@ -59,12 +61,20 @@ final class Sessions {
     // Another thread connects, because Spring may answer this one with its open transaction.
     CompletableFuture<Session> opening = Objects.requireNonNullElseGet(unclaimed.poll(),
         () -> Background.start(() -> open(connectSeconds)));
+    awaited.incrementAndGet();
     try {
       return await(opening, Math.min(until, Clock.now() + CONNECT_TIME), isUrgent);
     } catch (Unconnected | InterruptedException error) {
       opening.thenAccept(this::giveBack);
       throw error;
+    } finally {
+      awaited.decrementAndGet();
     }
+  }
+
+  /** Returns whether a caller waits for a new connection. */
+  boolean isShort() {
+    return awaited.get() > 0;
   }
 
   private Session await(CompletableFuture<Session> opening, long until, boolean isUrgent)
