@@ -49,6 +49,7 @@ class Calls {
   waitsForFences = true;
   #connections;
   #slots;
+  #quietUntil = 0;
 
   /**
    * @param {import('./connections.js').Connections} connections
@@ -211,7 +212,9 @@ class Calls {
     /** @type {(session: Session, until: number) => Promise<Rows>} */
     const send = (session, until) => {
       unanswered++;
-      return session.ask(session.sql[kind].release, [subject, owner, interval(keep)], until);
+      // Just before the expiry, a shorter limit would cost a sound connection.
+      const limit = Math.max(until, now() + RELEASE_TIME_AFTER_LOSS);
+      return session.ask(session.sql[kind].release, [subject, owner, interval(keep)], limit);
     };
     let pause = FENCE_PAUSES.first;
     let outage;
@@ -230,12 +233,25 @@ class Calls {
           continue;
         }
         until = isFinal(error) || error?.code === '55P03' ? began : Math.min(until, began + patience);
-        outage ??= new Outage(holding.log);
+        outage ??= new Outage((line) => this.#logRelease(holding, line));
         await sleep(Math.min(until, outage.retryAt(`release ${holding.title}`, error, until)));
       }
     }
-    if (!outage && !holding.loss) holding.log(`could not release ${holding.title}: it was in use until its expiry`);
+    if (!outage && !holding.loss)
+      this.#logRelease(holding, `could not release ${holding.title}: it was in use until its expiry`);
     return true;
+  }
+
+  /**
+   * Logs only the first of many releases that fail together.
+   *
+   * @param {Holding} holding
+   * @param {string} line
+   */
+  #logRelease(holding, line) {
+    if (now() < this.#quietUntil) return;
+    this.#quietUntil = now() + RELEASE_TIME;
+    holding.log(line);
   }
 
   /**

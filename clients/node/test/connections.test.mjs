@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import pg from 'pg';
 
-import { breakLease, database, fail, holdElsewhere, open, pool, queued, sql, until } from './server.mjs';
+import { breakLease, database, fail, holdElsewhere, open, pool, queued, sql, state, until } from './server.mjs';
 
 const roleOf = (name) => sql('SELECT role::text FROM leases WHERE name = $1', name);
 const sessionsOf = (name) => `(SELECT count(*)::int FROM pg_stat_activity WHERE application_name = '${name}')`;
@@ -99,6 +99,17 @@ test('a renewal that hangs for a long ttl does not cost a later lease with a sho
   });
   assert.equal(ran, true);
   assert.match(lines[0], /^could not renew .*: no answer in time$/);
+});
+
+test('releases that fail together have one line in the log', async (t) => {
+  const clients = [];
+  const [own, lines] = open(t, () => clients[clients.push(new pg.Client({ database })) - 1], { connections: 1 });
+  const refuseWrites = () =>
+    Promise.allSettled(clients.map((client) => client.query('SET default_transaction_read_only = on')));
+  await own.run('outer release', () => own.run('inner release', refuseWrites).then(refuseWrites));
+  assert.equal(lines.length, 1);
+  assert.match(lines[0], /^could not release lease "inner release": .*read-only/);
+  assert.equal(await state('outer release'), 'free, released');
 });
 
 test('a burst of 1,000 calls keeps to the limit of connections, and close() ends them', async (t) => {
