@@ -542,11 +542,22 @@ inline bool is_busy(const PGconn *connection) {
     return PQtransactionStatus(connection) == PQTRANS_ACTIVE;
 }
 
+// Sends the rest of a statement that did not fit into the buffer of the socket.
+inline bool flush(PGconn *connection, Instant until) {
+    while (PQflush(connection) > 0) {
+        if (now() >= until)
+            return false;
+        pollfd fd = {PQsocket(connection), POLLOUT, 0};
+        poll(&fd, 1, 20);
+    }
+    return true;
+}
+
 // Waits for the answer to a statement. If the wait ends first, the connection is still busy.
 inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt) {
     for (Answer answer;;) {
         while (PQisBusy(connection) != 0) {
-            if (!wait_for(PQsocket(connection), until, interrupt))
+            if (!flush(connection, until) || !wait_for(PQsocket(connection), until, interrupt))
                 return no_answer("the server did not answer in time");
             if (PQconsumeInput(connection) == 0)
                 return no_answer(one_line(PQerrorMessage(connection)));
@@ -805,6 +816,7 @@ private:
             close();
             return dialing->answer;
         }
+        PQsetnonblocking(connection_, 1);
         // The server warns of a release that comes too late. The caller hears of it by the answer.
         PQsetNoticeProcessor(
             connection_, [](void *, const char *) {}, nullptr);
@@ -2038,7 +2050,7 @@ struct Holding {
     const std::shared_ptr<Tenure> tenure;
     std::string run_key;
     int run_attempt = 0;
-    std::atomic<bool> is_finished_by_work{false};
+    std::atomic<bool> is_finished{false};
     bool keeps = true; // false: no work was done, so `keep` does not apply
 
     void end() const {
@@ -2051,7 +2063,7 @@ struct Holding {
     const char *finish_statement() {
         if (run_attempt == 0)
             throw Error("finish() needs the option once or once_per", "55000");
-        is_finished_by_work = true;
+        is_finished = true;
         return "SELECT @.lease_run_finish($1, $2)";
     }
 };
@@ -2141,7 +2153,11 @@ public:
     // Releases the lease now. Throws Lost if it was lost before.
     // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
     // after 0.2 s, and goes on in the background.
+    // A run whose lease is released before finish() counts as lost, and the log says so.
     void release() const {
+        if (run_attempt() > 0 && !holding_->is_finished && !lost())
+            tenure().say("the run of " + claim().title +
+                         " counts as lost: release() came before finish()");
         holding_->end();
         if (tenure().is_of_this_process() && !tenure().has_loss())
             return;
@@ -2375,10 +2391,11 @@ private:
                                           detail::after(std::chrono::seconds(5)));
     }
 
-    detail::Shared &open() const {
+    // Returns a copy, because exit() can destroy this object while another thread waits.
+    std::shared_ptr<detail::Shared> open() const {
         if (shared_->is_closed)
             throw Error("the Leases object is closed", "55000");
-        return *shared_;
+        return shared_;
     }
 
     std::optional<Lease> take(const Names &names, const Options &options, Duration wait) const {
@@ -2389,16 +2406,18 @@ private:
 
     std::optional<Lease> take_until(const Names &names, const Options &options,
                                     detail::Instant until) const {
-        detail::Acquisition acquisition(open(), names, options, until);
+        const auto shared = open();
+        detail::Acquisition acquisition(*shared, names, options, until);
         if (const auto tenure = acquisition.run())
-            return Lease(shared_, tenure);
+            return Lease(shared, tenure);
         return std::nullopt;
     }
 
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
         const detail::Instant until = detail::after(options.wait.value_or(Duration::zero()));
-        detail::Run record(open(), names, options);
+        const auto shared = open();
+        detail::Run record(*shared, names, options);
         if (!record.is_due(until))
             return false;
         std::optional<Lease> lease = take_until(names, options, until);
@@ -2412,7 +2431,7 @@ private:
             return false;
         holding.keeps = true;
         const auto finish = [&](const std::optional<std::string> &error) {
-            if (!holding.is_finished_by_work)
+            if (!holding.is_finished.exchange(true))
                 record.finish(*holding.tenure, error);
         };
         try {
@@ -2453,12 +2472,13 @@ inline void lose(const Lease &lease) {
 
 // The same for a lease inside the code under test. Returns false if this object does not hold it.
 inline bool lose(const Leases &leases, const std::string &name) {
+    bool is_found = false;
     for (const auto &tenure : detail::Access::parts(leases).clock.tenures())
         if (tenure->claim.names.count(name) > 0 && !tenure->is_lost()) {
             tenure->lose("a test has asked for the loss");
-            return true;
+            is_found = true;
         }
-    return false;
+    return is_found;
 }
 
 // Frees all leases of the database, ends their cooling times, and forgets all runs. Needs the role

@@ -100,11 +100,22 @@ inline bool is_busy(const PGconn *connection) {
     return PQtransactionStatus(connection) == PQTRANS_ACTIVE;
 }
 
+// Sends the rest of a statement that did not fit into the buffer of the socket.
+inline bool flush(PGconn *connection, Instant until) {
+    while (PQflush(connection) > 0) {
+        if (now() >= until)
+            return false;
+        pollfd fd = {PQsocket(connection), POLLOUT, 0};
+        poll(&fd, 1, 20);
+    }
+    return true;
+}
+
 // Waits for the answer to a statement. If the wait ends first, the connection is still busy.
 inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt) {
     for (Answer answer;;) {
         while (PQisBusy(connection) != 0) {
-            if (!wait_for(PQsocket(connection), until, interrupt))
+            if (!flush(connection, until) || !wait_for(PQsocket(connection), until, interrupt))
                 return no_answer("the server did not answer in time");
             if (PQconsumeInput(connection) == 0)
                 return no_answer(one_line(PQerrorMessage(connection)));

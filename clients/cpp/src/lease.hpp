@@ -25,7 +25,7 @@ struct Holding {
     const std::shared_ptr<Tenure> tenure;
     std::string run_key;
     int run_attempt = 0;
-    std::atomic<bool> is_finished_by_work{false};
+    std::atomic<bool> is_finished{false};
     bool keeps = true; // false: no work was done, so `keep` does not apply
 
     void end() const {
@@ -38,7 +38,7 @@ struct Holding {
     const char *finish_statement() {
         if (run_attempt == 0)
             throw Error("finish() needs the option once or once_per", "55000");
-        is_finished_by_work = true;
+        is_finished = true;
         return "SELECT @.lease_run_finish($1, $2)";
     }
 };
@@ -128,7 +128,11 @@ public:
     // Releases the lease now. Throws Lost if it was lost before.
     // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
     // after 0.2 s, and goes on in the background.
+    // A run whose lease is released before finish() counts as lost, and the log says so.
     void release() const {
+        if (run_attempt() > 0 && !holding_->is_finished && !lost())
+            tenure().say("the run of " + claim().title +
+                         " counts as lost: release() came before finish()");
         holding_->end();
         if (tenure().is_of_this_process() && !tenure().has_loss())
             return;

@@ -76,10 +76,11 @@ private:
                                           detail::after(std::chrono::seconds(5)));
     }
 
-    detail::Shared &open() const {
+    // Returns a copy, because exit() can destroy this object while another thread waits.
+    std::shared_ptr<detail::Shared> open() const {
         if (shared_->is_closed)
             throw Error("the Leases object is closed", "55000");
-        return *shared_;
+        return shared_;
     }
 
     std::optional<Lease> take(const Names &names, const Options &options, Duration wait) const {
@@ -90,16 +91,18 @@ private:
 
     std::optional<Lease> take_until(const Names &names, const Options &options,
                                     detail::Instant until) const {
-        detail::Acquisition acquisition(open(), names, options, until);
+        const auto shared = open();
+        detail::Acquisition acquisition(*shared, names, options, until);
         if (const auto tenure = acquisition.run())
-            return Lease(shared_, tenure);
+            return Lease(shared, tenure);
         return std::nullopt;
     }
 
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
         const detail::Instant until = detail::after(options.wait.value_or(Duration::zero()));
-        detail::Run record(open(), names, options);
+        const auto shared = open();
+        detail::Run record(*shared, names, options);
         if (!record.is_due(until))
             return false;
         std::optional<Lease> lease = take_until(names, options, until);
@@ -113,7 +116,7 @@ private:
             return false;
         holding.keeps = true;
         const auto finish = [&](const std::optional<std::string> &error) {
-            if (!holding.is_finished_by_work)
+            if (!holding.is_finished.exchange(true))
                 record.finish(*holding.tenure, error);
         };
         try {

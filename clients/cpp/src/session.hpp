@@ -131,6 +131,7 @@ private:
             close();
             return dialing->answer;
         }
+        PQsetnonblocking(connection_, 1);
         // The server warns of a release that comes too late. The caller hears of it by the answer.
         PQsetNoticeProcessor(
             connection_, [](void *, const char *) {}, nullptr);

@@ -12,12 +12,13 @@ inline void lose(const Lease &lease) {
 
 // The same for a lease inside the code under test. Returns false if this object does not hold it.
 inline bool lose(const Leases &leases, const std::string &name) {
+    bool is_found = false;
     for (const auto &tenure : detail::Access::parts(leases).clock.tenures())
         if (tenure->claim.names.count(name) > 0 && !tenure->is_lost()) {
             tenure->lose("a test has asked for the loss");
-            return true;
+            is_found = true;
         }
-    return false;
+    return is_found;
 }
 
 // Frees all leases of the database, ends their cooling times, and forgets all runs. Needs the role

@@ -226,3 +226,17 @@ BOOST_AUTO_TEST_CASE(a_test_can_free_all_leases_and_cause_a_loss) {
     BOOST_CHECK(!pg_lease::testing::lose(leases, "job"));
     BOOST_CHECK(pg_lease::testing::lose(leases, "left") && left.lost());
 }
+
+BOOST_AUTO_TEST_CASE(the_log_names_a_run_that_is_released_before_its_finish) {
+    std::string log;
+    pg_lease::Options options;
+    options.once = "key";
+    options.log = [&](const std::string &line) { log += line; };
+    BOOST_CHECK(Leases().run("whole", options, nothing) && log.empty());
+    Leases().run("early", options, [](Lease &lease) { lease.release(); });
+    BOOST_CHECK(log.find("counts as lost") != std::string::npos);
+}
+
+BOOST_AUTO_TEST_CASE(a_statement_that_is_larger_than_the_buffer_of_the_socket_arrives) {
+    BOOST_CHECK(throws("bytes", [] { Leases().run(std::string(8 << 20, 'x'), 30s, nothing); }));
+}
