@@ -26,7 +26,7 @@ final class Calls {
     long pause = isUrgent ? Sessions.URGENT_TIME : Sessions.CONNECT_TIME;
     while (!turns.tryAcquire(Math.min(pause, limit - Clock.now()), TimeUnit.NANOSECONDS)) {
       if (Clock.now() >= limit) {
-        throw new Unconnected("no connection in time");
+        throw new Crowded();
       }
       try (Session reserve = isUrgent && sessions.isShort() ? sessions.takeReserve() : null) {
         if (reserve != null) {
@@ -70,5 +70,14 @@ final class Calls {
   /** What a caller does with a session. */
   interface Call<T> {
     T on(Session session) throws SQLException;
+  }
+
+  /** Other calls have occupied all sessions. */
+  static final class Crowded extends Unconnected {
+    private static final long serialVersionUID = 1L;
+
+    Crowded() {
+      super("all connections for calls are busy");
+    }
   }
 }

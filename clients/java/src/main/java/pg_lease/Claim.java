@@ -15,7 +15,6 @@ final class Claim {
   private static final long DOUBT_TIME = 5 * Times.SECOND; // to learn whether a try got the lease
   private static final long SLACK = 5 * Times.SECOND; // for the answer to a wait, after its end
   private static final long CANCEL_TIME = 2 * Times.SECOND; // of a wait that is given up
-  private static final long CONNECT_TIME = 2 * Times.SECOND; // even for the shortest wait
 
   private final Parts parts;
   private final Holding holding;
@@ -67,7 +66,8 @@ final class Claim {
   }
 
   private long connectBy() {
-    return times.patience == 0 ? Times.NEVER : Math.max(until, Clock.now() + CONNECT_TIME);
+    return times.patience == 0 ? Times.NEVER
+        : Math.max(until, Clock.now() + times.connect() * Times.SECOND);
   }
 
   private long answerBy() {

@@ -9,7 +9,8 @@ import pg_lease.Session.Unanswered;
 
 /**
  * Releases leases. A release that meets a fence pauses without a connection. It goes on in the
- * background, because the fence may belong to the caller's own transaction.
+ * background, because the fence may belong to the caller's own transaction. So does a release
+ * that gets no turn among other calls.
  */
 final class Releases {
   static final long TIME = 5 * Times.SECOND; // without an answer of the server
@@ -35,7 +36,7 @@ final class Releases {
   void release(Holding holding, boolean hasWorked) {
     long began = Clock.now();
     Release release = new Release(holding, hasWorked);
-    if (release.meetsLock()) {
+    if (release.isBlocked()) {
       track(release, true);
       release.repeatLater();
       Background.endsBy(release.done, began + CALLER_TIME);
@@ -79,7 +80,7 @@ final class Releases {
 
     void repeatLater() {
       Alarm.at(Clock.now() + pause, () -> background.run(() -> {
-        if (meetsLock()) {
+        if (isBlocked()) {
           pause = Math.min(2 * pause, LONGEST_PAUSE);
           repeatLater();
         } else {
@@ -90,19 +91,19 @@ final class Releases {
     }
 
     /** Asks until the server answers or the time is over. Returns true if it has to ask again. */
-    boolean meetsLock() {
+    boolean isBlocked() {
       long until = Math.min(Clock.now() + (holding.isLost() ? TIME_AFTER_LOSS : TIME), expiry);
-      return Interruption.defer(() -> meetsLockBy(until));
+      return Interruption.defer(() -> isBlockedUntil(until));
     }
 
-    private boolean meetsLockBy(long until) throws InterruptedException {
+    private boolean isBlockedUntil(long until) throws InterruptedException {
       for (long again = Clock.now(); again < until;) {
         TimeUnit.NANOSECONDS.sleep(again - Clock.now());
         try {
           send(until);
           break;
         } catch (SQLException error) {
-          if (Errors.has(error, Errors.LOCKED)) {
+          if (Errors.has(error, Errors.LOCKED) || error instanceof Calls.Crowded) {
             return true;
           }
           isUnsure = isUnsure || error instanceof Unanswered;
@@ -114,7 +115,8 @@ final class Releases {
     }
 
     private void send(long until) throws SQLException, InterruptedException {
-      Object wasHeld = calls.use(until, holding.times, true, session -> session.ask(until,
+      Object wasHeld = calls.use(until, holding.times, true, session -> session.ask(
+          Math.max(until, Clock.now() + TIME_AFTER_LOSS), // also if its turn came late
           holding.isSingle() ? Statements.RELEASE : Statements.RELEASE_SEVERAL,
           holding.subject(), holding.owner, Statements.interval(hasWorked ? holding.keep : null)));
       if (!(Boolean) wasHeld && hasWorked && !isUnsure) {
