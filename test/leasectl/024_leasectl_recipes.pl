@@ -51,7 +51,8 @@ sub five
 }
 
 sub example { return slurp_file("$FindBin::Bin/../../examples/nightly/$_[0]") }
-sub forget { unlink "$dir/reports"; return sql('SELECT lease_run_forget(name, key) FROM lease_runs') }
+my %keys;
+sub forget { unlink "$dir/reports"; return $keys{ sql('SELECT key, lease_run_forget(name, key) FROM lease_runs') }++ }
 
 # No period of the examples may end during the test.
 $node->poll_query_until('postgres', q{SELECT bool_and(lease_period('1 day', 'Europe/Berlin', s) = lease_period('1 day', 'Europe/Berlin', s, now() + '1 min'))
@@ -102,6 +103,8 @@ my ($exec) = $unit{'nightly-report.service'} =~ /^ExecStart=(.*)$/m;
 forget();
 is(five($exec), '0 0 0 0 0', 'systemd: five machines end without an error');
 is(scalar reports(), 1, 'systemd: once');
+forget();
+is(scalar keys %keys, 1, 'cron, systemd and a start by hand use the same key for one day');
 like($unit{'nightly-report.service'}, qr/^SuccessExitStatus=75$/m, 'systemd: the status of the other machines counts as success');
 
 # Completion.

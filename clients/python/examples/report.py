@@ -8,5 +8,5 @@ def report(lease: Lease) -> None:
 
 
 leases = Leases("dbname=jobs")  # Leases() uses PGHOST, PGDATABASE and so on
-if not leases.run("nightly-report", report, once_per="1 day", zone="Europe/Berlin", attempts=3):
+if not leases.run("daily-report", report, once_per="1 day", zone="Europe/Berlin", attempts=3):
     print("not due, or another process does the job")

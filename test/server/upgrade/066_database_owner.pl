@@ -1,5 +1,5 @@
 # The owner of a database who is not a superuser. This role cannot create the extension, which is not trusted
-# (doc/design-extension.md has the reasons). It can use an existing extension like every role, and administer
+# (doc/internals/overview.md has the reasons). It can use an existing extension like every role, and administer
 # it as far as a superuser allows, including dump and restore.
 use strict;
 use warnings;
