@@ -145,7 +145,11 @@ class Calls {
   async try(holding) {
     const { kind, subject, owner, ttl, stop } = holding;
     const [grant] = await this.use(holding, (session, until) =>
-      claim(session, [holding], session.sql[kind].try, [subject, owner, ttl], until, stop),
+      claim(session, [holding], session.sql[kind].try, [subject, owner, ttl], until, stop).catch((error) => {
+        if (holding.times.wait === 0 || error?.code !== '42501') throw error;
+        // A role may have the right to wait, but not to try.
+        return claim(session, [holding], session.sql[kind].acquire, [subject, owner, ttl, interval(0)], until, stop);
+      }),
     );
     return grant;
   }

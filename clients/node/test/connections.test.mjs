@@ -159,3 +159,19 @@ for (const waits of [0, 1, Infinity])
     await Promise.all(Array.from({ length: 60 }, task));
     await until("NOT EXISTS (SELECT FROM leases WHERE name ~ '^random' AND state = 'held')");
   });
+
+for (const [call, names] of Object.entries({ lease_try: 'untried', lease_try_all: ['untried', 'untried too'] })) {
+  test(`a wait needs no right to ${call}`, async (t) => {
+    await sql(`REVOKE EXECUTE ON FUNCTION ${call} FROM PUBLIC`);
+    t.after(() => sql(`GRANT EXECUTE ON FUNCTION ${call} TO PUBLIC`));
+    const [limited] = open(t, { database, user: 'app' });
+    const wait = () => limited.run(names, { wait: 60_000 }, () => {});
+    await assert.rejects(limited.run(names, fail), { code: '42501' });
+    assert.equal(await wait(), true);
+    await holdElsewhere('untried');
+    const waiter = wait();
+    await queued('untried');
+    await sql("SELECT lease_release('untried', 'elsewhere')");
+    assert.equal(await waiter, true);
+  });
+}

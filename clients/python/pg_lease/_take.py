@@ -86,7 +86,14 @@ class Take:
                 self.is_decided = True
                 return
             self._is_checked = True
-        self._claim(session, holding.statements.take, holding.parameters, until)
+        try:
+            self._claim(session, holding.statements.take, holding.parameters, until)
+        except Exception as error:
+            if not times.wait or sqlstate(error) != "42501":
+                raise
+            # A role may have the right to wait, but not to try.
+            arguments = holding.parameters | {"wait": interval(0)}
+            self._claim(session, holding.statements.wait, arguments, until)
 
     def _wait(self, session: Session) -> None:
         session.keep_alive()

@@ -189,3 +189,19 @@ def test_hand_over_without_an_answer_ends_as_a_loss(leases, db):
         with leases.acquire("k", ttl=3) as lease, db.transaction():
             lease.fence(db)
             lease.hand_over(other, "next")
+
+
+@pytest.mark.parametrize(("names", "function"), [("a", "lease_try"), (["a", "b"], "lease_try_all")])
+def test_a_wait_needs_no_right_to_try(names, function, leases, background):
+    sql(f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
+    try:
+        with Leases(f"{DSN} user=app") as limited:
+            with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                limited.run(names, nothing)
+            assert limited.run(names, nothing, wait=60)
+            with leases.acquire("a"):
+                waiter = background(limited.run, names, nothing, wait=60)
+                until("SELECT FROM lease_waiters WHERE name = 'a'")
+            assert waiter.result()
+    finally:
+        sql(f"GRANT EXECUTE ON FUNCTION {function} TO PUBLIC")
