@@ -5,7 +5,7 @@
 
 -- +migrate Up
 -- +migrate StatementBegin
-DO $lease$
+DO $script$
 DECLARE
     script_version CONSTANT integer[] := '{1,2}';
     installed integer[];            -- the version before this run, or NULL
@@ -2598,5 +2598,5 @@ PERFORM lease_internal.run_each(ARRAY(
        AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
 
 PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
-END $lease$;
+END $script$;
 -- +migrate StatementEnd

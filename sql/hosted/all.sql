@@ -5,7 +5,7 @@
 
 -- +migrate Up
 -- +migrate StatementBegin
-DO $lease$
+DO $script$
 DECLARE
     script_version CONSTANT integer[] := '{1,2}';
     installed integer[];            -- the version before this run, or NULL
@@ -47,5 +47,5 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 \ir admission.sql
 \ir rights.sql
 PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
-END $lease$;
+END $script$;
 -- +migrate StatementEnd

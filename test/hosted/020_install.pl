@@ -99,6 +99,10 @@ $flat->must(q{CREATE SCHEMA "it's $$ odd"; SET search_path = "it's $$ odd"});
 $flat->must(slurp_file("$Lease::Hosted::top/build/lease-hosted.sql"));
 like($flat->must(q{CALL lease_acquire('job', 'a', '1 h')}), qr/^\d{16}$/, 'one text, in a schema with an unusual name');
 
+$flat->must('CREATE SCHEMA pgtle; CREATE FUNCTION pgtle.install_extension(name text, version text, description text, ext text) RETURNS text RETURN ext');
+my ($as_extension) = run_command([ "$Lease::Hosted::top/sql/hosted/generate", '--extension' ]);
+ok($flat->query(slurp_file("$Lease::Hosted::top/build/lease-tle.sql")) eq "\n$as_extension\n", 'the file for pg_tle passes the whole script as one argument');
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
