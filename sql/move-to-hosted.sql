@@ -33,8 +33,19 @@ BEGIN
 END $$;
 DROP VIEW obstacle;
 
-SELECT last_value AS last_token, current_setting('lease.max_ttl') AS max_ttl,
-       current_setting('lease.recovery_grace') AS recovery_grace FROM :schema.dist_lock_token \gset
+-- A hosted setting binds all roles, so it takes the largest value that any role has. For max_ttl, that may be zero.
+CREATE TEMP TABLE saved_setting ON COMMIT DROP AS
+SELECT name, CASE WHEN name = 'max_ttl' AND min(value) = '0' THEN '0' ELSE max(value) END AS value,
+       min(value) = max(value) AS is_uniform
+  FROM unnest(ARRAY['max_ttl', 'recovery_grace']) AS name,
+       LATERAL (SELECT current_setting('lease.' || name)::interval
+                UNION ALL
+                SELECT split_part(line, '=', 2)::interval FROM pg_db_role_setting, unnest(setconfig) AS line
+                 WHERE starts_with(line, format('lease.%s=', name))
+                   AND (setdatabase = (SELECT oid FROM pg_database WHERE datname = current_database())
+                        OR (setdatabase = 0 AND setrole <> 0))) AS s (value)
+ GROUP BY name;
+SELECT last_value AS last_token FROM :schema.dist_lock_token \gset
 CREATE TEMP TABLE routine (oid) ON COMMIT DROP AS
 SELECT objid FROM pg_depend
  WHERE classid = 'pg_proc'::regclass AND refclassid = 'pg_extension'::regclass AND refobjid = :extension;
@@ -48,8 +59,10 @@ SET LOCAL search_path = :schema;
 SET LOCAL search_path = pg_catalog, pg_temp;
 RESET ROLE;
 INSERT INTO lease_internal.purged VALUES (:last_token);
-CALL lease_internal.configure('max_ttl', :'max_ttl');
-CALL lease_internal.configure('recovery_grace', :'recovery_grace');
+-- The owner could not remove a setting of the database, which would keep limiting the ttl.
+SELECT format('CALL lease_internal.configure(%L, %L)', name, value),
+       CASE WHEN is_uniform THEN format('ALTER DATABASE %I RESET lease.%s', current_database(), name) END
+  FROM saved_setting \gexec
 INSERT INTO lease_internal.gate SELECT name FROM saved_lease;
 \ir move/restore.sql
 SELECT FROM lease_internal.share_internals() \gset

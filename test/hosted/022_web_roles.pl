@@ -71,6 +71,8 @@ for my $form (qw(extension hosted))
 	is(session('fresh', 'app')->query(q{SELECT lease_try('long', 'a', '3 h')}), '22023', "max_ttl moves to $form");
 	only_app_has_rights('fresh');
 }
+session('fresh', 'site')->must(q{CALL lease_internal.configure('max_ttl', '0')});
+is(session('fresh', 'app')->query(q{SELECT lease_try('long', 'a', '3 h')}), 't', 'the owner can lift a max_ttl that has moved');
 
 Lease::Node::unhurt($node);
 $node->stop;

@@ -89,6 +89,13 @@ for ([ 'extension', $to_extension, 1 ], [ 'hosted', $to_hosted, 0 ])
 append_to_file($end, '');
 is($job->status, 0, 'the job has held its lease all the time') or diag($job->err);
 
+$node->safe_psql('postgres', q{CREATE DATABASE limited; CREATE ROLE batch LOGIN; ALTER DATABASE limited SET lease.max_ttl = 60;
+	ALTER ROLE batch SET lease.max_ttl = '1d'});
+$node->safe_psql('limited', 'CREATE EXTENSION lease');
+is(Lease::Hosted::script($node, 'limited', 'move-to-hosted'), '', 'a database in which one role has a larger max_ttl moves');
+is_deeply([ map { Lease::Session->connect($node, database => 'limited', user => $_)->query(q{SELECT lease_try('long', 'a', '1 h')}) } qw(tenant batch) ],
+	[ '22023', 't' ], 'each role keeps its max_ttl');
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
