@@ -16,13 +16,14 @@ DECLARE
     settings CONSTANT pg_catalog.jsonb := (
         SELECT pg_catalog.jsonb_object_agg(s, pg_catalog.current_setting(s, true))
           FROM pg_catalog.unnest(ARRAY['search_path', 'lock_timeout', 'role', 'client_min_messages',
-                                       'citus.enable_ddl_propagation']) AS s);
+                                       'quote_all_identifiers', 'citus.enable_ddl_propagation']) AS s);
 BEGIN
 -- Checks the server, finds an earlier installation, and chooses the schema for the names that users call. All other
 -- objects go into the schema lease_internal.
 -- Invariant: the script runs no function of an installation with more rights than the owner of that installation has.
 
 SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL quote_all_identifiers = off; -- the search_path of lease_try identifies an installation
 PERFORM set_config('client_min_messages', 'warning', true) WHERE settings ->> 'client_min_messages' <> 'error';
 
 IF current_setting('server_version_num')::integer < 150000 THEN

@@ -16,7 +16,7 @@ DECLARE
     settings CONSTANT pg_catalog.jsonb := (
         SELECT pg_catalog.jsonb_object_agg(s, pg_catalog.current_setting(s, true))
           FROM pg_catalog.unnest(ARRAY['search_path', 'lock_timeout', 'role', 'client_min_messages',
-                                       'citus.enable_ddl_propagation']) AS s);
+                                       'quote_all_identifiers', 'citus.enable_ddl_propagation']) AS s);
 BEGIN
 \ir schema.sql
 \ir names.sql

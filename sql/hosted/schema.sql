@@ -3,6 +3,7 @@
 -- Invariant: the script runs no function of an installation with more rights than the owner of that installation has.
 
 SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL quote_all_identifiers = off; -- the search_path of lease_try identifies an installation
 PERFORM set_config('client_min_messages', 'warning', true) WHERE settings ->> 'client_min_messages' <> 'error';
 
 IF current_setting('server_version_num')::integer < 150000 THEN

@@ -41,7 +41,8 @@ my $last = $owner->must(q{INSERT INTO dist_lock (name, token) VALUES ('job', 4e1
 for my $drop ('DROP TABLE dist_lock, dist_lock_note, dist_lock_run CASCADE', 'DROP SCHEMA public CASCADE; CREATE SCHEMA public')
 {
 	$owner->must($drop);
-	is(script('lease-hosted'), '', "the script installs after $drop");
+	is(script('lease-hosted', '-qc', 'SET quote_all_identifiers = on'), '', "the script installs after $drop");
+	is(script('lease-hosted'), '', 'a second run finds the installation, although the first session has quoted all identifiers');
 	is($owner->must(q{CALL lease_acquire('job', 'b', '1 h')}), ++$last, "tokens rise after $drop");
 }
 for my $name (qw(remove-hosted lease-hosted))
