@@ -702,10 +702,9 @@ END $$;
 -- Invariant: no message for the client names an owner.
 
 -- Returns the role of the session. In these functions current_user is the owner of the tables.
-CREATE OR REPLACE FUNCTION lease_internal.caller() RETURNS name
-LANGUAGE sql STABLE AS $$
-    SELECT COALESCE(NULLIF(current_setting('role'), 'none')::name, session_user)
-$$;
+-- A view of the runs calls it with the caller's search_path, so the body is bound when it is created.
+CREATE OR REPLACE FUNCTION lease_internal.caller() RETURNS name STABLE
+RETURN COALESCE(NULLIF(current_setting('role'), 'none')::name, session_user);
 
 -- Only superusers act for a role that does not exist.
 CREATE OR REPLACE FUNCTION lease_internal.has_privileges_of(role text) RETURNS boolean
@@ -2230,7 +2229,7 @@ BEGIN
         RAISE invalid_parameter_value USING MESSAGE = 'a period of more than one hour needs a time zone',
             HINT = 'Name the zone in which the job is scheduled, for example Europe/Berlin or UTC.';
     -- PostgreSQL would take CET as a zone without summer time, and UTC+2 as a zone west of Greenwich.
-    ELSIF zone COLLATE "C" !~* '^(UTC|GMT|Z|Etc/GMT[-+][0-9]+|[a-z]+(/[a-z_-]+)+)$' THEN
+    ELSIF zone COLLATE "C" !~* '^(UTC|GMT|Z|Etc/GMT([-+]([0-9]|1[0-2])|-1[34])|[a-z]+(/[a-z_-]+)+)$' THEN
         RAISE invalid_parameter_value USING MESSAGE = format('time zone "%s" not recognized', zone),
             HINT = 'Use UTC or a name such as Europe/Berlin, not an abbreviation or an offset.';
     END IF;
@@ -2308,9 +2307,10 @@ SELECT r.name, r.key, r.attempt, r.token,
           FROM pg_type WHERE oid = pg_typeof(NULL::@schema@.leases));
 COMMENT ON VIEW @schema@.lease_runs IS 'One row for each attempt at a key, with its outcome.';
 
+-- Each form has its own rule for the role of a caller, and puts it into this view.
 CREATE OR REPLACE VIEW @schema@.dist_lock_held_run WITH (security_barrier) AS
 SELECT name, key, attempt, token, owner, finished_at, succeeded, detail FROM @schema@.dist_lock_run AS r
- WHERE (SELECT bool_or(d.granted_to IS NULL OR pg_has_role(to_regrole(quote_ident(d.granted_to)), 'USAGE'))
+ WHERE (SELECT bool_or(d.granted_to IS NULL OR pg_has_role(lease_internal.caller(), to_regrole(quote_ident(d.granted_to)), 'USAGE'))
           FROM ONLY @schema@.dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
   WITH CHECK OPTION;
 COMMENT ON VIEW @schema@.dist_lock_held_run IS 'Internal. The runs that the caller may start and finish.';
@@ -2370,10 +2370,12 @@ RETURNS integer
 COST 10000 BEGIN ATOMIC
     SELECT @schema@.dist_lock_commit_durably();
     -- Also offers the row of the last attempt again. That raises 40001 if the snapshot lacks the end of this attempt.
+    -- No attempt follows an unfinished one of this tenure, whose success another session may commit at any moment.
     INSERT INTO @schema@.dist_lock_held_run (name, owner, key, token, attempt)
-    SELECT $1, $2, $3, $5, generate_series(COALESCE(max(attempt), 1), COALESCE(max(attempt), 0) + 1)
+    SELECT $1, $2, $3, $5, generate_series(COALESCE(max(attempt), 1), COALESCE(max(attempt), 0)
+                                           + (bool_or(r.token = $5 AND finished_at IS NULL) IS NOT TRUE)::integer)
       FROM @schema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $3)
-    HAVING @schema@.lease_run_due($1, $3, attempts) AND COALESCE(max(attempt), 0) < attempts
+    HAVING CASE WHEN @schema@.lease_run_due($1, $3, attempts) THEN COALESCE(max(attempt), 0) < attempts END
         ON CONFLICT DO NOTHING;
     SELECT CASE WHEN @schema@.dist_lock_require(r.key = $3, '55000',
                          format('lease "%s" has an unfinished run of key "%s"', r.name, r.key)) THEN attempt END
@@ -2499,7 +2501,7 @@ LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(
         SELECT DISTINCT format('GRANT USAGE ON SCHEMA lease_internal TO %1$s; GRANT EXECUTE ON ROUTINE'
             ' refusal_to_commit, may_commit, owns_transaction, acquire, acquire_round, leave_queue, watch_round,'
-            ' purge_round, script_version, max_ttl, recovery_grace TO %1$s', role)
+            ' purge_round, caller, script_version, max_ttl, recovery_grace TO %1$s', role)
           FROM rights() WHERE kind = 'SCHEMA' OR (kind = 'ROUTINE' AND name IS NOT NULL)))
 $$;
 

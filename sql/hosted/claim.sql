@@ -2,10 +2,9 @@
 -- Invariant: no message for the client names an owner.
 
 -- Returns the role of the session. In these functions current_user is the owner of the tables.
-CREATE OR REPLACE FUNCTION lease_internal.caller() RETURNS name
-LANGUAGE sql STABLE AS $$
-    SELECT COALESCE(NULLIF(current_setting('role'), 'none')::name, session_user)
-$$;
+-- A view of the runs calls it with the caller's search_path, so the body is bound when it is created.
+CREATE OR REPLACE FUNCTION lease_internal.caller() RETURNS name STABLE
+RETURN COALESCE(NULLIF(current_setting('role'), 'none')::name, session_user);
 
 -- Only superusers act for a role that does not exist.
 CREATE OR REPLACE FUNCTION lease_internal.has_privileges_of(role text) RETURNS boolean

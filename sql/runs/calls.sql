@@ -26,10 +26,12 @@ RETURNS integer
 COST 10000 BEGIN ATOMIC
     SELECT @extschema@.dist_lock_commit_durably();
     -- Also offers the row of the last attempt again. That raises 40001 if the snapshot lacks the end of this attempt.
+    -- No attempt follows an unfinished one of this tenure, whose success another session may commit at any moment.
     INSERT INTO @extschema@.dist_lock_held_run (name, owner, key, token, attempt)
-    SELECT $1, $2, $3, $5, generate_series(COALESCE(max(attempt), 1), COALESCE(max(attempt), 0) + 1)
+    SELECT $1, $2, $3, $5, generate_series(COALESCE(max(attempt), 1), COALESCE(max(attempt), 0)
+                                           + (bool_or(r.token = $5 AND finished_at IS NULL) IS NOT TRUE)::integer)
       FROM @extschema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $3)
-    HAVING @extschema@.lease_run_due($1, $3, attempts) AND COALESCE(max(attempt), 0) < attempts
+    HAVING CASE WHEN @extschema@.lease_run_due($1, $3, attempts) THEN COALESCE(max(attempt), 0) < attempts END
         ON CONFLICT DO NOTHING;
     SELECT CASE WHEN @extschema@.dist_lock_require(r.key = $3, '55000',
                          format('lease "%s" has an unfinished run of key "%s"', r.name, r.key)) THEN attempt END

@@ -30,7 +30,7 @@ BEGIN
         RAISE invalid_parameter_value USING MESSAGE = 'a period of more than one hour needs a time zone',
             HINT = 'Name the zone in which the job is scheduled, for example Europe/Berlin or UTC.';
     -- PostgreSQL would take CET as a zone without summer time, and UTC+2 as a zone west of Greenwich.
-    ELSIF zone COLLATE "C" !~* '^(UTC|GMT|Z|Etc/GMT[-+][0-9]+|[a-z]+(/[a-z_-]+)+)$' THEN
+    ELSIF zone COLLATE "C" !~* '^(UTC|GMT|Z|Etc/GMT([-+]([0-9]|1[0-2])|-1[34])|[a-z]+(/[a-z_-]+)+)$' THEN
         RAISE invalid_parameter_value USING MESSAGE = format('time zone "%s" not recognized', zone),
             HINT = 'Use UTC or a name such as Europe/Berlin, not an abbreviation or an offset.';
     END IF;

@@ -48,9 +48,10 @@ SELECT r.name, r.key, r.attempt, r.token,
           FROM pg_type WHERE oid = pg_typeof(NULL::@extschema@.leases));
 COMMENT ON VIEW @extschema@.lease_runs IS 'One row for each attempt at a key, with its outcome.';
 
+-- Each form has its own rule for the role of a caller, and puts it into this view.
 CREATE OR REPLACE VIEW @extschema@.dist_lock_held_run WITH (security_barrier) AS
 SELECT name, key, attempt, token, owner, finished_at, succeeded, detail FROM @extschema@.dist_lock_run AS r
- WHERE (SELECT bool_or(d.granted_to IS NULL OR pg_has_role(to_regrole(quote_ident(d.granted_to)), 'USAGE'))
+ WHERE (SELECT bool_or(d.granted_to IS NULL OR pg_has_role(@caller@, to_regrole(quote_ident(d.granted_to)), 'USAGE'))
           FROM ONLY @extschema@.dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
   WITH CHECK OPTION;
 COMMENT ON VIEW @extschema@.dist_lock_held_run IS 'Internal. The runs that the caller may start and finish.';

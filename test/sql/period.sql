@@ -34,6 +34,7 @@ SELECT lease_period('1 day', 'Europe/Nowhere');
 SELECT lease_period('1 min', 'Europe/Nowhere');
 SELECT lease_period('1 day', 'UTC+2');
 SELECT lease_period('1 day', 'CET');
+SELECT lease_period('1 day', 'Etc/GMT+13');
 SELECT lease_period('0');
 SELECT lease_period('-1 h');
 SELECT lease_period('1.5 s');

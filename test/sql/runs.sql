@@ -42,6 +42,8 @@ ROLLBACK;
 SELECT lease_run_finish('job', :token);
 SELECT lease_run_finish('job', :token);
 SELECT lease_run_start('job', 'c', 'monday', 9) AS after_success;
+SELECT lease_run_start('job', 'c', 'tuesday', 0);
+SELECT lease_run_start('job', 'c', 'tuesday', NULL);
 :runs;
 
 -- One tenure can run several keys. A long detail is cut.

@@ -43,6 +43,20 @@ waiting(Lease::Session->connect($node), $late, finish('twice'));
 $holder->must('COMMIT');
 is($late->got, '55000', 'of two transactions that finish one run, the second fails');
 
+for my $repeat (try_once('repeated', 'a', 3), q{SELECT lease_run_start('repeated', 'a', 'key', 3)})
+{
+	$holder->must($_) for q{SELECT lease_run_forget('repeated', 'key')}, try_once('repeated', 'a', 3), 'BEGIN', finish('repeated');
+	waiting(Lease::Session->connect($node), $late, $repeat);
+	$holder->must('COMMIT');
+	is($late->got . states('repeated'), 'succeeded', "no run starts while the same tenure commits a success: $repeat");
+}
+
+$holder->must(qq{CREATE ROLE app; CREATE ROLE definer;
+	CREATE FUNCTION job() RETURNS void LANGUAGE sql SECURITY DEFINER AS \$\$ ${\ try_once('defined', 'a', 1)}; ${\ finish('defined')} \$\$;
+	ALTER FUNCTION job OWNER TO definer});
+is($holder->query('SET LOCAL ROLE app; SELECT job()') . states('defined'), 'succeeded', 'a SECURITY DEFINER function starts and finishes a run');
+$holder->must('DROP FUNCTION job');
+
 # Returns the state of the run after the call and a crash that loses each asynchronous commit.
 sub after_crash
 {
