@@ -92,10 +92,9 @@ struct Renewals {
 };
 
 void warn_of_refused_ttl(std::string_view name) {
-    ereport(WARNING,
-            (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-             errmsg("ttl of lease \"%s\" was refused", pnstrdup(name.data(), name.size())),
-             errhint("Call lease_renew() with this ttl to see the reason.")));
+    ereport(WARNING, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                      errmsg("ttl of lease \"%s\" was refused", pnstrdup(name.data(), name.size())),
+                      errhint("Call lease_renew() with this ttl to see the reason.")));
 }
 
 // Returns the array of the answers. The names need no order, because no renewal waits. Warns of
