@@ -4,11 +4,24 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
+use File::Basename;
+use File::Find;
 use Lease::Node;
 use Lease::Examples;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
+
+sub files_in
+{
+	my ($folder) = @_;
+	my @files;
+	find({ no_chdir => 1, wanted => sub { push @files, $_ if -f } }, "$FindBin::Bin/../../$folder");
+	return @files;
+}
+my $tests = join '', map { slurp_file($_) } grep { m{\.pl$|/package/[a-z]+$} } files_in('test');
+is_deeply([ grep { !/\.dockerignore$/ && $tests !~ /\b\Q$_\E\b/ } map { basename($_) } files_in('examples') ], [],
+	'a test names each file of examples/');
 
 # These examples are commands that the project itself runs.
 my ($commands) = examples('first/demo.sh');
@@ -18,6 +31,9 @@ my ($install) = examples('first/install.sh');
 my $build = text_of('test/pgxs/build.sh');
 is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $install =~ /^(?:sudo )?(make(?: [a-z]+\b(?!=))?)/mg ], [], 'README: installing is what its test does');
 is_deeply([ grep { $build !~ /\b$_=/ } $install =~ /\b([a-z]+)=/g ], [], 'by these variables');
+my $alone = examples('setup/leasectl-only.sh');
+is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $alone =~ /^(?:sudo )?(make [a-z-]+)/mg ], [], 'the build test runs the commands that install leasectl alone');
+is_deeply([ grep { $build !~ /\b$_=/ } $alone =~ /\b([a-z]+)=/g ], [], 'the build test sets their variables');
 my $deps = text_of('test/harness/needs.bash');
 is_deeply([ grep { $deps !~ /(?:echo|programs) "?\Q$_\E/ } map { s/-15$//r } grep { !/^make$/ } split ' ', ($install =~ /apt-get install ([^#\n]*)/)[0] ], [], 'with the packages that the tests install');
 
@@ -43,11 +59,14 @@ my ($free) = examples('drivers/free.sql');
 is($node->safe_psql('app_test', "SELECT lease_try_all('{job,kept}', 'test 1', '1 h') IS NOT NULL, lease_release('kept', 'test 1', '1 h');
 		$free SELECT lease_try_all('{job,kept}', 'test 2', '1 h') IS NOT NULL", extra_params => [ '-U', 'app' ]),
 	"t|t\n{job}\nt\nt", 'drivers: the next test begins with free leases');
+my $run = q{SELECT lease_run_finish('report', lease_try_once('report', 'test 3', '1 h', 'today'));};
+like($node->safe_psql('app_test', "$run $free $run SELECT attempt, state FROM lease_runs", extra_params => [ '-U', 'app' ]),
+	qr/\n1\|succeeded\z/, 'a key that one test has finished runs again in the next test');
 
 sub runs { my ($sql) = @_; return $node->safe_psql('postgres', $sql); }
 
-# README
-is(runs(examples('first/lease.sql')), "t\nt\nt", 'README: the example');
+# SQL clients
+is(runs(examples('first/lease.sql')), "t\nt\nt", 'SQL clients: the example');
 my @waiting = split /\n/, runs(examples('first/waiting.sql'));
 is(scalar @waiting, 3, 'waiting: three calls that may wait');
 like($waiting[0], qr/^\d{16}$/, 'a token');
@@ -96,11 +115,11 @@ is(runs(examples('operations/purge.sql')), 1, 'monitoring: a row that is old is 
 is(runs(q{SELECT count(*) FROM leases WHERE name IN ('calm', 'order 17')}), 1, 'and no other');
 
 # What to call instead of another tool's calls
-for my $tool (qw(shedlock advisory redis etcd))
+for my $tool (qw(shedlock.sql advisory.sql redis.sql etcd.sql))
 {
 	runs(q{SELECT lease_break('report')});
 	runs(q{CALL lease_watch('report', 0, '0')});
-	my ($out, $state) = Lease::Node::answer($node, examples("migrating/$tool.sql"));
+	my ($out, $state) = Lease::Node::answer($node, examples("migrating/$tool"));
 	is($state, '', "$tool: they work one after the other");
 	unlike($out, qr/^f$/m, "$tool: and do what they should");
 }
