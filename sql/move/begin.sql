@@ -6,3 +6,4 @@ BEGIN ISOLATION LEVEL READ COMMITTED;
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL lock_timeout = '2s';
 SET LOCAL synchronous_commit = on;
+SET LOCAL jit = off; -- the planner overrates the queries of the catalog, and would compile them
