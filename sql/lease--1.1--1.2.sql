@@ -255,17 +255,22 @@ END;
 COMMENT ON FUNCTION @schema@.lease_run_due(text, text, integer) IS
 'Returns false if the key has succeeded, or if all of its attempts have ended. Only reads.';
 
-CREATE FUNCTION @schema@.dist_lock_commit_durably() RETURNS void
-BEGIN ATOMIC
+-- A grant or fence of the extension can succeed although the snapshot does not show this tenure.
+CREATE FUNCTION @schema@.dist_lock_prepare_write(name text, token bigint) RETURNS void
+COST 10000 BEGIN ATOMIC
+    SELECT @schema@.dist_lock_require(bool_and(l.token = $2), '40001',
+                                         format('lease "%s" has changed after the transaction''s snapshot', $1))
+      FROM @schema@.leases AS l WHERE l.name = $1;
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') <> 'remote_apply';
 END;
-COMMENT ON FUNCTION @schema@.dist_lock_commit_durably() IS 'Internal. Makes this transaction wait for the disk.';
+COMMENT ON FUNCTION @schema@.dist_lock_prepare_write(text, bigint) IS
+'Internal. Checks that the snapshot shows the tenure, and makes this transaction wait for the disk.';
 
 -- The caller has passed the fence, or has just taken the lease.
 CREATE FUNCTION @schema@.dist_lock_add_run(name text, owner text, key text, attempts integer, token bigint)
 RETURNS integer
 COST 10000 BEGIN ATOMIC
-    SELECT @schema@.dist_lock_commit_durably();
+    SELECT @schema@.dist_lock_prepare_write(name, token);
     -- Also offers the row of the last attempt again. That raises 40001 if the snapshot lacks the end of this attempt.
     -- No attempt follows an unfinished one of this tenure, whose success another session may commit at any moment.
     INSERT INTO @schema@.dist_lock_held_run (name, owner, key, token, attempt)
@@ -317,7 +322,7 @@ RETURNS void
 COST 10000 BEGIN ATOMIC
     SELECT @schema@.dist_lock_require(succeeded IS NOT NULL, '22004', 'succeeded must not be null');
     SELECT @schema@.lease_fence(name, token);
-    SELECT @schema@.dist_lock_commit_durably();
+    SELECT @schema@.dist_lock_prepare_write(name, token);
     -- A second call fails, so that a repeated transaction cannot commit its writes twice.
     WITH finished AS (
         UPDATE @schema@.dist_lock_held_run AS r SET finished_at = clock_timestamp(), succeeded = $3, detail = left($4, 1000)

@@ -44,7 +44,7 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_period', 'EXECUTE', 'leases'),
            ('lease_run_due', 'EXECUTE', 'leases'),
            ('dist_lock_add_run', 'EXECUTE', 'lease_try'),
-           ('dist_lock_commit_durably', 'EXECUTE', 'lease_try'),
+           ('dist_lock_prepare_write', 'EXECUTE', 'lease_try'),
            ('lease_run_finish', 'EXECUTE', 'lease_try'),
            ('lease_run_forget', 'EXECUTE', 'lease_try'),
            ('lease_run_purge', 'EXECUTE', 'lease_try'),

@@ -30,7 +30,7 @@ INSERT INTO listed_functions VALUES
     ('lease_run_purge', 'older_than interval, name text DEFAULT NULL::text', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_try_once', 'name text, owner text, ttl interval, key text, attempts integer DEFAULT 1', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('dist_lock_add_run', 'name text, owner text, key text, attempts integer, token bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
-    ('dist_lock_commit_durably', '', 'public', 'f', 'v', 'u', 100, false, false, false, NULL),
+    ('dist_lock_prepare_write', 'name text, token bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('dist_lock_require', 'condition boolean, code text, message text', 'public', 'f', 'v', 'u', 100, false, false, false, NULL),
     ('lease_set_note',  'name text, owner text, note text, token bigint DEFAULT NULL::bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_token',     'name text, owner text', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),

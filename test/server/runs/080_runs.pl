@@ -30,6 +30,17 @@ for my $level ('REPEATABLE READ', 'SERIALIZABLE')
 		$late->must('ROLLBACK');
 	}
 
+	$holder->must("SELECT lease_try('$level changed', 'a', '1 us')");
+	$late->must("BEGIN ISOLATION LEVEL $level; SET LOCAL enable_seqscan = off; SELECT 1");
+	$holder->must("SELECT lease_try('$level changed', 'a', '1 us')");
+	is($late->query(try_once("$level changed", 'b', 1)), '40001', "$level: a try with a snapshot from before the last tenure gets 40001");
+	$late->must('ROLLBACK');
+
+	$late->must("BEGIN ISOLATION LEVEL $level; SELECT 1");
+	my $token = $holder->must(try_once("$level first", 'a', 1));
+	is($late->query("SELECT lease_run_finish('$level first', $token)"), '40001', "$level: a finish with a snapshot from before the grant gets 40001");
+	$late->must('ROLLBACK');
+
 	$holder->must(try_once($level, 'a', 1));
 	$late->must("BEGIN ISOLATION LEVEL $level; SELECT 1");
 	$holder->must("SELECT lease_release('$level', 'a')");

@@ -6,7 +6,7 @@ DECLARE
 BEGIN
     FOR object IN
         SELECT * FROM (SELECT 'FUNCTION ' || oid::regprocedure FROM pg_proc
-                        WHERE proname ~ '^(lease_run_.*|lease_try_once|dist_lock_add_run)$' ORDER BY oid DESC) AS f
+                        WHERE proname ~ '^(lease_run_.*|lease_try_once|dist_lock_add_run|dist_lock_prepare_write)$' ORDER BY oid DESC) AS f
         UNION ALL VALUES ('VIEW dist_lock_held_run'), ('VIEW lease_runs'), ('VIEW leases')
     LOOP
         EXECUTE format('ALTER EXTENSION lease DROP %1$s; DROP %1$s', object);
