@@ -159,11 +159,12 @@ std::optional<Candidate> find_candidate(const LOCKTAG &gate, std::string_view ow
 const PGPROC *process_chosen_for(const LOCKTAG &gate, std::int64_t token) {
     if (token == 0 || !try_attach_slots())
         return nullptr;
+    const auto is_chosen = [&gate, token](const Entry &entry) {
+        return entry.token == token && is_same_tag(entry.gate, gate);
+    };
     for (int i = 0; i < MaxBackends; i++) {
         const PGPROC *process = &ProcGlobal->allProcs[i];
-        if (with_entry(process, [&gate, token](const Entry &entry) {
-                return entry.token == token && is_same_tag(entry.gate, gate);
-            }))
+        if (with_entry(process, is_chosen))
             return process;
     }
     return nullptr;
