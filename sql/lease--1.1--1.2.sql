@@ -379,6 +379,8 @@ DO LANGUAGE plpgsql $$
 DECLARE
     -- Each new object takes the rights of an older one. So an update opens nothing that an administrator has closed.
     heirs CONSTANT text[] := ARRAY[
+        ['dist_lock_grace',     'dist_lock_token'],
+        ['dist_lock_recovery',  'dist_lock_token'],
         ['dist_lock_note',      'dist_lock'],
         ['dist_lock_note',      'leases'],
         ['dist_lock_run',       'dist_lock'],
@@ -423,6 +425,10 @@ BEGIN
                    ELSE classid = 'pg_class'::regclass AND (SELECT NOT bool_and(has_table_privilege('public', objid, 'SELECT'))
                                                             FROM member WHERE name IN ('leases', 'dist_lock_note')) END
         EXCEPT SELECT object, privilege, grantee FROM wanted
+        UNION ALL
+        -- Default privileges could let a role move its runs to the lease of another role.
+        SELECT object, privilege, grantee FROM held
+        WHERE name IN ('dist_lock_held_run', 'dist_lock_own_run') AND grantee NOT IN (0, owner)
     ), change AS (
         SELECT 'REVOKE %s ON %s FROM %s' AS pattern, * FROM unwanted
         UNION ALL

@@ -87,4 +87,13 @@ DROP VIEW actual_functions;
 DROP TABLE listed_functions;
 DROP FUNCTION who(aclitem[], oid);
 DROP EXTENSION lease;
+
+-- Default privileges open no table, view or sequence of an update. lease_recovery is public, and cannot be changed.
+CREATE EXTENSION lease VERSION '1.0';
+ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO regress_lease_nobody;
+ALTER DEFAULT PRIVILEGES GRANT ALL ON SEQUENCES TO regress_lease_nobody;
+ALTER EXTENSION lease UPDATE;
+SELECT DISTINCT relname FROM pg_class, aclexplode(relacl) WHERE grantee = 'regress_lease_nobody'::regrole;
+DROP OWNED BY regress_lease_nobody;
+DROP EXTENSION lease;
 DROP ROLE regress_lease_nobody;
