@@ -83,7 +83,17 @@ if ($ENV{HOSTED})
 }
 else
 {
-	sql('DROP ROLE anon, authenticated; GRANT SELECT ON leases TO app');
+	sql($_) for 'DROP ROLE anon, authenticated; GRANT SELECT ON leases TO app', 'CREATE DATABASE closed';
+	for my $command ('run j --once-per 1h --wait 1 --note n true', 'run j --also k --once k true', qw(runs ls waiters), 'watch j')
+	{
+		my @arguments = (qw(-d closed -U app), split ' ', $command);
+		$node->safe_psql('closed', 'DROP EXTENSION IF EXISTS lease; CREATE EXTENSION lease; '
+			  . join '', map { "REVOKE ALL ON ALL $_ IN SCHEMA public FROM PUBLIC;" } qw(ROUTINES TABLES));
+		$node->safe_psql('closed', join ';', leasectl(@arguments) =~ /can run: (GRANT .*)/g);
+		my $run = Lease::Ctl::start($node, @arguments);
+		$run->signal('TERM') if $command =~ /^watch/ && $run->prints(qr/free$/);
+		is($run->status . $run->err, $command =~ /^watch/ ? 'killed by 15' : 0, "the suggested grants allow '$command'");
+	}
 	for my $name ('lease.recovery_grace', 'lease.max_ttl')
 	{
 		for my $case ([ 'a loaded', '', '-U', 'app' ], [ 'a preloaded', $ENV{LEASE_DEST} . $node->config_data('--pkglibdir') . '/lease' ])

@@ -1,7 +1,6 @@
 // The commands that change leases by one call: break, reopen, hand-over and release-all.
 #include "leasectl/commands/inspect.hpp"
 #include "leasectl/db/client.hpp"
-#include "leasectl/db/explain.hpp"
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
@@ -46,19 +45,7 @@ Answer ask_for(Client &client, const CommandLine &line, const Change &change) {
     }
 }
 
-int make_change(const CommandLine &line, const Change &change) {
-    ConnectionOptions connection = connection_options(line);
-    Client client(connection);
-    client.connect();
-    // The function waits for transactions that have passed the fence. If the user interrupts the
-    // wait, the server must not end the tenure later.
-    client.cancel_by_signals();
-    const Answer answer = ask_for(client, line, change);
-    if (answer.sqlstate == insufficient_privilege) {
-        say(answer.error);
-        suggest_grants(client.session(), "{" + change.function + "}");
-        return exit_no_permission;
-    }
+int report(const Change &change, const Answer &answer) {
     if (!answer.fine)
         throw Refusal(answer);
     if (answer.rows.empty()) {
@@ -68,6 +55,17 @@ int make_change(const CommandLine &line, const Change &change) {
     for (const Row &row : answer.rows)
         print(quoted(row[0].value_or("")) + change.done + "\n");
     return exit_ok;
+}
+
+int make_change(const CommandLine &line, const Change &change) {
+    ConnectionOptions connection = connection_options(line);
+    Client client(connection);
+    client.connect();
+    // The function waits for transactions that have passed the fence. If the user interrupts the
+    // wait, the server must not end the tenure later.
+    client.cancel_by_signals();
+    return client.with_advice(change.function,
+                              [&] { return report(change, ask_for(client, line, change)); });
 }
 
 // Returns the query for a function that takes the name $1, and returns true after a change.

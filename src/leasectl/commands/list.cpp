@@ -1,6 +1,7 @@
 // leasectl ls, runs and waiters: print a view, once or repeatedly.
 #include "leasectl/commands/inspect.hpp"
 #include "leasectl/db/client.hpp"
+#include "leasectl/db/explain.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/output.hpp"
@@ -17,6 +18,7 @@ constexpr Usec patience = 30 * second;
 constexpr int usual_runs = 100;
 
 struct View {
+    const char *objects; // that the role needs
     std::string select;
     std::string order;
     std::vector<Column> columns;
@@ -25,6 +27,7 @@ struct View {
 // Returns times in ISO 8601, as to_json() does, and intervals in seconds. The view of version 1.0
 // has no notes.
 const View leases = {
+    objects_of_leases,
     "SELECT name, state, owner, COALESCE(owner, last_owner), token, role,"
     " pg_catalog.to_json(acquired_at) OPERATOR(pg_catalog.#>>) '{}',"
     " pg_catalog.to_json(renewed_at) OPERATOR(pg_catalog.#>>) '{}',"
@@ -56,6 +59,7 @@ const View leases = {
      {"note", Kind::text, Shown::if_set}}};
 
 const View waiters = {
+    "lease_waiters,lease_activity",
     "SELECT name, kind, position, pid,"
     " pg_catalog.to_json(since) OPERATOR(pg_catalog.#>>) '{}',"
     " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) since)"
@@ -70,6 +74,7 @@ const View waiters = {
      {"seconds", Kind::seconds}}};
 
 const View runs = {
+    objects_of_runs,
     "SELECT name, key, attempt, state, token,"
     " pg_catalog.to_json(started_at) OPERATOR(pg_catalog.#>>) '{}',"
     " pg_catalog.to_json(finished_at) OPERATOR(pg_catalog.#>>) '{}',"
@@ -111,18 +116,20 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
         view.order + (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
     Client client(connection);
     client.connect();
-    if (period) {
-        Poller poller;
-        client.repeat([&] {
-            show(view, client.query(sql, name, boot_now() + patience), line.has("json"), true);
-            poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
-        });
-    }
-    const std::vector<Row> rows = client.query(sql, name);
-    show(view, rows, line.has("json"), false);
-    if (limit > 0 && !line.has("limit") && rows.size() == static_cast<std::size_t>(limit))
-        say("these are the newest " + std::to_string(limit) + "; --limit 0 lists all");
-    return exit_ok;
+    return client.with_advice(view.objects, [&] {
+        if (period) {
+            Poller poller;
+            client.repeat([&] {
+                show(view, client.query(sql, name, boot_now() + patience), line.has("json"), true);
+                poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
+            });
+        }
+        const std::vector<Row> rows = client.query(sql, name);
+        show(view, rows, line.has("json"), false);
+        if (limit > 0 && !line.has("limit") && rows.size() == static_cast<std::size_t>(limit))
+            say("these are the newest " + std::to_string(limit) + "; --limit 0 lists all");
+        return exit_ok;
+    });
 }
 
 } // namespace

@@ -1,6 +1,7 @@
 // leasectl watch: prints a line and runs a command for each change of a lease's holder.
 #include "leasectl/commands/inspect.hpp"
 #include "leasectl/db/client.hpp"
+#include "leasectl/db/explain.hpp"
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/duration.hpp"
@@ -133,7 +134,8 @@ int watch_lease(const CommandLine &line) {
                             line.text("exec")};
     Client client(options.connection);
     client.connect();
-    watch(client, options);
+    return client.with_advice(std::string("lease_watch,") + objects_of_leases,
+                              [&]() -> int { watch(client, options); });
 }
 
 } // namespace leasectl

@@ -1,5 +1,6 @@
 #include "leasectl/db/client.hpp"
 
+#include "leasectl/db/explain.hpp"
 #include "leasectl/db/outage.hpp"
 #include "leasectl/db/password.hpp"
 #include "leasectl/text/log.hpp"
@@ -95,6 +96,18 @@ void Client::repeat(const std::function<void()> &work) {
             session_.close(); // after a failover, another server is the primary
             poller_.wait({}, boot_now() + outage.pause(reconnect_pause));
         }
+    }
+}
+
+int Client::with_advice(const std::string &objects, const std::function<int()> &work) {
+    try {
+        return work();
+    } catch (const Refusal &refusal) {
+        if (refusal.status != exit_no_permission)
+            throw;
+        say(refusal.what());
+        suggest_grants(session_, objects);
+        return refusal.status;
     }
 }
 

@@ -37,6 +37,10 @@ public:
     // fail again.
     [[noreturn]] void repeat(const std::function<void()> &work);
 
+    // Returns the status of the work. If the role lacks a privilege, reports the grants that it
+    // needs for these objects (see suggest_grants).
+    int with_advice(const std::string &objects, const std::function<int()> &work);
+
 private:
     bool is_connected() const { return session_.state() == Session::State::idle; }
     void heed_signals();

@@ -35,7 +35,16 @@ constexpr const char *grants_query =
     " JOIN pg_catalog.pg_proc AS p ON p.pronamespace OPERATOR(pg_catalog.=) n.oid"
     " WHERE pg_catalog.quote_ident(n.nspname) OPERATOR(pg_catalog.=) $2"
     " AND p.proname OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.name[])"
-    " AND NOT pg_catalog.has_function_privilege(p.oid, 'EXECUTE')";
+    " AND NOT pg_catalog.has_function_privilege(p.oid, 'EXECUTE')"
+    " UNION ALL "
+    "SELECT pg_catalog.format('GRANT %s ON %I.%I TO %I', kind, n.nspname, v.relname, current_user)"
+    " FROM pg_catalog.pg_namespace AS n"
+    " JOIN pg_catalog.pg_class AS v ON v.relnamespace OPERATOR(pg_catalog.=) n.oid,"
+    " pg_catalog.unnest(CASE WHEN v.relname OPERATOR(pg_catalog.=) 'dist_lock_held_run'"
+    "  THEN ARRAY['SELECT', 'INSERT', 'UPDATE'] ELSE ARRAY['SELECT'] END) AS kind"
+    " WHERE pg_catalog.quote_ident(n.nspname) OPERATOR(pg_catalog.=) $2"
+    " AND v.relname OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.name[])"
+    " AND NOT pg_catalog.has_table_privilege(v.oid, kind)";
 
 constexpr const char *admit_query =
     "SELECT pg_catalog.format('CALL lease_internal.admit(%L)', current_user)"
@@ -104,10 +113,10 @@ std::optional<RecoveryPeriod> find_recovery_period(Session &session) {
                               rows[0][0].value_or("")};
 }
 
-void suggest_grants(Session &session, const std::string &functions) {
-    std::vector<Row> commands = ask(session, grants_query, {functions, session.schema()});
+void suggest_grants(Session &session, const std::string &objects) {
+    std::vector<Row> commands = ask(session, grants_query, {"{" + objects + "}", session.schema()});
     // The hosted script has internal rights, too, which admit() grants with the usual ones.
-    if (!session.is_extension() && functions != "{lease_break}")
+    if (!session.is_extension() && objects != "lease_break")
         if (const std::vector<Row> admit =
                 ask(session, admit_query, {commands.empty() ? "f" : "t"});
             !admit.empty())

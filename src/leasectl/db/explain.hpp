@@ -17,8 +17,12 @@ struct RecoveryPeriod {
 };
 std::optional<RecoveryPeriod> find_recovery_period(Session &session);
 
-// Reports the GRANT statements that the role needs to call these lease functions.
-// `functions` is an array literal of SQL.
-void suggest_grants(Session &session, const std::string &functions);
+// Reports the GRANT statements that the role needs to use these functions and views. Commas
+// separate their names.
+void suggest_grants(Session &session, const std::string &objects);
+
+// What a role needs to read a view.
+constexpr const char *objects_of_leases = "leases,lease_activity";
+constexpr const char *objects_of_runs = "lease_runs,leases,dist_lock_require";
 
 } // namespace leasectl

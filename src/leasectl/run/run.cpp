@@ -19,15 +19,18 @@ void tell_grant(const Tenure &tenure, const Attempt &attempt) {
     say(attempt.has_started() ? line + ", " + attempt.label() : line);
 }
 
-// Returns an array literal with the functions that the run calls.
-std::string functions_for(const RunOptions &options) {
-    return std::string("{lease_renew,lease_release") +
-           (options.names.size() > 1 ? ",lease_try_all,lease_acquire_all"
-                                     : ",lease_try,lease_token,lease_acquire") +
-           (options.once ? ",lease_period,lease_run_due,lease_run_start,lease_run_finish,lease_"
-                           "fence,lease_token"
-                         : "") +
-           (options.note ? ",lease_set_note}" : "}");
+// Returns the functions and views that the run uses, also through other functions.
+std::string objects_for(const RunOptions &options) {
+    std::string objects = "lease_renew,lease_release,lease_try";
+    objects += options.names.size() > 1 ? ",lease_try_all,lease_acquire_all"
+                                        : ",lease_token,lease_acquire";
+    if (options.note)
+        objects += ",lease_set_note";
+    if (options.once)
+        objects += ",lease_period,lease_run_due,lease_run_start,lease_run_finish,lease_fence,"
+                   "lease_token,dist_lock_add_run,dist_lock_commit_durably,dist_lock_held_run," +
+                   std::string(objects_of_runs);
+    return objects;
 }
 
 } // namespace
@@ -50,7 +53,7 @@ int run_command(const CommandLine &line) {
         return supervise(options, session, signals, acquisition.tenure(), attempt);
     }
     if (status == exit_no_permission)
-        suggest_grants(session, functions_for(options));
+        suggest_grants(session, objects_for(options));
     attempt.finish(acquisition.tenure(), false, "the command was not started", signals);
     if (acquisition.may_be_held())
         release(session, acquisition.tenure(), std::nullopt, boot_now() + release_time);
