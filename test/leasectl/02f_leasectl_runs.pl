@@ -72,7 +72,8 @@ is_deeply(decode_json((Lease::Ctl::run($node, qw(runs --json --limit 0)))[1]), d
 my %cause = (
 	'--once-per 1d' => 'zone', '--once-per 1d --zone Mars/Olympus' => 'Mars/Olympus', '--once-per 0' => 'period|every', '--once-per 1M' => 'invalid period',
 	'--once ' . 'k' x 256 => '255', '--once=' => 'key', '--once k --attempts 0' => 'invalid number', '--once k --once-per 1h' => 'together',
-	'--attempts 2' => 'needs --once', '--once k --zone UTC' => 'needs --once-per', '--once-per 1h --start soon' => 'invalid time');
+	'--attempts 2' => 'needs --once', '--once k --zone UTC' => 'needs --once-per',
+	map { ("--once-per 1h --start $_" => 'invalid time') } qw(soon 3 0300 3.30));
 like(leasectl('run', 'bad', split(' '), @tell), qr/^64\|\|.*(?:$cause{$_})/, substr($_, 0, 40) . ' is refused with its cause') for sort keys %cause;
 like(leasectl(qw(run bad --once k), $_->[0]), qr/^$_->[1]\|\|.*could not run/, "a command that cannot run gives $_->[1]") for [ 'no-such-program', 127 ], [ $dir, 126 ];
 is(sql(q{SELECT count(*) FROM leases WHERE name = 'bad'}) . history('bad'), 0, 'bad input takes no lease and uses no attempt');

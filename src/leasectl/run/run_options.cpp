@@ -14,12 +14,13 @@ namespace {
 
 constexpr Usec shortest_ttl = second;
 
+// Refuses a number without a unit: the user of "--start 3" does not mean seconds.
 std::string read_start(const CommandLine &line) {
     std::string start = line.text("start").value_or("0");
     if (std::count(start.begin(), start.end(), ':') == 1) // a time of day
         start += ":00";
     const std::optional<std::string> literal = parse_period(start);
-    if (!literal)
+    if (!literal || (start != "0" && start.find_first_not_of("0123456789. ") == std::string::npos))
         throw line.invalid("time", "start", "for example 03:00, 15min or 2d3h");
     return *literal;
 }
