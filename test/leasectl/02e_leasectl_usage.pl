@@ -82,12 +82,18 @@ for my $case (
 	[ 'by blanks', '-d', 'dbname=jobs;password=SECRET' ],
 	[ '-h: pass a URL', '-h', "$dir password=SECRET" ],
 	[ 'PGDATABASE: pass a URL', { PGDATABASE => "postgresql://me:SECRET\@$host/jobs" } ],
+	[ 'database "me:..."', '-d', 'me:SECRET@there/jobs' ],
+	[ 'database "postgresql:..."', '-d', 'dbname=postgresql://me:SECRET' . 'x' x 60 . '@there/jobs' ],
+	[ 'database "jobs&password=..."', '-d', 'postgresql:///jobs&password=SECRET' ],
+	[ 'role "postgresql:..."', '-U', 'postgresql://me:SECRET@there/jobs' ],
 	[ 'unknown option', '--password=SECRET' ],
 	[ 'too many arguments', "postgresql://me:SECRET\@$host/jobs" ])
 {
 	my ($cause, @args) = @$case;
 	like(leasectl('doctor', @args), qr/\A(?!.*SECRET)6[49]\|.*\Q$cause\E/s, "the message '$cause' shows no password");
 }
+like(leasectl(qw(run j), $_, qw(-- true)), qr/\A(?!.*SECRET)127\|.*could not run/s, "the program '$_' shows no password")
+  for 'postgresql://me:SECRET@there/jobs', 'PGPASSWORD=SECRET psql';
 
 my $offset = -s $node->logfile;
 leasectl('run', 'j', 'true', { PGOPTIONS => '-c log_statement=all' });

@@ -3,7 +3,9 @@
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
+#include "leasectl/text/quoting.hpp"
 
+#include <algorithm>
 #include <cstring>
 
 namespace leasectl {
@@ -75,6 +77,18 @@ void check_address(const ConnectionOptions &options) {
     else
         check_name("PGDATABASE", variable("PGDATABASE"));
     check_name(options.host ? "-h" : "PGHOST", options.host.value_or(variable("PGHOST")));
+}
+
+std::string without_quoted_passwords(const std::string &message) {
+    std::string out;
+    bool is_quoted = false;
+    for (std::size_t at = 0; at <= message.size(); is_quoted = !is_quoted) {
+        const std::size_t end = std::min(message.find('"', at), message.size());
+        const std::string part = message.substr(at, end - at);
+        out += (is_quoted ? without_password(part) : part) + message.substr(end, 1);
+        at = end + 1;
+    }
+    return out;
 }
 
 } // namespace leasectl

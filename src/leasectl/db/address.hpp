@@ -9,4 +9,8 @@ namespace leasectl {
 // Throws Failure(exit_unavailable).
 void check_address(const ConnectionOptions &options);
 
+// Returns the message of a failed connection. It quotes host, user and database, any of which may
+// be the rest of a misread address.
+std::string without_quoted_passwords(const std::string &message);
+
 } // namespace leasectl

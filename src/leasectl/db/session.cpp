@@ -1,5 +1,6 @@
 #include "leasectl/db/session.hpp"
 
+#include "leasectl/db/address.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
@@ -227,6 +228,7 @@ std::optional<Answer> Session::connected(const Dialed &made) {
         wants_password_ = PQconnectionNeedsPassword(connection_) == 1 && !options_.never_ask &&
                           !options_.password;
         Answer failure = lost();
+        failure.error = without_quoted_passwords(failure.error);
         if (!made.notices.empty()) // for example about a password file that other users may read
             failure.error += "; " + made.notices;
         return failure;

@@ -2,6 +2,7 @@
 
 #include "leasectl/os/program.hpp"
 #include "leasectl/text/log.hpp"
+#include "leasectl/text/quoting.hpp"
 
 #include <cstring>
 
@@ -9,7 +10,8 @@ namespace leasectl {
 
 void explain_exec_error(const RunOptions &options, int error) {
     const std::string program = options.command.front();
-    say("could not run " + quoted(program) + ": " + std::strerror(error));
+    const std::string shown = quoted(without_password(program));
+    say("could not run " + shown + ": " + std::strerror(error));
     if (error != ENOENT && error != ENOTDIR && error != ENAMETOOLONG)
         return;
     if (explain_line_ends(program, exit_not_found))
@@ -22,8 +24,8 @@ void explain_exec_error(const RunOptions &options, int error) {
     else if (program.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos)
         say("to run a shell command, use: sh -c 'COMMAND'");
     else if (options.has_late_separator)
-        say(quoted(program) + " stands before \"--\" and belongs to no option: put a name or value "
-                              "with blanks in quotes");
+        say(shown + " stands before \"--\" and belongs to no option: put a name or value "
+                    "with blanks in quotes");
 }
 
 bool explain_line_ends(const std::string &program, int status) {

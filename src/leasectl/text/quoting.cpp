@@ -3,6 +3,7 @@
 #include "leasectl/text/log.hpp"
 
 #include <cstdio>
+#include <cstring>
 
 namespace leasectl {
 
@@ -43,6 +44,13 @@ std::string sql_literal(const std::string &text) {
     const std::string plain = replaced(text, '\'', "''");
     const std::string escaped = printable(replaced(plain, '\\', "\\\\"), "\\u00");
     return (escaped == plain ? "'" : "E'") + escaped + "'";
+}
+
+std::string without_password(const std::string &text) {
+    const bool may_have_one = strcasestr(text.c_str(), "password=") != nullptr ||
+                              text.find("://") != std::string::npos ||
+                              text.find('@', text.find(':')) != std::string::npos;
+    return may_have_one ? text.substr(0, text.find_first_of("=:") + 1) + "..." : text;
 }
 
 } // namespace leasectl

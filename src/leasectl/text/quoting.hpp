@@ -11,4 +11,7 @@ std::string shell_operand(const std::string &text);
 
 std::string sql_literal(const std::string &text);
 
+// Cuts off a text that may be a misplaced URL or connection string, before its password.
+std::string without_password(const std::string &text);
+
 } // namespace leasectl
