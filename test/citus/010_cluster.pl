@@ -41,6 +41,11 @@ is($look->must('SELECT count(*) FROM work'), 20, 'the next holder reads the writ
 $holder->answer;
 is($holder->query("SELECT lease_fence('job', $token); INSERT INTO work VALUES (0)"), 'LEASE', 'the fence stops a distributed write of the last holder');
 
+$token = $holder->must(q{SELECT lease_try_once('import', 'first', '1 h', 'key')});
+my $import = "INSERT INTO work SELECT generate_series(21, 40); SELECT lease_run_finish('import', $token)";
+$holder->must($import);
+is($holder->query($import) . ' ' . $look->must('SELECT count(*) FROM work'), '55000 40', 'distributed writes commit once with the end of their run');
+
 for my $node ($coordinator, @workers)
 {
 	Lease::Node::unhurt($node);
