@@ -97,7 +97,7 @@ including several hosts and *target_session_attrs*.
 	Server and user.
 
 *-d*, *--dbname*=_database_
-	Name of the database, or a connection string.
+	Database name or connection string.
 
 *-w*, *--no-password*; *-W*, *--password*
 	Never asks for a password; asks for a password before connecting. In the background, *leasectl* asks after *fg*. A signal or the end of
@@ -154,7 +154,7 @@ A second process, *lease-guard*, ends the group if *leasectl* cannot:
 - If *leasectl* is killed, the guard sends TERM at once, and KILL after the time of *--grace*.
 - If *leasectl* is stopped or stuck, the guard sends both signals before the lease expires.
 
-*pkill*(1) with the name *leasectl* does not find the guard. A search for the path of the program finds both processes, for example *pidof
+*pkill*(1) with the name *leasectl* does not find the guard. A search for the program's path finds both processes, for example *pidof
 /usr/bin/leasectl*. If both get KILL, the command continues without a lease.
 
 ## Processes that leasectl cannot end
@@ -238,7 +238,7 @@ waited longest gets the lease at once.
 	The warnings of *margins*, *expired* and *runs* end after 7 days.
 
 *doctor --conformance*
-	Tries out what the server promises about holders, tokens, expiry, fences, rollbacks and its clock. Run it before you rely on a hosted service
+	Tests the promises of the connected node, not of its cluster: holders, tokens, expiry, fences, rollbacks and the clock. Run it before you rely on a hosted service
 	or another engine. It takes some seconds, and prints each promise with *ok*, *broken*, or *skipped* if the version lacks it.
 
 	It uses leases with new names, and deletes their rows at the end. A role that may not delete from _dist_lock_ leaves them to
