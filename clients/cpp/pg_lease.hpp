@@ -1775,12 +1775,12 @@ class Acquisition {
 public:
     Acquisition(Shared &shared, const Names &names, const Options &options, Instant until)
         : parts_(shared.parts()), stop_(shared.stop), log_(options.log), claim_(names, options),
-          until_(until), keep_is_checked_(!options.keep) {}
+          until_(until), may_wait_(until > now()), keep_is_checked_(!options.keep) {}
 
     // Returns nothing if another owner has the lease, or if Leases::stop() has ended the wait.
     std::shared_ptr<Tenure> run() {
         parts_.tidy();
-        if (until_ > now() && !becomes_first())
+        if (may_wait_ && !becomes_first())
             return nullptr;
         while (!stop_.is_given()) {
             const Answer answer = confirmed(ask());
@@ -1835,7 +1835,9 @@ private:
         const bool waits = wait_connection_ && now() < until_;
         if (waits && !wait_connection_->has_come() && claim_.is_single) {
             sent_ = now();
-            return noted(parts_.waits.try_with_others(claim_, stop_));
+            // A refusal may concern only another name, or only lease_try.
+            if (Answer answer = parts_.waits.try_with_others(claim_, stop_); !answer.is_final())
+                return noted(std::move(answer));
         }
         const bool queues =
             waits && wait_connection_->comes(std::min(until_, now() + 100ms), &stop_);
@@ -1864,19 +1866,31 @@ private:
             keep_is_checked_ = true;
         }
         sent_ = now();
-        Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl)};
         if (!queues || until_ <= sent_)
-            return noted(session.ask(claim_.statements->take, values,
-                                     sent_ + claim_.times.call_limit(), &stop_));
-        values.push_back(until_ == never ? std::nullopt
-                                         : std::make_optional(interval(until_ - sent_)));
-        Answer answer = session.ask(claim_.statements->wait, values,
-                                    until_ == never ? never : until_ + 5s, &stop_);
+            return noted(try_over(session));
+        const Answer answer = until_ == never
+                                  ? wait_over(session, std::nullopt, never)
+                                  : wait_over(session, interval(until_ - sent_), until_ + 5s);
         // A time limit of the server for statements or locks is no outage.
-        if (answer.has_sqlstate({"57014", "55P03"}))
-            answer = session.ask(claim_.statements->take, {values[0], values[1], values[2]},
-                                 now() + claim_.times.call_limit(), &stop_);
-        return noted(answer);
+        return noted(answer.has_sqlstate({"57014", "55P03"}) ? try_over(session) : answer);
+    }
+
+    Answer try_over(Session &session) const {
+        const Instant limit = now() + claim_.times.call_limit();
+        Answer answer =
+            session.ask(claim_.statements->take,
+                        {claim_.name, claim_.owner, interval(claim_.times.ttl)}, limit, &stop_);
+        // A role may have the right to wait, but not to try.
+        if (may_wait_ && answer.sqlstate == "42501")
+            return wait_over(session, interval(0s), limit);
+        return answer;
+    }
+
+    Answer wait_over(Session &session, const std::optional<std::string> &wait,
+                     Instant limit) const {
+        return session.ask(claim_.statements->wait,
+                           {claim_.name, claim_.owner, interval(claim_.times.ttl), wait}, limit,
+                           &stop_);
     }
 
     Answer noted(Answer answer) {
@@ -1943,6 +1957,7 @@ private:
     Instant until_;              // end of the wait
     Instant until_retries_ = 0s; // end of the retries after a lost answer
     Instant sent_ = 0s;
+    bool may_wait_;
     bool keep_is_checked_;
     bool has_looked_for_own_ = false;
     bool may_be_held_ = false;

@@ -122,6 +122,9 @@ func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired
 func (l *Lease) try(ctx context.Context, until instant) (isHeld bool, err error) {
 	err = l.leases.calls.with(ctx, until, l.options.times, func(s *session) (err error) {
 		isHeld, err = l.request(ctx, s, l.options.answer(), l.tryStatement())
+		if l.options.wait > 0 && hasState(err, "42501") { // a role may have the right to wait, but not to try
+			isHeld, err = l.request(ctx, s, l.options.answer(), l.waitStatement(now()))
+		}
 		return err
 	})
 	return isHeld, err

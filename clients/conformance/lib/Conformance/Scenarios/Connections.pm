@@ -26,7 +26,8 @@ my %scenarios = (
 			{
 				my $before = $s->logged($request);
 				$s->ends($s->probe('work', wait => $wait, %how), "error $error");
-				$s->expect($s->logged($request) == $before + 1, "$error: one request");
+				my $requests = $wait && $error eq '42501' ? 2 : 1;    # see scenario 62
+				$s->expect_is($s->logged($request) - $before, $requests, "requests that end with $error");
 			}
 		};
 		$fails->('22023', name => 'x' x 256);
@@ -131,6 +132,27 @@ my %scenarios = (
 		$s->expect_is($s->logged('connection authorized'), $logins, 'logins');
 		$s->expect_is($s->calls('(?:set_config|lease_acquire)'), 0, 'calls of set_config and lease_acquire');
 	}, load => 0.5 ],
+	62 => [ 'a wait needs no right to try', 4, sub {
+		my ($s) = @_;
+		my %functions = (job => 'lease_try', 'job,other' => 'lease_try_all');
+		for my $waits (4, 0)
+		{
+			my $jobs = $s->jobs(PGUSER => 'visitor', PROBE_WAITS => $waits);
+			for my $names (sort keys %functions)
+			{
+				$s->sql("GRANT EXECUTE ON FUNCTION lease_try TO PUBLIC; REVOKE EXECUTE ON FUNCTION $functions{$names} FROM PUBLIC");
+				$jobs->runs('error 42501', "try-$names", name => $names);
+				$jobs->runs('done', "free-$names", name => $names, wait => 150);
+				$s->wait_until(sub { $s->held == 0 }, 'it is released');
+				$s->hold;
+				my $calls = $s->calls('lease_acquire\w*');
+				$jobs->run("held-$names", name => $names, wait => 150);
+				$s->wait_until(sub { $s->calls('lease_acquire\w*') > $calls + 1 }, 'it asks again');
+				$s->release;
+				$jobs->finish("held-$names");
+			}
+		}
+	} ],
 );
 
 sub scenarios { return %scenarios }

@@ -128,18 +128,35 @@ final class Claim {
 
   private boolean tryOnce() throws SQLException, InterruptedException {
     return parts.calls.use(connectBy(), times, false, session -> {
-      String subject = holding.subject();
-      String owner = holding.owner;
       long sent = Clock.now();
       try {
-        return accept(session, sent, holding.isSingle()
-            ? session.ask(answerBy(), Statements.TRY, subject, owner, subject, owner, holding.ttl())
-            : session.ask(answerBy(), Statements.TRY_ALL, subject, owner, holding.ttl()));
+        return accept(session, sent, askToTry(session));
       } catch (Unanswered error) {
         mayHold = true;
         throw error;
       }
     });
+  }
+
+  private Object askToTry(Session session) throws SQLException {
+    String subject = holding.subject();
+    String owner = holding.owner;
+    try {
+      return holding.isSingle()
+          ? session.ask(answerBy(), Statements.TRY, subject, owner, subject, owner, holding.ttl())
+          : session.ask(answerBy(), Statements.TRY_ALL, subject, owner, holding.ttl());
+    } catch (SQLException error) {
+      if (times.patience == 0 || !Errors.has(error, "42501")) {
+        throw error;
+      }
+      // A role may have the right to wait, but not to try.
+      return askToWait(session, answerBy(), Duration.ZERO);
+    }
+  }
+
+  private Object askToWait(Session session, long limit, Duration wait) throws SQLException {
+    return session.ask(limit, holding.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL,
+        holding.subject(), holding.owner, holding.ttl(), Statements.interval(wait));
   }
 
   private boolean poll() throws SQLException, InterruptedException {
@@ -164,10 +181,8 @@ final class Claim {
       session.keepAlive();
       long sent = Clock.now();
       long left = Math.max(until - sent, 0);
-      CompletableFuture<Object> answer = Background.start(() -> session.ask(sent + left + SLACK,
-          holding.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL,
-          holding.subject(), holding.owner, holding.ttl(),
-          times.patience == Times.NEVER ? null : Statements.interval(Duration.ofNanos(left))));
+      CompletableFuture<Object> answer = Background.start(() -> askToWait(session,
+          sent + left + SLACK, times.patience == Times.NEVER ? null : Duration.ofNanos(left)));
       try {
         parts.waits.await(answer);
       } catch (InterruptedException | RuntimeException end) {
