@@ -1225,7 +1225,7 @@ public:
                 return false;
             why = trouble_.empty() ? "it could not be renewed in time" : trouble_;
         }
-        lose(why);
+        note_loss(why);
         return true;
     }
 
@@ -1271,9 +1271,22 @@ public:
         }
     }
 
-    void lose(const std::string &why) { lose(why, false); }
-    // Only the release can find a loss after the end of the work.
-    void lose_at_release() { lose("it was over before the work ended", true); }
+    // Tells the work, and leaves a line for write_lines(). Only the release can find a loss after
+    // the end of the work.
+    void note_loss(const std::string &why, bool is_at_release = false) {
+        std::unique_lock lock(mutex_);
+        if (!loss_.empty() || (has_ended_ && !is_at_release))
+            return;
+        loss_ = "lost " + claim.title + ": " + why;
+        lines_.push_back(loss_);
+        lock.unlock();
+        changed_.notify_all();
+        tell();
+    }
+    void lose(const std::string &why) {
+        note_loss(why);
+        write_lines();
+    }
 
     bool has_loss() {
         const std::lock_guard<std::mutex> guard(mutex_);
@@ -1305,7 +1318,7 @@ public:
     void note_refusal() {
         if (is_handing_over)
             return;
-        lose("the server says that it is over");
+        note_loss("the server says that it is over");
         if (claim.is_single && has_loss())
             is_over = true;
     }
@@ -1337,31 +1350,35 @@ public:
         return true;
     }
 
-    void say(const std::string &line) {
+    void note_line(const std::string &line) {
+        const std::lock_guard guard(mutex_);
+        lines_.push_back(line);
+    }
+    bool has_lines() {
+        const std::lock_guard guard(mutex_);
+        return !lines_.empty();
+    }
+    // The log can block, so neither the clock nor the renewer calls this.
+    void write_lines() {
         const std::lock_guard guard(log_mutex_);
-        write_log(log_, line);
+        std::unique_lock lock(mutex_);
+        const std::vector<std::string> lines = std::exchange(lines_, {});
+        lock.unlock();
+        for (const std::string &line : lines)
+            write_log(log_, line);
+    }
+    void say(const std::string &line) {
+        note_line(line);
+        write_lines();
     }
     // The application's function may refer to a scope that ends with the lease.
     void drop_log() {
         const std::lock_guard guard(log_mutex_);
+        write_lines();
         log_ = nullptr;
     }
 
 private:
-    void lose(const std::string &why, bool is_at_release) {
-        const std::string line = "lost " + claim.title + ": " + why;
-        std::unique_lock lock(mutex_);
-        if (!loss_.empty() || (has_ended_ && !is_at_release))
-            return;
-        loss_ = line;
-        // Without this lock, the work could drop the log before it has the line.
-        const std::unique_lock keeps_log(log_mutex_, std::try_to_lock);
-        lock.unlock();
-        changed_.notify_all();
-        tell();
-        say(line);
-    }
-
     const pid_t process_ = getpid();
     std::atomic<Instant> counted_from_;
     std::recursive_mutex log_mutex_;
@@ -1376,6 +1393,7 @@ private:
     bool is_left_ = false;
     std::vector<std::function<void()>> listeners_;
     std::vector<std::thread> told_;
+    std::vector<std::string> lines_; // for the log
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;
@@ -1384,7 +1402,7 @@ using Tenures = std::vector<std::shared_ptr<Tenure>>;
 
 // src/clock.hpp
 // Knows the leases that are held, and tells each work of its loss.
-// Invariant: it never calls libpq, so no server can delay it.
+// Invariant: it calls neither libpq nor the log, so these cannot delay it.
 
 namespace pg_lease::detail {
 
@@ -1407,19 +1425,35 @@ public:
     }
     void wake() { timer_.plan(now()); }
 
+    // Lets another thread write the lines that these tenures have for their logs.
+    void plan_lines(const Tenures &some) {
+        if (std::any_of(some.begin(), some.end(), std::mem_fn(&Tenure::has_lines)))
+            writer_.plan(now());
+    }
+    void write_lines() {
+        for (const auto &tenure : tenures())
+            tenure->write_lines();
+    }
+
 private:
     Instant look() {
         Instant next = never;
-        for (const auto &tenure : tenures())
+        const Tenures all = tenures();
+        for (const auto &tenure : all)
             if (!tenure->is_lost())
                 next = std::min(next, tenure->deadline());
             else if (!tenure->tell())
                 next = now();
+        plan_lines(all);
         return std::max(next, now() + 5ms);
     }
 
     std::mutex mutex_;
     std::set<std::shared_ptr<Tenure>> tenures_;
+    Timer writer_{[this] {
+        write_lines();
+        return never;
+    }};
     Timer timer_{[this] { return look(); }};
 };
 
@@ -1461,6 +1495,7 @@ private:
                 calls_.with(Calls::Use::renewal, times, never, &is_over_, [&](Session &session) {
                     return send(session, batch, times.patience());
                 });
+            clock_.plan_lines(batch);
             if (!answer.is_result())
                 return report(answer, times);
             outage_.end();
@@ -1477,8 +1512,10 @@ private:
         for (const auto &tenure : all)
             tenure->note_trouble(failure.message);
         if (!all.empty() && outage_.is_news())
-            all[0]->say("could not renew " + all[0]->claim.title +
-                        (all.size() > 1 ? " and others" : "") + ", retrying: " + failure.message);
+            all[0]->note_line("could not renew " + all[0]->claim.title +
+                              (all.size() > 1 ? " and others" : "") +
+                              ", retrying: " + failure.message);
+        clock_.plan_lines(all);
         return now() + std::min(outage_.add(), std::max<Duration>(times.ttl / 10, 200ms));
     }
 
@@ -1696,7 +1733,7 @@ public:
         if (!tenure->is_over && now() < until &&
             !releases.release(claim, until, tenure->expiry(),
                               [&](const std::string &line) { tenure->say(line); }))
-            tenure->lose_at_release();
+            tenure->note_loss("it was over before the work ended", true);
         tenure->drop_log();
         tidy();
     }
@@ -1713,7 +1750,8 @@ public:
     void close() {
         is_closed_ = true;
         for (const auto &tenure : clock.tenures())
-            tenure->lose(closed);
+            tenure->note_loss(closed);
+        clock.write_lines();
         releases.drain();
         calls.close();
         tidy();

@@ -42,7 +42,7 @@ public:
         if (!tenure->is_over && now() < until &&
             !releases.release(claim, until, tenure->expiry(),
                               [&](const std::string &line) { tenure->say(line); }))
-            tenure->lose_at_release();
+            tenure->note_loss("it was over before the work ended", true);
         tenure->drop_log();
         tidy();
     }
@@ -59,7 +59,8 @@ public:
     void close() {
         is_closed_ = true;
         for (const auto &tenure : clock.tenures())
-            tenure->lose(closed);
+            tenure->note_loss(closed);
+        clock.write_lines();
         releases.drain();
         calls.close();
         tidy();

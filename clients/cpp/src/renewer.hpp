@@ -37,6 +37,7 @@ private:
                 calls_.with(Calls::Use::renewal, times, never, &is_over_, [&](Session &session) {
                     return send(session, batch, times.patience());
                 });
+            clock_.plan_lines(batch);
             if (!answer.is_result())
                 return report(answer, times);
             outage_.end();
@@ -53,8 +54,10 @@ private:
         for (const auto &tenure : all)
             tenure->note_trouble(failure.message);
         if (!all.empty() && outage_.is_news())
-            all[0]->say("could not renew " + all[0]->claim.title +
-                        (all.size() > 1 ? " and others" : "") + ", retrying: " + failure.message);
+            all[0]->note_line("could not renew " + all[0]->claim.title +
+                              (all.size() > 1 ? " and others" : "") +
+                              ", retrying: " + failure.message);
+        clock_.plan_lines(all);
         return now() + std::min(outage_.add(), std::max<Duration>(times.ttl / 10, 200ms));
     }
 

@@ -35,7 +35,7 @@ public:
                 return false;
             why = trouble_.empty() ? "it could not be renewed in time" : trouble_;
         }
-        lose(why);
+        note_loss(why);
         return true;
     }
 
@@ -81,9 +81,22 @@ public:
         }
     }
 
-    void lose(const std::string &why) { lose(why, false); }
-    // Only the release can find a loss after the end of the work.
-    void lose_at_release() { lose("it was over before the work ended", true); }
+    // Tells the work, and leaves a line for write_lines(). Only the release can find a loss after
+    // the end of the work.
+    void note_loss(const std::string &why, bool is_at_release = false) {
+        std::unique_lock lock(mutex_);
+        if (!loss_.empty() || (has_ended_ && !is_at_release))
+            return;
+        loss_ = "lost " + claim.title + ": " + why;
+        lines_.push_back(loss_);
+        lock.unlock();
+        changed_.notify_all();
+        tell();
+    }
+    void lose(const std::string &why) {
+        note_loss(why);
+        write_lines();
+    }
 
     bool has_loss() {
         const std::lock_guard<std::mutex> guard(mutex_);
@@ -115,7 +128,7 @@ public:
     void note_refusal() {
         if (is_handing_over)
             return;
-        lose("the server says that it is over");
+        note_loss("the server says that it is over");
         if (claim.is_single && has_loss())
             is_over = true;
     }
@@ -147,31 +160,35 @@ public:
         return true;
     }
 
-    void say(const std::string &line) {
+    void note_line(const std::string &line) {
+        const std::lock_guard guard(mutex_);
+        lines_.push_back(line);
+    }
+    bool has_lines() {
+        const std::lock_guard guard(mutex_);
+        return !lines_.empty();
+    }
+    // The log can block, so neither the clock nor the renewer calls this.
+    void write_lines() {
         const std::lock_guard guard(log_mutex_);
-        write_log(log_, line);
+        std::unique_lock lock(mutex_);
+        const std::vector<std::string> lines = std::exchange(lines_, {});
+        lock.unlock();
+        for (const std::string &line : lines)
+            write_log(log_, line);
+    }
+    void say(const std::string &line) {
+        note_line(line);
+        write_lines();
     }
     // The application's function may refer to a scope that ends with the lease.
     void drop_log() {
         const std::lock_guard guard(log_mutex_);
+        write_lines();
         log_ = nullptr;
     }
 
 private:
-    void lose(const std::string &why, bool is_at_release) {
-        const std::string line = "lost " + claim.title + ": " + why;
-        std::unique_lock lock(mutex_);
-        if (!loss_.empty() || (has_ended_ && !is_at_release))
-            return;
-        loss_ = line;
-        // Without this lock, the work could drop the log before it has the line.
-        const std::unique_lock keeps_log(log_mutex_, std::try_to_lock);
-        lock.unlock();
-        changed_.notify_all();
-        tell();
-        say(line);
-    }
-
     const pid_t process_ = getpid();
     std::atomic<Instant> counted_from_;
     std::recursive_mutex log_mutex_;
@@ -186,6 +203,7 @@ private:
     bool is_left_ = false;
     std::vector<std::function<void()>> listeners_;
     std::vector<std::thread> told_;
+    std::vector<std::string> lines_; // for the log
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;

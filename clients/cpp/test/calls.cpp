@@ -240,3 +240,28 @@ BOOST_AUTO_TEST_CASE(the_log_names_a_run_that_is_released_before_its_finish) {
 BOOST_AUTO_TEST_CASE(a_statement_that_is_larger_than_the_buffer_of_the_socket_arrives) {
     BOOST_CHECK(throws("bytes", [] { Leases().run(std::string(8 << 20, 'x'), 30s, nothing); }));
 }
+
+// Causes two losses. The log blocks at the first line, until both works are told.
+void lose_beside_a_blocked_log(const std::string &name, const std::function<void()> &cause) {
+    std::promise<void> first_is_told;
+    std::promise<void> second_is_told;
+    pg_lease::Options options(6s);
+    options.log = [first = first_is_told.get_future().share(),
+                   second = second_is_told.get_future().share()](const std::string &) {
+        first.wait();
+        second.wait();
+    };
+    const Leases leases;
+    const Lease first = leases.acquire(name + " 1", options);
+    const Lease second = leases.acquire(name + " 2", options);
+    first.on_lost([&] { first_is_told.set_value(); });
+    second.on_lost([&] { second_is_told.set_value(); });
+    cause();
+    options.log("");
+}
+
+BOOST_AUTO_TEST_CASE(a_log_that_blocks_delays_neither_the_renewer_nor_the_clock) {
+    const Database db;
+    lose_beside_a_blocked_log("broken", [&] { db.sql("SELECT lease_break(name) FROM leases"); });
+    lose_beside_a_blocked_log("silent", [&] { db.sql("BEGIN; LOCK dist_lock"); });
+}
