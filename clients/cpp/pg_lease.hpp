@@ -246,31 +246,53 @@ public:
     Signal &operator=(const Signal &) = delete;
 
     void give() noexcept {
-        const int error = errno;
         is_given_ = true;
-        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
-            errno = error;
+        wake();
     }
     bool is_given() const noexcept { return is_given_; }
     int fd() const noexcept { return ends_[0]; } // readable when the signal is given
 
-    // A forked child shares the pipe. Its signal is not ours.
-    void ignore_child() const noexcept {
+    // Lets the waits end by that time, as if it were their own limit, until relax().
+    void hurry(Instant time) noexcept {
+        if (time < limit()) {
+            limit_ = time;
+            wake();
+        }
+    }
+    void relax() noexcept { limit_ = never; }
+    Instant limit() const noexcept { return limit_; }
+
+    // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
+    void drain() const noexcept {
         char byte = 0;
         while (!is_given_ && read(ends_[0], &byte, 1) > 0) {
         }
     }
 
 private:
+    void wake() const noexcept {
+        const int error = errno;
+        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
+            errno = error;
+    }
+
     int ends_[2] = {-1, -1};
     std::atomic<bool> is_given_{false};
+    std::atomic<Instant> limit_{never};
 };
+
+// Returns how long a wait may still take.
+inline Duration time_left(Instant until, const Signal *interrupt) {
+    if (interrupt == nullptr)
+        return until - now();
+    return interrupt->is_given() ? 0s : std::min(until, interrupt->limit()) - now();
+}
 
 // Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
 inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     for (;;) {
-        const Duration left = until - now();
-        if (left <= 0s || (interrupt != nullptr && interrupt->is_given()))
+        const Duration left = time_left(until, interrupt);
+        if (left <= 0s)
             return false;
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
         // Timers stand still while the machine is suspended. So no single wait is long.
@@ -280,7 +302,7 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
         if (fds[0].revents != 0)
             return true;
         if (fds[1].revents != 0)
-            interrupt->ignore_child();
+            interrupt->drain();
     }
 }
 
@@ -316,8 +338,8 @@ template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
     while (!condition()) {
-        const Duration left = until - now();
-        if (left <= 0s || (interrupt != nullptr && interrupt->is_given()))
+        const Duration left = time_left(until, interrupt);
+        if (left <= 0s)
             return false;
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }
@@ -791,6 +813,8 @@ private:
     // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
     // server may be silent, too.
     Answer dial(std::chrono::seconds timeout, Instant until, const Signal *interrupt) {
+        if (target_->connect) // it may lack a time limit, and may try several hosts
+            until = std::min(until, now() + 3 * timeout);
         const auto dialing = std::make_shared<Dialing>();
         const bool is_started = run_apart([dialing, target = target_, timeout] {
             Answer answer;
@@ -1469,15 +1493,23 @@ namespace pg_lease::detail {
 class Renewer {
 public:
     Renewer(Calls &calls, Clock &clock) : calls_(calls), clock_(clock) {}
-    ~Renewer() { is_over_.give(); }
+    ~Renewer() { interrupt_.give(); }
     Renewer(const Renewer &) = delete;
     Renewer &operator=(const Renewer &) = delete;
 
-    void plan(Instant time) { timer_.plan(time); }
+    void add(const Tenure &tenure) {
+        // A request that is on its way may have the patience of a longer ttl.
+        if (tenure.claim.times.ttl < shortest_ttl_.load())
+            interrupt_.hurry(now() + tenure.claim.times.patience());
+        timer_.plan(tenure.renew_at);
+    }
+    void wake() { timer_.plan(now()); }
 
 private:
     // Renews what is due. Returns when to go on.
     Instant renew() {
+        shortest_ttl_ = never;
+        interrupt_.relax();
         Tenures all = clock_.tenures();
         all.erase(std::remove_if(all.begin(), all.end(),
                                  [](const auto &each) { return each->is_over.load(); }),
@@ -1490,15 +1522,18 @@ private:
             (*std::min_element(all.begin(), all.end(), [](const auto &a, const auto &b) {
                 return a->claim.times.ttl < b->claim.times.ttl;
             }))->claim.times;
+        shortest_ttl_ = times.ttl;
         for (const Tenures &batch : batches(all)) {
             const Answer answer =
-                calls_.with(Calls::Use::renewal, times, never, &is_over_, [&](Session &session) {
+                calls_.with(Calls::Use::renewal, times, never, &interrupt_, [&](Session &session) {
                     return send(session, batch, times.patience());
                 });
             clock_.plan_lines(batch);
             if (!answer.is_result())
                 return report(answer, times);
             outage_.end();
+            if (interrupt_.limit() != never)
+                return now();
         }
         Instant next = never;
         for (const auto &tenure : all)
@@ -1558,7 +1593,7 @@ private:
         Answer answer =
             session.ask(renew_each_statement,
                         {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
-                        sent + patience, &is_over_);
+                        sent + patience, &interrupt_);
         // Behind a pooler, a session can still have the server's library from before an update.
         if (answer.sqlstate == "42883")
             is_old_until_ = now() + 60s;
@@ -1580,7 +1615,7 @@ private:
             const Instant sent = now();
             Answer answer =
                 session.ask(for_old_server(claim.statements->renew),
-                            claim.for_renewal(claim.times.ttl), sent + patience, &is_over_);
+                            claim.for_renewal(claim.times.ttl), sent + patience, &interrupt_);
             if (!answer.is_result() && !answer.has_sqlstate({"55P03", "22"}))
                 return answer;
             apply(*tenure, {answer.value}, sent);
@@ -1602,7 +1637,8 @@ private:
     Clock &clock_;
     Outage outage_{200ms, 30s};
     Instant is_old_until_ = 0s;
-    Signal is_over_;
+    std::atomic<Duration> shortest_ttl_{never}; // in the last round
+    Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };
 
@@ -1714,7 +1750,7 @@ public:
     void begin(const std::shared_ptr<Tenure> &tenure) {
         calls.count_tenures(1);
         clock.add(tenure);
-        renewer.plan(tenure->renew_at);
+        renewer.add(*tenure);
         if (is_closed_)
             tenure->lose(closed);
     }
@@ -1743,7 +1779,7 @@ public:
         trimmer_.plan(now() + (is_closed_ ? 0s : 60s));
         if (is_closed_) {
             clock.wake();
-            renewer.plan(now());
+            renewer.wake();
         }
     }
 

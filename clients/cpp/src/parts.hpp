@@ -23,7 +23,7 @@ public:
     void begin(const std::shared_ptr<Tenure> &tenure) {
         calls.count_tenures(1);
         clock.add(tenure);
-        renewer.plan(tenure->renew_at);
+        renewer.add(*tenure);
         if (is_closed_)
             tenure->lose(closed);
     }
@@ -52,7 +52,7 @@ public:
         trimmer_.plan(now() + (is_closed_ ? 0s : 60s));
         if (is_closed_) {
             clock.wake();
-            renewer.plan(now());
+            renewer.wake();
         }
     }
 

@@ -11,15 +11,23 @@ namespace pg_lease::detail {
 class Renewer {
 public:
     Renewer(Calls &calls, Clock &clock) : calls_(calls), clock_(clock) {}
-    ~Renewer() { is_over_.give(); }
+    ~Renewer() { interrupt_.give(); }
     Renewer(const Renewer &) = delete;
     Renewer &operator=(const Renewer &) = delete;
 
-    void plan(Instant time) { timer_.plan(time); }
+    void add(const Tenure &tenure) {
+        // A request that is on its way may have the patience of a longer ttl.
+        if (tenure.claim.times.ttl < shortest_ttl_.load())
+            interrupt_.hurry(now() + tenure.claim.times.patience());
+        timer_.plan(tenure.renew_at);
+    }
+    void wake() { timer_.plan(now()); }
 
 private:
     // Renews what is due. Returns when to go on.
     Instant renew() {
+        shortest_ttl_ = never;
+        interrupt_.relax();
         Tenures all = clock_.tenures();
         all.erase(std::remove_if(all.begin(), all.end(),
                                  [](const auto &each) { return each->is_over.load(); }),
@@ -32,15 +40,18 @@ private:
             (*std::min_element(all.begin(), all.end(), [](const auto &a, const auto &b) {
                 return a->claim.times.ttl < b->claim.times.ttl;
             }))->claim.times;
+        shortest_ttl_ = times.ttl;
         for (const Tenures &batch : batches(all)) {
             const Answer answer =
-                calls_.with(Calls::Use::renewal, times, never, &is_over_, [&](Session &session) {
+                calls_.with(Calls::Use::renewal, times, never, &interrupt_, [&](Session &session) {
                     return send(session, batch, times.patience());
                 });
             clock_.plan_lines(batch);
             if (!answer.is_result())
                 return report(answer, times);
             outage_.end();
+            if (interrupt_.limit() != never)
+                return now();
         }
         Instant next = never;
         for (const auto &tenure : all)
@@ -100,7 +111,7 @@ private:
         Answer answer =
             session.ask(renew_each_statement,
                         {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
-                        sent + patience, &is_over_);
+                        sent + patience, &interrupt_);
         // Behind a pooler, a session can still have the server's library from before an update.
         if (answer.sqlstate == "42883")
             is_old_until_ = now() + 60s;
@@ -122,7 +133,7 @@ private:
             const Instant sent = now();
             Answer answer =
                 session.ask(for_old_server(claim.statements->renew),
-                            claim.for_renewal(claim.times.ttl), sent + patience, &is_over_);
+                            claim.for_renewal(claim.times.ttl), sent + patience, &interrupt_);
             if (!answer.is_result() && !answer.has_sqlstate({"55P03", "22"}))
                 return answer;
             apply(*tenure, {answer.value}, sent);
@@ -144,7 +155,8 @@ private:
     Clock &clock_;
     Outage outage_{200ms, 30s};
     Instant is_old_until_ = 0s;
-    Signal is_over_;
+    std::atomic<Duration> shortest_ttl_{never}; // in the last round
+    Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };
 

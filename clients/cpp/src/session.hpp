@@ -106,6 +106,8 @@ private:
     // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
     // server may be silent, too.
     Answer dial(std::chrono::seconds timeout, Instant until, const Signal *interrupt) {
+        if (target_->connect) // it may lack a time limit, and may try several hosts
+            until = std::min(until, now() + 3 * timeout);
         const auto dialing = std::make_shared<Dialing>();
         const bool is_started = run_apart([dialing, target = target_, timeout] {
             Answer answer;

@@ -38,31 +38,53 @@ public:
     Signal &operator=(const Signal &) = delete;
 
     void give() noexcept {
-        const int error = errno;
         is_given_ = true;
-        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
-            errno = error;
+        wake();
     }
     bool is_given() const noexcept { return is_given_; }
     int fd() const noexcept { return ends_[0]; } // readable when the signal is given
 
-    // A forked child shares the pipe. Its signal is not ours.
-    void ignore_child() const noexcept {
+    // Lets the waits end by that time, as if it were their own limit, until relax().
+    void hurry(Instant time) noexcept {
+        if (time < limit()) {
+            limit_ = time;
+            wake();
+        }
+    }
+    void relax() noexcept { limit_ = never; }
+    Instant limit() const noexcept { return limit_; }
+
+    // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
+    void drain() const noexcept {
         char byte = 0;
         while (!is_given_ && read(ends_[0], &byte, 1) > 0) {
         }
     }
 
 private:
+    void wake() const noexcept {
+        const int error = errno;
+        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
+            errno = error;
+    }
+
     int ends_[2] = {-1, -1};
     std::atomic<bool> is_given_{false};
+    std::atomic<Instant> limit_{never};
 };
+
+// Returns how long a wait may still take.
+inline Duration time_left(Instant until, const Signal *interrupt) {
+    if (interrupt == nullptr)
+        return until - now();
+    return interrupt->is_given() ? 0s : std::min(until, interrupt->limit()) - now();
+}
 
 // Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
 inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     for (;;) {
-        const Duration left = until - now();
-        if (left <= 0s || (interrupt != nullptr && interrupt->is_given()))
+        const Duration left = time_left(until, interrupt);
+        if (left <= 0s)
             return false;
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
         // Timers stand still while the machine is suspended. So no single wait is long.
@@ -72,7 +94,7 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
         if (fds[0].revents != 0)
             return true;
         if (fds[1].revents != 0)
-            interrupt->ignore_child();
+            interrupt->drain();
     }
 }
 
@@ -108,8 +130,8 @@ template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
     while (!condition()) {
-        const Duration left = until - now();
-        if (left <= 0s || (interrupt != nullptr && interrupt->is_given()))
+        const Duration left = time_left(until, interrupt);
+        if (left <= 0s)
             return false;
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }

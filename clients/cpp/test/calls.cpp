@@ -265,3 +265,32 @@ BOOST_AUTO_TEST_CASE(a_log_that_blocks_delays_neither_the_renewer_nor_the_clock)
     lose_beside_a_blocked_log("broken", [&] { db.sql("SELECT lease_break(name) FROM leases"); });
     lose_beside_a_blocked_log("silent", [&] { db.sql("BEGIN; LOCK dist_lock"); });
 }
+
+// Returns a function whose connection with that number never comes.
+std::function<PGconn *()> hanging_at(int number, std::promise<void> &hangs) {
+    return [number, &hangs, calls = std::make_shared<std::atomic<int>>(0)] {
+        if (++*calls == number) {
+            hangs.set_value();
+            std::this_thread::sleep_for(1h);
+        }
+        return PQconnectdb("application_name=hanging");
+    };
+}
+
+BOOST_AUTO_TEST_CASE(a_function_that_connects_has_a_time_limit) {
+    std::promise<void> hangs;
+    BOOST_CHECK(throws("in time", [&] { Leases(hanging_at(1, hangs)).run("job", 6s, nothing); }));
+}
+
+BOOST_AUTO_TEST_CASE(a_short_ttl_ends_a_renewal_that_has_the_patience_of_a_long_one) {
+    std::promise<void> hangs;
+    const Leases leases(hanging_at(2, hangs));
+    const Lease slow = leases.acquire("slow", 30s);
+    Database().sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+                   " WHERE application_name = 'hanging' AND datname = current_database()");
+    hangs.get_future().wait();
+    BOOST_CHECK(leases.run("fast", 9s, [](Lease &lease) {
+        while (column("renewed_at > acquired_at", "fast") != "t")
+            lease.sleep(10ms);
+    }));
+}
