@@ -482,7 +482,8 @@ inline std::string one_line(const char *message) {
 
 struct Answer {
     // none: the connection is lost, or the wait was interrupted.
-    enum class Kind { result, refusal, none };
+    // no_turn: other calls have occupied all connections.
+    enum class Kind { result, refusal, none, no_turn };
     Kind kind = Kind::result;
     std::string value; // empty: NULL or no row
     std::string message;
@@ -948,7 +949,7 @@ public:
         std::optional<Queue::Turn> turn;
         if (use == Use::call &&
             !turn.emplace(queue_).comes(std::min(until, now() + patience), interrupt))
-            return no_answer("no connection became free in time");
+            return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
         std::unique_ptr<Session> session = take(use);
         Answer answer = session->open(times, patience, until, interrupt);
         const bool was_open = answer.is_result();
@@ -1114,7 +1115,7 @@ struct Claim {
 } // namespace pg_lease::detail
 
 // src/releases.hpp
-// Releases leases, in the background if a fence delays that.
+// Releases leases, in the background if a fence or other calls delay that.
 // Invariant: a release that waits occupies no connection.
 
 namespace pg_lease::detail {
@@ -1134,7 +1135,8 @@ public:
                 return answer.is_true() || may_be_done;
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
-            if (is_fenced && now() + pause >= std::min(return_at, until)) {
+            if (answer.kind == Answer::Kind::no_turn ||
+                (is_fenced && now() + pause >= std::min(return_at, until))) {
                 postpone(claim, expiry);
                 return true;
             }

@@ -18,7 +18,8 @@ inline std::string one_line(const char *message) {
 
 struct Answer {
     // none: the connection is lost, or the wait was interrupted.
-    enum class Kind { result, refusal, none };
+    // no_turn: other calls have occupied all connections.
+    enum class Kind { result, refusal, none, no_turn };
     Kind kind = Kind::result;
     std::string value; // empty: NULL or no row
     std::string message;

@@ -22,7 +22,7 @@ public:
         std::optional<Queue::Turn> turn;
         if (use == Use::call &&
             !turn.emplace(queue_).comes(std::min(until, now() + patience), interrupt))
-            return no_answer("no connection became free in time");
+            return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
         std::unique_ptr<Session> session = take(use);
         Answer answer = session->open(times, patience, until, interrupt);
         const bool was_open = answer.is_result();

@@ -1,4 +1,4 @@
-// Releases leases, in the background if a fence delays that.
+// Releases leases, in the background if a fence or other calls delay that.
 // Invariant: a release that waits occupies no connection.
 #pragma once
 
@@ -22,7 +22,8 @@ public:
                 return answer.is_true() || may_be_done;
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
-            if (is_fenced && now() + pause >= std::min(return_at, until)) {
+            if (answer.kind == Answer::Kind::no_turn ||
+                (is_fenced && now() + pause >= std::min(return_at, until))) {
                 postpone(claim, expiry);
                 return true;
             }

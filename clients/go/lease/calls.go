@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 )
@@ -65,14 +66,15 @@ func (c *calls) ask(ctx context.Context, t times, statement statement) (answer s
 	return answer, err
 }
 
-// persist repeats a call during an outage, within the limit. It leaves a lock timeout and a refused fence to the caller.
+// persist repeats a call during an outage, within the limit. It leaves a lock timeout, a refused fence and the lack of
+// a free connection to the caller.
 func (l *Lease) persist(action string, limit time.Duration, call func(context.Context, *session) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	var outage outage
 	for {
 		err := l.leases.calls.with(ctx, never, l.options.times, func(s *session) error { return call(ctx, s) })
-		if err == nil || hasState(err, "55P03", "LEASE") {
+		if err == nil || hasState(err, "55P03", "LEASE") || errors.Is(err, errNoConnection) && ctx.Err() != nil {
 			return err
 		}
 		again := outage.add(action, l, err, time.Second/2, time.Second/2)

@@ -70,7 +70,7 @@ const (
 // release ends the tenure of each lease, unless it has expired. The limit is for a server that fails or is silent.
 //
 // An open fence can be the caller's own, and end only after Run. So a release that meets a lock occupies no
-// connection between its requests, and soon goes on in the background.
+// connection between its requests, and soon goes on in the background. So does one that gets no connection.
 func (l *Lease) release(limit, keep time.Duration, expiry instant) verdict {
 	began := now()
 	if !l.mayHold.Load() || began >= expiry {
@@ -86,7 +86,7 @@ func (l *Lease) release(limit, keep time.Duration, expiry instant) verdict {
 		defer l.leases.busy.Done()
 		defer l.leases.releases.Add(-1)
 		if _, isBlocked := r.repeat(expiry); isBlocked {
-			l.complain("release", errors.New("a transaction has used it until its expiry"))
+			l.complain("release", errors.New("a transaction has used it, or no connection was free, until its expiry"))
 		}
 	}()
 	return unknown
@@ -98,7 +98,7 @@ type release struct {
 	isInDoubt          bool // an earlier request can have released the lease
 }
 
-// repeat asks until no lock blocks the release, or until then.
+// repeat asks until nothing blocks the release, or until then.
 func (r *release) repeat(until instant) (answer verdict, isBlocked bool) {
 	for {
 		time.Sleep(r.pause)
@@ -112,7 +112,7 @@ func (r *release) repeat(until instant) (answer verdict, isBlocked bool) {
 			}
 			return err
 		})
-		isBlocked = hasState(err, "55P03")
+		isBlocked = hasState(err, "55P03") || errors.Is(err, errNoConnection)
 		r.pause = clamp(2*r.pause, 30*time.Millisecond, time.Second/2)
 		if !isBlocked || now()+r.pause > until {
 			return answer, isBlocked

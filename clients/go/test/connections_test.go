@@ -156,6 +156,19 @@ func TestLeaseIsRenewedWhileTheWorkExhaustsThePool(t *testing.T) {
 	}, "pgx/v5")
 }
 
+func TestReleaseOutlastsAnExhaustedPool(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := s.pool("")
+		pool.SetMaxOpenConns(2)
+		s.leases = must(lease.OpenDB(pool, lease.Log(s.note)))
+		s.hold("renewed", time.Hour)
+		held, last := s.hold("job", time.Hour), must(pool.Conn(background))
+		s.is(held.end(nil), nil)
+		last.Close()
+		s.until(func() bool { return s.state("job") == "free" })
+	})
+}
+
 func TestUnusableSettingsAreRefused(t *testing.T) {
 	test(t, func(s *stage) {
 		for text, setting := range map[string]lease.Setting{"one connection": lease.Connections(0), "negative": lease.Waits(-1), "log": lease.Log(nil)} {

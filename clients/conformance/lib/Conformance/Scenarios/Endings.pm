@@ -92,6 +92,18 @@ my %scenarios = (
 		$lock->must('COMMIT');
 		$jobs->ends('lost', 'late');
 	}, load => 0.25 ],
+	63 => [ 'a release that gets no turn among other calls goes on in the background', 7, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs(PROBE_CONNECTIONS => 1);
+		$jobs->hold('job');
+		my $lock = $s->begin('LOCK TABLE dist_lock');
+		$jobs->run('stuck');
+		$s->wait_until(sub { $s->sql(q{SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'}) }, 'a try waits');
+		$jobs->finish('job');
+		$lock->must('COMMIT');
+		$jobs->finish('stuck');
+		$s->wait_until(sub { $s->held == 0 }, 'both are free long before the expiry');
+	}, load => 0.25 ],
 );
 
 sub scenarios { return %scenarios }

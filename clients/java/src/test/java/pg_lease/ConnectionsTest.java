@@ -154,19 +154,6 @@ final class ConnectionsTest extends Fixture {
     assertFalse(preparesStatements(startPooler(dir)));
   }
 
-  @Test
-  void releaseThatGetsNoTurnGoesOnInTheBackground() throws Exception {
-    Leases others = closing(new Leases(URL, null, null, new LeaseSettings().connections(1)));
-    final Lease lease = others.acquire("crowded", TTL);
-    Connection db = transaction(URL);
-    db.createStatement().execute("LOCK TABLE dist_lock");
-    Background.start(() -> others.run("stuck", TTL, Lease::check));
-    await("SELECT true FROM pg_stat_activity WHERE wait_event = 'relation'");
-    lease.release();
-    db.commit();
-    awaitState("free", "crowded");
-  }
-
   private boolean preparesStatements(String url) throws Exception {
     Connection db = DriverManager.getConnection(url);
     Leases others = closing(new Leases(() -> db));
