@@ -699,12 +699,17 @@ inline constexpr const char *try_each_statement =
     "FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.text[], $3::pg_catalog.interval[]) AS l "
     "(name, owner, ttl)";
 
+// Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
+inline std::string without_waiting(const std::string &sql) {
+    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+}
+
 // Makes a renewal or release give up at a lock on a server before version 1.2.
 inline std::string for_old_server(std::string sql) {
     const std::string suffix = "_nowait";
     if (const std::size_t at = sql.find(suffix); at != std::string::npos)
         sql.erase(at, suffix.size());
-    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+    return without_waiting(sql);
 }
 
 } // namespace pg_lease::detail
@@ -2244,11 +2249,10 @@ public:
     // Releases the lease now. Throws Lost if it was lost before.
     // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
     // after 0.2 s, and goes on in the background.
-    // A run whose lease is released before finish() counts as lost, and the log says so.
+    // In a run it throws Error before finish(), because only the holder can record the outcome.
     void release() const {
         if (run_attempt() > 0 && !holding_->is_finished && !lost())
-            tenure().say("the run of " + claim().title +
-                         " counts as lost: release() came before finish()");
+            throw Error("the lease of a run cannot be released before finish()", "55000");
         holding_->end();
         if (tenure().is_of_this_process() && !tenure().has_loss())
             return;
@@ -2362,11 +2366,13 @@ public:
     }
 
     // Records a success, or the error. 55000 means that the run is finished already.
-    void finish(Tenure &tenure, const std::optional<std::string> &error) {
-        if (tenure.is_lost())
+    // After the work's own finish(), a transaction that is still open decides.
+    void finish(Tenure &tenure, const std::optional<std::string> &error, bool is_by_work) {
+        if (tenure.is_lost() || (is_by_work && !error))
             return;
+        const std::string sql = "SELECT @.lease_run_finish($1, $2, $3, $4)";
         const auto record = [&](const std::optional<std::string> &detail) {
-            return insist("SELECT @.lease_run_finish($1, $2, $3, $4)",
+            return insist(is_by_work ? without_waiting(sql) : sql,
                           {name_, tenure.claim.token, error ? "f" : "t", detail},
                           error ? now() : tenure.deadline(), nullptr);
         };
@@ -2377,7 +2383,8 @@ public:
                 plain.begin(), plain.end(), [](unsigned char byte) { return byte > 127; }, '?');
             answer = record(plain);
         }
-        if (answer.is_result() || answer.sqlstate == "55000")
+        if (answer.is_result() || answer.sqlstate == "55000" ||
+            (is_by_work && answer.sqlstate == "55P03"))
             return;
         if (!error)
             checked(tenure, answer);
@@ -2386,7 +2393,8 @@ public:
     }
 
 private:
-    Answer insist(const char *sql, const Values &values, Instant until, const Signal *interrupt) {
+    Answer insist(const std::string &sql, const Values &values, Instant until,
+                  const Signal *interrupt) {
         for (Outage outage(200ms, 30s);;) {
             Answer answer =
                 shared_.parts().calls.ask(sql, values, times_, now() + times_.call_limit());
@@ -2522,8 +2530,7 @@ private:
             return false;
         holding.keeps = true;
         const auto finish = [&](const std::optional<std::string> &error) {
-            if (!holding.is_finished.exchange(true))
-                record.finish(*holding.tenure, error);
+            record.finish(*holding.tenure, error, holding.is_finished.exchange(true));
         };
         try {
             work(*lease);

@@ -128,11 +128,10 @@ public:
     // Releases the lease now. Throws Lost if it was lost before.
     // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
     // after 0.2 s, and goes on in the background.
-    // A run whose lease is released before finish() counts as lost, and the log says so.
+    // In a run it throws Error before finish(), because only the holder can record the outcome.
     void release() const {
         if (run_attempt() > 0 && !holding_->is_finished && !lost())
-            tenure().say("the run of " + claim().title +
-                         " counts as lost: release() came before finish()");
+            throw Error("the lease of a run cannot be released before finish()", "55000");
         holding_->end();
         if (tenure().is_of_this_process() && !tenure().has_loss())
             return;

@@ -116,8 +116,7 @@ private:
             return false;
         holding.keeps = true;
         const auto finish = [&](const std::optional<std::string> &error) {
-            if (!holding.is_finished.exchange(true))
-                record.finish(*holding.tenure, error);
+            record.finish(*holding.tenure, error, holding.is_finished.exchange(true));
         };
         try {
             work(*lease);

@@ -56,11 +56,13 @@ public:
     }
 
     // Records a success, or the error. 55000 means that the run is finished already.
-    void finish(Tenure &tenure, const std::optional<std::string> &error) {
-        if (tenure.is_lost())
+    // After the work's own finish(), a transaction that is still open decides.
+    void finish(Tenure &tenure, const std::optional<std::string> &error, bool is_by_work) {
+        if (tenure.is_lost() || (is_by_work && !error))
             return;
+        const std::string sql = "SELECT @.lease_run_finish($1, $2, $3, $4)";
         const auto record = [&](const std::optional<std::string> &detail) {
-            return insist("SELECT @.lease_run_finish($1, $2, $3, $4)",
+            return insist(is_by_work ? without_waiting(sql) : sql,
                           {name_, tenure.claim.token, error ? "f" : "t", detail},
                           error ? now() : tenure.deadline(), nullptr);
         };
@@ -71,7 +73,8 @@ public:
                 plain.begin(), plain.end(), [](unsigned char byte) { return byte > 127; }, '?');
             answer = record(plain);
         }
-        if (answer.is_result() || answer.sqlstate == "55000")
+        if (answer.is_result() || answer.sqlstate == "55000" ||
+            (is_by_work && answer.sqlstate == "55P03"))
             return;
         if (!error)
             checked(tenure, answer);
@@ -80,7 +83,8 @@ public:
     }
 
 private:
-    Answer insist(const char *sql, const Values &values, Instant until, const Signal *interrupt) {
+    Answer insist(const std::string &sql, const Values &values, Instant until,
+                  const Signal *interrupt) {
         for (Outage outage(200ms, 30s);;) {
             Answer answer =
                 shared_.parts().calls.ask(sql, values, times_, now() + times_.call_limit());

@@ -93,12 +93,17 @@ inline constexpr const char *try_each_statement =
     "FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.text[], $3::pg_catalog.interval[]) AS l "
     "(name, owner, ttl)";
 
+// Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
+inline std::string without_waiting(const std::string &sql) {
+    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+}
+
 // Makes a renewal or release give up at a lock on a server before version 1.2.
 inline std::string for_old_server(std::string sql) {
     const std::string suffix = "_nowait";
     if (const std::size_t at = sql.find(suffix); at != std::string::npos)
         sql.erase(at, suffix.size());
-    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+    return without_waiting(sql);
 }
 
 } // namespace pg_lease::detail

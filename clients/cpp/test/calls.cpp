@@ -227,14 +227,24 @@ BOOST_AUTO_TEST_CASE(a_test_can_free_all_leases_and_cause_a_loss) {
     BOOST_CHECK(pg_lease::testing::lose(leases, "left") && left.lost());
 }
 
-BOOST_AUTO_TEST_CASE(the_log_names_a_run_that_is_released_before_its_finish) {
-    std::string log;
-    pg_lease::Options options;
+BOOST_AUTO_TEST_CASE(a_failure_after_finish_is_recorded_unless_its_transaction_is_open) {
+    const Database db;
+    pg_lease::Options options(600s);
     options.once = "key";
-    options.log = [&](const std::string &line) { log += line; };
-    BOOST_CHECK(Leases().run("whole", options, nothing) && log.empty());
-    Leases().run("early", options, [](Lease &lease) { lease.release(); });
-    BOOST_CHECK(log.find("counts as lost") != std::string::npos);
+    options.attempts = 2;
+    options.log = [](const std::string &) { std::abort(); };
+    for (const char *const end : {"ROLLBACK", "SELECT"})
+        BOOST_CHECK(throws<std::logic_error>("late", [&] {
+            Leases().run("job", options, [&](Lease &lease) {
+                db.sql("BEGIN");
+                lease.finish(db.get());
+                db.sql(end);
+                throw std::logic_error("late");
+            });
+        }));
+    db.sql("COMMIT");
+    BOOST_CHECK_EQUAL(db.sql("SELECT string_agg(state, ' ' ORDER BY attempt) FROM lease_runs"),
+                      "failed succeeded");
 }
 
 BOOST_AUTO_TEST_CASE(a_statement_that_is_larger_than_the_buffer_of_the_socket_arrives) {

@@ -113,14 +113,21 @@ func (l *Lease) recordRun(failure error) error {
 	if l.RunAttempt == 0 || failure == nil && !l.hasOpenRun() {
 		return nil
 	}
-	const action = "record the run of"
 	var detail any
 	if failure != nil {
 		detail = strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
 	}
-	_, err := l.changeRun(action, l.finishStatement(detail))
+	record := func(detail any) error {
+		statement := l.finishStatement(detail)
+		if l.isFinished.Load() { // the transaction of Finish may still be open, and then decides
+			statement.text += withoutWaiting
+		}
+		_, err := l.changeRun("record the run of", statement)
+		return err
+	}
+	err := record(detail)
 	if hasState(err, "22P05") { // the database's encoding lacks a character of the detail
-		_, err = l.changeRun(action, l.finishStatement(fmt.Sprintf("%+q", detail)))
+		err = record(fmt.Sprintf("%+q", detail))
 	}
 	return err
 }

@@ -59,7 +59,7 @@ const (
 		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p" +
 		" WHERE p.oid" + equals + "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
 
-	// For servers before 1.2. A proxy may pin the connection because of set_config.
+	// For servers before 1.2, and for rare statements. A proxy may pin the connection because of set_config.
 	withoutWaiting = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
 
 	texts1   = "pg_catalog.unnest($1::pg_catalog.text[])"

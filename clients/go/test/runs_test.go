@@ -2,6 +2,7 @@ package test
 
 import (
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -89,5 +90,16 @@ func TestRunCannotBeFinishedTwiceAndALaterErrorKeepsItsSuccess(t *testing.T) {
 		s.is(first.Commit(), nil)
 		s.equal(sqlstate(held.end(held.Finish(held.ctx, second))), "55000")
 		s.equal(s.runs()+s.log(), "succeeded")
+	})
+}
+
+func TestFailureAfterFinishLeavesTheRunToItsOpenTransaction(t *testing.T) {
+	test(t, func(s *stage) {
+		held, tx := s.hold("job", time.Hour, lease.Once("key")), s.begin()
+		s.is(held.Finish(background, tx), nil)
+		s.is(held.end(io.EOF), io.EOF)
+		s.is(tx.Commit(), nil)
+		s.until(func() bool { return s.state("job") == "free" })
+		s.equal(s.query("SELECT state FROM lease_runs")+s.log(), "succeeded")
 	})
 }

@@ -86,6 +86,14 @@ my %scenarios = (
 		$jobs->finish('job');
 		$s->expect_is(states($s), 'succeeded', 'the record');
 	} ],
+	64 => [ 'release() in a run records its success, or is refused', 2, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		$jobs->hold('job', once => 'key');
+		$jobs->order($_ => 'job') for qw(release return);
+		$s->expect_is(states($s), 'succeeded', 'the record') if $jobs->value(end => 'job') eq 'done';
+		$s->expect(scalar(states($s) =~ /^(?:succeeded|failed)$/), 'the run has an outcome');
+	} ],
 );
 
 sub scenarios { return %scenarios }

@@ -134,8 +134,8 @@ public final class Lease implements AutoCloseable {
     if (run == null) {
       throw new IllegalStateException("finish() needs the option once or oncePer");
     }
+    run.isFinishedByWork = true; // also if the call fails, and the work goes on after its rollback
     passFence("finish()", db, Statements.RUN_FINISH, name(), token(), true, null);
-    run.finishedIn = db;
   }
 
   private void passFence(String call, Connection db, String statement, Object... values)
@@ -246,11 +246,15 @@ public final class Lease implements AutoCloseable {
 
   /**
    * Releases the lease. If a fenced transaction is still open, the call returns after 0.2 seconds,
-   * and the release follows that transaction. With once or oncePer, call {@link #finish} first.
+   * and the release follows that transaction.
    *
    * @throws Lost if the lease was lost before
+   * @throws IllegalStateException with once or oncePer, before {@link #finish}
    */
   public void release() {
+    if (run != null && !run.isFinishedByWork && !lost()) {
+      throw new IllegalStateException("the lease of a run cannot be released before finish()");
+    }
     end();
     if (holding.isLost()) {
       throw loss(null);

@@ -1,6 +1,5 @@
 package pg_lease;
 
-import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
@@ -11,7 +10,7 @@ import java.util.Objects;
 final class Runs {
   final String key;
   int attempt;
-  volatile Connection finishedIn; // by the work itself
+  volatile boolean isFinishedByWork;
 
   private final Calls calls;
   private final Holding holding;
@@ -42,24 +41,32 @@ final class Runs {
 
   /** Returns false if another process has finished the key, or used its last attempt. */
   boolean start() throws SQLException, InterruptedException {
-    Object number = ask(Statements.RUN_START, holding.subject(), holding.owner, key, attempts);
+    Object number = calls.insist(answerBy(), holding.times, Statements.RUN_START,
+        holding.subject(), holding.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
     return number != null;
   }
 
   /** Records a success, unless the work has left that to a transaction, which may roll back. */
   void succeed() throws SQLException {
-    if (finishedIn == null) {
+    if (!isFinishedByWork) {
       finish(true, null);
     }
   }
 
   /** Records a failure if it can. Otherwise the run counts as lost. */
   void fail(Throwable cause) {
+    fail(cause.toString().replace('\0', ' '));
+  }
+
+  private void fail(String detail) {
     try {
-      finish(false, cause.toString().replace('\0', ' '));
+      finish(false, detail);
     } catch (SQLException error) {
-      if (!Errors.has(error, "LEASE")) {
+      String plain = detail.replaceAll("\\P{ASCII}", "?");
+      if (Errors.has(error, "22P05") && !plain.equals(detail)) { // not in the database's encoding
+        fail(plain);
+      } else if (!Errors.has(error, "LEASE")) {
         Log.warn("could not record the failed run of " + holding.title(), error);
       }
     }
@@ -67,24 +74,25 @@ final class Runs {
 
   /** An interrupt stays pending, because it must not cost the record. */
   private void finish(boolean isSuccess, String detail) throws SQLException {
-    Connection db = finishedIn;
-    if (holding.isStopped || db != null && !db.isClosed() && Session.isInTransaction(db)) {
-      return; // The tenure is over, or the commit of the open transaction decides.
+    if (holding.isStopped) {
+      return;
     }
     String name = holding.subject();
+    Object[] values = {name, holding.tokens.get(name), isSuccess, detail};
     try {
-      Interruption.defer(
-          () -> ask(Statements.RUN_FINISH, name, holding.tokens.get(name), isSuccess, detail));
+      Interruption.defer(() -> isFinishedByWork
+          ? calls.ask(answerBy(), holding.times, Statements.RUN_FINISH + Statements.NO_WAIT, values)
+          : calls.insist(answerBy(), holding.times, Statements.RUN_FINISH, values));
     } catch (SQLException error) {
-      if (!Errors.has(error, "55000")) { // the run is already finished
+      // The run is already finished, or the open transaction of the work decides.
+      if (!Errors.has(error, "55000") && !(isFinishedByWork && Errors.has(error, Errors.LOCKED))) {
         throw error;
       }
     }
   }
 
-  private Object ask(String statement, Object... values) throws SQLException, InterruptedException {
-    long time = holding.isLost() ? Releases.TIME_AFTER_LOSS : holding.times.answer();
-    return calls.insist(Clock.now() + time, holding.times, statement, values);
+  private long answerBy() {
+    return Clock.now() + (holding.isLost() ? Releases.TIME_AFTER_LOSS : holding.times.answer());
   }
 
   /** Returns the server's name of a zone. It would read "+02:00" with the opposite sign. */

@@ -65,8 +65,8 @@ final class Statements {
   static final String RUN_START = "SELECT @.lease_run_start(?, ?, ?, ?)";
   static final String RUN_FINISH = "SELECT @.lease_run_finish(?, ?, ?, ?)";
 
-  // Only servers before 1.2 get set_config, because RDS Proxy pins a connection that calls it.
-  private static final String NO_WAIT =
+  // For servers before 1.2, and for rare statements: RDS Proxy pins a connection that calls it.
+  static final String NO_WAIT =
       " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
   private static final Map<String, String> BEFORE_1_2 = Map.of(
       RELEASE, RELEASE.replace("_nowait", "") + NO_WAIT,

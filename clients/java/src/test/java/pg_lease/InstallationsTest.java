@@ -65,9 +65,21 @@ final class InstallationsTest extends Fixture {
         .getMessage().contains("ALTER EXTENSION lease UPDATE"));
   }
 
-  private static String database(String name) throws SQLException {
+  @Test
+  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")
+  void failureIsRecordedAlsoIfTheEncodingLacksItsText() throws Exception {
+    String latin = database("latin", "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0");
+    sql(latin, "CREATE EXTENSION lease");
+    assertThrows(Error.class, () -> closing(new Leases(latin, null, null))
+        .run("job", OPTIONS.once("key"), lease -> {
+          throw new Error("5 €");
+        }));
+    assertEquals("java.lang.Error: 5 ?", sql(latin, "SELECT detail FROM lease_runs"));
+  }
+
+  private static String database(String name, String... options) throws SQLException {
     sql("DROP DATABASE IF EXISTS " + name + " WITH (FORCE)");
-    sql("CREATE DATABASE " + name);
+    sql("CREATE DATABASE " + name + " " + String.join(" ", options));
     return URL.replace("/jobs", "/" + name);
   }
 }

@@ -52,6 +52,23 @@ final class RunsTest extends Fixture {
   }
 
   @Test
+  void finishThatFailsIsNoSuccessAndOpenTransactionOutlastsFailure() throws Exception {
+    Connection db = transaction(URL);
+    leases.run("job", TWICE, lease -> {
+      sqlState(() -> db.createStatement().execute("SELECT 1 / 0"));
+      assertEquals("25P02", sqlState(() -> lease.finish(db)));
+      db.rollback();
+    });
+    assertThrows(IOException.class, () -> leases.run("job", TWICE, lease -> {
+      lease.finish(db);
+      throw new IOException();
+    }));
+    db.commit();
+    assertEquals("lost, succeeded", runs());
+    assertFalse(hasLogged("could not"));
+  }
+
+  @Test
   void workThatEndsAfterLossIsNoSuccess() throws Exception {
     assertThrows(Lost.class,
         () -> leases.run("job", TWICE, it -> sql("SELECT lease_break('job')")));
