@@ -71,7 +71,8 @@ final class Statements {
   private static final Map<String, String> BEFORE_1_2 = Map.of(
       RELEASE, RELEASE.replace("_nowait", "") + NO_WAIT,
       RELEASE_SEVERAL, RELEASE_SEVERAL.replace("_nowait", "") + NO_WAIT,
-      RENEW_EACH, "SELECT ARRAY(SELECT @.lease_renew(name, owner, ttl, token) FROM ROWS FROM"
+      RENEW_EACH, "SELECT ARRAY(SELECT @.lease_renew_all(ARRAY[name], owner, ttl)"
+          + " OPERATOR(pg_catalog.@>) ARRAY[name] FROM ROWS FROM"
           + " (unnest(?::text[]), unnest(?::text[]), unnest(?::interval[]), unnest(?::int8[]))"
           + " AS c (name, owner, ttl, token)" + NO_WAIT + ")");
 

@@ -46,7 +46,8 @@ final class InstallationsTest extends Fixture {
   void oldServerRenewsBesideLockedRowAndReleasesAfterFence(String version) throws Exception {
     String old = database("old");
     sql(old, "CREATE EXTENSION lease VERSION '" + version + "'");
-    Leases others = closing(new Leases(old, null, null));
+    sql(old, "REVOKE EXECUTE ON FUNCTION lease_renew FROM PUBLIC"); // the library 1.1 did without
+    Leases others = closing(new Leases(url("old", "app"), null, null));
     LeaseTesting.freeAll(others);
     Connection db = transaction(old);
     final Lease locked = others.acquire("locked", SHORT_TTL);
