@@ -3,18 +3,21 @@ package pg_lease;
 /** How many connections a Leases object may use, beside the one that renews. */
 public final class LeaseSettings {
   final int connections;
-  final int waits;
+  final Integer waits; // null: the source decides
 
-  /** Allows four connections for tries and releases, and one for each awaited name. */
+  /**
+   * Allows four connections for tries and releases, and one for each awaited name. Waits leave two
+   * connections of a HikariCP pool to the work and the renewals, but may always use one.
+   */
   public LeaseSettings() {
-    this(4, Integer.MAX_VALUE);
+    this(4, null);
   }
 
-  private LeaseSettings(int connections, int waits) {
+  private LeaseSettings(int connections, Integer waits) {
     if (connections < 1) {
       throw new IllegalArgumentException("connections must be at least 1");
     }
-    if (waits < 0) {
+    if (waits != null && waits < 0) {
       throw new IllegalArgumentException("waits must not be negative");
     }
     this.connections = connections;

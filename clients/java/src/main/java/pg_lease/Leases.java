@@ -46,7 +46,7 @@ public final class Leases implements AutoCloseable {
 
   /** Uses a data source like the constructor above, within these limits. */
   public Leases(DataSource source, LeaseSettings settings) {
-    this(source::getConnection, settings);
+    parts = new Parts(new Source.Pool(source), true, settings);
   }
 
   /** Calls a function for each new connection, for example to use a password that changes. */

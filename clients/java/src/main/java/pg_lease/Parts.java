@@ -19,7 +19,7 @@ final class Parts {
     calls = new Calls(sessions, settings.connections);
     renewer = new Renewer(sessions);
     releases = new Releases(calls);
-    waits = new Waits(settings.waits);
+    waits = new Waits(settings.waits == null ? source::usualWaits : () -> settings.waits);
     polls = new Polls(calls);
   }
 

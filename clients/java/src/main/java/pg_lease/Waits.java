@@ -8,21 +8,24 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
+import java.util.function.IntSupplier;
 
 /**
  * The queues of the threads that wait for leases. Only the first thread for a name asks the server.
  * It needs a seat to wait in the server's queue. The oldest name gets the next free seat.
  */
 final class Waits {
+  private final IntSupplier seats;
+
   // Guarded by this object
   private final Map<List<String>, Set<Place>> queues = new HashMap<>();
   private final Set<Place> standing = new LinkedHashSet<>();
-  private int freeSeats;
+  private int seated;
 
   private volatile boolean isClosed;
 
-  Waits(int seats) {
-    freeSeats = seats;
+  Waits(IntSupplier seats) {
+    this.seats = seats;
   }
 
   synchronized Place join(List<String> names) {
@@ -43,18 +46,18 @@ final class Waits {
   }
 
   private void giveSeat() {
-    if (freeSeats > 0 && !standing.isEmpty()) {
+    if (!standing.isEmpty() && seated < seats.getAsInt()) {
       Place oldest = standing.iterator().next();
       standing.remove(oldest);
       oldest.isSeated = true;
-      freeSeats--;
+      seated++;
     }
   }
 
   synchronized void leave(Place place) {
     standing.remove(place);
     if (place.isSeated) {
-      freeSeats++;
+      seated--;
       giveSeat();
     }
     Set<Place> queue = queues.get(place.names);

@@ -12,9 +12,12 @@ import java.util.List;
 import java.util.concurrent.Future;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DataSourceUtils;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.TransactionStatus;
 
@@ -57,6 +60,15 @@ final class PoolTest extends Fixture {
       assertThrows(InterruptedException.class, () -> pooled.acquire("busy", TTL));
       awaitWaiters(0);
     }
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void waitsLeaveConnectionForTheWorkThatTheyWaitFor(boolean hasProxy) throws Exception {
+    pool.setConnectionTimeout(5000);
+    Leases shared = hasProxy ? closing(new Leases(new DelegatingDataSource(pool))) : pooled;
+    inThreads(12, thread -> assertTrue(shared.run("order " + thread % 4, OPTIONS.waitFor(TTL),
+        lease -> new JdbcTemplate(pool).execute("SELECT pg_sleep(0.1)"))));
   }
 
   @Test
