@@ -2579,16 +2579,18 @@ inline bool lose(const Leases &leases, const std::string &name) {
     return is_found;
 }
 
-// Frees all leases of the database, ends their cooling times, and forgets all runs. Needs the role
-// that has made them.
+// Frees the leases of all processes, ends their cooling times, and forgets their runs. Leaves out
+// roles whose privileges the caller lacks.
 inline void free_all(const Leases &leases) {
     using detail::Access;
     Access::ask(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
-                        "OPERATOR(pg_catalog.=) 'held'")
+                        "OPERATOR(pg_catalog.=) 'held' AND owner IS NOT NULL")
         .or_throw();
     for (const char *const sql :
-         {"SELECT @.lease_reopen(name) FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'cooling'",
-          "SELECT @.lease_run_forget(name, key) FROM @.lease_runs GROUP BY name, key"})
+         {"SELECT @.lease_reopen(name) FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'cooling'"
+          " AND last_owner IS NOT NULL",
+          "SELECT @.lease_run_forget(name, key) FROM @.lease_runs WHERE owner IS NOT NULL"
+          " GROUP BY name, key"})
         if (const detail::Answer answer = Access::ask(leases, sql);
             !answer.has_sqlstate({"42883", "42P01"})) // an older server
             answer.or_throw();

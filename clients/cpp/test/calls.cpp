@@ -218,7 +218,10 @@ BOOST_AUTO_TEST_CASE(a_test_can_free_all_leases_and_cause_a_loss) {
     options.keep = 1h;
     BOOST_CHECK(leases.run("job", options, nothing));
     const Lease left = leases.acquire("left");
+    BOOST_CHECK(Leases().run("of another role", options, nothing));
+    const Lease foreign = Leases().acquire("foreign");
     pg_lease::testing::free_all(leases);
+    BOOST_CHECK(column("state", "of another role") + column("state", "foreign") == "coolingheld");
     BOOST_CHECK(leases.run("job", options, nothing));
     BOOST_CHECK(throws<Lost>("a test", [&] {
         leases.run("left", 30s, [](Lease &lease) { pg_lease::testing::lose(lease); });
