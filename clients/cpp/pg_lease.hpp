@@ -75,7 +75,32 @@ struct OptionalDuration : std::optional<Duration> {
     template <class Given>
     OptionalDuration(const std::optional<Given> &given)
         : OptionalDuration(given ? OptionalDuration(*given) : OptionalDuration()) {}
+
+    const std::optional<Duration> &plain() const { return *this; }
 };
+
+// The operators of std::optional are ambiguous for two objects of a derived class.
+namespace detail {
+template <class T> using Comparison = std::enable_if_t<std::is_same_v<T, OptionalDuration>, bool>;
+}
+template <class T> detail::Comparison<T> operator==(const T &a, const T &b) {
+    return a.plain() == b.plain();
+}
+template <class T> detail::Comparison<T> operator!=(const T &a, const T &b) {
+    return a.plain() != b.plain();
+}
+template <class T> detail::Comparison<T> operator<(const T &a, const T &b) {
+    return a.plain() < b.plain();
+}
+template <class T> detail::Comparison<T> operator<=(const T &a, const T &b) {
+    return a.plain() <= b.plain();
+}
+template <class T> detail::Comparison<T> operator>(const T &a, const T &b) {
+    return a.plain() > b.plain();
+}
+template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
+    return a.plain() >= b.plain();
+}
 
 // How many connections a Leases object may use, besides the one for renewals
 struct Limits {
@@ -2196,8 +2221,10 @@ public:
     void check() const { tenure().check(); }
 
     // Sleeps for that time. Throws Lost as soon as the lease is lost.
-    void sleep(OptionalDuration duration) const {
-        tenure().sleep(detail::after(duration.value_or(Duration::zero())));
+    void sleep(Duration duration) const { tenure().sleep(detail::after(duration)); }
+    template <class Count, class Unit>
+    void sleep(std::chrono::duration<Count, Unit> duration) const {
+        sleep(*OptionalDuration(duration));
     }
 
     // Runs the function once in a separate thread as soon as the lease is lost, for example to

@@ -75,8 +75,10 @@ public:
     void check() const { tenure().check(); }
 
     // Sleeps for that time. Throws Lost as soon as the lease is lost.
-    void sleep(OptionalDuration duration) const {
-        tenure().sleep(detail::after(duration.value_or(Duration::zero())));
+    void sleep(Duration duration) const { tenure().sleep(detail::after(duration)); }
+    template <class Count, class Unit>
+    void sleep(std::chrono::duration<Count, Unit> duration) const {
+        sleep(*OptionalDuration(duration));
     }
 
     // Runs the function once in a separate thread as soon as the lease is lost, for example to

@@ -71,7 +71,32 @@ struct OptionalDuration : std::optional<Duration> {
     template <class Given>
     OptionalDuration(const std::optional<Given> &given)
         : OptionalDuration(given ? OptionalDuration(*given) : OptionalDuration()) {}
+
+    const std::optional<Duration> &plain() const { return *this; }
 };
+
+// The operators of std::optional are ambiguous for two objects of a derived class.
+namespace detail {
+template <class T> using Comparison = std::enable_if_t<std::is_same_v<T, OptionalDuration>, bool>;
+}
+template <class T> detail::Comparison<T> operator==(const T &a, const T &b) {
+    return a.plain() == b.plain();
+}
+template <class T> detail::Comparison<T> operator!=(const T &a, const T &b) {
+    return a.plain() != b.plain();
+}
+template <class T> detail::Comparison<T> operator<(const T &a, const T &b) {
+    return a.plain() < b.plain();
+}
+template <class T> detail::Comparison<T> operator<=(const T &a, const T &b) {
+    return a.plain() <= b.plain();
+}
+template <class T> detail::Comparison<T> operator>(const T &a, const T &b) {
+    return a.plain() > b.plain();
+}
+template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
+    return a.plain() >= b.plain();
+}
 
 // How many connections a Leases object may use, besides the one for renewals
 struct Limits {

@@ -307,3 +307,12 @@ BOOST_AUTO_TEST_CASE(a_short_ttl_ends_a_renewal_that_has_the_patience_of_a_long_
             lease.sleep(10ms);
     }));
 }
+
+BOOST_AUTO_TEST_CASE(durations_compare_and_convert_as_those_of_the_standard_library) {
+    pg_lease::Options options;
+    options.keep = 1s;
+    BOOST_CHECK(options.wait == options.grace && options.wait != options.keep);
+    BOOST_CHECK(options.wait < options.keep && options.wait <= options.keep);
+    BOOST_CHECK(options.keep > options.wait && options.keep >= options.wait && options.keep == 1s);
+    Leases().acquire("job").sleep(std::atomic<pg_lease::Duration>(1ms));
+}
