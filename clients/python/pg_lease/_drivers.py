@@ -27,6 +27,16 @@ def libpq_of(driver: Any) -> ctypes.CDLL:
     return ctypes.CDLL(sys.modules[driver.pq.PGconn.__module__].__file__)
 
 
+def is_ready(descriptor: int, is_waiting: bool, or_writable: bool = False) -> bool:
+    """Returns whether a socket has input. Needs no free file descriptor, unlike `selectors`."""
+    timeout = None if is_waiting else 0
+    if not hasattr(select, "poll"):  # eventlet removes it
+        return any(select.select([descriptor], [descriptor] if or_writable else [], [], timeout))
+    poll = select.poll()
+    poll.register(descriptor, select.POLLIN | select.POLLOUT if or_writable else select.POLLIN)
+    return bool(poll.poll(timeout))
+
+
 class _CancelRequest:
     """Asks the server to end the current statement of a connection.
 
@@ -85,7 +95,7 @@ class Psycopg:
         values = [self._encode(arguments[name]) for name in names]
         self._pgconn.send_query_params(text.encode(self._encoding), values)
         while self._pgconn.flush():
-            self._wait(select.POLLIN | select.POLLOUT)
+            self._wait(or_writable=True)
         result = self._next_result()
         try:
             # The commit can fail after the rows have come.
@@ -120,13 +130,11 @@ class Psycopg:
 
     def _next_result(self) -> Any:
         while self._pgconn.is_busy():
-            self._wait(select.POLLIN)
+            self._wait(or_writable=False)
         return self._pgconn.get_result()
 
-    def _wait(self, events: int) -> None:
-        poll = select.poll()
-        poll.register(self._socket, events)
-        poll.poll()
+    def _wait(self, or_writable: bool) -> None:
+        is_ready(self._socket, is_waiting=True, or_writable=or_writable)
         self._pgconn.consume_input()
 
 

@@ -4,13 +4,12 @@ Invariant: no statement outlasts its limit, because the clock then shuts the soc
 """
 
 import math
-import select
 import socket
 import threading
 from contextlib import suppress
 
 from ._clock import Clock
-from ._drivers import Arguments, driver_for
+from ._drivers import Arguments, driver_for, is_ready
 from ._errors import Error, Unanswered, is_of_database, one_line, sqlstate
 from ._sources import Loan
 from ._statements import FIND_SCHEMA
@@ -57,9 +56,7 @@ class Session:
     @property
     def has_ended(self) -> bool:
         """The server sends something between two statements when it ends the connection."""
-        poll = select.poll()
-        poll.register(self._socket, select.POLLIN)
-        return bool(poll.poll(0))
+        return is_ready(self._socket.fileno(), is_waiting=False)
 
     def keep_alive(self) -> None:
         """Notices a vanished server within a minute, unless the application has set a time."""

@@ -141,6 +141,21 @@ def test_greenlets_take_turns_and_psycopg2_is_named_as_blocking(hidden):
     assert ("psycogreen" in result.stderr) == (hidden == "psycopg")
 
 
+@pytest.mark.parametrize("hidden", ["psycopg", "psycopg2"])
+def test_eventlet_waits_and_renews(hidden):
+    result = program(f"""
+        import sys; sys.modules["{hidden}"] = None
+        import eventlet; eventlet.monkey_patch(psycopg={hidden == "psycopg"}, all=True)
+        import pg_lease
+        leases = pg_lease.Leases()
+        with leases.acquire("k", ttl=6) as lease:
+            waiter = eventlet.spawn(leases.run, "k", lambda lease: print("ran"), wait=None)
+            lease.sleep(6)
+        waiter.wait()
+    """)
+    assert result.stdout == "ran\n"
+
+
 @pytest.mark.parametrize("driver", [psycopg, psycopg2])
 def test_error_of_a_fence_in_sql_is_both_lost_and_the_drivers_error(leases, driver):
     with closing(driver.connect(DSN)) as db, pytest.raises(Lost) as caught:
