@@ -213,6 +213,7 @@ class Leases(BaseLeases):
         if not holding.is_held:
             return False
         with Lease(holding) as lease:
+            lease.check()
             outer = Lease._current.set(lease)
             try:
                 result = work(lease)

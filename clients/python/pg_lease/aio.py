@@ -236,6 +236,7 @@ class Leases(BaseLeases):
         if not holding.is_held:
             return False
         async with Lease(holding) as lease:
+            lease.check()
             outer = Lease._current.set(lease)
             try:
                 await work(lease)

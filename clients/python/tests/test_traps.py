@@ -156,6 +156,20 @@ def test_eventlet_waits_and_renews(hidden):
     assert result.stdout == "ran\n"
 
 
+def test_work_does_not_begin_with_a_lease_that_is_lost():
+    async def main():
+        async with aio.Leases() as leases:
+            with Leases(DSN).acquire("k"):
+                run = asyncio.create_task(leases.run("k", pytest.fail, wait=None))
+                await asyncio.to_thread(until, "SELECT FROM lease_waiters")
+            until(leases._parts().working)  # blocks the event loop after the grant
+            lose(leases, "k")
+            await run
+
+    pytest.raises(Lost, asyncio.run, main())
+    assert state("k") == "free, released"
+
+
 @pytest.mark.parametrize("driver", [psycopg, psycopg2])
 def test_error_of_a_fence_in_sql_is_both_lost_and_the_drivers_error(leases, driver):
     with closing(driver.connect(DSN)) as db, pytest.raises(Lost) as caught:
