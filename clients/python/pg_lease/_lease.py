@@ -38,6 +38,7 @@ class BaseLease:
 
     def __init__(self, holding: Holding) -> None:
         self._holding = holding
+        self._is_entered = False
 
     def __del__(self) -> None:
         holding = self._holding
@@ -126,6 +127,18 @@ class BaseLease:
     def _loss_of_claim(self) -> Lost:
         self._holding.lose("it has ended, or belongs to another role")
         return self._loss()
+
+    def _enter(self) -> None:
+        """Refuses a block inside the work of a run. Its end would record a success too early."""
+        if self._holding.run and self._is_entered:
+            raise Error('run() ends a run with once or once_per, so its work must not use "with"')
+        self._is_entered = True
+
+    def _require_outcome(self) -> None:
+        """Precedes an early release, which does not know whether the work will succeed."""
+        run = self._holding.run
+        if run and not run.is_finished_by_work and not self.lost:
+            raise Error("release() would leave the run without an outcome: call finish() first")
 
     def _stop(self, error: BaseException | None, in_this_thread: bool) -> None:
         """Begins the release, after work that has ended with that error or normally."""
@@ -242,6 +255,7 @@ class Lease(BaseLease):
     _current = ContextVar("pg_lease.Lease")
 
     def __enter__(self) -> "Lease":
+        self._enter()
         self._holding.threads.add(threading.get_ident())
         return self
 
@@ -264,8 +278,9 @@ class Lease(BaseLease):
         """Releases the lease, as the normal end of `with` does. A second call releases nothing.
 
         If a fenced transaction is still open, the call returns after 0.2 s. The lease is then
-        released in the background, after that transaction.
+        released in the background, after that transaction. In a run, call `finish` first.
         """
+        self._require_outcome()
         self.__exit__(None, None, None)
 
     def sleep(self, time: Seconds) -> None:

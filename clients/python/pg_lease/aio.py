@@ -84,6 +84,7 @@ class Lease(BaseLease):
         self._cancelled: asyncio.Task[Any] | None = None
 
     async def __aenter__(self) -> "Lease":
+        self._enter()
         self._task = asyncio.current_task()
         assert self._task
         self._cancels = self._task.cancelling()
@@ -103,6 +104,7 @@ class Lease(BaseLease):
 
     async def release(self) -> None:
         """Releases the lease, as `pg_lease.Lease.release`."""
+        self._require_outcome()
         self._task = None
         await self._leave(None)
 

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from helpers import database, nothing, sql, state, until
-from pg_lease import Error, Leases, Lost, aio
+from pg_lease import Error, Lease, Leases, Lost, aio
 from pg_lease.testing import lose
 
 
@@ -94,6 +94,30 @@ def test_error_after_a_committed_finish_leaves_the_success():
 
     pytest.raises(RuntimeError, asyncio.run, aio.Leases().run("k", work, once="key"))
     assert (runs(), state("k")) == (["succeeded"], "free, released")
+
+
+def test_release_before_finish_records_no_success(leases, db):
+    def enter(lease):
+        with lease:
+            pytest.fail("the end of this block would end the run")
+
+    async def enter_async(lease):
+        async with lease:
+            pytest.fail("the end of this block would end the run")
+
+    def finish_first(lease):
+        with db.transaction():
+            lease.finish(db)
+        lease.release()
+        assert state("k") == "free, released"
+
+    options = {"once": "key", "attempts": 5}
+    for work in (Lease.release, enter):
+        pytest.raises(Error, leases.run, "k", work, **options)
+    for work in (aio.Lease.release, enter_async):
+        pytest.raises(Error, asyncio.run, aio.Leases().run("k", work, **options))
+    assert leases.run("k", finish_first, **options)
+    assert [run.partition(":")[0] for run in runs()] == ["failed"] * 4 + ["succeeded"]
 
 
 def test_work_that_returns_after_a_loss_is_no_success(leases):
