@@ -79,7 +79,8 @@ class BaseLeases:
         connections: At most so many tries and releases run at a time. Renewals use one more.
         waits: At most so many names are awaited on the server, each with a connection. Others
             are tried every 0.1 s, without a place in the queue of the server. The default is no
-            limit, or with a pool, less than half of its size.
+            limit, or with a pool, less than half of its size. Waits always leave two of its
+            connections for renewals and releases.
         """
         if not isinstance(connections, int) or connections < 1:
             raise ValueError("connections must be a whole number, at least 1")
@@ -89,7 +90,8 @@ class BaseLeases:
         if self._source.needs_loop and not self._has_loop:
             raise TypeError("an AsyncConnectionPool needs pg_lease.aio.Leases")
         self._connections = connections
-        self._waits = (self._source.pool_size or math.inf) / 2 - 1 if waits is None else waits
+        size = self._source.pool_size or math.inf
+        self._waits = size / 2 - 1 if waits is None else min(waits, size - 2)
         self._is_closed = False
         self._by_process: dict[int, Parts] = {}  # a child must not close those of its parent
 

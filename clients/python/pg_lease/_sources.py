@@ -10,11 +10,13 @@ import math
 import os
 import re
 import sys
+import time
 from collections.abc import Callable
 from typing import Any
 
 from ._drivers import libpq_of
 from ._errors import is_of_database
+from ._times import clock
 
 try:
     _driver = importlib.import_module("psycopg")
@@ -160,8 +162,18 @@ class _Psycopg2Pool(Source):
         self.pool_size = pool.maxconn
 
     def open(self, timeout: int) -> Loan:
-        db = self.origin.getconn()
+        db = self._get(clock() + timeout)
         return db, lambda is_good: self.origin.putconn(db, close=not is_good)
+
+    def _get(self, until: float) -> Any:
+        """Waits for a free connection, which this pool does not do itself."""
+        while True:
+            try:
+                return self.origin.getconn()
+            except sys.modules["psycopg2.pool"].PoolError:
+                if self.origin.closed or clock() >= until:
+                    raise
+            time.sleep(0.005)
 
 
 class _Engine(Source):

@@ -6,6 +6,7 @@ import random
 import socket
 import threading
 from contextlib import ExitStack, closing
+from types import SimpleNamespace
 
 import psycopg
 import psycopg2.pool
@@ -57,12 +58,19 @@ def test_pool_gets_each_connection_back_after_errors_and_waits(pool):
     assert state('b"\\ %s') == "cooling, released"
 
 
-def test_more_waits_than_the_pool_has_connections_block_no_release(pool, background):
-    with Leases(pool) as leases:
-        with leases.acquire(list("abcdefgh")):
+@pytest.mark.parametrize("waits, served", [(None, 1), (4, 2)])
+def test_more_waits_than_the_pool_has_connections_block_no_release(pool, waits, served, background):
+    with Leases(pool, waits=waits) as leases, leases.acquire("other"):
+        with leases.acquire(list("abcdefgh"), ttl=600):
             waiters = [background(leases.run, name, nothing, wait=None) for name in "abcdefgh"]
-            until("SELECT FROM lease_waiters")
+            until(f"SELECT FROM lease_waiters HAVING count(*) >= {served}")
         assert all(waiter.result(20) for waiter in waiters)
+
+
+def test_more_calls_than_the_pool_has_connections_take_turns(pool, background):
+    with Leases(pool, connections=8) as leases, leases.acquire("other"):
+        calls = [background(leases.run, f"k{i}", nothing) for i in range(100)]
+        assert all(call.result() for call in calls)
 
 
 def test_lease_is_renewed_while_the_application_exhausts_its_pool():
