@@ -43,7 +43,9 @@ def cutter(db: Any) -> Iterator[Job]:
         loop = sys.modules["asyncio"].get_running_loop()
         yield lambda: loop.call_soon_threadsafe(db.terminate)
     else:
-        with copy_of_socket(db.fileno()) as copy:
+        # The protocol Connection has no fileno(). psycopg 3 has the socket in `info.pgconn`.
+        fd = db.fileno() if hasattr(db, "fileno") else getattr(db.info, "pgconn", db.info).socket
+        with copy_of_socket(fd) as copy:
             yield lambda: cut(copy)
 
 

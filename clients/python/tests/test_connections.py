@@ -199,6 +199,14 @@ def test_hand_over_without_an_answer_ends_as_a_loss(leases, db):
             lease.hand_over(other, "next")
 
 
+@pytest.mark.parametrize("driver", [psycopg, psycopg2])
+def test_hand_over_needs_only_the_members_of_connection(leases, driver):
+    with closing(driver.connect(DSN)) as db, leases.acquire("k") as lease:
+        db.autocommit = True
+        wrapper = SimpleNamespace(autocommit=True, info=db.info, cursor=db.cursor)
+        assert lease.hand_over(wrapper, "next")
+
+
 @pytest.mark.parametrize(("names", "function"), [("a", "lease_try"), (["a", "b"], "lease_try_all")])
 def test_a_wait_needs_no_right_to_try(names, function, leases, background):
     sql(f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
