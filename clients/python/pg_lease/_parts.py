@@ -124,5 +124,7 @@ def _leave_all() -> None:
             release(holding, in_this_thread=True)
     for holding in running:
         holding.ended.wait(began + _STOP_TIME)
+        for teller in holding.tellers:
+            teller.wait(began + _STOP_TIME)
     for parts in here:
         parts.wait_for_releases(began + RELEASE_TIME)
