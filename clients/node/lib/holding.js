@@ -25,6 +25,7 @@ function newOwner() {
  * @returns {string[]}
  */
 function namesOf(given) {
+  if (given instanceof String) return [String(given)]; // no list of characters
   const isList = typeof given === 'object' && given?.[Symbol.iterator] && !ArrayBuffer.isView(given);
   const names = isList ? [...new Set(given)] : [given];
   if (names.length === 0) throw new RangeError('a lease needs a name');

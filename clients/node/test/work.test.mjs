@@ -18,8 +18,10 @@ test('each kind of list gives all its names', async () => {
     const held = (lease) => sql('SELECT array_agg(name ORDER BY name) FROM leases WHERE owner = $1', lease.owner);
     assert.ok(await leases.run(names, async (lease) => assert.deepEqual(await held(lease), ['a', 'b'])));
   }
-  await leases.run(42, () => {});
-  assert.equal(await state('42'), 'free, released');
+  for (const name of [42, new String('boxed')]) {
+    await leases.run(name, () => {});
+    assert.equal(await state(String(name)), 'free, released');
+  }
 });
 
 test('wrong arguments fail before a lease is taken', async () => {
