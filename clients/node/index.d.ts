@@ -115,8 +115,8 @@ export interface Lease {
  * The lease is lost. The work has to stop, because another process can take the lease. `cause` has the error of the
  * server, if there is one.
  *
- * A loss can reach the work as an error of a driver or framework: SQLSTATE LEASE, or a wrapped cancellation. `run()`
- * rejects with that very error, for which `instanceof Lost` is then true as well.
+ * A loss can reach the work as an error of a driver or framework: SQLSTATE LEASE, a cancellation, or the end of a
+ * connection. `run()` rejects with that very error, for which `instanceof Lost` is then true as well.
  */
 export class Lost extends Error {}
 

@@ -5,6 +5,11 @@ const { now } = require('./clock.js');
 /** @type {WeakSet<object>} errors of a driver or a framework that a loss has caused */
 const symptoms = new WeakSet();
 
+/** A fence, a cancel of pg or axios, a statement after these, and the end of a connection */
+const SYMPTOM_CODE = /^(LEASE|57014|ERR_CANCELED|25P02|57P|08|ECONN|EPIPE|ETIMEDOUT)/;
+/** pg has no code for the end of its connection. */
+const SYMPTOM_MESSAGE = /^(Connection terminated|Client .* is not queryable)/;
+
 class Lost extends Error {
   get name() {
     return 'Lost';
@@ -48,7 +53,11 @@ function afterLoss(error, loss) {
     return loss;
   }
   /** @param {any} cause */
-  const isSymptom = (cause) => cause === loss || cause.name === 'AbortError' || ['LEASE', '57014'].includes(cause.code);
+  const isSymptom = (cause) =>
+    cause === loss ||
+    cause.name === 'AbortError' ||
+    SYMPTOM_CODE.test(cause.code) ||
+    SYMPTOM_MESSAGE.test(cause.message);
   if (causesOf(error).some(isSymptom)) symptoms.add(error);
   return error;
 }

@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { after, test } from 'node:test';
+import axios from 'axios';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import makeKnex from 'knex';
+import pg from 'pg';
 import oldPg from 'pg-oldest';
 import { DataSource } from 'typeorm';
 
@@ -110,6 +112,30 @@ test('fence() refuses a wrapper that gives each statement a transaction', async 
   assert.ok(
     await leases.run('wrapped', (lease) => assert.rejects(lease.fence(wrapper), /needs a client in a transaction/)),
   );
+});
+
+test('a connection or request that ends is a Lost only after a loss, and keeps its error', async () => {
+  const steps = {
+    terminated: (client) => client.query('SELECT pg_terminate_backend(pg_backend_pid())'),
+    ended: (client) => Promise.all([client.query('SELECT pg_sleep(1)'), client.end()]),
+    closed: (client) => client.end().then(() => client.query('SELECT')),
+    aborted: (client) => client.query('BEGIN; SELECT 1 / 0').catch(() => client.query('SELECT')),
+    axios: (client) => axios.get(`http://${client.host}:${client.port}`, { signal: AbortSignal.abort() }),
+    mistake: (client) => client.query('SELECT 1 / 0'),
+  };
+  for (const [name, step] of Object.entries(steps))
+    for (const isLost of [true, false]) {
+      const client = await new pg.Client({ database }).on('error', () => {}).connect();
+      let thrown;
+      const run = leases.run(name, async () => {
+        if (isLost) lose(leases, name);
+        thrown = await step(client).catch((error) => error);
+        throw thrown;
+      });
+      await assert.rejects(run, (error) => error === thrown);
+      assert.equal(thrown instanceof Lost, isLost && name !== 'mistake', name);
+      await client.end();
+    }
 });
 
 test('an ORM or a client is not mistaken for settings', () => {
