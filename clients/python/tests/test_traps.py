@@ -4,6 +4,7 @@ import asyncio
 import functools
 import inspect
 import pickle
+import sys
 from contextlib import closing
 from datetime import timedelta
 
@@ -247,7 +248,7 @@ def test_async_acquire_is_still_a_coroutine_and_excludes_a_decorated_function():
         await lease.release()
         assert await names() == ["a", "b"]
 
-    assert asyncio.iscoroutinefunction(leases.acquire)
+    assert (inspect if sys.version_info >= (3, 12) else asyncio).iscoroutinefunction(leases.acquire)
     asyncio.run(main())
 
 
