@@ -28,7 +28,7 @@ std::string objects_for(const RunOptions &options) {
         objects += ",lease_set_note";
     if (options.once)
         objects += ",lease_period,lease_run_due,lease_run_start,lease_run_finish,lease_fence,"
-                   "lease_token,dist_lock_add_run,dist_lock_commit_durably,dist_lock_held_run," +
+                   "lease_token,dist_lock_add_run,dist_lock_prepare_write,dist_lock_held_run," +
                    std::string(objects_of_runs);
     return objects;
 }
