@@ -97,8 +97,8 @@ class Lease(BaseLease):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        task, self._task, self._cancelled = self._cancelled, None, None
-        if task and task.uncancel() <= self._cancels and kind is asyncio.CancelledError:
+        self._task = None
+        if self._withdraw_cancel() and kind is asyncio.CancelledError:
             error = None
         await self._leave(error)
 
@@ -136,6 +136,14 @@ class Lease(BaseLease):
 
     async def hand_over(self, db: Any, successor: str | None = None) -> bool:
         """Hands the lease over, as `pg_lease.Lease.hand_over`. A cancelled call loses the lease."""
+        try:
+            return await self._try_hand_over(db, successor)
+        except asyncio.CancelledError:
+            if asyncio.current_task() is self._cancelled and self._withdraw_cancel():
+                raise self._loss() from None
+            raise
+
+    async def _try_hand_over(self, db: Any, successor: str | None) -> bool:
         if bridge := _bridge(db):
             return bool(await bridge(self._hand_over, successor))
         require_autocommit(is_in_transaction(db), db)
@@ -155,6 +163,11 @@ class Lease(BaseLease):
         if self._task:
             self._cancelled = self._task
             self._task.cancel()
+
+    def _withdraw_cancel(self) -> bool:
+        """Returns whether the loss has cancelled the task, and nothing else has."""
+        task, self._cancelled = self._cancelled, None
+        return bool(task and task.uncancel() <= self._cancels)
 
     def _loss(self) -> Lost:
         with suppress(RuntimeError):  # called by a thread without an event loop

@@ -8,6 +8,7 @@ import threading
 from contextlib import ExitStack, closing
 from types import SimpleNamespace
 
+import asyncpg
 import psycopg
 import psycopg2.pool
 import pytest
@@ -197,6 +198,22 @@ def test_hand_over_without_an_answer_ends_as_a_loss(leases, db):
         with leases.acquire("k", ttl=3) as lease, db.transaction():
             lease.fence(db)
             lease.hand_over(other, "next")
+
+
+@pytest.mark.parametrize("connect", [asyncpg.connect, psycopg.AsyncConnection.connect])
+def test_async_hand_over_without_an_answer_raises_lost_instead_of_a_cancel(connect, db):
+    async def work(lease):
+        other = await (connect() if connect is asyncpg.connect else connect(autocommit=True))
+        with db.transaction():
+            db.execute("SELECT lease_fence('k', %s)", [lease.token])
+            with pytest.raises(Lost, match="no answer in time") as caught:
+                await lease.hand_over(other, "next")
+        await other.close()
+        seen.append(caught.value)
+
+    seen = []
+    pytest.raises(Lost, asyncio.run, aio.Leases().run("k", work, ttl=3))
+    assert seen
 
 
 @pytest.mark.parametrize("driver", [psycopg, psycopg2])
