@@ -1335,6 +1335,7 @@ public:
             return;
         loss_ = "lost " + claim.title + ": " + why;
         lines_.push_back(loss_);
+        has_lines_ = true;
         lock.unlock();
         changed_.notify_all();
         tell();
@@ -1409,16 +1410,15 @@ public:
     void note_line(const std::string &line) {
         const std::lock_guard guard(mutex_);
         lines_.push_back(line);
+        has_lines_ = true;
     }
-    bool has_lines() {
-        const std::lock_guard guard(mutex_);
-        return !lines_.empty();
-    }
+    bool has_lines() const { return has_lines_.load(std::memory_order_relaxed); }
     // The log can block, so neither the clock nor the renewer calls this.
     void write_lines() {
         const std::lock_guard guard(log_mutex_);
         std::unique_lock lock(mutex_);
         const std::vector<std::string> lines = std::exchange(lines_, {});
+        has_lines_ = false;
         lock.unlock();
         for (const std::string &line : lines)
             write_log(log_, line);
@@ -1437,6 +1437,7 @@ public:
 private:
     const pid_t process_ = getpid();
     std::atomic<Instant> counted_from_;
+    std::atomic<bool> has_lines_{false};
     std::recursive_mutex log_mutex_;
     Log log_;
 
@@ -1488,7 +1489,8 @@ public:
     }
     void write_lines() {
         for (const auto &tenure : tenures())
-            tenure->write_lines();
+            if (tenure->has_lines())
+                tenure->write_lines();
     }
 
 private:

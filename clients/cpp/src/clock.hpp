@@ -32,7 +32,8 @@ public:
     }
     void write_lines() {
         for (const auto &tenure : tenures())
-            tenure->write_lines();
+            if (tenure->has_lines())
+                tenure->write_lines();
     }
 
 private:
