@@ -104,7 +104,7 @@ ok($node->poll_query_until('postgres', q{SELECT string_agg(note, ' ') = 'two two
 is($both->status, 0, 'and renews them');
 like($both->err, qr/^leasectl: acquired "a", "b" as "\S+", token \d+ \d+\n.*\d renewals/ms, 'as --verbose reports');
 is(states(), q{a free, b free, it's held}, 'and releases both');
-is(sql(q{SELECT string_agg(grants::text, ' ') FROM leases WHERE name IN ('a', 'b')}), '2 3', 'in one tenure each');
+is(sql(q{SELECT string_agg(grants::text, ' ' ORDER BY name) FROM leases WHERE name IN ('a', 'b')}), '2 3', 'in one tenure each');
 
 $both = start('a', '--also', 'b', '--ttl', '6s');
 sql(q{SELECT lease_break('a')});
