@@ -43,8 +43,7 @@ for my $round (1 .. $ENV{TIMES} || 1)
 	# Long scenarios come first, so that all end at about the same time. Restarts cannot overlap, so they count as long.
 	for my $scenario (sort { !$a->{restarts} <=> !$b->{restarts} || $b->{seconds} <=> $a->{seconds} || $a->{number} <=> $b->{number} } @chosen)
 	{
-		my @names = grep { !$scenario->{except} || !/^$scenario->{except}/ } sort keys %$languages;
-		push @waiting, { %$scenario, language => $_, id => "c$scenario->{number}_${_}_$round" } for @names;
+		push @waiting, { %$scenario, language => $_, id => "c$scenario->{number}_${_}_$round" } for sort keys %$languages;
 	}
 }
 

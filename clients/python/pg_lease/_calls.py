@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from ._clock import Clock, Job, Latch
 from ._connections import Connections, T
-from ._errors import Unconnected
+from ._errors import Crowded
 from ._session import Session
 from ._times import Times, clock
 from ._workers import Workers
@@ -53,5 +53,5 @@ class Calls:
         since = clock()
         while not turn.wait(min(until, since + times.answer + times.connect)):
             if self._progress <= since or clock() >= until:
-                raise Unconnected("no connection in time")
+                raise Crowded("no connection in time")
             since = self._progress

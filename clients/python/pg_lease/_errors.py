@@ -39,6 +39,10 @@ class Unconnected(Error):
     """There is no connection, so the server was not asked."""
 
 
+class Crowded(Unconnected):
+    """Other calls have occupied all connections."""
+
+
 class Unanswered(Unconnected):
     """The connection was lost before the answer. The server may have done what it was asked."""
 

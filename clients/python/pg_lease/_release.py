@@ -4,7 +4,16 @@ Invariant: a release that has to wait occupies no connection and no thread. It g
 background, because it may wait for a fence of its own caller.
 """
 
-from ._errors import Unanswered, is_final, is_of_database, log, one_line, sqlstate, with_detail
+from ._errors import (
+    Crowded,
+    Unanswered,
+    is_final,
+    is_of_database,
+    log,
+    one_line,
+    sqlstate,
+    with_detail,
+)
 from ._holding import Holding
 from ._outage import Outage
 from ._session import Session
@@ -91,7 +100,7 @@ class _Release:
     def _again(self, error: BaseException) -> float | None:
         """Returns when to repeat the release, or None to leave the lease to its expiry."""
         holding, now = self._holding, clock()
-        if sqlstate(error) == "55P03":
+        if sqlstate(error) == "55P03" or isinstance(error, Crowded):
             holding.parts.clock.clear(self._give_up)
             holding.parts.clock.set(self._let_caller_go, self._began + _TIME_AT_FENCE)
             pause, self._pause = self._pause, min(2 * self._pause, 0.5)

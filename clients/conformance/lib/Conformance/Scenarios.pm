@@ -2,7 +2,6 @@
 #   load              its need of processor time, if one ticking probe needs 1
 #   restarts          it restarts the server
 #   needs_extension   it does not apply to the hosted script
-#   except            the library, with its variants, that does not pass it yet
 # A scenario with many probes starts one after the other. Otherwise the scenarios beside it get no processor time.
 package Conformance::Scenarios;
 

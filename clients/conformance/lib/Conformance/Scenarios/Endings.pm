@@ -103,7 +103,7 @@ my %scenarios = (
 		$lock->must('COMMIT');
 		$jobs->finish('stuck');
 		$s->wait_until(sub { $s->held == 0 }, 'both are free long before the expiry');
-	}, load => 0.25, except => 'python' ],
+	}, load => 0.25 ],
 );
 
 sub scenarios { return %scenarios }
