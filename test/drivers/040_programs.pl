@@ -20,7 +20,7 @@ use Time::HiRes;
 my $classes = ".:$Lease::Clients::jdbc";
 my %programs = (
 	Python => {
-		client => 'psycopg3', file => 'send_invoices.py',
+		client => 'psycopg3', language => 'python', file => 'send_invoices.py',
 		run => sub { ($Lease::Clients::python, 'send_invoices.py') },
 		job => [ 'invoices.py', <<'JOB' ] },
 import os, time
@@ -32,7 +32,7 @@ def send_next():
     return not os.path.exists("done")
 JOB
 	'Node.js' => {
-		client => 'node', file => 'send-invoices.mjs',
+		client => 'node', language => 'js', file => 'send-invoices.mjs',
 		run => sub { ('node', 'send-invoices.mjs') },
 		job => [ 'invoices.mjs', <<'JOB' ] },
 import { appendFileSync, existsSync } from 'node:fs';
@@ -45,7 +45,7 @@ export async function sendNext() {
 }
 JOB
 	Java => {
-		client => 'jdbc', file => 'SendInvoices.java',
+		client => 'jdbc', language => 'java', file => 'SendInvoices.java',
 		build => [ 'javac', '-J-XX:-UsePerfData', '-cp', $classes, 'SendInvoices.java' ],
 		run => sub { ('java', '-XX:TieredStopAtLevel=1', '-XX:-UsePerfData', '-cp', $classes, 'SendInvoices',
 				"jdbc:postgresql://$ENV{PGHOST}:$ENV{PGPORT}/$ENV{PGDATABASE}?user=$ENV{PGUSER}") },
