@@ -9,6 +9,8 @@
 
 PG_CONFIG ?= pg_config
 TOP := $(patsubst %/src/leasectl/,%,$(dir $(realpath $(lastword $(MAKEFILE_LIST)))))
+# A build in the tree has relative paths, so that it stays current if the tree moves.
+TOP := $(patsubst $(CURDIR),.,$(TOP))
 OUT := $(CURDIR)/build/leasectl
 
 bindir ?= $(shell $(PG_CONFIG) --bindir)
@@ -40,7 +42,7 @@ $(OUT)/leasectl: $(OBJECTS)
 $(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
 	@mkdir -p $(@D)
 	$(CXX) $(FLAGS) $(DEFINES) -MMD -MP -MT '$$(OUT)/$*.o' -c -o $@ $<
-# These lists stay usable if ccache rewrites their paths, or if the tree has moved.
+# These lists stay usable if ccache rewrites their paths, or if a source has moved.
 -include $(OBJECTS:.o=.d)
 %.cpp: ;
 
