@@ -241,7 +241,9 @@ private:
 #include <cerrno>
 #include <condition_variable>
 #include <csignal>
+#include <deque>
 #include <list>
+#include <memory>
 #include <mutex>
 #include <system_error>
 #include <thread>
@@ -370,6 +372,52 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
     }
     return true;
 }
+
+// Runs jobs that may block. No job waits for another one, but many short ones share a few threads.
+class Workers : public std::enable_shared_from_this<Workers> {
+public:
+    // Call staff() afterwards.
+    void submit(std::function<void()> job) {
+        const std::lock_guard guard(mutex_);
+        jobs_.push_back(std::move(job));
+        changed_.notify_one();
+    }
+
+    // Starts a thread if a job waits and none is free. Returns false if the system has none left.
+    bool staff() {
+        std::unique_lock lock(mutex_);
+        if (jobs_.empty() || free_ > 0)
+            return true;
+        free_++;
+        lock.unlock();
+        if (run_apart([self = shared_from_this()] { self->work(); }))
+            return true;
+        lock.lock();
+        free_--;
+        return false;
+    }
+
+private:
+    void work() {
+        std::unique_lock lock(mutex_);
+        while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
+            std::function<void()> job = std::move(jobs_.front());
+            jobs_.pop_front();
+            free_--;
+            lock.unlock();
+            staff();
+            std::exchange(job, nullptr)();
+            lock.lock();
+            free_++;
+        }
+        free_--;
+    }
+
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::deque<std::function<void()>> jobs_;
+    int free_ = 0; // threads that start, or wait for a job
+};
 
 // Admits a limited number of threads, in the order of their arrival.
 class Queue {
@@ -1252,11 +1300,11 @@ private:
 
 namespace pg_lease::detail {
 
-class Tenure {
+class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
-    Tenure(Claim its_claim, Log log, Instant granted)
+    Tenure(Claim its_claim, Log log, Instant granted, std::shared_ptr<Workers> workers)
         : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
-          counted_from_(granted), log_(std::move(log)) {}
+          counted_from_(granted), log_(std::move(log)), workers_(std::move(workers)) {}
 
     const Claim claim;
     const std::thread::id taken_by = std::this_thread::get_id();
@@ -1313,18 +1361,17 @@ public:
         tell();
     }
 
-    // Starts the listeners after a loss. Returns false if that has to be repeated, for lack of
-    // threads.
+    // Starts the listeners after a loss. Returns false until all have begun, because the system
+    // may have no thread for them.
     bool tell() {
-        const std::lock_guard guard(mutex_);
-        try {
-            told_.reserve(told_.size() + listeners_.size());
-            for (; !loss_.empty() && !listeners_.empty(); listeners_.pop_back())
-                told_.push_back(start_thread(listeners_.back()));
+        std::unique_lock lock(mutex_);
+        for (; !loss_.empty() && submitted_ < listeners_.size(); submitted_++)
+            workers_->submit([self = shared_from_this()] { self->call_listener(); });
+        if (submitted_ == 0)
             return true;
-        } catch (const std::system_error &) {
-            return false;
-        }
+        lock.unlock();
+        workers_->staff();
+        return false;
     }
 
     // Tells the work, and leaves a line for write_lines(). Only the release can find a loss after
@@ -1395,15 +1442,12 @@ public:
         if (std::exchange(is_left_, true))
             return false;
         has_ended_ = true;
-        unused.swap(listeners_);
-        std::vector<std::thread> told = std::exchange(told_, {});
-        lock.unlock();
         changed_.notify_all();
-        for (std::thread &listener : told)
-            if (listener.get_id() == std::this_thread::get_id())
-                listener.detach();
-            else
-                listener.join();
+        const std::size_t own = listening_.count(std::this_thread::get_id());
+        while (listening_.size() > own || (submitted_ > 0 && workers_->staff()))
+            changed_.wait_for(lock, 100ms);
+        unused.swap(listeners_);
+        submitted_ = 0;
         return true;
     }
 
@@ -1435,11 +1479,27 @@ public:
     }
 
 private:
+    void call_listener() {
+        std::unique_lock lock(mutex_);
+        if (submitted_ == 0)
+            return; // the work has ended while no thread could be had
+        std::function<void()> call = std::move(listeners_.back());
+        listeners_.pop_back();
+        submitted_--;
+        const auto place = listening_.insert(std::this_thread::get_id()).first;
+        lock.unlock();
+        std::exchange(call, nullptr)();
+        lock.lock();
+        listening_.erase(place);
+        changed_.notify_all();
+    }
+
     const pid_t process_ = getpid();
     std::atomic<Instant> counted_from_;
     std::atomic<bool> has_lines_{false};
     std::recursive_mutex log_mutex_;
     Log log_;
+    const std::shared_ptr<Workers> workers_;
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
@@ -1449,8 +1509,9 @@ private:
     bool is_handed_over_ = false;
     bool is_left_ = false;
     std::vector<std::function<void()>> listeners_;
-    std::vector<std::thread> told_;
-    std::vector<std::string> lines_; // for the log
+    std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
+    std::set<std::thread::id> listening_; // the workers that run a listener
+    std::vector<std::string> lines_;      // for the log
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;
@@ -1775,6 +1836,7 @@ public:
         : calls(target, limits.connections), waits(calls, limits.waits) {}
 
     const pid_t process = getpid();
+    const std::shared_ptr<Workers> listeners = std::make_shared<Workers>();
     Calls calls;
     Waits waits;
     Clock clock;
@@ -1897,7 +1959,7 @@ public:
             if (!answer.is_result())
                 prepare_retry(answer);
             else if (may_be_held_)
-                return std::make_shared<Tenure>(std::move(claim_), log_, sent_);
+                return std::make_shared<Tenure>(std::move(claim_), log_, sent_, parts_.listeners);
             else if (now() >= until_)
                 return nullptr;
             else

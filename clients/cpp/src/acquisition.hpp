@@ -24,7 +24,7 @@ public:
             if (!answer.is_result())
                 prepare_retry(answer);
             else if (may_be_held_)
-                return std::make_shared<Tenure>(std::move(claim_), log_, sent_);
+                return std::make_shared<Tenure>(std::move(claim_), log_, sent_, parts_.listeners);
             else if (now() >= until_)
                 return nullptr;
             else

@@ -14,6 +14,7 @@ public:
         : calls(target, limits.connections), waits(calls, limits.waits) {}
 
     const pid_t process = getpid();
+    const std::shared_ptr<Workers> listeners = std::make_shared<Workers>();
     Calls calls;
     Waits waits;
     Clock clock;

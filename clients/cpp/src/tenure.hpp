@@ -6,11 +6,11 @@
 
 namespace pg_lease::detail {
 
-class Tenure {
+class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
-    Tenure(Claim its_claim, Log log, Instant granted)
+    Tenure(Claim its_claim, Log log, Instant granted, std::shared_ptr<Workers> workers)
         : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
-          counted_from_(granted), log_(std::move(log)) {}
+          counted_from_(granted), log_(std::move(log)), workers_(std::move(workers)) {}
 
     const Claim claim;
     const std::thread::id taken_by = std::this_thread::get_id();
@@ -67,18 +67,17 @@ public:
         tell();
     }
 
-    // Starts the listeners after a loss. Returns false if that has to be repeated, for lack of
-    // threads.
+    // Starts the listeners after a loss. Returns false until all have begun, because the system
+    // may have no thread for them.
     bool tell() {
-        const std::lock_guard guard(mutex_);
-        try {
-            told_.reserve(told_.size() + listeners_.size());
-            for (; !loss_.empty() && !listeners_.empty(); listeners_.pop_back())
-                told_.push_back(start_thread(listeners_.back()));
+        std::unique_lock lock(mutex_);
+        for (; !loss_.empty() && submitted_ < listeners_.size(); submitted_++)
+            workers_->submit([self = shared_from_this()] { self->call_listener(); });
+        if (submitted_ == 0)
             return true;
-        } catch (const std::system_error &) {
-            return false;
-        }
+        lock.unlock();
+        workers_->staff();
+        return false;
     }
 
     // Tells the work, and leaves a line for write_lines(). Only the release can find a loss after
@@ -149,15 +148,12 @@ public:
         if (std::exchange(is_left_, true))
             return false;
         has_ended_ = true;
-        unused.swap(listeners_);
-        std::vector<std::thread> told = std::exchange(told_, {});
-        lock.unlock();
         changed_.notify_all();
-        for (std::thread &listener : told)
-            if (listener.get_id() == std::this_thread::get_id())
-                listener.detach();
-            else
-                listener.join();
+        const std::size_t own = listening_.count(std::this_thread::get_id());
+        while (listening_.size() > own || (submitted_ > 0 && workers_->staff()))
+            changed_.wait_for(lock, 100ms);
+        unused.swap(listeners_);
+        submitted_ = 0;
         return true;
     }
 
@@ -189,11 +185,27 @@ public:
     }
 
 private:
+    void call_listener() {
+        std::unique_lock lock(mutex_);
+        if (submitted_ == 0)
+            return; // the work has ended while no thread could be had
+        std::function<void()> call = std::move(listeners_.back());
+        listeners_.pop_back();
+        submitted_--;
+        const auto place = listening_.insert(std::this_thread::get_id()).first;
+        lock.unlock();
+        std::exchange(call, nullptr)();
+        lock.lock();
+        listening_.erase(place);
+        changed_.notify_all();
+    }
+
     const pid_t process_ = getpid();
     std::atomic<Instant> counted_from_;
     std::atomic<bool> has_lines_{false};
     std::recursive_mutex log_mutex_;
     Log log_;
+    const std::shared_ptr<Workers> workers_;
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
@@ -203,8 +215,9 @@ private:
     bool is_handed_over_ = false;
     bool is_left_ = false;
     std::vector<std::function<void()>> listeners_;
-    std::vector<std::thread> told_;
-    std::vector<std::string> lines_; // for the log
+    std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
+    std::set<std::thread::id> listening_; // the workers that run a listener
+    std::vector<std::string> lines_;      // for the log
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;

@@ -8,7 +8,9 @@
 #include <cerrno>
 #include <condition_variable>
 #include <csignal>
+#include <deque>
 #include <list>
+#include <memory>
 #include <mutex>
 #include <system_error>
 #include <thread>
@@ -137,6 +139,52 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
     }
     return true;
 }
+
+// Runs jobs that may block. No job waits for another one, but many short ones share a few threads.
+class Workers : public std::enable_shared_from_this<Workers> {
+public:
+    // Call staff() afterwards.
+    void submit(std::function<void()> job) {
+        const std::lock_guard guard(mutex_);
+        jobs_.push_back(std::move(job));
+        changed_.notify_one();
+    }
+
+    // Starts a thread if a job waits and none is free. Returns false if the system has none left.
+    bool staff() {
+        std::unique_lock lock(mutex_);
+        if (jobs_.empty() || free_ > 0)
+            return true;
+        free_++;
+        lock.unlock();
+        if (run_apart([self = shared_from_this()] { self->work(); }))
+            return true;
+        lock.lock();
+        free_--;
+        return false;
+    }
+
+private:
+    void work() {
+        std::unique_lock lock(mutex_);
+        while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
+            std::function<void()> job = std::move(jobs_.front());
+            jobs_.pop_front();
+            free_--;
+            lock.unlock();
+            staff();
+            std::exchange(job, nullptr)();
+            lock.lock();
+            free_++;
+        }
+        free_--;
+    }
+
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::deque<std::function<void()>> jobs_;
+    int free_ = 0; // threads that start, or wait for a job
+};
 
 // Admits a limited number of threads, in the order of their arrival.
 class Queue {

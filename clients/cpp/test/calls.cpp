@@ -279,6 +279,33 @@ BOOST_AUTO_TEST_CASE(a_log_that_blocks_delays_neither_the_renewer_nor_the_clock)
     lose_beside_a_blocked_log("silent", [&] { db.sql("BEGIN; LOCK dist_lock"); });
 }
 
+BOOST_AUTO_TEST_CASE(no_listener_waits_for_another_and_the_release_waits_for_its_own) {
+    const int count = 20;
+    std::atomic<int> begun{0};
+    std::atomic<int> ended{0};
+    const Leases leases;
+    std::list<Lease> held;
+    for (int i = 0; i < count; i++)
+        held.emplace_back(leases.acquire(std::to_string(i), 600s)).on_lost([&] {
+            for (begun++; begun < count;)
+                std::this_thread::sleep_for(1ms);
+            ended++;
+        });
+    leases.close();
+    held.clear();
+    BOOST_CHECK_EQUAL(ended, count);
+}
+
+BOOST_AUTO_TEST_CASE(a_listener_may_release_its_lease) {
+    std::promise<bool> has_thrown;
+    const Leases leases;
+    const Lease lease = leases.acquire("job", 600s);
+    lease.on_lost([&] { has_thrown.set_value(throws<Lost>("closed", [&] { lease.release(); })); });
+    leases.close();
+    BOOST_CHECK(has_thrown.get_future().get());
+    BOOST_CHECK_EQUAL(Database().sql("SELECT state FROM leases"), "free");
+}
+
 // Returns a function whose connection with that number never comes.
 std::function<PGconn *()> hanging_at(int number, std::promise<void> &hangs) {
     return [number, &hangs, calls = std::make_shared<std::atomic<int>>(0)] {
