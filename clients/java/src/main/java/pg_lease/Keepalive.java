@@ -23,7 +23,8 @@ final class Keepalive {
   private Keepalive() {
   }
 
-  static void enable(BaseConnection driver) {
+  /** Returns the socket of the connection, or null if that fails. */
+  static Socket enable(BaseConnection driver) {
     try {
       Field stream = QueryExecutorBase.class.getDeclaredField("pgStream");
       stream.setAccessible(true);
@@ -34,10 +35,12 @@ final class Keepalive {
         socket.setOption(ExtendedSocketOptions.TCP_KEEPINTERVAL, SECONDS);
         socket.setOption(ExtendedSocketOptions.TCP_KEEPCOUNT, PROBES);
       }
+      return socket;
     } catch (IOException | ReflectiveOperationException | RuntimeException | LinkageError error) {
       if (!HAS_WARNED.getAndSet(true)) {
         Log.warn("could not set the times of TCP keepalive: " + error, null);
       }
+      return null;
     }
   }
 }

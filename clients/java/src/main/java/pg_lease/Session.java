@@ -1,5 +1,7 @@
 package pg_lease;
 
+import java.io.IOException;
+import java.net.Socket;
 import java.sql.Array;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
@@ -18,6 +20,7 @@ import org.postgresql.core.TransactionState;
  */
 final class Session implements AutoCloseable {
   private static final int BUSY = 50; // after so many statements, it pays to prepare them
+  private static final long FRESH = 100 * Times.MILLISECOND; // after the last use
 
   final boolean isBorrowed; // from a pool of the application
   long idleSince = Clock.now();
@@ -29,6 +32,7 @@ final class Session implements AutoCloseable {
   private final int networkTimeout; // of the pool
   private final boolean isAutoCommit;
   private volatile boolean isSpoiled;
+  private Socket socket; // null: unknown
   private long asked;
   private boolean isDirect; // known to have no pooler before the server
   private Alarm limit; // while a statement runs
@@ -151,7 +155,7 @@ final class Session implements AutoCloseable {
 
   void keepAlive() {
     if (driver != null) {
-      Keepalive.enable(driver);
+      socket = Keepalive.enable(driver);
     }
   }
 
@@ -162,11 +166,13 @@ final class Session implements AutoCloseable {
   /** Returns whether the server or the program has ended this idle connection. Sends nothing. */
   boolean hasEnded() {
     try {
-      if (driver != null && Clock.now() - idleSince > Times.MILLISECOND) {
-        driver.getNotifications(); // reads the last message of the server
+      boolean hasInput = socket != null && socket.getInputStream().available() > 0;
+      if (driver != null && (hasInput || Clock.now() - idleSince > FRESH)) {
+        // Reads the last message of the server. Without one, this waits for a millisecond.
+        driver.getNotifications();
       }
       isSpoiled = db.isClosed();
-    } catch (SQLException error) {
+    } catch (IOException | SQLException error) {
       isSpoiled = true;
     }
     return isSpoiled;
