@@ -110,14 +110,12 @@ make_shedlock() {
     sql "INSERT INTO shedlock VALUES ('held', now() + '1 day', now(), 'holder'), ('turn', now(), now(), 'nobody')" "${2:-postgres}"
 }
 
-# take_thousand PART: records leases taken per second, one by one and in one call. The releases between do not count.
+# take_thousand PART: records one round of leases taken per second, one by one and in one call. The releases between do not count.
 take_thousand() {
-    local round
-    sql "CREATE TABLE thousand AS SELECT array_agg('taken ' || i) AS names FROM generate_series(1, 1000) AS i"
-    for ((round = 0; round < rounds; round++)); do
-        run_pgbench 1 take_each -t 5000 -r -D n=0
-        record "$1" 1 one_by_one "$(awk '/lease_try\(/ { print 1000 / $1 }' "$dir/pgbench")"
-        run_pgbench 1 take_all -t 50 -r
-        record "$1" 1 lease_try_all "$(awk '/lease_try_all\(/ { print 1000 * 1000 / $1 }' "$dir/pgbench")"
-    done
+    sql "SET client_min_messages = warning;
+         CREATE TABLE IF NOT EXISTS thousand AS SELECT array_agg('taken ' || i) AS names FROM generate_series(1, 1000) AS i"
+    run_pgbench 1 take_each -t 5000 -r -D n=0
+    record "$1" 1 one_by_one "$(awk '/lease_try\(/ { print 1000 / $1 }' "$dir/pgbench")"
+    run_pgbench 1 take_all -t 50 -r
+    record "$1" 1 lease_try_all "$(awk '/lease_try_all\(/ { print 1000 * 1000 / $1 }' "$dir/pgbench")"
 }
