@@ -6,7 +6,7 @@ set datafile separator ","
 set logscale xy
 set format "%.0s%c"
 set grid
-set key below maxrows 5 samplen 1 noenhanced
+set key below maxrows 6 samplen 1 noenhanced
 
 array curve = ["tries", "cycles", "handover", "versions", "renewals", "rows"]
 array label = ["clients", "clients", "waiting clients", "dead versions below an old snapshot", "leases", "locks in the table"]
@@ -16,16 +16,16 @@ array heading = ["Failed tries per second", \
     "Acquire and release by one client, µs", \
     "Renewals by one client, per second", \
     "Failed try for a random lock, µs"]
-array contenders = ["lease select_1 advisory_lock shedlock for_update upsert redis redis_pipelined etcd etcd_looking", \
-    "lease lease_grace two_selects durable_commit shedlock heartbeat redis redis_always etcd", \
+array contenders = ["lease lease_hosted select_1 advisory_lock shedlock for_update upsert redis redis_pipelined etcd etcd_looking", \
+    "lease lease_grace lease_hosted two_selects durable_commit shedlock heartbeat redis redis_always etcd", \
     "lease advisory_lock for_update redis etcd", \
     "lease shedlock heartbeat", \
     "lease_renew_all lease_renew heartbeat redis_pipelined", \
     "lease shedlock"]
 
 # A contender has one colour in all curves.
-array colours = ["#d62728", "#1f77b4", "#2ca02c", "#9467bd", "#8c564b", "#e377c2", "#7f7f7f", "#ff7f0e", "#17becf", "#bcbd22"]
-order = "lease|lease_renew_all select_1|two_selects|lease_renew advisory_lock|durable_commit shedlock for_update|lease_grace redis redis_pipelined|redis_always etcd etcd_looking heartbeat|upsert"
+array colours = ["#d62728", "#1f77b4", "#2ca02c", "#9467bd", "#8c564b", "#e377c2", "#7f7f7f", "#ff7f0e", "#17becf", "#bcbd22", "#000000"]
+order = "lease|lease_renew_all select_1|two_selects|lease_renew advisory_lock|durable_commit shedlock for_update|lease_grace redis redis_pipelined|redis_always etcd etcd_looking heartbeat|upsert lease_hosted"
 among(list, name) = strstrt("|".list."|", "|".name."|") > 0
 place(name) = sum [k=1:words(order)] (among(word(order, k), name) ? k : 0)
 colour(name) = colours[place(name) + (place(name) == 0)] # of a loop with no steps one is looked at
