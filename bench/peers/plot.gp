@@ -1,4 +1,13 @@
 # plot.gp CSV SVG: the curves of `make bench-peers` as one picture. (gnuplot -c plot.gp ...)
+# Contenders whose names do not explain them; bench/sql has the statements:
+#   durable_commit, two_commits   an empty durable commit; the same and one that is not durable
+#   lease_grace, lease_hosted     with lease.recovery_grace; the hosted script
+#   advisory_lock                 for the hand-over, with one durable commit
+#   heartbeat                     a row with a time that the holder renews
+#   redis, redis_always           SET NX PX, and a script that compares and deletes; always: appendfsync
+#   redis_pipelined               16 commands at a time
+#   lease_function_call, redis_threads   clients of the same kind, with one thread each
+#   etcd, etcd_looking            a transaction that creates a key in a session; looking: reads the key first
 csv = ARG1
 set terminal svg size 800,1260 font "sans,14" background "white"
 set output ARG2
