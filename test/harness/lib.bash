@@ -58,13 +58,14 @@ clean_copy() {
 }
 
 # add_released_sources REPOSITORY TREE: puts the sources of each released version into build/VERSION, for the
-# tests of updates. Without the history of the repository it adds none.
+# tests of updates. Without the history, it copies those in the build/ of the repository, if there are any.
 add_released_sources() {
     local release
     for release in 1.0:52c47f6 1.1:470f2f5; do
         mkdir -p "$2/build/${release%:*}"
         git -c safe.directory="$1" -C "$1" archive "${release#*:}" 2>/dev/null |
-            tar -C "$2/build/${release%:*}" -xf - 2>/dev/null || true
+            tar -C "$2/build/${release%:*}" -xf - 2>/dev/null ||
+            cp -r "$1/build/${release%:*}" "$2/build/" 2>/dev/null || true
     done
 }
 
