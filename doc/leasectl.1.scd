@@ -303,6 +303,7 @@ leasectl watch leader --exec './follow "$LEASE_NOTE"'
 
 In a command that *leasectl* runs, replace the note:
 
+; examples/leader/note.sh
 ```
 psql -v name="$LEASE_NAME" -v owner="$LEASE_OWNER" <<'END'
 SELECT lease_set_note(:'name', :'owner', 'half done');
@@ -311,6 +312,7 @@ END
 
 Pass the fences of all leases, at the start of a transaction in such a command:
 
+; examples/fencing/all-leases.sh
 ```
 psql -v tokens="$LEASE_TOKENS" <<'END'
 BEGIN;

@@ -1,4 +1,4 @@
-# The pages quote their files truly, their links work, and they name all objects.
+# The only test that reads the pages: they quote their files truly, their links work, and they name all objects.
 use strict;
 use warnings;
 use FindBin;
@@ -7,10 +7,12 @@ use lib "$FindBin::Bin/../harness/lib";
 use File::Basename;
 use Lease::Examples;
 use Lease::Node;
+use Lease::Odd;
+use PostgreSQL::Test::Utils;
 use Test::More;
 
 chdir "$FindBin::Bin/../.." or die "chdir: $!";
-my @pages = glob '*.md {doc,clients,bench}/{,*/}*.md {test,examples}/*.md';
+my @pages = glob '*.md {doc,clients,bench}/{,*/}*.md {test,examples}/*.md doc/*.scd';
 
 sub prose { my ($page) = @_; return text_of($page) =~ s/^ *```.*?^ *```$//gmsr }
 sub anchors { my ($page) = @_; return map { lc =~ s/[^a-z0-9 _-]//gr =~ s/ /-/gr } prose($page) =~ /^#+ (.*)$/mg }
@@ -19,11 +21,11 @@ sub unindented { my ($text) = @_; return "\n$text" =~ s/^[ \t]+//gmr }
 for my $page (@pages)
 {
 	my ($text, @wrong, @broken) = text_of($page);
-	while ($text =~ /^(?: *<!-- (\S+) -->\n)? *```(\w+)\n(.*?)^ *```$/msg)
+	while ($text =~ /^(?| *<!-- (\S+) -->\n|; (\S+)\n)? *```(\w*)\n(.*?)^ *```$/msg)
 	{
 		my ($file, $language, $block) = ($1, $2, $3);
 		if ($file) { push @wrong, $file if !-e $file || index(unindented(text_of($file)), unindented($block)) < 0 }
-		elsif ($language ne 'text' && $page =~ m{^(README|doc/[^/]+$)}) { push @wrong, $block }
+		elsif ($language ne 'text' && $page =~ m{^(README|doc/[^/]+\.md$)}) { push @wrong, $block }
 	}
 	is("@wrong", '', "$page: each example is a true quote of a file");
 	for my $link (grep { !/^https?:/ } prose($page) =~ /\]\(([^)\s]+)\)/g)
@@ -46,9 +48,29 @@ is_deeply([ grep { $manual !~ /`$_`/ } @names ], [], 'the manual names each aler
 my @programs = grep { !/\.(pl|mod|sum)$/ } glob 'test/drivers/*.* test/drivers/*/*.go';
 is_deeply([ grep { $manual !~ m{\]\(\.\./\Q$_\E\)} } @programs ], [], 'the manual links to the program of each driver');
 
+my ($version) = text_of('META.json') =~ /^ {3}"version": "(.*)",$/m;
+like(text_of('clients/go/README.md'), qr/lease\@v\Q$version\E /, 'the page for Go installs this version');
+
+my ($promises) = text_of('test/README.md') =~ /^(## .*)/ms;
+my @rows = grep { !/^\| (promise|---) \|/ } $promises =~ /^\| .*/mg;
+cmp_ok(scalar @rows, '>=', scalar(() = text_of('README.md') =~ /^- \*\*/mg), 'test/README.md has a row for each promise and limit of README');
+is_deeply([ grep { !m{\| (`[\w/]+` )+\|$} } @rows ], [], 'each promise names a test');
+my @tests = map { s{^isolation/}{isolation/specs/}r } $promises =~ m{`(\w+/[\w/]+)`}g;
+is_deeply([ grep { !(() = glob "test/$_.*") } @tests ], [], 'the tests of the promises exist');
+while ($promises =~ /^## (\S+): (.*)$/mg)
+{
+	my ($page, $section) = ($1, $2);
+	like(text_of($page), qr/^## \Q$section\E$/m, "$page has the section $section, whose promises have tests");
+}
+
 my $node = Lease::Node::make('manual');
+my $man_page = text_of('doc/leasectl.1.scd');
+my @options = (run_command([qw(leasectl --help)]))[0] =~ /--(?!help|version)[a-z][a-z-]*/g or die 'leasectl shows no options';
+is_deeply([ grep { $man_page !~ /\Q$_\E\b/ } @options ], [], 'the page of leasectl has every option of --help');
+
 # The reference has each name that SQL can call or read, with its arguments, and each setting.
 my $reference = text_of('doc/reference.md');
+is_deeply([ grep { $reference !~ /\b$_\b/ } @Lease::Odd::states ], [], 'the reference names each SQLSTATE that unusual calls may raise');
 my @functions = split /\n/, $node->safe_psql('postgres', q{
 	SELECT proname || '|' || CASE WHEN proname = 'lease_fenced' THEN '() → trigger' WHEN proname = 'lease_activity' THEN '()'
 		ELSE '(' || regexp_replace(pg_get_function_arguments(p.oid), '\mIN |::\w+(\[\])?', '', 'g') || ')' END

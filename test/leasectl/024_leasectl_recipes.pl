@@ -128,9 +128,7 @@ is(complete('leasectl', '-d', 'postgres', 'runs', ''), 'nightly-report', 'comple
 is(complete('leasectl', 'run', 'x', '--once-per', '=', '1w'), '1week', 'completion: a value may follow "="');
 my (%shown) = map { $_ => 1 } qx(leasectl --help) =~ /(--[a-z][a-z-]*)/g;
 my $completion = join ' ', complete('leasectl', ''), map { complete('leasectl', $_, '--') } grep { !/^-/ } split ' ', complete('leasectl', '');
-my $manual = slurp_file("$FindBin::Bin/../../doc/leasectl.1.scd");
 is_deeply([ grep { $completion !~ /\Q$_\E\b/ } keys %shown ], [], 'completion: has every option of --help');
-is_deeply([ grep { !/--(?:help|version)/ && $manual !~ /\Q$_\E\b/ } keys %shown ], [], 'the manual: has every option of --help');
 
 # A terminal.
 SKIP:

@@ -6,6 +6,7 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use JSON::PP;
 use Lease::Ctl;
+use Lease::Examples;
 use Lease::Node;
 use Lease::Pooler;
 use PostgreSQL::Test::Utils;
@@ -49,9 +50,7 @@ ok(Lease::Ctl::wait_for(sub { $watch->out =~ /\[next\]\n\z/ }), 'watch shows the
 unlike($watch->out, qr/held token \d+ owner \S+\n/, 'and never a holder without its note');
 
 # The command replaces the note with psql, as the manual describes.
-my ($examples) = slurp_file("$FindBin::Bin/../../doc/leasectl.1.scd") =~ /^# EXAMPLES\n(.*)^# SEE ALSO/ms;
-my ($replace) = $examples =~ /^```\n([^`]*lease_set_note[^`]*)^```/m;
-my ($fence) = $examples =~ /^```\n([^`]*lease_fence[^`]*)^```/m;
+my ($replace, $fence) = examples('leader/note.sh', 'fencing/all-leases.sh');
 my $progress = Lease::Ctl::start($node, 'run', "it's", '--note', 'begun', 'sh', '-c', "${replace}exec sleep 600");
 my $progress_watch = Lease::Ctl::start($node, 'watch', "it's");
 ok($node->poll_query_until('postgres', q{SELECT note = 'half done' FROM leases WHERE name = 'it''s'}), 'the command replaces its note');

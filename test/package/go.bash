@@ -46,11 +46,9 @@ in_module() (
 )
 
 has_no_dependency() { [ "$(cd clients/go/lease && go list -m all)" = lease ]; }
-has_current_version() { grep -q "lease@v$(sed -n 's/^   "version": "\(.*\)",$/\1/p' META.json) " clients/go/README.md; }
 
 make_repository
 ok 'Go: the module has no dependency' has_no_dependency
-ok 'Go: the page installs this version' has_current_version
 ok "Go: the first example runs from a GOPATH, with Debian's Go" in_gopath
 ok 'Go: the first example runs in a module beside a clone' in_module beside ../lease/clients/go/lease
 ok 'Go: the first example runs in a module that fetches a git URL' in_module fetched lease.invalid/lease.git/clients/go/lease@main

@@ -19,12 +19,6 @@ my $seed = $ENV{SEED} // int rand 2**31;
 srand $seed;
 note "seed $seed: SEED=$seed plays it again";
 
-# The SQLSTATEs of the reference: in the first column of its tables of errors, and in its lists.
-my $reference = slurp_file("$FindBin::Bin/../../../doc/reference.md");
-my %named = map { $_ => 1 } $reference =~ /\b(LEASE|[0-9][0-9A-Z]{4})\b/g;
-my @classes = $reference =~ /\b([0-9A-Z]{2})xxx\b/g;
-cmp_ok(scalar keys %named, '>', 12, 'the reference names SQLSTATEs') or BAIL_OUT('doc/reference.md is not as this test expects');
-
 my $node = Lease::Node::make('odd', deadlock_timeout => '10ms', jit => 'off');
 my $parallel = $node->pg_version >= 16 ? 'debug_parallel_query' : 'force_parallel_mode';
 my @encodings = split /\n/, $node->safe_psql('postgres', q{SELECT e FROM generate_series(0, 41) n, pg_encoding_to_char(n) e WHERE e NOT IN ('', 'UTF8', 'SJIS', 'BIG5', 'GBK', 'UHC', 'GB18030', 'JOHAB', 'SHIFT_JIS_2004') ORDER BY n});
@@ -62,7 +56,7 @@ sub take_answer
 	return $run->{session}->insist('ROLLBACK') && 1 if $answer->{transaction} ne 'I' && !$answer->{state};
 	my $state = $answer->{state};
 	push @unnamed, "$state: $answer->{message}\n  $run->{statement}"
-	  if $state && !$named{$state} && !(grep { $state =~ /^$_/ } @classes) && !grep { $_ eq $state } @{ $run->{states} };
+	  if $state && !Lease::Odd::documented($state) && !grep { $_ eq $state } @{ $run->{states} };
 	$run->{session}->insist('ROLLBACK') if $answer->{transaction} ne 'I';
 	return;
 }

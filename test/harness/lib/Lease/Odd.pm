@@ -6,6 +6,13 @@ package Lease::Odd;
 use strict;
 use warnings;
 
+# The SQLSTATEs of the reference. An x stands for any character.
+our @states = qw(
+  01T03 08006 22003 22004 22008 2200H 22023 23503 23505 23xxx 25000 25006 25P01 27000 2D000 39P01
+  40001 40P01 42501 42704 42883 42P01 53200 53400 55000 55006 55P03 57014 57P01 58P01 LEASE);
+
+sub documented { my ($state) = @_; return scalar grep { my $pattern = tr/x/./r; $state =~ /^$pattern$/ } @states }
+
 # The tables, functions and views that the places need. Nothing of them is called by other tests.
 our $setup = q{
 	SET client_min_messages = error;

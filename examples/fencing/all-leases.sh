@@ -1,0 +1,6 @@
+psql -v tokens="$LEASE_TOKENS" <<'END'
+BEGIN;
+SELECT lease_fence(key, value::bigint) FROM json_each_text(:'tokens');
+DELETE FROM report WHERE day < current_date - 90;
+COMMIT;
+END
