@@ -145,6 +145,14 @@ struct Options {
 
 } // namespace pg_lease
 
+// These versions of libstdc++ take a class that derives from std::optional for a plain value. The
+// constraint of their operator<=> then depends on itself (LWG 3746).
+#if __cplusplus >= 202002L && defined(_GLIBCXX_RELEASE)
+#if _GLIBCXX_RELEASE >= 12 && _GLIBCXX_RELEASE <= 14
+template <> inline constexpr bool std::__is_optional_v<pg_lease::OptionalDuration> = true;
+#endif
+#endif
+
 // src/times.hpp
 // The clock of the machine, and the times that follow from a ttl.
 
