@@ -24,6 +24,11 @@ resolves_dependency() {
 }
 # has JAR FILE
 has() { jar --list --file "$1" | grep -x "$2"; }
+# providers JAR: prints their instructions, without the numbers of constants
+providers() {
+    jar --list --file "$1" | sed -n 's/\(.*LockProvider.*\)\.class$/\1/p' | sort | xargs javap -c -p -cp "$1" | sed 's/#[0-9]*[, ] *//'
+}
+same_providers() { providers "$1" >"$dir/code" && grep -q shedlock "$dir/code" && providers "$2" | diff - "$dir/code"; }
 
 version=$(sed -n 's/^   "version": "\(.*\)",$/\1/p' META.json)
 installed=$repository/pg-lease/pg-lease/$version/pg-lease-$version
@@ -32,8 +37,7 @@ ok 'Java: Maven installs the library from a clone' mvn -B -f clients/java instal
 ok 'Java: the jar has this version and the licence' has "$installed.jar" META-INF/LICENSE
 ok 'Java: the API documentation is installed' has "$installed-javadoc.jar" '.*pg_lease/Leases.html'
 ok 'Java: the dependency runs the first example, and brings no framework' resolves_dependency
-ok 'Java: make builds the jar without a download' make -C clients/java SHEDLOCK=
+ok 'Java: make builds the jar without a download' make -C clients/java
 ok "Java: that jar runs the first example with Debian's driver" runs_example "$jar:/usr/share/java/postgresql.jar"
-ok 'Java: make fetches ShedLock' make -C clients/java
-ok 'Java: that jar has the provider' has "$jar" pg_lease/LeaseLockProvider.class
+ok 'Java: the providers in that jar have the code that the real ShedLock gives' same_providers "$jar" "$installed.jar"
 totals
