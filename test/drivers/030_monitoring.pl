@@ -95,7 +95,8 @@ my $token = $look->must(q{SELECT token FROM leases WHERE name = 'steady'});
 $sessions[$_]->send("CALL lease_watch('steady', $token)") for 4, 5;
 $sessions[6]->send(q{SELECT pg_sleep(600)});
 queued($look, 2);
-sleep 0.2;
+asleep($look, @sessions[ 0, 1, 4, 5 ]);
+sleep 0.2;    # the least age that the metrics must show
 
 my %metric;
 

@@ -13,6 +13,7 @@ use Test::More;
 my $node = Lease::Node::make('replaced', max_worker_processes => 2, max_logical_replication_workers => 0);
 my $root = Lease::Session->connect($node);
 my $terminate = "SELECT pg_terminate_backend(pid) FROM $Lease::Keeper::keepers";
+my $not_replaced = qr/WARNING:  could not replace the terminated lease keeper/;
 
 sub made
 {
@@ -32,9 +33,10 @@ sub made
 	attached($other, '1 h', 'job');
 	my ($keeper, $log) = (keeper($session), new_log($node));
 	$session->must($terminate);
+	$node->wait_for_log($not_replaced, $log);
 	sleep 2.5;
 	is(held($session, 'job'), $token, 'no worker slot is free for another keeper: the lease is kept');
-	my $warnings = () = slurp_file($node->logfile, $log) =~ /WARNING:  could not replace the terminated lease keeper/g;
+	my $warnings = () = slurp_file($node->logfile, $log) =~ /$not_replaced/g;
 	is($warnings, 1, 'a warning says so, once');
 	like(slurp_file($node->logfile, $log), qr/DETAIL:  No background worker slot is free/, 'and why');
 	$other->quit;
@@ -51,8 +53,9 @@ sub made
 	# The keeper does not delay a shutdown in this state either.
 	$other = Lease::Session->connect($node, database => 'other');
 	attached($other, '1 h', 'job');
+	$log = new_log($node);
 	$session->must($terminate);
-	sleep 0.3;
+	$node->wait_for_log($not_replaced, $log);
 	my $start = time;
 	$node->stop('fast');
 	cmp_ok(time - $start, '<', 5, 'a keeper that could not be replaced ends with the server');

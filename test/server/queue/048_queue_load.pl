@@ -63,7 +63,8 @@ SKIP:
 	$user->must(q{BEGIN; SELECT lease_release('open', 'x')});
 	acquire($head, 'open', 'head');
 	asleep($look, $head, $watcher);
-	sleep 0.2;
+	$node->wait_for_log(qr/process $head->{pid} still waiting/, $log);
+	sleep 0.2;    # more than the deadlock_timeout of the watcher
 	$user->must('COMMIT');
 	like($head->got, qr/^\d+$/, 'the lease comes with the commit');
 	$watcher->got;
