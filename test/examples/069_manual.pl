@@ -52,10 +52,11 @@ my ($version) = text_of('META.json') =~ /^ {3}"version": "(.*)",$/m;
 like(text_of('clients/go/README.md'), qr/lease\@v\Q$version\E /, 'the page for Go installs this version');
 
 my ($promises) = text_of('test/README.md') =~ /^(## .*)/ms;
+my $test = qr{[a-z_/]+/[a-z0-9_]+};
 my @rows = grep { !/^\| (promise|---) \|/ } $promises =~ /^\| .*/mg;
 cmp_ok(scalar @rows, '>=', scalar(() = text_of('README.md') =~ /^- \*\*/mg), 'test/README.md has a row for each promise and limit of README');
-is_deeply([ grep { !m{\| (`[\w/]+` )+\|$} } @rows ], [], 'each promise names a test');
-my @tests = map { s{^isolation/}{isolation/specs/}r } $promises =~ m{`(\w+/[\w/]+)`}g;
+is_deeply([ grep { !m{\| (`$test` )+\|$} } @rows ], [], 'each promise names a test');
+my @tests = map { s{^isolation/}{isolation/specs/}r } $promises =~ m{`($test)`}g;
 is_deeply([ grep { !(() = glob "test/$_.*") } @tests ], [], 'the tests of the promises exist');
 while ($promises =~ /^## (\S+): (.*)$/mg)
 {
