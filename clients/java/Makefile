@@ -9,7 +9,7 @@ VERSION := $(shell sed -n 's|^  <version>\(.*\)</version>|\1|p' pom.xml)
 SOURCES = $(wildcard src/main/java/pg_lease/*.java)
 
 # The signatures of ShedLock save a download. They stay out of the jar.
-$(BUILD)/pg-lease.jar: $(SOURCES) pom.xml Makefile
+$(BUILD)/pg-lease.jar: $(SOURCES) $(wildcard src/signatures/net/javacrumbs/shedlock/core/*.java) pom.xml Makefile
 	rm -rf $(BUILD)/classes
 	javac --release 17 -proc:none -implicit:none -d $(BUILD)/classes -cp $(JDBC) -sourcepath src/signatures $(SOURCES)
 	mkdir $(BUILD)/classes/META-INF && cp LICENSE $(BUILD)/classes/META-INF
