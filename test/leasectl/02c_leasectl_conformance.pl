@@ -66,6 +66,7 @@ syswrite $file, pack 'q', -3_000_000 or die $!;
 close $file;
 is($clock->status(120), 1, 'the clock is set back: status 1');
 like($clock->out, qr/^broken +clock +the clock of the server does not jump: it has jumped by (?:3|2\.\d+) s$/m, 'which it reports');
+is(leases(), 0, 'a check that has found a jump of the clock leaves no row');
 
 # It is interrupted.
 my $interrupted = start('postgres');
@@ -75,6 +76,31 @@ is($interrupted->status, 143, 'TERM ends it');
 is(leases(), 0, 'no row is left');
 ok($node->poll_query_until('postgres', q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'conformance'}), 'nor a session');
 is(Lease::Ctl::start($node, 'doctor', '--seed', 'x')->status, 64, 'an invalid seed');
+
+# A cancel request can miss a try, which then commits. Here a trigger delays the first grant, whatever is canceled.
+$node->safe_psql('postgres', <<'END');
+CREATE TABLE go_on ();
+CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    WHILE NOT EXISTS (SELECT FROM public.go_on) LOOP
+        BEGIN
+            PERFORM pg_sleep(0.05);
+        EXCEPTION WHEN query_canceled THEN NULL;
+        END;
+    END LOOP;
+    RETURN NEW;
+END $$;
+CREATE TRIGGER delay BEFORE INSERT ON dist_lock FOR EACH ROW EXECUTE FUNCTION delay();
+END
+my $sessions = q{FROM pg_stat_activity WHERE application_name = 'conformance'};
+my $overtaken = start('postgres', '--seed', 7);
+ok($node->poll_query_until('postgres', "SELECT count(*) > 0 $sessions AND wait_event = 'PgSleep'"), 'a try of the check is delayed');
+$overtaken->signal('TERM');
+ok(!$overtaken->ends(1), 'after TERM, the check waits for the answer to its try');
+$node->safe_psql('postgres', 'INSERT INTO go_on DEFAULT VALUES');
+is($overtaken->status, 143, 'the check ends with status 143 when its try is answered');
+ok($node->poll_query_until('postgres', "SELECT count(*) = 0 $sessions"), 'the session of the delayed try ends');
+is(leases(), 0, 'a try that commits after TERM leaves no row');
 
 Lease::Node::unhurt($node);
 $node->stop;

@@ -37,13 +37,35 @@ Crowd::Crowd(ConnectionOptions &options, const Signals &signals, std::size_t siz
             throw Refusal(*each.answer);
 }
 
-// Collects the answers that have come, or waits for the next event.
+// A cancel request would not do: it can come too late, and then the statement commits unseen.
+Crowd::~Crowd() {
+    const Usec until = boot_now() + patience;
+    while (close_idle_sessions() && boot_now() < until)
+        collect(until, {});
+}
+
+// This rolls back the transactions that other sessions may wait for. Returns true if any is left.
+bool Crowd::close_idle_sessions() {
+    bool is_any_busy = false;
+    for (Member &each : members_) {
+        if (each.session.state() == Session::State::busy)
+            is_any_busy = true;
+        else
+            each.session.close();
+    }
+    return is_any_busy;
+}
+
 void Crowd::wait(Usec until) {
     for (const int each : signals_.take())
         if (signals_.asks_to_end(each))
             throw Failure(ended_by(each), "canceled");
+    collect(until, {{signals_.fd(), POLLIN, 0}});
+}
+
+// Collects the answers that have come, or waits for the next event of a session or of `wanted`.
+void Crowd::collect(Usec until, std::vector<pollfd> wanted) {
     bool has_news = false;
-    std::vector<pollfd> wanted = {{signals_.fd(), POLLIN, 0}};
     for (Member &each : members_) {
         const Session::State before = each.session.state();
         if (std::optional<Answer> latest = each.session.advance())

@@ -23,6 +23,11 @@ public:
     // Connects all sessions. Throws Refusal.
     Crowd(ConnectionOptions &options, const Signals &signals, std::size_t size);
 
+    // Waits for the statements that were sent, so that none takes a lease afterwards.
+    ~Crowd();
+    Crowd(const Crowd &) = delete;
+    Crowd &operator=(const Crowd &) = delete;
+
     std::size_t size() const { return members_.size(); }
 
     // Sends a statement over one of the sessions, and does not wait.
@@ -52,7 +57,9 @@ private:
         std::optional<Answer> answer;
     };
 
+    bool close_idle_sessions();
     void wait(Usec until);
+    void collect(Usec until, std::vector<pollfd> wanted);
 
     const Signals &signals_;
     std::deque<Member> members_;
