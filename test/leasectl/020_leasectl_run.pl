@@ -247,9 +247,10 @@ is($untrapped->status, 'killed by 2', 'INT ends the command, and leasectl as a s
 free('trap');
 my $stopped = Lease::Ctl::start($node, 'run', 'tstp', Lease::Ctl::ticker("$dir/tstp"));
 Lease::Ctl::ticks("$dir/tstp");
-my $state = sub { return slurp_file("/proc/$stopped->{pid}/stat") =~ /\) (\w)/ && $1 };
+my ($ticking) = slurp_file("$dir/tstp") =~ /^(\d+)/;
+my $state = sub { return join '', map { slurp_file("/proc/$_/stat") =~ /\) (\w)/ } $stopped->{pid}, $ticking };
 $stopped->signal('TSTP');
-ok(Lease::Ctl::wait_for(sub { $state->() eq 'T' }), 'TSTP stops the command, and leasectl with it');
+ok(Lease::Ctl::wait_for(sub { $state->() eq 'TT' }), 'TSTP stops the command, and leasectl with it');
 my $size = -s "$dir/tstp";
 sleep 0.1;
 is(-s "$dir/tstp", $size, 'both');

@@ -100,7 +100,8 @@ is(join(' ', map { $_->got } @nodes[ 0, 1 ]), 't t', 'a purge that is rolled bac
 $look->must(q{CALL yesterday(100)});
 $purger->must(q{BEGIN; SELECT lease_purge('1 day')});
 acquire($nodes[$_], 'daily', "node$_", '1 h', '20 ms') for 0 .. $#nodes;
-sleep 0.2;
+eventually($look, q{SELECT count(*) > 0 FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'CALL lease_acquire%' AND query_start < clock_timestamp() - interval '200 ms'})
+  or die 'no session waits for the purge';
 $purger->must('COMMIT');
 is(scalar(grep { $_->got =~ /^\d+$/ } @nodes), 1, 'lease_acquire: one node gets the lease, although the purge ends after the wait');
 
@@ -122,7 +123,7 @@ if (!Lease::Node::locks_rows_early($node))
 	sleep 1;
 	$altering->must('ROLLBACK');
 	$purger->got;
-	sleep 0.1;
+	sleep 0.1;    # the session must not give up meanwhile
 	$purger->must('COMMIT');
 	like($nodes[0]->got, qr/^\d+$/, 'so does a session that lost a race against the purge when its time was up');
 }

@@ -158,6 +158,7 @@ $look = Lease::Session->connect($node);
 {
 	my $other = Lease::Session->connect($node, database => 'other');
 	my ($boot, $idle) = (keeper($look), keeper($other));
+	$node->wait_for_log(qr/FATAL:  database "nowhere"/, $log);
 	sleep 0.3;
 	is(keeper($other), $idle, 'one without the extension waits for it');
 	unlike(slurp_file($node->logfile, $log), qr/ERROR|database "postgres"/, 'nothing in the log but the database that is not there');

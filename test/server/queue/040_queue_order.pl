@@ -118,11 +118,13 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 	acquire($waiters[0], 'ttl', 'w', '1 s');
 	asleep($look, $waiters[0]);
 	sleep $queuing;
+	my $released = $holder->must('SELECT clock_timestamp()');
 	$holder->must(q{SELECT lease_release('ttl', 'holder')});
 	my $token = $waiters[0]->got;
-	my ($ttl, $left) = split /\|/, $waiters[0]->must(q{SELECT expiry - acquired_at, extract(epoch FROM expiry - clock_timestamp()) FROM dist_lock WHERE name = 'ttl'});
+	my ($ttl, $left, $after_release) = split /\|/,
+	  $waiters[0]->must("SELECT expiry - acquired_at, extract(epoch FROM expiry - clock_timestamp()), extract(epoch FROM expiry - '$released') FROM dist_lock WHERE name = 'ttl'");
 	is($ttl, '00:00:01', 'a ttl of a second after more than that in the queue');
-	cmp_ok($left, '>', 0.5, "the ttl counts from the grant");
+	cmp_ok($after_release, '>=', 1, "the ttl counts from the grant");
 	cmp_ok($left, '<=', 1, "the expiry is not later");
 	note("$left s of 1 s are left");
 }
