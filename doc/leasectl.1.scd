@@ -241,8 +241,8 @@ waited longest gets the lease at once.
 	Tests the promises of the connected node, not of its cluster: holders, tokens, expiry, fences, rollbacks and the clock. Run it before you rely on a hosted service
 	or another engine. It takes some seconds, and prints each promise with *ok*, *broken*, or *skipped* if the version lacks it.
 
-	It uses leases with new names, and deletes their rows at the end. A role that may not delete from _dist_lock_ leaves them to
-	*lease_purge()*. A pooler needs nine server connections. *--seed* repeats the order of the calls.
+	It uses leases with new names, and deletes their rows at the end, also after a signal. If the role may not delete from _dist_lock_, or
+	the server does not answer for 10 s, it says so and leaves them to *lease_purge()*. A pooler needs nine server connections. *--seed* repeats the order of the calls.
 
 # EXIT STATUS
 

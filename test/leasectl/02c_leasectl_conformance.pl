@@ -8,6 +8,8 @@ use lib "$FindBin::Bin/../harness/lib";
 use JSON::PP;
 use Lease::Ctl;
 use Lease::Node;
+use Lease::Queue qw(eventually);
+use Lease::Session;
 use Lease::Unlocked;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -77,29 +79,36 @@ is(leases(), 0, 'no row is left');
 ok($node->poll_query_until('postgres', q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'conformance'}), 'nor a session');
 is(Lease::Ctl::start($node, 'doctor', '--seed', 'x')->status, 64, 'an invalid seed');
 
-# A cancel request can miss a try, which then commits. Here a trigger delays the first grant, whatever is canceled.
-$node->safe_psql('postgres', <<'END');
-CREATE TABLE go_on ();
-CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-    WHILE NOT EXISTS (SELECT FROM public.go_on) LOOP
-        BEGIN
-            PERFORM pg_sleep(0.05);
-        EXCEPTION WHEN query_canceled THEN NULL;
-        END;
-    END LOOP;
-    RETURN NEW;
-END $$;
-CREATE TRIGGER delay BEFORE INSERT ON dist_lock FOR EACH ROW EXECUTE FUNCTION delay();
-END
+# A trigger delays the first grant of a check while the test holds an advisory lock.
+my $look = Lease::Session->connect($node);
+$look->must(q{
+	CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';
+	CREATE TRIGGER delay BEFORE INSERT ON dist_lock FOR EACH ROW EXECUTE FUNCTION delay();
+	SELECT pg_advisory_lock(1)});
 my $sessions = q{FROM pg_stat_activity WHERE application_name = 'conformance'};
-my $overtaken = start('postgres', '--seed', 7);
-ok($node->poll_query_until('postgres', "SELECT count(*) > 0 $sessions AND wait_event = 'PgSleep'"), 'a try of the check is delayed');
+
+sub start_delayed
+{
+	my $delayed = start('postgres', '--seed', 7);
+	eventually($look, q{SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'advisory' AND objid = 1 AND objsubid = 1 AND NOT granted}) or die 'no try is delayed';
+	return $delayed;
+}
+
+my $canceled = start_delayed();
+$canceled->signal('TERM');
+is($canceled->status(9), 143, 'TERM cancels a delayed try, so the check does not wait 10 s for it');
+ok(eventually($look, "SELECT count(*) = 0 $sessions"), 'the session of the canceled try ends');
+
+# A stopped postmaster delivers no cancel request, so the try commits.
+my $overtaken = start_delayed();
+my ($postmaster) = slurp_file($node->data_dir . '/postmaster.pid') =~ /^(\d+)/;
+kill STOP => $postmaster;
 $overtaken->signal('TERM');
-ok(!$overtaken->ends(1), 'after TERM, the check waits for the answer to its try');
-$node->safe_psql('postgres', 'INSERT INTO go_on DEFAULT VALUES');
+ok(!$overtaken->ends(1), 'after TERM, the check waits for a try that it could not cancel');
+$look->must('SELECT pg_advisory_unlock(1)');
 is($overtaken->status, 143, 'the check ends with status 143 when its try is answered');
-ok($node->poll_query_until('postgres', "SELECT count(*) = 0 $sessions"), 'the session of the delayed try ends');
+ok(eventually($look, "SELECT count(*) = 0 $sessions AND state <> 'idle'"), 'no statement of the check is left');
+kill CONT => $postmaster;
 is(leases(), 0, 'a try that commits after TERM leaves no row');
 
 Lease::Node::unhurt($node);

@@ -37,14 +37,21 @@ Crowd::Crowd(ConnectionOptions &options, const Signals &signals, std::size_t siz
             throw Refusal(*each.answer);
 }
 
-// A cancel request would not do: it can come too late, and then the statement commits unseen.
+// A cancel request that comes too early or too late has no effect. So this repeats the requests
+// until the answers have come.
 Crowd::~Crowd() {
     const Usec until = boot_now() + patience;
-    while (close_idle_sessions() && boot_now() < until)
-        collect(until, {});
+    for (Usec cancel_at = 0; close_idle_sessions() && boot_now() < until;) {
+        if (boot_now() >= cancel_at) {
+            for (Member &each : members_)
+                each.session.cancel_request();
+            cancel_at = boot_now() + second;
+        }
+        collect(std::min(until, cancel_at), {});
+    }
 }
 
-// This rolls back the transactions that other sessions may wait for. Returns true if any is left.
+// Closing rolls back the transactions that others may wait for. Returns true if a session is busy.
 bool Crowd::close_idle_sessions() {
     bool is_any_busy = false;
     for (Member &each : members_) {

@@ -23,7 +23,7 @@ public:
     // Connects all sessions. Throws Refusal.
     Crowd(ConnectionOptions &options, const Signals &signals, std::size_t size);
 
-    // Waits for the statements that were sent, so that none takes a lease afterwards.
+    // Cancels the statements that were sent and waits for their end, so none takes a lease later.
     ~Crowd();
     Crowd(const Crowd &) = delete;
     Crowd &operator=(const Crowd &) = delete;

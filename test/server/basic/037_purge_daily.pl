@@ -123,7 +123,7 @@ if (!Lease::Node::locks_rows_early($node))
 	sleep 1;
 	$altering->must('ROLLBACK');
 	$purger->got;
-	sleep 0.1;    # the session must not give up meanwhile
+	sleep 0.1;    # lease_acquire must keep waiting for the purge
 	$purger->must('COMMIT');
 	like($nodes[0]->got, qr/^\d+$/, 'so does a session that lost a race against the purge when its time was up');
 }
