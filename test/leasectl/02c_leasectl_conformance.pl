@@ -71,12 +71,13 @@ like($clock->out, qr/^broken +clock +the clock of the server does not jump: it h
 is(leases(), 0, 'a check that has found a jump of the clock leaves no row');
 
 # It is interrupted.
+my $sessions = q{FROM pg_stat_activity WHERE application_name = 'conformance'};
 my $interrupted = start('postgres');
 ok($node->poll_query_until('postgres', q{SELECT count(*) > 0 FROM dist_lock}), 'while it works');
 $interrupted->signal('TERM');
 is($interrupted->status, 143, 'TERM ends it');
 is(leases(), 0, 'no row is left');
-ok($node->poll_query_until('postgres', q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'conformance'}), 'nor a session');
+ok($node->poll_query_until('postgres', "SELECT count(*) = 0 $sessions"), 'nor a session');
 is(Lease::Ctl::start($node, 'doctor', '--seed', 'x')->status, 64, 'an invalid seed');
 
 # A trigger delays the first grant of a check while the test holds an advisory lock.
@@ -85,7 +86,6 @@ $look->must(q{
 	CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';
 	CREATE TRIGGER delay BEFORE INSERT ON dist_lock FOR EACH ROW EXECUTE FUNCTION delay();
 	SELECT pg_advisory_lock(1)});
-my $sessions = q{FROM pg_stat_activity WHERE application_name = 'conformance'};
 
 sub start_delayed
 {
@@ -101,7 +101,7 @@ ok(eventually($look, "SELECT count(*) = 0 $sessions"), 'the session of the cance
 
 # A stopped postmaster delivers no cancel request, so the try commits.
 my $overtaken = start_delayed();
-my ($postmaster) = slurp_file($node->data_dir . '/postmaster.pid') =~ /^(\d+)/;
+my $postmaster = Lease::Node::postmaster($node);
 kill STOP => $postmaster;
 $overtaken->signal('TERM');
 ok(!$overtaken->ends(1), 'after TERM, the check waits for a try that it could not cancel');

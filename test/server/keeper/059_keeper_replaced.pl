@@ -64,7 +64,7 @@ sub made
 }
 
 # The server starts no process while its first one is stopped.
-my ($postmaster) = slurp_file($node->data_dir . '/postmaster.pid') =~ /^(\d+)/;
+my $postmaster = Lease::Node::postmaster($node);
 
 # A database is dropped while another keeper starts in it.
 {

@@ -139,6 +139,14 @@ sub timed
 # updates_unlocked_rows in src/server.hpp.
 sub locks_rows_early { return $_[0]->safe_psql('postgres', 'SHOW debug_assertions') eq 'on' }
 
+# Returns the process ID of the postmaster.
+sub postmaster
+{
+	my ($node) = @_;
+	my ($pid) = PostgreSQL::Test::Utils::slurp_file($node->data_dir . '/postmaster.pid') =~ /^(\d+)/;
+	return $pid;
+}
+
 sub median
 {
 	my @sorted = sort { $a <=> $b } @_;
