@@ -1,5 +1,6 @@
 // leasectl: the command-line program of the extension lease.
 #include "leasectl/commands/inspect.hpp"
+#include "leasectl/db/connection.hpp"
 #include "leasectl/doctor/doctor.hpp"
 #include "leasectl/os/background.hpp"
 #include "leasectl/os/exit_status.hpp"
@@ -76,6 +77,7 @@ int main(int argc, char **argv) {
     std::signal(SIGCHLD, SIG_DFL);
     std::setlocale(LC_CTYPE, "");
     const int status = run_main(argc, argv);
+    finish_canceling();
     finish_saying();
     if (status == exit_interrupted)
         end_by_interrupt();

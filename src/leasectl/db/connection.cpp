@@ -5,6 +5,7 @@
 #include "leasectl/os/environment.hpp"
 #include "leasectl/text/log.hpp"
 
+#include <atomic>
 #include <mutex>
 #include <utility>
 
@@ -54,6 +55,20 @@ void send_cancel(PGcancel *ticket) {
     char error[256];
     PQcancel(ticket, error, sizeof error); // no caller depends on its success
     PQfreeCancel(ticket);
+}
+
+std::atomic<int> cancels_under_way{0};
+
+// Like run_in_background(), for work that finish_canceling() waits for.
+bool cancel_in_background(std::function<void()> work) {
+    cancels_under_way++;
+    const bool started = run_in_background([work = std::move(work)] {
+        work();
+        cancels_under_way--;
+    });
+    if (!started)
+        cancels_under_way--;
+    return started;
 }
 
 } // namespace
@@ -113,7 +128,7 @@ Dialed Dialing::result() {
 }
 
 void abandon(PGconn *connection) {
-    const bool started = run_in_background([connection] {
+    const bool started = cancel_in_background([connection] {
         send_cancel(PQgetCancel(connection));
         PQfinish(connection);
     });
@@ -123,8 +138,14 @@ void abandon(PGconn *connection) {
 
 void cancel(PGconn *connection) {
     PGcancel *ticket = PQgetCancel(connection);
-    if (ticket != nullptr && !run_in_background([ticket] { send_cancel(ticket); }))
+    if (ticket != nullptr && !cancel_in_background([ticket] { send_cancel(ticket); }))
         PQfreeCancel(ticket);
+}
+
+void finish_canceling() {
+    const Usec until = boot_now() + second;
+    while (cancels_under_way > 0 && boot_now() < until)
+        poll(nullptr, 0, 1);
 }
 
 } // namespace leasectl

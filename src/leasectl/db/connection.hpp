@@ -61,4 +61,8 @@ void abandon(PGconn *connection);
 // Cancels the current statement of a connection, in the background.
 void cancel(PGconn *connection);
 
+// Waits up to a second for the cancel requests. Call it before the process ends: pgbouncer 1.18
+// crashes if the sender of a request disconnects while it forwards the request.
+void finish_canceling();
+
 } // namespace leasectl
