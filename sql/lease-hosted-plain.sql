@@ -7,7 +7,7 @@
 -- +migrate StatementBegin
 DO $script$
 DECLARE
-    script_version CONSTANT integer[] := '{1,2}';
+    script_version CONSTANT integer[] := '{1,3}';
     installed integer[];            -- the version before this run, or NULL
     target pg_catalog.regnamespace; -- the schema for the names that users call
     old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
