@@ -1,80 +1,89 @@
-// The program of bench/clients/README.md for Node.js. The Redis lock is redlock over ioredis.
+// The program of bench/clients/README.md for Node.js. The Redis lock is redlock over ioredis, which needs no pool.
 import { createInterface } from 'node:readline';
-import Redis from 'ioredis';
-import pg from 'pg';
-import Redlock from 'redlock';
+import { setTimeout } from 'node:timers/promises';
 
-import { Leases } from 'pg-lease';
+const TTL = 30_000;
+const [contender, count] = process.argv.slice(2);
 
-const MAIN = 4; // the number of the main task, after those of the workers that use SQL
-const leases = new Leases();
-const clients = [];
-let redlock;
-const nothing = () => {};
-
-/** Each returns `locked` for a worker. */
+/** Each returns `locked(worker, name, body, waits)`, whose result tells whether it got the lock. */
 const contenders = {
-  library: () => (name, body) => leases.run(name, body),
-
-  async sql(worker) {
-    const db = (clients[worker] ??= await new pg.Client().connect());
-    return async (name, body) => {
-      const values = [name, `worker ${worker}`];
-      if (!(await db.query("SELECT lease_try($1, $2, '30 s')", values)).rows[0].lease_try) return false;
-      await body();
-      await db.query('SELECT lease_release($1, $2)', values);
-      return true;
-    };
+  async library() {
+    const { Leases } = await import('pg-lease');
+    const leases = new Leases();
+    return (worker, name, body, waits) => (waits ? leases.run(name, { wait: Infinity }, body) : leases.run(name, body));
   },
 
-  redis() {
-    redlock ??= new Redlock([new Redis(process.env.REDIS_URL)], { retryCount: 0 });
-    return async (name, body) => {
-      const lock = await redlock.lock(name, 30_000).catch((error) => {
-        if (error.name !== 'LockError') throw error;
-      });
-      if (!lock) return false;
+  async redis() {
+    const { default: Redis } = await import('ioredis');
+    const { default: Redlock } = await import('redlock');
+    const clients = [new Redis(process.env.REDIS_URL)];
+    const [trying, waiting] = [0, -1].map((retryCount) => new Redlock(clients, { retryCount }));
+    return async (worker, name, body, waits) => {
+      const lock = await (waits ? waiting : trying).lock(name, TTL);
       await body();
       await lock.unlock();
       return true;
     };
   },
+
+  async shedlock() {
+    const { default: pg } = await import('pg');
+    const clients = await Promise.all(Array.from({ length: count }, () => new pg.Client().connect()));
+    const take = `UPDATE shedlock SET lock_until = clock_timestamp() + '30 s', locked_at = clock_timestamp(), locked_by = $2
+      WHERE name = $1 AND lock_until <= clock_timestamp()`;
+    const release = 'UPDATE shedlock SET lock_until = clock_timestamp() WHERE name = $1 AND locked_by = $2';
+    return async (worker, name, body) => {
+      const values = [name, `worker ${worker}`];
+      if ((await clients[worker].query(take, values)).rowCount === 0) return false;
+      await body();
+      return (await clients[worker].query(release, values)).rowCount === 1;
+    };
+  },
 };
 
-async function measure(kind, contender, count, seconds) {
-  const workers = await Promise.all(Array.from({ length: count }, (_, i) => contender(i)));
+const locked = await contenders[contender]();
+const nothing = () => {};
+let orders = 0;
+let longest;
+
+const cases = {
+  known: (worker) => locked(worker, `job ${worker}`, nothing),
+  new: (worker) => locked(worker, `order ${process.pid} ${orders++}`, nothing),
+  queue(worker) {
+    const called = performance.now();
+    const body = () => {
+      longest = Math.max(longest, (performance.now() - called) / 1000);
+      return setTimeout(1);
+    };
+    return locked(worker, 'turn', body, true);
+  },
+};
+
+async function measure(call, seconds) {
   const began = performance.now();
   const elapsed = () => (performance.now() - began) / 1000;
   let calls = 0;
-  let granted = 0;
-  const repeat = async (locked, i) => {
-    const body = kind === 'nested' ? () => locked(`b${i}`, nothing) : nothing;
-    for (; elapsed() < seconds; calls++) if (await locked(`a${i}`, body)) granted++;
+  longest = 0;
+  const repeat = async (_, worker) => {
+    for (; elapsed() < seconds; calls++) if (!(await call(worker))) throw new Error('a call got no lock');
   };
-  await Promise.all(workers.map(repeat));
-  return `${calls} ${granted} ${elapsed()}`;
+  await Promise.all(Array.from({ length: count }, repeat));
+  return `${calls} ${elapsed()} ${longest}`;
 }
 
 const endsOfWork = []; // keeps the garbage collector from work that never ends
 
-async function hold(count) {
-  for (let i = 0; i < count; i++)
+async function hold(leases) {
+  for (let i = 0; i < leases; i++)
     await new Promise((isHeld, fails) => {
-      leases.run(`held${i}`, () => new Promise((end) => isHeld(endsOfWork.push(end)))).then(fails);
+      locked(0, `held${i}`, () => new Promise((end) => isHeld(endsOfWork.push(end)))).then(fails, fails);
     });
   globalThis.gc();
   return 'held';
 }
 
-async function answer(kind, name, count, seconds) {
-  if (kind === 'hold') return hold(Number(name));
-  let result;
-  const body = async () => (result = await measure(kind, contenders[name], Number(count), Number(seconds)));
-  await (kind === 'failed' ? (await contenders[name](MAIN))('a0', body) : body());
-  return result;
+for await (const line of createInterface({ input: process.stdin })) {
+  const [order, amount] = line.split(' ');
+  console.log(await (order === 'hold' ? hold(Number(amount)) : measure(cases[order], Number(amount))));
 }
-
-globalThis.gc();
-console.log(`${process.pid} ${Object.keys(contenders).join(' ')}`);
-for await (const line of createInterface({ input: process.stdin })) console.log(await answer(...line.split(' ')));
 process.exit();
