@@ -5,8 +5,33 @@ TOP := $(patsubst %/,%,$(dir $(realpath $(firstword $(MAKEFILE_LIST)))))
 .DEFAULT_GOAL := all
 EXTVERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(TOP)/lease.control)
 
-# These targets work before there is any PGXS to include.
+# leasectl has a makefile of its own.
+BY_LEASECTL = leasectl install-leasectl uninstall-leasectl
+.PHONY: $(BY_LEASECTL) hosted dist freeze
+$(BY_LEASECTL):
+	@+$(MAKE) --no-print-directory -f $(TOP)/src/leasectl/leasectl.mk $@
+# Otherwise `make -j install` would build leasectl twice at the same time.
+install-leasectl: leasectl
+
+hosted:
+	@mkdir -p build
+	cp $(TOP)/sql/lease-hosted-plain.sql build/lease-hosted.sql
+	{ echo "SELECT pgtle.install_extension('lease_hosted', '$(EXTVERSION)', 'distributed leases'," '$$lease$$' && \
+		$(TOP)/sql/hosted/generate --extension && echo '$$lease$$);'; } >build/lease-tle.sql
+
+DIST := lease-$(shell sed -n 's/^   "version": "\(.*\)",$$/\1/p' $(TOP)/META.json)
+dist:
+	@git -C $(TOP) diff --quiet HEAD || echo "The archive leaves out changes that are not committed." >&2
+	mkdir -p $(TOP)/build
+	git -C $(TOP) archive --format=zip --prefix=$(DIST)/ --output=build/$(DIST).zip HEAD
+
+freeze:
+	cd $(TOP) && sha256sum sql/lease--*.sql >sql/released.sha256
+
 include $(TOP)/test/harness/targets.mk
+
+# The targets above work without a server. All others need PGXS.
+WITHOUT_PGXS = $(BY_LEASECTL) hosted dist freeze $(BY_HARNESS) help
 ifneq ($(filter-out $(WITHOUT_PGXS),$(or $(MAKECMDGOALS),all)),)
 
 MODULE_big = lease
@@ -14,7 +39,7 @@ EXTENSION = lease
 DATA = $(patsubst $(TOP)/%,%,$(sort $(wildcard $(TOP)/sql/lease--*.sql)))
 CORE = $(patsubst $(TOP)/%.cpp,%.o,$(wildcard $(TOP)/src/core/*.cpp))
 OBJS = $(patsubst $(TOP)/%.cpp,%.o,$(filter-out $(TOP)/src/leasectl/%,$(wildcard $(TOP)/src/*/*.cpp)))
-EXTRA_CLEAN = build .flags $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
+EXTRA_CLEAN = build tmp_check .flags $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CPPFLAGS = -I$(srcdir)/src -isystem$(includedir_server) $(if $(ASSERTIONS),-DUSE_ASSERT_CHECKING)
 PG_CXXFLAGS = -std=c++17 -Wall -Wextra -Wno-register \
@@ -32,6 +57,7 @@ REGRESS = $(patsubst $(TOP)/test/sql/%.sql,%,$(sort $(wildcard $(TOP)/test/sql/*
 REGRESS_OPTS = --inputdir=$(TOP)/test --encoding=UTF8 --no-locale
 ISOLATION = $(patsubst $(TOP)/test/isolation/specs/%.spec,%,$(sort $(wildcard $(TOP)/test/isolation/specs/*.spec)))
 ISOLATION_OPTS = --inputdir=$(TOP)/test/isolation --encoding=UTF8 --no-locale
+PROVE_TESTS = test/server/*/*.pl
 
 SAY_VERSION = -DLEASE_VERSION='"$(EXTVERSION)"'
 
@@ -70,6 +96,12 @@ src/entry/module.o src/storage/definition.o: $(TOP)/lease.control
 	echo '$(VERSION) $(CXX) $(CXXFLAGS) $(CPPFLAGS)' >$@
 
 include $(TOP)/test/harness/programs.mk
+
+# TAP_TESTS would add these tests to installcheck. They start their own servers, which takes minutes and fails as root.
+.PHONY: prove_installcheck
+prove_installcheck: export PG_CONFIG := $(PG_CONFIG)
+prove_installcheck: build/chaos/clock.so build/failover/holder
+	$(prove_installcheck)
 
 $(OBJ_FOLDERS):
 	$(MKDIR_P) $@

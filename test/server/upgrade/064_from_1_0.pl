@@ -14,14 +14,14 @@ my $repository = "$FindBin::Bin/../../..";
 my ($current) = slurp_file("$repository/lease.control") =~ /^default_version = '(.*)'$/m;
 
 # The server finds these files before its own. They begin with those of version 1.0.
-my $places = slurp_file($ENV{TEMP_CONFIG});
+my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
 my $files = PostgreSQL::Test::Utils::tempdir() . '/files';
 my $released = "$repository/build/1.0";
 my ($major) = qx($ENV{PG_CONFIG} --version) =~ /(\d+)/;
 my $is_real = $places && -e "$released/Makefile" && $major < 19;
 if ($is_real)
 {
-	system_or_bail('make', '-s', '-j2', '-C', $released, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$files", 'LEASECTL=', 'install');
+	system_or_bail('make', '-s', '-j2', '-C', $released, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
 	$places =~ s/\Q$ENV{LEASE_DEST}\E/$files/g;
 }
 else

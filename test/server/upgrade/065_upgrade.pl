@@ -12,8 +12,8 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $repository = "$FindBin::Bin/../../..";
-my $places = slurp_file($ENV{TEMP_CONFIG});
-plan skip_all => 'THIS SERVER CANNOT LOAD AN EXTENSION FROM ELSEWHERE: UPGRADES ARE NOT TESTED' unless $places;
+my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
+plan skip_all => '!!! UPGRADES NEED make test-server, AND A SERVER THAT LOADS AN EXTENSION FROM ELSEWHERE' unless $places;
 
 # The server finds these files before its own.
 my $dir = PostgreSQL::Test::Utils::tempdir();

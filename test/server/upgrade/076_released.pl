@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $repository = "$FindBin::Bin/../../..";
-my $places = slurp_file($ENV{TEMP_CONFIG});
+my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
 plan skip_all => '!!! RELEASE 1.1 CANNOT BE BUILT OR LOADED HERE' if !$places || !-e "$repository/build/1.1/Makefile";
 my $dir = PostgreSQL::Test::Utils::tempdir();
 system_or_bail('make', '-s', '-j2', '-C', "$repository/build/1.1", "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$dir/files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');

@@ -16,8 +16,10 @@ use Time::HiRes qw(sleep);
 sub init
 {
 	my ($self, %params) = @_;
-	local $ENV{PATH} = dirname(__FILE__) . "/../../../harness:$ENV{PATH}";    # finds test/harness/initdb
+	return $self->SUPER::init(%params) if !$ENV{LEASE_DEST};
 
+	# Finds test/harness/initdb, whose templates go away with the sandbox.
+	local $ENV{PATH} = dirname(__FILE__) . "/../../../harness:$ENV{PATH}";
 	return $self->SUPER::init(%params);
 }
 
