@@ -1,4 +1,4 @@
-# Runs `make test-all` on each supported major of PostgreSQL, with the packages of apt.postgresql.org.
+# Runs `make lint`, and `make test-all` on each supported major of PostgreSQL, with the packages of apt.postgresql.org.
 name: test
 
 on:
@@ -11,6 +11,21 @@ permissions:
   contents: read
 
 jobs:
+  # Only this job sees whether the generated files are current.
+  lint:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: node:20-bookworm-slim # Debian 12, whose own Node.js is too old
+    steps:
+      - name: Install git and make
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+
+      - run: make lint
+
   test:
     name: PostgreSQL ${{ matrix.major }}
     runs-on: ubuntu-24.04
@@ -20,8 +35,10 @@ jobs:
       matrix:
         major: [15, 16, 17, 18, 19]
     container:
-      image: debian:12
+      image: node:20-bookworm-slim
       options: --privileged # some tests make namespaces
+      volumes:
+        - /usr/lib/jvm/temurin-21-jdk-amd64:/usr/lib/jvm/temurin-21:ro # the runner's Java has virtual threads
     env:
       MAJOR: ${{ matrix.major }}
       PG_CONFIG: /usr/lib/postgresql/${{ matrix.major }}/bin/pg_config

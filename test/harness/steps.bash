@@ -3,16 +3,55 @@ passed=0
 failed=0
 summary=()
 
+# record TITLE SECONDS STATUS LOG: counts a step that has ended.
+record() {
+    local before=$failed outcome=ok
+    add_counts "$4" "$3"
+    [ "$failed" -eq "$before" ] || outcome=FAILED
+    summary+=("$(printf '%5s s  %-6s  %s\n' "$2" "$outcome" "$1" && sed -n '/^failed in /p' "$4")")
+}
+
 # step COMMAND...
 step() {
-    local began=$SECONDS status=0 log before=$failed outcome=ok
+    local began=$SECONDS status=0 log
     log=$(mktemp)
     printf '\n##### %s\n' "$*"
     "$@" </dev/null 2>&1 | tee "$log" || status=$?
-    add_counts "$log" "$status"
-    [ "$failed" -eq "$before" ] || outcome=FAILED
-    summary+=("$(printf '%5s s  %-6s  %s\n' $((SECONDS - began)) "$outcome" "$*" && sed -n '/^failed in /p' "$log")")
+    record "$*" $((SECONDS - began)) "$status" "$log"
     rm "$log"
+}
+
+# start_idle_steps LINE...: runs these lines of shell in the background, one after the other. They get only the CPU time
+# that other processes leave, and a copy of the current directory. The caller must have no EXIT trap.
+start_idle_steps() {
+    idle_steps=("$@")
+    idle_dir=$(mktemp -d)
+    cp -a . "$idle_dir/tree"
+    set -m # a process group, so that the trap reaches all of it
+    (
+        cd "$idle_dir/tree" || exit
+        for n in "${!idle_steps[@]}"; do
+            began=$SECONDS status=0
+            chrt --idle 0 bash -c "${idle_steps[n]}" >"../$n.log" 2>&1 || status=$?
+            echo "$((SECONDS - began)) $status" >"../$n.result"
+        done
+    ) </dev/null &
+    idle_group=$!
+    set +m
+    trap 'kill -- "-$idle_group" 2>/dev/null || true; rm -rf "$idle_dir"' EXIT
+}
+
+# Waits for the idle steps, prints their output, and counts them.
+await_idle_steps() {
+    local began=$SECONDS n seconds status
+    wait "$idle_group"
+    for n in "${!idle_steps[@]}"; do
+        printf '\n##### %s\n' "${idle_steps[n]}"
+        cat "$idle_dir/$n.log"
+        read -r seconds status <"$idle_dir/$n.result"
+        record "in idle time: ${idle_steps[n]}" "$seconds" "$status" "$idle_dir/$n.log"
+    done
+    record 'waiting for these' $((SECONDS - began)) 0 /dev/null
 }
 
 # Lists the steps with their times, and exits.

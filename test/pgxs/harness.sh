@@ -37,6 +37,17 @@ leaves_nobody() {
     said=$("$under" --limit=60 bash -c 'sleep 60 & echo $!')
     [ $((SECONDS - began)) -lt 30 ] && ! kill -0 "$said" 2>/dev/null
 }
+# Prints the closing line of a run with these idle steps, and its exit status.
+idle_run() {
+    local rc=0
+    mkdir -p "$dir/idle"
+    # shellcheck disable=SC2016
+    bash -euc '. test/harness/lib.bash; . test/harness/steps.bash; cd "$0"; start_idle_steps "$@"; await_idle_steps; finish' \
+        "$dir/idle" "$@" >"$dir/idle.log" || rc=$?
+    echo "$(tail -n 1 "$dir/idle.log"): $rc"
+}
+ok 'idle steps are counted' test "$(idle_run 'echo 2 passed, 0 failed' 'echo 3 passed, 0 failed')" = '5 passed, 0 failed: 0'
+ok 'one that fails without a count fails the run' test "$(idle_run false 'echo 3 passed, 0 failed')" = '3 passed, 1 failed: 1'
 ok 'orphans are waited for' takes_orphans
 ok 'a command ends when its time is up' ends_in_time
 ok 'and so do the processes that it left behind' leaves_nobody
