@@ -32,6 +32,7 @@ BEGIN
 \ir try.sql
 \ir candidate.sql
 \ir release.sql
+\ir batch.sql
 \ir fence.sql
 \ir turn.sql
 \ir wait.sql

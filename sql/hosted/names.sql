@@ -24,6 +24,7 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_recovery_end', 'EXECUTE', NULL),
            ('lease_release', 'EXECUTE', NULL),
            ('lease_release_all', 'EXECUTE', NULL),
+           ('lease_release_each', 'EXECUTE', 'lease_release'),
            ('lease_release_nowait', 'EXECUTE', 'lease_release'),
            ('lease_renew', 'EXECUTE', NULL),
            ('lease_renew_all', 'EXECUTE', NULL),
@@ -34,6 +35,7 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_try', 'EXECUTE', NULL),
            ('lease_try_all', 'EXECUTE', NULL),
            ('lease_try_any', 'EXECUTE', NULL),
+           ('lease_try_each', 'EXECUTE', 'lease_try'),
            ('lease_watch', 'EXECUTE', NULL),
            -- runs
            ('dist_lock_run', NULL, 'dist_lock'),

@@ -101,9 +101,14 @@ BEGIN
     IF until > clock_timestamp() AND holder IS DISTINCT FROM owner COLLATE "C" THEN
         RETURN false;
     END IF;
-    RETURN FOUND AND holder IS NULL AND NOT has_fixed_snapshot() AND may_grant()
-           AND grant_released(name COLLATE "C", owner, ttl, false) IS NOT NULL
-        OR try(name COLLATE "C", owner, ttl);
+    IF FOUND AND holder IS NULL AND NOT has_fixed_snapshot() THEN
+        IF may_grant() THEN
+            IF grant_released(name COLLATE "C", owner, ttl, false) IS NOT NULL THEN
+                RETURN true;
+            END IF;
+        END IF;
+    END IF;
+    RETURN try(name COLLATE "C", owner, ttl);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_try_any(names text[], owner text, ttl interval) RETURNS text

@@ -1,6 +1,7 @@
 #include "entry/arguments.hpp"
 
 #include "entry/settings.hpp"
+#include "locks/gate.hpp"
 #include "storage/row.hpp"
 
 namespace lease {
@@ -69,6 +70,13 @@ IntervalFields interval_fields(Datum datum) {
     return {value->month, value->day, value->time};
 }
 
+std::optional<Usec> acceptable_length(const Duration &length) {
+    if (length.error != DurationError::none || exceeds_max_ttl(length.usec) ||
+        !instant_after(GetCurrentTimestamp(), length.usec))
+        return std::nullopt;
+    return length.usec;
+}
+
 } // namespace
 
 std::string_view text_argument(FunctionCallInfo fcinfo, int number, const char *what) {
@@ -133,6 +141,16 @@ Elements array_argument(FunctionCallInfo fcinfo, int number, const char *what) {
     return elements;
 }
 
+Elements list_argument(FunctionCallInfo fcinfo, int number, const char *what) {
+    refuse_null(fcinfo, number, what);
+    const ArrayType *array = PG_GETARG_ARRAYTYPE_P(number);
+    if (ARR_NDIM(array) > 1)
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("%s must have one dimension", what)));
+    require_room_for_gates(ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array)));
+    return array_argument(fcinfo, number, what);
+}
+
 Names checked_texts(const Elements &elements, const char *what) {
     auto *texts = (std::string_view *)palloc(elements.count * sizeof(std::string_view));
     for (int i = 0; i < elements.count; i++) {
@@ -151,11 +169,22 @@ Names names_argument(FunctionCallInfo fcinfo, int number) {
 std::optional<Usec> acceptable_ttl(const Elements &ttls, int place) {
     if (ttls.nulls[place])
         return std::nullopt;
-    const Duration ttl = ttl_from(interval_fields(ttls.values[place]));
-    if (ttl.error != DurationError::none || exceeds_max_ttl(ttl.usec) ||
-        !instant_after(GetCurrentTimestamp(), ttl.usec))
+    return acceptable_length(ttl_from(interval_fields(ttls.values[place])));
+}
+
+std::optional<Usec> acceptable_keep(const Elements &keeps, int place) {
+    if (keeps.nulls[place])
         return std::nullopt;
-    return ttl.usec;
+    return acceptable_length(keep_from(interval_fields(keeps.values[place])));
+}
+
+std::optional<std::string_view> acceptable_text(const Elements &texts, int place) {
+    if (texts.nulls[place])
+        return std::nullopt;
+    const std::string_view text = text_view(texts.values[place]);
+    if (text.empty() || text.size() > longest_name)
+        return std::nullopt;
+    return text;
 }
 
 Datum inout_record(const char *parameter, Oid type, std::optional<Datum> value) {

@@ -43,11 +43,18 @@ struct Elements {
 };
 Elements array_argument(FunctionCallInfo fcinfo, int number, const char *what);
 
+// Does the same for an array whose elements may each need a gate. Errors: also 22023 for several
+// dimensions, and 53200 for more than most_gates() elements.
+Elements list_argument(FunctionCallInfo fcinfo, int number, const char *what);
+
 // Returns the elements as names or owners. Errors: those of text_argument().
 Names checked_texts(const Elements &elements, const char *what);
 
-// Returns an element as a ttl, or nothing if a renewal with it would raise an error.
+// Return an element as a ttl, keep, name or owner. Return nothing for NULL, and if a call for one
+// lease would raise an error for it.
 std::optional<Usec> acceptable_ttl(const Elements &ttls, int place);
+std::optional<Usec> acceptable_keep(const Elements &keeps, int place);
+std::optional<std::string_view> acceptable_text(const Elements &texts, int place);
 
 // Returns an array of names. Errors: 22004 if the array is or contains NULL, 22023 as for a name.
 Names names_argument(FunctionCallInfo fcinfo, int number);

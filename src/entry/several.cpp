@@ -1,4 +1,4 @@
-// The functions that SELECT calls for several leases.
+// The functions that SELECT calls for several leases of one owner.
 
 #include "entry/arguments.hpp"
 #include "entry/writing.hpp"
@@ -12,7 +12,6 @@ extern "C" {
 PG_FUNCTION_INFO_V1(lease_try_any);
 PG_FUNCTION_INFO_V1(lease_try_all);
 PG_FUNCTION_INFO_V1(lease_renew_all);
-PG_FUNCTION_INFO_V1(lease_renew_each);
 PG_FUNCTION_INFO_V1(lease_release_all);
 #pragma GCC visibility pop
 }
@@ -77,50 +76,6 @@ Names renew_all(Table &table, const Names &given, Request request) {
     return result;
 }
 
-// The arguments of lease_renew_each(), which have the same length.
-struct Renewals {
-    Names names;
-    Names owners;
-    Elements ttls;
-    Elements tokens;
-
-    Claim claim_at(int place) const {
-        if (tokens.nulls[place])
-            return {owners.names[place], std::nullopt};
-        return {owners.names[place], DatumGetInt64(tokens.values[place])};
-    }
-};
-
-void warn_of_refused_ttl(std::string_view name) {
-    ereport(WARNING, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                      errmsg("ttl of lease \"%s\" was refused", pnstrdup(name.data(), name.size())),
-                      errhint("Call lease_renew() with this ttl to see the reason.")));
-}
-
-// Returns the array of the answers. The names need no order, because no renewal waits. Warns of
-// the first refused ttl only, because clients repeat the call.
-ArrayType *renew_each(Table &table, const Renewals &renewals) {
-    int count = renewals.names.count;
-    auto *answers = (Datum *)palloc(count * sizeof(Datum));
-    auto *nulls = (bool *)palloc(count * sizeof(bool));
-    bool has_warned = false;
-    for_each_name(renewals.names, [&](int place) {
-        const std::string_view name = renewals.names.names[place];
-        std::optional<bool> answer;
-        if (const std::optional<Usec> ttl = acceptable_ttl(renewals.ttls, place)) {
-            answer = renew_unless_locked(table, {name, renewals.claim_at(place), *ttl});
-        } else if (!has_warned) {
-            warn_of_refused_ttl(name);
-            has_warned = true;
-        }
-        answers[place] = BoolGetDatum(answer.value_or(false));
-        nulls[place] = !answer.has_value();
-        return true;
-    });
-    int first = 1;
-    return construct_md_array(answers, nulls, 1, &count, &first, BOOLOID, 1, true, TYPALIGN_CHAR);
-}
-
 } // namespace
 
 } // namespace lease
@@ -165,23 +120,6 @@ Datum lease_renew_all(PG_FUNCTION_ARGS) {
     const Names renewed = renew_all(table, names, request);
     close_table(table);
     PG_RETURN_DATUM(name_array(renewed));
-}
-
-Datum lease_renew_each(PG_FUNCTION_ARGS) {
-    require_right_to_renew(fcinfo->flinfo->fn_oid);
-    const Renewals renewals{names_argument(fcinfo, 0),
-                            checked_texts(array_argument(fcinfo, 1, "owners"), "owner"),
-                            array_argument(fcinfo, 2, "ttls"), array_argument(fcinfo, 3, "tokens")};
-    const int count = renewals.names.count;
-    if (renewals.owners.count != count || renewals.ttls.count != count ||
-        renewals.tokens.count != count)
-        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("names, owners, ttls and tokens must have the same length")));
-
-    Table table = open_for_writing(fcinfo, "lease_renew_each()");
-    ArrayType *answers = renew_each(table, renewals);
-    close_table(table);
-    PG_RETURN_ARRAYTYPE_P(answers);
 }
 
 Datum lease_release_all(PG_FUNCTION_ARGS) {

@@ -188,26 +188,30 @@ void warn_not_handed_over(std::string_view name, const char *reason) {
              errdetail_internal("%s", reason)));
 }
 
-// Returns false if there was nothing that the release may end.
+// Returns false if there was nothing that the release may end. Returns nothing if another
+// transaction has prevented the release.
+std::optional<bool> release_once(Table &table, std::string_view name, const Release &release) {
+    CHECK_FOR_INTERRUPTS();
+    LeaseTuple lease = find_tuple(table, name);
+    const Usec now = read_clock();
+    const bool allowed = may_release(lease, release, now);
+    if (!allowed && release.has_claim())
+        warn_not_released(lease, *release.claim, now);
+    const char *obstacle = allowed && release.is_hand_over()
+                               ? obstacle_to_hand_over(lease, release.successor, now)
+                               : nullptr;
+    if (obstacle != nullptr)
+        warn_not_handed_over(name, obstacle);
+    const bool wanted = allowed && obstacle == nullptr;
+    const bool done = wanted && release_behind_gate(lease, release);
+    release_tuple(lease);
+    return done || !wanted ? std::optional<bool>(done) : std::nullopt;
+}
+
 bool release_any(Table &table, std::string_view name, const Release &release) {
-    for (;;) {
-        CHECK_FOR_INTERRUPTS();
-        LeaseTuple lease = find_tuple(table, name);
-        const Usec now = read_clock();
-        const bool allowed = may_release(lease, release, now);
-        if (!allowed && release.has_claim())
-            warn_not_released(lease, *release.claim, now);
-        const char *obstacle = allowed && release.is_hand_over()
-                                   ? obstacle_to_hand_over(lease, release.successor, now)
-                                   : nullptr;
-        if (obstacle != nullptr)
-            warn_not_handed_over(name, obstacle);
-        const bool wanted = allowed && obstacle == nullptr;
-        const bool done = wanted && release_behind_gate(lease, release);
-        release_tuple(lease);
-        if (done || !wanted)
-            return done;
-    }
+    for (;;)
+        if (const std::optional<bool> done = release_once(table, name, release))
+            return *done;
 }
 
 } // namespace
@@ -215,6 +219,11 @@ bool release_any(Table &table, std::string_view name, const Release &release) {
 bool release_lease(Table &table, std::string_view name, const Claim &claim,
                    std::optional<Usec> keep) {
     return release_any(table, name, {ReleaseKind::by_holder, &claim, keep, std::nullopt});
+}
+
+std::optional<bool> release_unless_locked(Table &table, std::string_view name, const Claim &claim,
+                                          std::optional<Usec> keep) {
+    return release_once(table, name, {ReleaseKind::by_holder, &claim, keep, {}, 0, false});
 }
 
 bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,
@@ -233,21 +242,14 @@ bool end_superseded_tenure(Table &table, std::string_view name, const Claim &cla
     if (!claim.token || knows_grants_are_allowed(table) || !find_end_of_recovery_period(table))
         return true;
     const Release release{ReleaseKind::as_superseded, nullptr, {}, {}, *claim.token, may_wait};
-    for (;;) {
-        CHECK_FOR_INTERRUPTS();
-        LeaseTuple lease = find_tuple(table, name);
-        const bool wanted = may_release(lease, release, read_clock());
-        const bool done = wanted && release_behind_gate(lease, release);
-        release_tuple(lease);
-        if (done)
-            ereport(
-                LOG_SERVER_ONLY,
+    const std::optional<bool> done =
+        may_wait ? release_any(table, name, release) : release_once(table, name, release);
+    if (done.value_or(false))
+        ereport(LOG_SERVER_ONLY,
                 (errmsg("lease \"%s\" was released because the server has forgotten a later tenure",
                         pnstrdup(name.data(), name.size())),
                  errdetail("A renewal had token " INT64_FORMAT ".", *claim.token)));
-        if (done || !wanted || !may_wait)
-            return done || !wanted;
-    }
+    return done.has_value();
 }
 
 bool break_lease(Table &table, std::string_view name) {

@@ -14,6 +14,10 @@ namespace lease {
 bool release_lease(Table &table, std::string_view name, const Claim &claim,
                    std::optional<Usec> keep);
 
+// Does the same, but returns nothing if it would have to wait for another transaction.
+std::optional<bool> release_unless_locked(Table &table, std::string_view name, const Claim &claim,
+                                          std::optional<Usec> keep);
+
 // Gives the lease of the claimant to the successor, with a new token. Without a
 // successor, gives it to the first session in the queue. Returns false, with a WARNING, if the
 // claimant does not hold the lease, if no owner can accept it, or during a recovery period. Errors:

@@ -37,6 +37,8 @@ INSERT INTO listed_functions VALUES
     ('lease_try',       'name text, owner text, ttl interval', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_try_all',   'names text[], owner text, ttl interval', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_try_any',   'names text[], owner text, ttl interval', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
+    ('lease_try_each', 'names text[], owners text[], ttls interval[]', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
+    ('lease_release_each', 'names text[], owners text[], keeps interval[]', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_watch',     'IN name text, IN known bigint, IN wait interval DEFAULT NULL::interval, INOUT token bigint DEFAULT NULL::bigint', 'public', 'p', 'v', 'u', 1, false, false, false, NULL);
 
 -- Lists the roles with EXECUTE.
