@@ -1,13 +1,15 @@
 import java.lang.management.ManagementFactory;
 import java.sql.*;
+import java.util.UUID;
 
 class SendInvoices {
+    static final String OWNER = ManagementFactory.getRuntimeMXBean().getName() + ":" + UUID.randomUUID();
     static Connection lease; // only for the lease
     static volatile long stopAt;
 
     static boolean call(String function) throws SQLException {
         try (PreparedStatement statement = lease.prepareStatement("SELECT " + function)) {
-            statement.setString(1, ManagementFactory.getRuntimeMXBean().getName()); // the owner: process ID and host
+            statement.setString(1, OWNER);
             ResultSet row = statement.executeQuery();
             return row.next() && row.getBoolean(1);
         }

@@ -1,8 +1,9 @@
+import { randomUUID } from 'node:crypto';
 import os from 'node:os';
 import pg from 'pg';
 import { sendNext } from './invoices.mjs';
 
-const owner = `${os.hostname()}:${process.pid}`;
+const owner = `${os.hostname()}:${randomUUID()}`;
 const lease = new pg.Client(); // only for the lease
 await lease.connect();
 let stopAt = performance.now() + 25_000;

@@ -1,8 +1,8 @@
-import os, socket, sys, threading, time
+import socket, sys, threading, time, uuid
 import psycopg
 from invoices import send_next
 
-owner = f"{socket.gethostname()}:{os.getpid()}"
+owner = f"{socket.gethostname()}:{uuid.uuid4()}"
 lease = psycopg.connect(autocommit=True)  # only for the lease
 stop_at = time.monotonic() + 25
 

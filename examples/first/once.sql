@@ -1,15 +1,16 @@
 CREATE EXTENSION IF NOT EXISTS lease;   -- not with the hosted script
 CREATE TABLE IF NOT EXISTS report (made timestamptz);
 
--- Take the lease for 30 s, unless today's report is done. Each process needs its own owner name.
-SELECT lease_try_once('report', 'node-a', '30 s', lease_period('1 day', 'Europe/Berlin'), attempts => 3) AS token \gset
+-- Take the lease for 30 s, unless today's report is done.
+SELECT gen_random_uuid() AS owner \gset
+SELECT lease_try_once('report', :'owner', '30 s', lease_period('1 day', 'Europe/Berlin'), attempts => 3) AS token \gset
 \if :{?token}
-    SELECT lease_renew('report', 'node-a', '30 s');   -- every 10 s of a long job. False: stop
+    SELECT lease_renew('report', :'owner', '30 s');   -- every 10 s of a long job. False: stop
     BEGIN;
     SELECT lease_fence('report', :token);             -- fails if the lease is lost, so no late write commits
     INSERT INTO report VALUES (now());
     SELECT lease_run_finish('report', :token);
     COMMIT;
-    SELECT lease_release('report', 'node-a');
+    SELECT lease_release('report', :'owner');
 \endif
 SELECT attempt, owner, state FROM lease_runs;

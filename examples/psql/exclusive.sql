@@ -1,5 +1,7 @@
--- exclusive.sql, run as: psql -X -v owner="$(hostname):$$" -f exclusive.sql
+-- exclusive.sql, run as: psql -X -f exclusive.sql
 \set ON_ERROR_STOP on
+\set host `hostname`
+SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try('nightly-report', :'owner', '10 min') AS got \gset
 \if :got
     -- report.sql begins with \set ON_ERROR_STOP on. An error ends report.sql, but not this script.

@@ -1,5 +1,7 @@
--- import.sql, run as: psql -X -v owner="$(hostname):$$" -f import.sql
+-- import.sql, run as: psql -X -f import.sql
 \set ON_ERROR_STOP on
+\set host `hostname`
+SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try_any(ARRAY['import-1', 'import-2'], :'owner', '30 s') AS slot \gset
 \if :{?slot}
     SELECT lease_attach(:'slot', :'owner') AS attached \gset

@@ -1,5 +1,7 @@
--- maintenance.sql, run as: psql -X -v owner="$(hostname):$$" -f maintenance.sql
+-- maintenance.sql, run as: psql -X -f maintenance.sql
 \set ON_ERROR_STOP on
+\set host `hostname`
+SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 CALL lease_acquire('maintenance', :'owner', '30 s', '1 h') \gset
 \if :{?token}
     SELECT lease_attach('maintenance', :'owner') AS attached \gset

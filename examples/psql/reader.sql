@@ -1,5 +1,7 @@
--- reader.sql, run as: psql -X -v owner="$(hostname):$$" -f reader.sql
+-- reader.sql, run as: psql -X -f reader.sql
 \set ON_ERROR_STOP on
+\set host `hostname`
+SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT array_agg('files-' || i) AS slots FROM generate_series(1, 50) AS i \gset
 SELECT CASE WHEN NOT EXISTS (SELECT FROM leases WHERE name = 'files-writer' AND state = 'held')
             THEN lease_try_any(:'slots', :'owner', '10 min') END AS slot \gset

@@ -1,5 +1,7 @@
--- tick.sql, run as: psql -X -v owner="$(hostname):$$" -f tick.sql
+-- tick.sql, run as: psql -X -f tick.sql
 \set ON_ERROR_STOP on
+\set host `hostname`
+SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try('tick', :'owner', '30 s') AS got \gset
 \if :got
     INSERT INTO ticks DEFAULT VALUES;

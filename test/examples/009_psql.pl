@@ -47,11 +47,11 @@ sub start_six
 	my @all;
 
 	sql('TRUNCATE go, runs');
-	for my $i (1 .. 6)
+	for (1 .. 6)
 	{
 		my $p = { out => '', err => '' };
 		$p->{run} = IPC::Run::start(
-			[ 'psql', '-Xqf', "$dir/nightly.sql", '-v', "owner=worker $i", '-d', $node->connstr('postgres') ],
+			[ 'psql', '-Xqf', "$dir/nightly.sql", '-d', $node->connstr('postgres') ],
 			'<', \undef, '>', \$p->{out}, '2>', \$p->{err});
 		push @all, $p;
 	}

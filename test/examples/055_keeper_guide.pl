@@ -34,24 +34,22 @@ $look->must(q{
 
 sub start
 {
-	my ($owner, @more) = @_;
 	my $p = { out => '', err => '' };
-	$p->{run} = IPC::Run::start([ 'psql', '-Xqf', $file, '-v', "owner=$owner", '-d', $node->connstr('postgres'), @more ],
+	$p->{run} = IPC::Run::start([ 'psql', '-Xqf', $file, '-d', $node->connstr('postgres') ],
 		'<', \undef, '>', \$p->{out}, '2>', \$p->{err});
 	return $p;
 }
 
 sub until_attached
 {
-	my ($owner) = @_;
-	return eventually($look, "SELECT count(*) = 1 FROM leases WHERE state = 'held' AND owner = '$owner' AND session_pid IS NOT NULL", 10);
+	return eventually($look, q{SELECT count(*) = 1 FROM leases WHERE state = 'held' AND session_pid IS NOT NULL}, 10);
 }
 
 # Two nodes, one after the other.
 my $start = time;
-my $one = start('one');
-ok(until_attached('one'), 'the first has it, bound to its session');
-my $two = start('two');
+my $one = start();
+ok(until_attached(), 'the first has it, bound to its session');
+my $two = start();
 queued($look, 1);
 $_->{run}->finish for $one, $two;
 is("$one->{err}$two->{err}", '', 'both end without a message');
@@ -63,7 +61,7 @@ ok(eventually($look, q{SELECT state = 'free' AND last_end = 'released' FROM leas
 
 # The script fails, is killed during a statement, or cannot get the lease in time.
 $look->must('ALTER TABLE events RENAME TO elsewhere');
-my $failing = start('failing');
+my $failing = start();
 $failing->{run}->finish;
 is($failing->{run}->full_result >> 8, 3, 'an error ends it');
 like($failing->{err}, qr/"events" does not exist/, 'with its message');
@@ -71,8 +69,8 @@ ok(eventually($look, q{SELECT state = 'free' AND last_end = 'released' FROM leas
 $look->must('ALTER TABLE elsewhere RENAME TO events');
 {
 	local $ENV{PGOPTIONS} = '-c client_connection_check_interval=100ms';
-	my $killed = start('killed');
-	ok(until_attached('killed'), 'one is at work');
+	my $killed = start();
+	ok(until_attached(), 'one is at work');
 	my $next = Lease::Session->connect($node);
 	acquire($next, 'maintenance', 'next', '1 h');
 	queued($look, 1);
@@ -83,7 +81,7 @@ $look->must('ALTER TABLE elsewhere RENAME TO events');
 	$start = time;
 	append_to_file("$file.short", $script =~ s/'1 h'/'200 ms'/r);
 	$file = "$file.short";
-	my $late = start('late');
+	my $late = start();
 	$late->{run}->finish;
 	is($late->{out} =~ s/\n//r, 'another node held the lease for an hour', 'one that waits in vain says so');
 	is($late->{run}->full_result >> 8, 0, 'and ends well');

@@ -34,7 +34,7 @@ my $lock = 'SELECT 1 / pg_try_advisory_lock%s(1)::int, pg_sleep(0.02), pg_adviso
 	{
 		my ($command) = $file{ $i % 3 ? 'reader.sql' : 'writer.sql' } =~ /run as: (psql.*)/;
 		my $run = { err => '' };
-		$run->{run} = IPC::Run::start([ 'bash', '-c', "cd '$dir' && hostname() { echo node-$i; } && $command" ], '<', \undef, '>', \$run->{out}, '2>', \$run->{err});
+		$run->{run} = IPC::Run::start([ 'bash', '-c', "cd '$dir' && $command" ], '<', \undef, '>', \$run->{out}, '2>', \$run->{err});
 		push @running, $run;
 	}
 	$_->{run}->finish for @running;

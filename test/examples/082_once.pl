@@ -15,9 +15,9 @@ sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
 
 # With a fixed time, the test may run over midnight.
 my ($first, $nightly) = map { s{'Europe/Berlin'}{$&, at => '2027-01-01 12:00Z'}r } examples('first/once.sql', 'psql/nightly.sql');
-like(sql($first), qr/^1\|node-a\|succeeded$/m, "README's example records a success");
+like(sql($first), qr/^1\|[\w-]+\|succeeded$/m, 'once.sql records a success');
 sql($first);
-is(sql('SELECT count(*) FROM report'), 1, "README's example does nothing when it runs again");
+is(sql('SELECT count(*) FROM report'), 1, 'once.sql does nothing when it runs again');
 
 sql('CREATE TABLE done (owner text)');
 append_to_file("$dir/nightly.sql", $nightly);
