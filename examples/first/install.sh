@@ -1,4 +1,4 @@
-sudo apt-get install g++ make libpq-dev postgresql-15 postgresql-server-dev-15 scdoc
+version() { dpkg-query -Wf '${Version}' "$1"; }   # with newer headers, apt would update and restart your server
+sudo apt-get install g++ make scdoc libpq-dev="$(version libpq5)" postgresql-server-dev-15="$(version postgresql-15)"
 make
 sudo make install bindir=/usr/local/bin mandir=/usr/local/share/man
-test -e /etc/postgresql/15/main || sudo pg_createcluster 15 main --start

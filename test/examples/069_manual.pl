@@ -1,4 +1,4 @@
-# The only test that reads the pages: they quote their files truly, their links work, and they name all objects.
+# The pages quote their files truly, their links work, and they name all objects.
 use strict;
 use warnings;
 use FindBin;
