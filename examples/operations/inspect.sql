@@ -1,2 +1,4 @@
-SELECT state, owner, remaining, session_pid, last_owner, last_end FROM leases WHERE name = 'nightly-report';
-SELECT kind, pid, since FROM lease_waiters WHERE name = 'nightly-report' ORDER BY since;
+SELECT state, owner, remaining, session_pid, acquired_at FROM leases WHERE name = 'nightly-report';
+SELECT key, attempt, state FROM lease_runs WHERE name = 'nightly-report' ORDER BY started_at DESC LIMIT 1;
+SELECT kind, pid, since FROM lease_waiters WHERE name = 'nightly-report' OR name IS NULL ORDER BY since;
+SELECT ends_at FROM lease_recovery;

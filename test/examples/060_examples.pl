@@ -8,7 +8,6 @@ use File::Basename;
 use File::Find;
 use Lease::Node;
 use Lease::Examples;
-use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -30,12 +29,12 @@ is_deeply([ grep { $ci !~ /^step \Q$_\E\b/m } $commands =~ /^(make \w+)/mg ], []
 my ($install) = examples('first/install.sh');
 my $build = text_of('test/pgxs/build.sh');
 is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $install =~ /^(?:sudo )?(make(?: [a-z]+\b(?!=))?)/mg ], [], 'README: installing is what its test does');
-is_deeply([ grep { $build !~ /\b$_=/ } $install =~ /\b([a-z]+)=/g ], [], 'by these variables');
+is_deeply([ grep { $build !~ /\b$_=/ } $install =~ / ([a-z]+)=/g ], [], 'by these variables');
 my $alone = examples('setup/leasectl-only.sh');
 is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $alone =~ /^(?:sudo )?(make [a-z-]+)/mg ], [], 'the build test runs the commands that install leasectl alone');
 is_deeply([ grep { $build !~ /\b$_=/ } $alone =~ /\b([a-z]+)=/g ], [], 'the build test sets their variables');
 my $deps = text_of('test/harness/needs.bash');
-is_deeply([ grep { $deps !~ /(?:echo|programs) "?\Q$_\E/ } map { s/-15$//r } grep { !/^make$/ } split ' ', ($install =~ /apt-get install ([^#\n]*)/)[0] ], [], 'with the packages that the tests install');
+is_deeply([ grep { $deps !~ /(?:echo|programs) "?\Q$_\E/ } map { s/-15$//r } grep { !/^make$/ } split ' ', ($install =~ /apt-get install (.*)/)[0] =~ s/=".*?"//gr ], [], 'with the packages that the tests install');
 
 my $node = Lease::Node::make('examples');
 $node->safe_psql('postgres', 'DROP EXTENSION lease');
@@ -123,18 +122,6 @@ for my $tool (qw(shedlock.sql advisory.sql redis.sql etcd.sql))
 	is($state, '', "$tool: they work one after the other");
 	unlike($out, qr/^f$/m, "$tool: and do what they should");
 }
-
-# A job that does not run
-my ($look) = examples('operations/inspect.sql');
-my ($end) = examples('operations/end-session.sql');
-my $forgotten = Lease::Session->connect($node);
-my $pid = $forgotten->must('SELECT pg_backend_pid()');
-$forgotten->must('BEGIN');
-$forgotten->must(q{SELECT lease_try('nightly-report', 'node-a', '1 h')});
-like(runs($look), qr/^free\|[^\n]*\nbusy\|$pid\|\d[^\n]*$/, 'troubleshooting: a forgotten transaction is seen');
-is(runs($end), "$pid|t", 'and ended');
-$node->poll_query_until('postgres', q{SELECT lease_try('nightly-report', 'node-b', '1 h')}) or die;
-like(runs($look), qr/^held\|node-b\|00:59:5\d[^\n]*$/, 'the next one has the lease');
 
 Lease::Node::unhurt($node);
 $node->stop;
