@@ -68,7 +68,17 @@ sub start_program
 	push @programs, IPC::Run::start(\@command, '<', \undef, '>>', "$base/$machine/$command[0].log", '2>&1', init => sub { chdir "$base/$machine" or die $! });
 	return;
 }
-END { Lease::Node::kill_all("$base/$_") for @machines }
+
+END
+{
+	my $has_failed = $? || !Test::More->builder->is_passing;
+	local $?;    # the exit status of the test
+	Lease::Node::kill_all("$base/$_") for @machines;
+	if ($has_failed)
+	{
+		diag("--- $_\n", (run_command([ 'tail', '-n', 150, $_ ]))[0]) for glob "$base/node*/*.log";
+	}
+}
 
 sub start_machine
 {
@@ -93,18 +103,21 @@ sub ask
 
 sub patronictl { return system_or_bail('patronictl', '-c', "$base/node1/patroni.yml", @_) }
 
-# Waits until a machine other than $before is the primary and the others follow it. Returns the primary.
+# Waits until a primary has a later timeline than $before, and the other machines follow it. Returns the primary and
+# its timeline. The machine that failed may win the election itself.
 sub settle
 {
 	my ($before) = @_;
-	my $primary = '';
+	my ($primary, $timeline);
 	my $is_settled = sub {
-		my ($address, $followers) = split /\|/, ask('SELECT host(inet_server_addr()), count(*) FROM pg_stat_replication') || return 0;
+		my $answer = ask('SELECT host(inet_server_addr()), count(*), left(pg_walfile_name(pg_current_wal_lsn()), 8) FROM pg_stat_replication') or return 0;
+		my ($address, $followers, $digits) = split /\|/, $answer;
 		($primary) = grep { $address{$_} eq $address } @machines;
-		return $primary ne $before && $followers == @machines - 1;
+		$timeline = hex $digits;
+		return $timeline > $before && $followers == @machines - 1;
 	};
-	Lease::Ctl::wait_for($is_settled, 120) or die 'the cluster is not complete again';
-	return $primary;
+	Lease::Ctl::wait_for($is_settled, 120) or die "the cluster is not complete on a timeline after $before";
+	return ($primary, $timeline);
 }
 
 # What goes wrong with the primary
@@ -114,7 +127,7 @@ my %faults = (
 	failures => sub { Lease::Node::kill_all("$base/$_[0]"); sleep 15; start_machine($_[0]) });
 
 start_machine($_) for @machines;
-my $primary = settle('');
+my ($primary, $timeline) = settle(0);
 ask('CREATE EXTENSION lease');
 
 # The settings of the page, but with a shorter time, which passes between two faults.
@@ -157,7 +170,7 @@ while (time < $until)
 	{
 		sleep rand 30;
 		$faults{$fault}->($primary);
-		$primary = settle($primary);
+		($primary, $timeline) = settle($timeline);
 		$count{$fault}++;
 	}
 }
