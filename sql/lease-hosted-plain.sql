@@ -9,6 +9,7 @@ DO $script$
 DECLARE
     script_version CONSTANT integer[] := '{1,3}';
     installed integer[];            -- the version before this run, or NULL
+    is_current boolean := false;    -- this version is installed, and has all its objects
     target pg_catalog.regnamespace; -- the schema for the names that users call
     old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
     last_old_token bigint;          -- of an installation whose table was dropped
@@ -81,6 +82,9 @@ IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
     ELSE
         old_objects := old_objects || ARRAY['lease_internal']
             || ARRAY(SELECT oid::regclass::text FROM pg_class WHERE relnamespace = to_regnamespace('lease_internal'));
+        IF installed = script_version THEN
+            is_current := ARRAY(SELECT name FROM lease_internal.public_names()) <@ old_objects;
+        END IF;
     END IF;
 END IF;
 
@@ -97,6 +101,12 @@ BEGIN
             HINT = 'To change the schema, stop the jobs, and run remove-hosted.sql before this script.';
     END IF;
 END;
+
+
+-- New definitions lock the views, and so would delay running jobs.
+IF NOT is_current THEN
+-- Creates the schema lease_internal, and records the version.
+-- Invariant: no script of an older version changes this installation.
 
 IF installed IS NULL THEN
     CREATE SCHEMA lease_internal;
@@ -121,6 +131,7 @@ END $$;
 
 -- `privileges` is what an application gets, and NULL for the objects of administrators. If an upgrade adds the object,
 -- only the roles that may use `model` get these privileges. So a new object opens nothing that was closed.
+-- A model stands before the objects that follow it.
 CREATE OR REPLACE FUNCTION lease_internal.public_names() RETURNS TABLE (name text, privileges text, model text)
 LANGUAGE sql IMMUTABLE AS $$
     VALUES ('dist_lock', NULL, NULL),
@@ -157,7 +168,7 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_watch', 'EXECUTE', NULL),
            -- runs
            ('dist_lock_run', NULL, 'dist_lock'),
-           ('dist_lock_held_run', 'SELECT, INSERT, UPDATE', 'lease_try'),
+           ('dist_lock_held_run', 'SELECT, UPDATE', 'lease_try'),
            ('dist_lock_own_run', 'SELECT, DELETE', 'lease_try'),
            ('lease_runs', 'SELECT', 'leases'),
            ('dist_lock_require', 'EXECUTE', 'leases'),
@@ -169,7 +180,15 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_run_forget', 'EXECUTE', 'lease_try'),
            ('lease_run_purge', 'EXECUTE', 'lease_try'),
            ('lease_run_start', 'EXECUTE', 'lease_try'),
-           ('lease_try_once', 'EXECUTE', 'lease_try')
+           ('lease_try_once', 'EXECUTE', 'lease_try'),
+           ('dist_lock_check_run', 'EXECUTE', 'lease_run_due'),
+           ('dist_lock_new_run', 'INSERT', 'dist_lock_add_run'),
+           ('dist_lock_purge_runs', 'EXECUTE', 'lease_run_purge'),
+           ('dist_lock_start_run', 'EXECUTE', 'dist_lock_add_run'),
+           ('lease_purge_all', 'EXECUTE', 'lease_run_purge'),
+           ('lease_run_check', 'EXECUTE', 'lease_run_due'),
+           ('lease_run_start_per', 'EXECUTE', 'lease_run_start'),
+           ('lease_try_once_per', 'EXECUTE', 'lease_try_once')
 $$;
 
 -- Returns the routines of this schema that have one of these names. Each version has this function and the next.
@@ -208,20 +227,89 @@ BEGIN
         RAISE duplicate_object USING MESSAGE = format('%s already exists', found_object),
             HINT = 'Rename it, or put another schema first in "search_path".';
     END IF;
-
-    -- Locks each view before those that it reads, as queries do. LOCK TABLE would lock their tables, too.
-    FOR found_object IN
-        SELECT oid::regclass FROM pg_class
-         WHERE relkind = 'v' AND oid IN (SELECT lease_internal.public_relations(target)) ORDER BY oid DESC
-    LOOP
-        EXECUTE format('ALTER VIEW %s OWNER TO CURRENT_USER', found_object);
-    END LOOP;
 END;
 
 PERFORM set_config('search_path', target::text || ', pg_temp', true);
 
+-- Prepares the runs of version 1.2 for the definitions that follow.
+-- Invariant: it does not lock dist_lock, so renewals go on while the new indexes are built.
+
+DO $$
+DECLARE
+    lock_timeout CONSTANT text := current_setting('lock_timeout');
+    began CONSTANT timestamptz := clock_timestamp();
+    command text;
+BEGIN
+    -- Jobs lock these views in different orders. So this takes all locks or none, and never waits long enough for a
+    -- deadlock. It locks a view by ALTER, because LOCK TABLE would lock dist_lock, too.
+    SET LOCAL lock_timeout = '50ms';
+    LOOP
+        BEGIN
+            FOR command IN
+                SELECT pg_catalog.format('ALTER TABLE %s OWNER TO %s', oid::regclass, relowner::regrole)
+                  FROM pg_catalog.unnest(ARRAY['lease_runs', 'dist_lock_held_run', 'dist_lock_own_run', 'dist_lock_run'])
+                       WITH ORDINALITY AS locked (name, place)
+                       JOIN pg_class ON oid = to_regclass(name)::oid
+                 ORDER BY place
+            LOOP
+                EXECUTE command;
+            END LOOP;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF lock_timeout <> '0' AND clock_timestamp() - began > lock_timeout::interval THEN
+                RAISE;
+            END IF;
+            PERFORM pg_catalog.pg_sleep(0.05);
+        END;
+    END LOOP;
+    PERFORM set_config('lock_timeout', lock_timeout, true);
+END $$;
+
+ALTER TABLE IF EXISTS dist_lock_run
+    ADD COLUMN IF NOT EXISTS period interval,
+    ADD COLUMN IF NOT EXISTS period_start timestamptz,
+    ADD COLUMN IF NOT EXISTS period_end timestamptz;
+
+-- The table of runs.
+-- Invariant: a tenure has at most one unfinished run.
+
+CREATE TABLE IF NOT EXISTS dist_lock_run (
+    name         text COLLATE "C",
+    key          text COLLATE "C",
+    attempt      integer,
+    token        bigint NOT NULL,
+    owner        text COLLATE "C" NOT NULL,
+    role         name NOT NULL DEFAULT current_user,
+    started_at   timestamptz NOT NULL DEFAULT clock_timestamp(),
+    finished_at  timestamptz,
+    succeeded    boolean,
+    detail       text,
+    period       interval,
+    period_start timestamptz,
+    period_end   timestamptz,
+    PRIMARY KEY (name, key, attempt)
+);
+CREATE UNIQUE INDEX IF NOT EXISTS dist_lock_run_unfinished ON dist_lock_run (name, token) WHERE succeeded IS NULL;
+-- With these, lists and metrics read only recent runs, and a purge reads only old runs.
+CREATE INDEX IF NOT EXISTS dist_lock_run_started ON dist_lock_run (started_at);
+-- Only a query with a condition on started_at can use this one. The planner could otherwise search it for a key.
+CREATE INDEX IF NOT EXISTS dist_lock_run_name_started ON dist_lock_run (name, started_at) WHERE started_at IS NOT NULL;
+COMMENT ON TABLE dist_lock_run IS 'One row for each attempt at a key. Read it through the view "lease_runs".';
+
 -- Creates the tables, and upgrades those of an earlier version.
 -- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
+
+-- Locks each view before those that it reads, as queries do. LOCK TABLE would lock their tables, too.
+DECLARE
+    old_view pg_catalog.regclass;
+BEGIN
+    FOR old_view IN
+        SELECT c.oid FROM lease_internal.public_relations(target) AS r JOIN pg_class AS c ON c.oid = r::oid
+         WHERE relkind = 'v' ORDER BY c.oid DESC
+    LOOP
+        EXECUTE pg_catalog.format('ALTER VIEW %s OWNER TO CURRENT_USER', old_view);
+    END LOOP;
+END;
 
 IF installed IS NULL THEN
     CREATE TABLE IF NOT EXISTS dist_lock (
@@ -1892,11 +1980,20 @@ CREATE OR REPLACE FUNCTION lease_fence(name text, token bigint) RETURNS void
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
     lease_name text COLLATE "C" := name;
+    lease lease_row;
 BEGIN
     IF pg_is_in_recovery() THEN -- a lock on a standby stops no grant
         RAISE read_only_sql_transaction USING MESSAGE = 'cannot execute lease_fence() during recovery';
     ELSIF events() <> '' THEN
-        PERFORM require_current_token(lease_name, token);
+        BEGIN
+            PERFORM require_current_token(lease_name, token);
+        EXCEPTION WHEN serialization_failure THEN
+            -- This transaction has held the gate since its first fence. So its snapshot can only lack renewals.
+            lease := find_row(lease_name);
+            IF NOT (remembers('fence', lease_name) AND holds(lease, lease.owner, token, '-infinity')) THEN
+                RAISE;
+            END IF;
+        END;
         IF remembers('grant', lease_name) THEN
             RAISE serialization_failure USING
                 MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
@@ -2428,13 +2525,105 @@ SELECT ends_at, ends_at OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp() AS r
 FROM lease_recovery_end() AS ends_at
 WHERE ends_at IS NOT NULL;
 
-SET LOCAL search_path = pg_catalog, pg_temp;
+-- The views through which roles read and change the runs. The functions have the rights of their caller.
+-- Invariant: no role has both INSERT and UPDATE on one view, because ON CONFLICT DO UPDATE reaches rows that a view hides.
 
-EXECUTE replace($part$
+CREATE OR REPLACE FUNCTION dist_lock_require(condition boolean, code text, message text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF condition THEN
+        RETURN true;
+    END IF;
+    RAISE USING ERRCODE = code, MESSAGE = message;
+END $$;
+COMMENT ON FUNCTION dist_lock_require(boolean, text, text) IS 'Internal. Raises an error in a view.';
+
+-- No column reads the clock, so that the planner can use the table's indexes, and omit the join where `state` is not read.
+-- The view needs the right to read "leases", because the dump of an older version closes only that view.
+-- In version 1.2, a role could store any time and any length of detail.
+CREATE OR REPLACE VIEW lease_runs AS
+SELECT r.name, r.key, r.attempt, r.token,
+       CASE WHEN caller.may_see THEN r.owner END AS owner,
+       r.started_at,
+       CASE WHEN isfinite(r.finished_at) THEN r.finished_at END AS finished_at,
+       CASE WHEN caller.may_see THEN left(r.detail, 1000) END AS detail,
+       CASE WHEN r.succeeded THEN 'succeeded'
+            WHEN NOT r.succeeded THEN 'failed'
+            WHEN d.name IS NOT NULL THEN 'running'
+            ELSE 'lost'
+       END AS state,
+       r.succeeded, r.role, r.period, r.period_start, r.period_end
+  FROM (SELECT * FROM dist_lock_run
+         WHERE dist_lock_require(pg_catalog.has_table_privilege('leases'::regclass, 'SELECT'),
+                                 '42501'::text, 'permission denied for view leases'::text)) AS r
+       LEFT JOIN ONLY dist_lock AS d
+              ON (d.name, d.token, d.owner) = (r.name, r.token, r.owner) AND d.expiry > clock_timestamp(),
+       LATERAL (SELECT pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
+                       OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE')) AS caller (may_see);
+COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outcome.';
+
+-- Shows the runs of the caller's tenures, and accepts only values that the functions write. These are no constraints
+-- of the table, because each row of version 1.2 must restore.
+CREATE OR REPLACE VIEW dist_lock_held_run WITH (security_barrier) AS
+SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period, period_start, period_end
+  FROM dist_lock_run AS r
+ WHERE (SELECT bool_or(d.granted_to IS NULL
+                       OR pg_catalog.pg_has_role(lease_internal.caller(), to_regrole(quote_ident(d.granted_to)), 'USAGE')
+                       OR lease_token(d.name, d.owner) = d.token) -- knows the holder after its role was renamed
+          FROM ONLY dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
+   AND octet_length(key) BETWEEN 1 AND 255 AND attempt > 0
+   AND (succeeded IS NULL) = (finished_at IS NULL)
+   AND (finished_at BETWEEN LEAST(started_at, clock_timestamp() - interval '1 min') AND clock_timestamp() + interval '1 min'
+        AND length(detail) <= 1000
+        AND period BETWEEN '1 s' AND '100 years' AND isfinite(period_start) AND isfinite(period_end)) IS NOT FALSE
+  WITH CHECK OPTION;
+COMMENT ON VIEW dist_lock_held_run IS 'Internal. The runs that the caller may finish, by UPDATE.';
+
+CREATE OR REPLACE VIEW dist_lock_new_run AS
+SELECT name, key, attempt, token, owner, period, period_start, period_end FROM dist_lock_held_run;
+COMMENT ON VIEW dist_lock_new_run IS 'Internal. The runs that the caller may start, by INSERT.';
+
+CREATE OR REPLACE VIEW dist_lock_own_run WITH (security_barrier) AS
+SELECT name, key FROM dist_lock_run AS r
+ WHERE (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
+        OR pg_catalog.has_table_privilege(tableoid, 'DELETE'))
+   AND (succeeded IS NOT NULL
+        OR (SELECT max(d.expiry) FROM ONLY dist_lock AS d
+             WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner)) > clock_timestamp() IS NOT TRUE);
+COMMENT ON VIEW dist_lock_own_run IS 'Internal. The runs that the caller may delete: its own, unless they are running.';
+
+DO $$
+DECLARE
+    command text;
+BEGIN
+    FOR command IN
+        SELECT pg_catalog.format('COMMENT ON COLUMN %s.%I IS %L', attrelid::regclass, attname, meaning)
+          FROM (VALUES ('name', 'Name of the lease.'),
+                       ('key', 'The piece of work, for example the beginning of a period.'),
+                       ('attempt', 'Number of the run for this key, from 1.'),
+                       ('token', 'Token of the tenure in which the run started.'),
+                       ('owner', 'Owner of that tenure.'),
+                       ('role', 'Role that started the run.'),
+                       ('started_at', 'Time of the start.'),
+                       ('finished_at', 'Time of lease_run_finish(), or NULL.'),
+                       ('succeeded', 'Outcome, or NULL if the run was not finished.'),
+                       ('detail', 'Text from lease_run_finish().'),
+                       ('state', 'running, succeeded, failed, or lost if the tenure ended first.'),
+                       ('period', 'Length of the period, or NULL if the run was started without one.'),
+                       ('period_start', 'Beginning of the period.'),
+                       ('period_end', 'End of the period. A purge keeps the run until then.')) AS c (name, meaning)
+               JOIN pg_attribute ON attname = name::name
+         WHERE attrelid = ANY ('{dist_lock_run, lease_runs, dist_lock_held_run, dist_lock_new_run, dist_lock_own_run}'
+                               ::regclass[]::oid[])
+    LOOP
+        EXECUTE command;
+    END LOOP;
+END $$;
+
 -- The key of a period.
 -- Invariant: the key depends on no setting of the session, and never returns to an earlier period.
 
-CREATE OR REPLACE FUNCTION @schema@.lease_period(
+CREATE OR REPLACE FUNCTION lease_period(
     every interval, zone text DEFAULT NULL, start interval DEFAULT '0', at timestamptz DEFAULT clock_timestamp())
 RETURNS text
 LANGUAGE plpgsql STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp AS $$
@@ -2486,223 +2675,417 @@ BEGIN
     RETURN to_char(wall, 'YYYY-MM-DD"T"HH24:MI:SS');
 END $$;
 
-COMMENT ON FUNCTION @schema@.lease_period(interval, text, interval, timestamptz) IS
+COMMENT ON FUNCTION lease_period(interval, text, interval, timestamptz) IS
 'Returns the beginning of the period that contains "at", as the key of a run. Periods up to an hour count in UTC, and longer ones by the wall clock of "zone". "start" moves the beginning.';
-$part$, '@schema@', target::text);
 
-EXECUTE replace($part$
--- The table of runs, and the views through which roles read and change it.
--- Invariant: only the role of a tenure writes its runs, and a tenure has at most one unfinished run.
+-- Tells whether a key is due.
+-- Invariant: it only reads.
+--
+-- A schema can be renamed, so no body of a function names it. Each function that users call puts the schema's current
+-- name into its own search_path. Other roles may create objects in that schema. So each call of a function or operator
+-- has exactly the types of the one that it means, or names pg_catalog. test/sql/runs_search_path.sql checks this.
 
-CREATE TABLE IF NOT EXISTS @schema@.dist_lock_run (
-    name        text COLLATE "C",
-    key         text COLLATE "C",
-    attempt     integer,
-    token       bigint NOT NULL,
-    owner       text COLLATE "C" NOT NULL,
-    role        name NOT NULL DEFAULT current_user,
-    started_at  timestamptz NOT NULL DEFAULT clock_timestamp(),
-    finished_at timestamptz,
-    succeeded   boolean,
-    detail      text,
-    PRIMARY KEY (name, key, attempt)
-);
-CREATE UNIQUE INDEX IF NOT EXISTS dist_lock_run_unfinished ON @schema@.dist_lock_run (name, token)
- WHERE succeeded IS NULL;
-COMMENT ON TABLE @schema@.dist_lock_run IS 'One row for each attempt at a key. Read it through the view "lease_runs".';
-
-CREATE OR REPLACE FUNCTION @schema@.dist_lock_require(condition boolean, code text, message text) RETURNS boolean
-LANGUAGE plpgsql AS $$
+-- Returns the results of lease_run_check(), and the last attempt. `unfinished` is its token, if it has no outcome.
+CREATE OR REPLACE FUNCTION dist_lock_check_run(
+    name text, every interval, zone text, start interval, attempts integer, INOUT key text,
+    OUT due boolean, OUT succeeded boolean, OUT period_start timestamptz, OUT period_end timestamptz,
+    OUT warning text, OUT overlap text, OUT attempt integer, OUT unfinished bigint)
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+DECLARE
+    current_key text;
+    run record;
 BEGIN
-    IF condition THEN
-        RETURN true;
+    IF every IS NOT NULL THEN
+        current_key := lease_period(every, zone, start, clock_timestamp());
+        key := COALESCE(key, current_key);
     END IF;
-    RAISE USING ERRCODE = code, MESSAGE = message;
+    IF name IS NULL OR key IS NULL OR attempts IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'name, key and attempts must not be null';
+    ELSIF octet_length(name) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'name must have 1 to 255 bytes';
+    ELSIF octet_length(key) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'key must have 1 to 255 bytes';
+    ELSIF attempts < 1 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'attempts must be at least 1';
+    END IF;
+
+    SELECT r.attempt, r.token, r.succeeded, r.role, r.period, r.state INTO run FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
+    succeeded := run.succeeded IS TRUE;
+    attempt := COALESCE(run.attempt, 0);
+    due := NOT succeeded AND (attempt < attempts OR run.state = 'running');
+
+    -- As intervals, a month equals 30 days.
+    IF run.period <> every OR date_trunc('month', run.period) <> date_trunc('month', every) THEN
+        RAISE invalid_parameter_value USING
+            MESSAGE = pg_catalog.format('key "%s" of lease "%s" was recorded with a period of %s, not %s',
+                                        key, name, run.period, justify_hours(every)),
+            DETAIL = 'Periods of different lengths have the same key if they begin at the same time.',
+            HINT = 'Give each schedule its own lease name. If the schedule has changed, wait for the next period, '
+                   'or forget this key.';
+    END IF;
+    IF NOT due THEN
+        IF run.role <> current_user THEN
+            -- A superuser has the privileges of all roles, which does not relate it to them.
+            PERFORM FROM pg_roles AS caller, pg_roles AS other
+              WHERE caller.rolname = current_user AND other.rolname = run.role
+                AND (pg_catalog.pg_has_role(other.oid, caller.oid, 'USAGE')
+                     OR (pg_catalog.pg_has_role(caller.oid, other.oid, 'USAGE') AND NOT caller.rolsuper));
+            IF NOT FOUND THEN
+                warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because the unrelated role "%s" %s',
+                    key, name, run.role, CASE WHEN succeeded THEN 'recorded its success' ELSE 'used its last attempt' END);
+                RAISE WARNING USING MESSAGE = warning;
+            END IF;
+        END IF;
+        RETURN;
+    END IF;
+    unfinished := CASE WHEN run.succeeded IS NULL THEN run.token END;
+    IF every IS NULL THEN
+        RETURN;
+    END IF;
+
+    IF key <> current_key THEN
+        IF key <> lease_period(every, 'UTC'::text, start, key::timestamp AT TIME ZONE 'UTC') THEN
+            RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('key "%s" is not the beginning of a period', key),
+                HINT = pg_catalog.format('The key of the current period is "%s".', current_key);
+        END IF;
+    END IF;
+    IF every <= '1 h' THEN
+        zone := 'UTC';
+    END IF;
+    -- If the clocks are set back, a period begins at the first of two equal times. AT TIME ZONE returns the second.
+    SELECT min(instant), max(instant) INTO period_start, period_end
+      FROM (VALUES (key::timestamp), (key::timestamp + every)) AS bound (wall),
+           LATERAL (SELECT (wall - interval '3 h') AT TIME ZONE zone + interval '3 h') AS e (earlier),
+           LATERAL (SELECT CASE WHEN earlier AT TIME ZONE zone = wall THEN earlier ELSE wall AT TIME ZONE zone END)
+               AS i (instant);
+
+    SELECT pg_catalog.format('the run of key "%s" of lease "%s" has lasted for %s, which is two periods or more',
+                             r.key, r.name, date_trunc('second', clock_timestamp() - r.started_at))
+      INTO warning
+      FROM (SELECT l.name, l.key, l.started_at, l.state, COALESCE(l.period, every) AS period FROM lease_runs AS l
+             WHERE l.name = name COLLATE "C" AND l.succeeded IS NULL ORDER BY l.token DESC LIMIT 1) AS r
+     WHERE r.state = 'running' AND clock_timestamp() - r.started_at >= GREATEST(r.period + r.period, interval '1 h');
+    IF FOUND THEN
+        RAISE WARNING USING MESSAGE = warning;
+    END IF;
+
+    SELECT pg_catalog.format('key "%s" of lease "%s" runs although key "%s" has succeeded, whose period overlaps it',
+                             key, name, r.key)
+      INTO overlap FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.started_at > period_start - every - interval '3 h' AND r.succeeded
+       AND r.period = every AND r.period_start < period_end AND r.period_end > period_start
+     ORDER BY r.started_at DESC LIMIT 1;
 END $$;
-COMMENT ON FUNCTION @schema@.dist_lock_require(boolean, text, text) IS 'Internal. Raises the errors of runs.';
+COMMENT ON FUNCTION dist_lock_check_run(text, interval, text, interval, integer, text) IS
+'Internal. Tells whether a key is due.';
 
-CREATE OR REPLACE VIEW @schema@.lease_runs AS
-SELECT r.name, r.key, r.attempt, r.token,
-       CASE WHEN caller.may_see THEN r.owner END AS owner,
-       r.started_at, r.finished_at,
-       CASE WHEN caller.may_see THEN r.detail END AS detail,
-       CASE WHEN r.succeeded THEN 'succeeded'
-            WHEN NOT r.succeeded THEN 'failed'
-            WHEN (SELECT max(d.expiry) FROM ONLY @schema@.dist_lock AS d
-                   WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner)) > clock_timestamp() THEN 'running'
-            ELSE 'lost'
-       END AS state
-  FROM @schema@.dist_lock_run AS r,
-       LATERAL (SELECT pg_has_role('pg_read_all_stats', 'USAGE')
-                       OR pg_has_role(to_regrole(quote_ident(r.role)), 'USAGE')) AS caller (may_see)
- -- The dump of an older version closes only the view "leases" when it is restored.
- WHERE (SELECT @schema@.dist_lock_require(has_table_privilege(typrelid, 'SELECT'), '42501',
-                                             'permission denied for view leases')
-          FROM pg_type WHERE oid = pg_typeof(NULL::@schema@.leases));
-COMMENT ON VIEW @schema@.lease_runs IS 'One row for each attempt at a key, with its outcome.';
-
--- Each form has its own rule for the role of a caller, and puts it into this view.
-CREATE OR REPLACE VIEW @schema@.dist_lock_held_run WITH (security_barrier) AS
-SELECT name, key, attempt, token, owner, finished_at, succeeded, detail FROM @schema@.dist_lock_run AS r
- WHERE (SELECT bool_or(d.granted_to IS NULL OR pg_has_role(lease_internal.caller(), to_regrole(quote_ident(d.granted_to)), 'USAGE'))
-          FROM ONLY @schema@.dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
-  WITH CHECK OPTION;
-COMMENT ON VIEW @schema@.dist_lock_held_run IS 'Internal. The runs that the caller may start and finish.';
-
-CREATE OR REPLACE VIEW @schema@.dist_lock_own_run WITH (security_barrier) AS
-SELECT name, key FROM @schema@.dist_lock_run
- WHERE pg_has_role(to_regrole(quote_ident(role)), 'USAGE') OR has_table_privilege(tableoid, 'DELETE');
-COMMENT ON VIEW @schema@.dist_lock_own_run IS 'Internal. The runs that the caller may delete.';
-
--- The name of the schema must not stand in this quoted text, which it could end.
-DO $$ BEGIN EXECUTE (
-    SELECT string_agg(format('COMMENT ON COLUMN %s.%I IS %L', attrelid::regclass, attname, meaning), ';')
-      FROM (VALUES ('name', 'Name of the lease.'),
-                   ('key', 'The piece of work, for example a period.'),
-                   ('attempt', 'Number of the run for this key, from 1.'),
-                   ('token', 'Token of the tenure in which the run started.'),
-                   ('owner', 'Owner of that tenure.'),
-                   ('role', 'Role that started the run.'),
-                   ('started_at', 'Time of the start.'),
-                   ('finished_at', 'Time of lease_run_finish(), or NULL.'),
-                   ('succeeded', 'Outcome, or NULL if the run was not finished.'),
-                   ('detail', 'Text from lease_run_finish().'),
-                   ('state', 'running, succeeded, failed, or lost if the tenure ended first.')) AS c (attname, meaning)
-           JOIN pg_attribute USING (attname) JOIN pg_class AS r ON r.oid = attrelid
-           JOIN pg_proc ON (proname, pronamespace, proowner) = ('dist_lock_require', relnamespace, relowner)
-     WHERE relname IN ('dist_lock_run', 'lease_runs', 'dist_lock_held_run', 'dist_lock_own_run')
-       AND pg_get_userbyid(relowner) = current_user);
+CREATE OR REPLACE FUNCTION lease_run_check(
+    name text, every interval, zone text DEFAULT NULL, start interval DEFAULT '0', attempts integer DEFAULT 1,
+    INOUT key text DEFAULT NULL,
+    OUT due boolean, OUT succeeded boolean, OUT period_start timestamptz, OUT warning text, OUT overlap text)
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+    SELECT c.key, c.due, c.succeeded, c.period_start, c.warning, c.overlap
+      INTO key, due, succeeded, period_start, warning, overlap
+      FROM dist_lock_check_run(name, every, zone, start, attempts, key) AS c;
 END $$;
-$part$, '@schema@', target::text);
+COMMENT ON FUNCTION lease_run_check(text, interval, text, interval, integer, text) IS
+'Returns the key of the current period, unless "key" is given, and whether the key is due. Without "every", "key" is any text. Fails if the key was recorded with another length of period. Only reads.';
 
-EXECUTE replace($part$
--- Starts, finishes and forgets runs, with the rights of the caller. The bodies are bound to their objects when they
--- are created. So they depend neither on search_path nor on the name of the schema.
--- Invariant: a key starts at most "attempts" times, and never after a success.
-
-CREATE OR REPLACE FUNCTION @schema@.lease_run_due(name text, key text, attempts integer DEFAULT 1) RETURNS boolean
-COST 10000 BEGIN ATOMIC
-    SELECT @schema@.dist_lock_require(num_nulls(name, key, attempts) = 0, '22004', 'name, key and attempts must not be null'),
-           @schema@.dist_lock_require(octet_length(name) BETWEEN 1 AND 255, '22023', 'name must have 1 to 255 bytes'),
-           @schema@.dist_lock_require(octet_length(key) BETWEEN 1 AND 255, '22023', 'key must have 1 to 255 bytes'),
-           @schema@.dist_lock_require(attempts > 0, '22023', 'attempts must be at least 1');
-    SELECT bool_or(state = 'running') IS TRUE OR bool_or(state = 'succeeded' OR attempt >= attempts) IS NOT TRUE
-      FROM @schema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $2);
-END;
-COMMENT ON FUNCTION @schema@.lease_run_due(text, text, integer) IS
+CREATE OR REPLACE FUNCTION lease_run_due(name text, key text, attempts integer DEFAULT 1) RETURNS boolean
+COST 10000 RETURN (lease_run_check(name, NULL::interval, NULL::text, NULL::interval, attempts, key)).due;
+COMMENT ON FUNCTION lease_run_due(text, text, integer) IS
 'Returns false if the key has succeeded, or if all of its attempts have ended. Only reads.';
 
--- A grant or fence of the extension can succeed although the snapshot does not show this tenure.
-CREATE OR REPLACE FUNCTION @schema@.dist_lock_prepare_write(name text, token bigint) RETURNS void
-COST 10000 BEGIN ATOMIC
-    SELECT @schema@.dist_lock_require(bool_and(l.token = $2), '40001',
-                                         format('lease "%s" has changed after the transaction''s snapshot', $1))
-      FROM @schema@.leases AS l WHERE l.name = $1;
-    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') <> 'remote_apply';
-END;
-COMMENT ON FUNCTION @schema@.dist_lock_prepare_write(text, bigint) IS
+-- Starts and finishes runs.
+-- Invariant: a key starts at most "attempts" times, and never after a success.
+
+CREATE OR REPLACE FUNCTION dist_lock_prepare_write(name text, token bigint) RETURNS void
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+BEGIN
+    -- A grant or fence of the extension can succeed although a fixed snapshot does not show this tenure.
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+        PERFORM FROM leases AS l WHERE l.name = name COLLATE "C" AND l.token = token;
+        IF NOT FOUND THEN
+            RAISE serialization_failure USING
+                MESSAGE = pg_catalog.format('lease "%s" has changed after the transaction''s snapshot', name);
+        END IF;
+    END IF;
+    IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply') THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+END $$;
+COMMENT ON FUNCTION dist_lock_prepare_write(text, bigint) IS
 'Internal. Checks that the snapshot shows the tenure, and makes this transaction wait for the disk.';
 
--- The caller has passed the fence, or has just taken the lease.
-CREATE OR REPLACE FUNCTION @schema@.dist_lock_add_run(name text, owner text, key text, attempts integer, token bigint)
+-- Returns the number of the attempt, or NULL. The caller has passed the fence, or has just taken the lease.
+CREATE OR REPLACE FUNCTION dist_lock_start_run(
+    name text, owner text, token bigint, every interval, zone text, start interval, attempts integer, key text)
 RETURNS integer
-COST 10000 BEGIN ATOMIC
-    SELECT @schema@.dist_lock_prepare_write(name, token);
-    -- Also offers the row of the last attempt again. That raises 40001 if the snapshot lacks the end of this attempt.
-    -- No attempt follows an unfinished one of this tenure, whose success another session may commit at any moment.
-    INSERT INTO @schema@.dist_lock_held_run (name, owner, key, token, attempt)
-    SELECT $1, $2, $3, $5, generate_series(COALESCE(max(attempt), 1), COALESCE(max(attempt), 0)
-                                           + (bool_or(r.token = $5 AND finished_at IS NULL) IS NOT TRUE)::integer)
-      FROM @schema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $3)
-    HAVING CASE WHEN @schema@.lease_run_due($1, $3, attempts) THEN COALESCE(max(attempt), 0) < attempts END
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+DECLARE
+    run record := dist_lock_check_run(name, every, zone, start, attempts, key);
+    numbers integer[] := '{}';
+    started record;
+BEGIN
+    PERFORM dist_lock_prepare_write(name, token);
+    -- The last attempt may have an outcome that this call cannot see. A conflict with its row waits for an uncommitted
+    -- outcome, and raises 40001 for one that a fixed snapshot lacks.
+    IF run.unfinished IS NOT NULL THEN
+        numbers := ARRAY[run.attempt];
+    END IF;
+    -- If the unfinished attempt belongs to this tenure, the call is a repetition.
+    IF run.due AND run.attempt < attempts AND run.unfinished IS DISTINCT FROM token THEN
+        numbers := pg_catalog.array_append(numbers, run.attempt + 1);
+    END IF;
+    INSERT INTO dist_lock_new_run (name, key, attempt, token, owner, period, period_start, period_end)
+    SELECT name, run.key, n.attempt, token, owner, justify_hours(every), run.period_start, run.period_end
+      FROM pg_catalog.unnest(numbers) AS n (attempt)
         ON CONFLICT DO NOTHING;
-    SELECT CASE WHEN @schema@.dist_lock_require(r.key = $3, '55000',
-                         format('lease "%s" has an unfinished run of key "%s"', r.name, r.key)) THEN attempt END
-      FROM @schema@.dist_lock_held_run AS r WHERE (r.name, r.token) = ($1, $5) AND succeeded IS NULL;
-END;
-COMMENT ON FUNCTION @schema@.dist_lock_add_run(text, text, text, integer, bigint) IS 'Internal. Records a start.';
+    IF FOUND AND run.overlap IS NOT NULL THEN
+        RAISE WARNING USING MESSAGE = run.overlap;
+    END IF;
 
-CREATE OR REPLACE FUNCTION @schema@.lease_run_start(name text, owner text, key text, attempts integer DEFAULT 1)
+    SELECT r.key, r.attempt INTO started FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.token = token AND r.succeeded IS NULL;
+    IF started.key <> run.key COLLATE "C" THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = pg_catalog.format('lease "%s" has an unfinished run of key "%s"', name, started.key);
+    END IF;
+    RETURN started.attempt;
+END $$;
+COMMENT ON FUNCTION dist_lock_start_run(text, text, bigint, interval, text, interval, integer, text) IS
+'Internal. Records a start.';
+
+CREATE OR REPLACE FUNCTION lease_run_start_per(
+    name text, owner text, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
+    attempts integer DEFAULT 1, key text DEFAULT NULL)
 RETURNS integer
-COST 10000 BEGIN ATOMIC
-    SELECT @schema@.dist_lock_add_run(name, owner, key, attempts, token)
-      FROM (SELECT token,
-                   @schema@.dist_lock_require(token IS NOT NULL, 'LEASE',
-                                                 format('owner "%s" does not hold lease "%s"', owner, name)),
-                   @schema@.lease_fence(name, token)
-              FROM @schema@.lease_token(name, owner) AS token OFFSET 0) AS fenced;
-END;
-COMMENT ON FUNCTION @schema@.lease_run_start(text, text, text, integer) IS
-'Begins a run of "key" in the tenure of "owner", and returns the number of the attempt. Returns NULL if the key has succeeded, or if its attempts are used up. A repeated call returns the same number.';
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    token bigint;
+BEGIN
+    PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+    token := lease_token(name, owner);
+    IF token IS NULL THEN
+        RAISE SQLSTATE 'LEASE' USING MESSAGE = pg_catalog.format('owner "%s" does not hold lease "%s"', owner, name);
+    END IF;
+    PERFORM lease_fence(name, token);
+    RETURN dist_lock_start_run(name, owner, token, every, zone, start, attempts, key);
+END $$;
+COMMENT ON FUNCTION lease_run_start_per(text, text, interval, text, interval, integer, text) IS
+'Begins a run of the current period, or of "key", in the tenure of "owner". Returns the number of the attempt, or NULL if the key has succeeded or its attempts are used up. A repeated call returns the same number.';
 
-CREATE OR REPLACE FUNCTION @schema@.lease_try_once(name text, owner text, ttl interval, key text, attempts integer DEFAULT 1)
+CREATE OR REPLACE FUNCTION lease_try_once_per(
+    name text, owner text, ttl interval, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
+    attempts integer DEFAULT 1, key text DEFAULT NULL)
 RETURNS bigint
-COST 10000 BEGIN ATOMIC
-    SELECT CASE WHEN token IS NULL THEN NULL
-                WHEN @schema@.dist_lock_add_run(name, owner, key, attempts, token) IS NOT NULL THEN token
-                -- Another run has ended just before the try.
-                WHEN token = earlier_token THEN NULL
-                WHEN @schema@.lease_release(name, owner, NULL::interval, token) THEN NULL
-           END
-      FROM (SELECT earlier_token,
-                   CASE WHEN NOT @schema@.lease_run_due(name, key, attempts) THEN NULL
-                        WHEN @schema@.lease_try(name, owner, ttl) THEN @schema@.lease_token(name, owner)
-                   END AS token
-              FROM @schema@.lease_token(name, owner) AS earlier_token OFFSET 0) AS tried;
-END;
-COMMENT ON FUNCTION @schema@.lease_try_once(text, text, interval, text, integer) IS
-'Takes the lease and begins a run of "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    earlier_token bigint;
+    token bigint;
+    run record;
+BEGIN
+    PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+    -- Most calls find a success of their own role. If there is no period to compare, this saves half of their time.
+    PERFORM FROM lease_runs AS r
+      WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" AND r.succeeded AND r.role = current_user;
+    IF FOUND AND every IS NULL AND attempts > 0 AND octet_length(owner) BETWEEN 1 AND 255 THEN
+        RETURN NULL;
+    END IF;
 
-CREATE OR REPLACE FUNCTION @schema@.lease_run_finish(
+    earlier_token := lease_token(name, owner);
+    run := dist_lock_check_run(name, every, zone, start, attempts, key);
+    IF NOT run.due THEN
+        RETURN NULL;
+    ELSIF lease_try(name, owner, ttl) THEN
+        token := lease_token(name, owner);
+    END IF;
+    IF token IS NULL THEN
+        RETURN NULL;
+    ELSIF dist_lock_start_run(name, owner, token, every, zone, start, attempts, run.key) IS NOT NULL THEN
+        RETURN token;
+    ELSIF token IS DISTINCT FROM earlier_token THEN -- another run has ended just before the try
+        PERFORM lease_release(name, owner, NULL::interval, token);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION lease_try_once_per(text, text, interval, interval, text, interval, integer, text) IS
+'Takes the lease and begins a run of the current period, or of "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
+
+CREATE OR REPLACE FUNCTION lease_run_start(name text, owner text, key text, attempts integer DEFAULT 1) RETURNS integer
+COST 10000 RETURN lease_run_start_per(name, owner, NULL::interval, NULL::text, NULL::interval, attempts, key);
+COMMENT ON FUNCTION lease_run_start(text, text, text, integer) IS
+'Does the same as lease_run_start_per(), for a key without a period.';
+
+CREATE OR REPLACE FUNCTION lease_try_once(name text, owner text, ttl interval, key text, attempts integer DEFAULT 1)
+RETURNS bigint
+COST 10000 RETURN lease_try_once_per(name, owner, ttl, NULL::interval, NULL::text, NULL::interval, attempts, key);
+COMMENT ON FUNCTION lease_try_once(text, text, interval, text, integer) IS
+'Does the same as lease_try_once_per(), for a key without a period.';
+
+CREATE OR REPLACE FUNCTION dist_lock_add_run(name text, owner text, key text, attempts integer, token bigint)
+RETURNS integer
+COST 10000 RETURN lease_run_start(name, owner, key, attempts);
+COMMENT ON FUNCTION dist_lock_add_run(text, text, text, integer, bigint) IS
+'Internal. For calls of version 1.2 that wait for the update, and for dumps with grants on this function.';
+
+CREATE OR REPLACE FUNCTION lease_run_finish(
     name text, token bigint, succeeded boolean DEFAULT true, detail text DEFAULT NULL)
 RETURNS void
-COST 10000 BEGIN ATOMIC
-    SELECT @schema@.dist_lock_require(succeeded IS NOT NULL, '22004', 'succeeded must not be null');
-    SELECT @schema@.lease_fence(name, token);
-    SELECT @schema@.dist_lock_prepare_write(name, token);
-    -- A second call fails, so that a repeated transaction cannot commit its writes twice.
-    WITH finished AS (
-        UPDATE @schema@.dist_lock_held_run AS r SET finished_at = clock_timestamp(), succeeded = $3, detail = left($4, 1000)
-         WHERE (r.name, r.token) = ($1, $2) AND r.succeeded IS NULL RETURNING attempt)
-    SELECT @schema@.dist_lock_require(count(*) = 1, '55000',
-                                         format('lease "%s" has no unfinished run with token %s', name, token))
-      FROM finished;
-END;
-COMMENT ON FUNCTION @schema@.lease_run_finish(text, bigint, boolean, text) IS
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+BEGIN
+    PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+    IF succeeded IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'succeeded must not be null';
+    END IF;
+    PERFORM lease_fence(name, token);
+    PERFORM dist_lock_prepare_write(name, token);
+    UPDATE dist_lock_held_run AS r SET finished_at = clock_timestamp(), succeeded = succeeded, detail = left(detail, 1000)
+     WHERE r.name = name COLLATE "C" AND r.token = token AND r.succeeded IS NULL;
+    IF NOT FOUND THEN -- a repeated transaction must not commit its writes twice
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = pg_catalog.format('lease "%s" has no unfinished run with token %s', name, token);
+    END IF;
+END $$;
+COMMENT ON FUNCTION lease_run_finish(text, bigint, boolean, text) IS
 'Passes the fence, and records the end of the run of this tenure, with the first 1000 characters of "detail". Fails if the tenure has no unfinished run.';
 
-CREATE OR REPLACE FUNCTION @schema@.lease_run_forget(name text, key text) RETURNS boolean
-COST 10000 BEGIN ATOMIC
-    SELECT @schema@.lease_run_due(name, key, 1); -- checks the arguments
-    WITH forgotten AS (DELETE FROM @schema@.dist_lock_own_run AS r WHERE (r.name, r.key) = ($1, $2) RETURNING r.key)
-    SELECT @schema@.dist_lock_require(
-               count(*) = (SELECT count(*) FROM @schema@.dist_lock_own_run AS o WHERE (o.name, o.key) = ($1, $2)),
-               '42501', format('key "%s" of lease "%s" was run by another role', $2, $1))
-           AND @schema@.dist_lock_require(bool_or(state = 'running') IS NOT TRUE,
-               '55006', format('key "%s" of lease "%s" is still running', $2, $1))
-           AND EXISTS (SELECT FROM forgotten)
-      FROM @schema@.lease_runs AS r WHERE (r.name, r.key) = ($1, $2);
-END;
-COMMENT ON FUNCTION @schema@.lease_run_forget(text, text) IS
+-- Deletes runs.
+-- Invariant: a purge keeps each key that is running, and each period that has not ended.
+
+CREATE OR REPLACE FUNCTION lease_run_forget(name text, key text) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    has_deleted boolean;
+    may_delete boolean;
+BEGIN
+    PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+    IF name IS NULL OR key IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'name and key must not be null';
+    ELSIF octet_length(name) NOT BETWEEN 1 AND 255 OR octet_length(key) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'name and key must have 1 to 255 bytes';
+    END IF;
+    DELETE FROM dist_lock_own_run AS r WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C";
+    has_deleted := FOUND;
+
+    SELECT bool_and(pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE') IS TRUE
+                    OR pg_catalog.has_table_privilege('dist_lock_run', 'DELETE'))
+      INTO may_delete FROM lease_runs AS r WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C";
+    IF may_delete IS NULL THEN -- no run is left
+        RETURN has_deleted;
+    ELSIF may_delete THEN
+        RAISE object_in_use USING MESSAGE = pg_catalog.format('key "%s" of lease "%s" is still running', key, name);
+    END IF;
+    RAISE insufficient_privilege USING
+        MESSAGE = pg_catalog.format('key "%s" of lease "%s" was run by another role', key, name);
+END $$;
+COMMENT ON FUNCTION lease_run_forget(text, text) IS
 'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
 
-CREATE OR REPLACE FUNCTION @schema@.lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
-COST 10000 BEGIN ATOMIC
-    SELECT @schema@.dist_lock_require(older_than IS NOT NULL, '22004', 'older_than must not be null'),
-           @schema@.dist_lock_require(older_than >= '0', '22023', 'older_than must not be negative');
-    WITH keys AS (
-        SELECT r.name, r.key, max(finished_at) FILTER (WHERE state = 'succeeded') AS success,
-               max(max(finished_at) FILTER (WHERE state = 'succeeded')) OVER (PARTITION BY r.name) AS last_success,
-               bool_and(state <> 'running' AND clock_timestamp() - COALESCE(finished_at, started_at) >= older_than) AS is_old
-          FROM @schema@.lease_runs AS r WHERE $2 IS NULL OR r.name = $2 GROUP BY r.name, r.key
-    ), deleted AS (
-        DELETE FROM @schema@.dist_lock_own_run AS r USING keys AS k
-         WHERE (r.name, r.key) = (k.name, k.key) AND is_old AND (success = last_success) IS NOT TRUE RETURNING r.key)
-    SELECT count(*) FROM deleted;
-END;
-COMMENT ON FUNCTION @schema@.lease_run_purge(interval, text) IS
-'Forgets the keys whose runs are all older than "older_than", of one lease or of all. Keeps the last success of each lease, and the runs of other roles. Returns the number of deleted runs.';
-$part$, '@schema@', target::text);
+-- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
+-- `refused` tells whether runs of other roles had to stay.
+CREATE OR REPLACE FUNCTION dist_lock_purge_runs(older_than interval, name text, keep_last boolean, INOUT after timestamptz,
+                                                OUT deleted bigint, OUT refused boolean)
+LANGUAGE plpgsql COST 10000 SET jit = off SET plan_cache_mode = force_custom_plan AS $$
+#variable_conflict use_variable
+DECLARE
+    cutoff timestamptz;
+    until timestamptz;
+BEGIN
+    IF older_than IS NULL OR keep_last IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'older_than and keep_last must not be null';
+    ELSIF older_than < '0' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'older_than must not be negative';
+    END IF;
+    cutoff := clock_timestamp() - date_part('epoch', LEAST(older_than, interval '1000 years')) * interval '1 s';
+    SELECT r.started_at INTO until FROM lease_runs AS r
+     WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= cutoff
+     ORDER BY r.started_at OFFSET 4999 LIMIT 1;
+
+    WITH batch AS (
+        SELECT DISTINCT r.name, r.key FROM lease_runs AS r
+         WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= COALESCE(until, cutoff)
+    ), last_success AS (
+        SELECT n.name, (SELECT r.key FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > after AND r.succeeded
+                         ORDER BY r.started_at DESC LIMIT 1)
+          FROM (SELECT DISTINCT b.name FROM batch AS b) AS n
+         WHERE keep_last OR (SELECT true FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > cutoff LIMIT 1)
+    ), ended AS (
+        SELECT k.name, k.key FROM (TABLE batch EXCEPT TABLE last_success) AS k
+         WHERE (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff AND r.state <> 'running'
+                                AND (r.period_end IS NULL OR r.period_end <= clock_timestamp()))
+                  FROM lease_runs AS r WHERE r.name = k.name AND r.key = k.key)
+    ), gone AS (
+        DELETE FROM dist_lock_own_run AS r USING ended AS k WHERE r.name = k.name AND r.key = k.key RETURNING r.name, r.key
+    )
+    SELECT (SELECT pg_catalog.count(*) FROM gone), EXISTS (TABLE ended EXCEPT TABLE gone) INTO deleted, refused;
+    after := until;
+END $$;
+COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) IS
+'Internal. Purges one batch of runs.';
+
+CREATE OR REPLACE FUNCTION lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    after timestamptz := '-infinity';
+    deleted bigint;
+    runs bigint := 0;
+BEGIN
+    PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+    WHILE after IS NOT NULL LOOP
+        SELECT b.after, b.deleted INTO after, deleted FROM dist_lock_purge_runs(older_than, name, true, after) AS b;
+        runs := runs + deleted;
+    END LOOP;
+    RETURN runs;
+END $$;
+COMMENT ON FUNCTION lease_run_purge(interval, text) IS
+'Forgets the keys whose runs are all older than "older_than", of one lease or of all. Keeps periods that have not ended, the last success of each lease, and the runs of other roles. Returns the number of deleted runs.';
+
+-- A procedure that commits cannot have a SET clause. So each of its transactions sets search_path.
+CREATE OR REPLACE PROCEDURE lease_purge_all(older_than interval, name text DEFAULT NULL, keep_last boolean DEFAULT true,
+                                            INOUT leases bigint DEFAULT NULL, INOUT runs bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+    after pg_catalog.timestamptz := '-infinity';
+    batch pg_catalog.record;
+    was_refused boolean := false;
+BEGIN
+    COMMIT; -- fails inside a transaction block
+    leases := 0;
+    runs := 0;
+    IF name IS NULL THEN
+        SET LOCAL search_path = pg_catalog, pg_temp;
+        PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+        CALL lease_purge_batches(older_than, leases);
+    END IF;
+    WHILE after IS NOT NULL LOOP
+        SET LOCAL search_path = pg_catalog, pg_temp;
+        PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
+        batch := dist_lock_purge_runs(older_than, name, keep_last, after);
+        after := batch.after;
+        runs := runs + batch.deleted;
+        was_refused := was_refused OR batch.refused;
+        COMMIT;
+    END LOOP;
+    IF was_refused THEN
+        RAISE WARNING 'old runs of other roles were not purged' USING
+            HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';
+    END IF;
+END $$;
+COMMENT ON PROCEDURE lease_purge_all(interval, text, boolean, bigint, bigint) IS
+'Purges leases as lease_purge_batches(), and runs as lease_run_purge(), and commits after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease that has no younger run.';
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- The procedures with which the owner decides who may use leases.
 -- Invariant: a role that may call a public routine may also call the internal routines that it needs for that.
@@ -2740,7 +3123,7 @@ LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(
         SELECT DISTINCT format('GRANT USAGE ON SCHEMA lease_internal TO %1$s; GRANT EXECUTE ON ROUTINE'
             ' refusal_to_commit, may_commit, owns_transaction, acquire, acquire_round, leave_queue, watch_round,'
-            ' purge_round, caller, script_version, max_ttl, recovery_grace TO %1$s', role)
+            ' purge_round, caller, home, script_version, max_ttl, recovery_grace TO %1$s', role)
           FROM rights() WHERE kind = 'SCHEMA' OR (kind = 'ROUTINE' AND name IS NOT NULL)))
 $$;
 
@@ -2793,8 +3176,17 @@ BEGIN
     PERFORM warn_of_web_roles();
 END $$;
 
--- Sets the rights on new objects, and the planner's options for the functions. A new installation has the rights of the
--- extension, unless the server has roles of a web API. Then only its owner has rights.
+-- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
+                  oid::regprocedure)
+      FROM pg_proc
+     WHERE prosecdef
+       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
+END IF;
+
+-- Sets the rights on new objects. A new installation has the rights of the extension, unless the server has roles of a
+-- web API. Then only its owner has rights.
 -- Invariant: a later run of the script keeps the rights that an administrator has given on public objects.
 
 IF old_objects IS NULL OR (installed IS NOT NULL AND lease_internal.has_lost_rights()) THEN
@@ -2806,11 +3198,23 @@ PERFORM lease_internal.run_each(ARRAY(
     SELECT DISTINCT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, object, role) FROM lease_internal.rights()
      WHERE COALESCE(name, object) <> ALL (old_objects)));
 
+DECLARE
+    heir record;
+BEGIN
+    FOR heir IN SELECT * FROM lease_internal.public_names() WHERE old_objects <> '{}' AND name <> ALL (old_objects) LOOP
+        PERFORM lease_internal.run_each(ARRAY(
+            SELECT format('GRANT %s ON %s %s TO %s', COALESCE(heir.privileges, m.privilege), o.kind, o.object, m.role)
+              FROM lease_internal.objects(target) AS o, lease_internal.rights() AS m
+             WHERE o.name = heir.name AND m.name = heir.model
+               AND (heir.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))));
+    END LOOP;
+END;
+
 PERFORM lease_internal.run_each(ARRAY(
-    SELECT format('GRANT %s ON %s %s TO %s', COALESCE(n.privileges, m.privilege), o.kind, o.object, m.role)
-      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
-           JOIN lease_internal.rights() AS m ON m.name = n.model
-     WHERE o.name <> ALL (old_objects) AND (n.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))
+    -- With more than its listed privileges on such a view, a role could change the runs of other roles.
+    SELECT format('REVOKE %s ON %s FROM %s CASCADE', r.privilege, r.object, r.role)
+      FROM lease_internal.rights() AS r JOIN lease_internal.public_names() AS n USING (name)
+     WHERE name LIKE 'dist_lock_%_run' AND r.kind = 'TABLE' AND r.privilege <> 'SELECT' AND strpos(n.privileges, r.privilege) = 0
     UNION ALL -- a role that could dump the internal tables still can
     SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
       FROM lease_internal.rights() AS m, (VALUES ('lease_internal.timeline')) AS o (object)
@@ -2830,14 +3234,6 @@ IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
         HINT = 'To admit the role of an application, run CALL lease_internal.admit(''role'').';
 END IF;
 PERFORM lease_internal.warn_of_web_roles();
-
--- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
-PERFORM lease_internal.run_each(ARRAY(
-    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
-                  oid::regprocedure)
-      FROM pg_proc
-     WHERE prosecdef
-       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
 
 PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
 END $script$;

@@ -9,7 +9,7 @@ DO $$ BEGIN
     END IF;
 END $$;
 
--- Brings both forms to the same version, and locks the views. After a restore, the owner may lack the right for that.
+-- Brings both forms to the same version. After a restore, the owner may lack the right for that.
 SELECT nspowner::regrole AS owner, pronamespace::regnamespace AS schema,
        NOT has_schema_privilege(nspowner, pronamespace, 'CREATE') AS lacks_right
   FROM pg_proc JOIN pg_namespace ON nspowner = proowner AND nspname = 'lease_internal'
@@ -25,7 +25,9 @@ RESET ROLE;
     REVOKE CREATE ON SCHEMA :schema FROM :owner;
 \endif
 
--- This also waits for all open fences.
+-- Locks each view before those that it reads, as queries do. The last lock also waits for all open fences.
+SELECT format('ALTER VIEW %s OWNER TO %s', oid::regclass, relowner::regrole) FROM pg_class
+ WHERE relkind = 'v' AND oid IN (SELECT lease_internal.public_relations(:'schema')) ORDER BY oid DESC \gexec
 LOCK TABLE lease_internal.lease_row;
 
 SELECT GREATEST((SELECT max(last_token) FROM lease_internal.gate), (SELECT max(token) FROM lease_internal.purged), 0)

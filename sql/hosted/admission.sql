@@ -34,7 +34,7 @@ LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(
         SELECT DISTINCT format('GRANT USAGE ON SCHEMA lease_internal TO %1$s; GRANT EXECUTE ON ROUTINE'
             ' refusal_to_commit, may_commit, owns_transaction, acquire, acquire_round, leave_queue, watch_round,'
-            ' purge_round, caller, script_version, max_ttl, recovery_grace TO %1$s', role)
+            ' purge_round, caller, home, script_version, max_ttl, recovery_grace TO %1$s', role)
           FROM rights() WHERE kind = 'SCHEMA' OR (kind = 'ROUTINE' AND name IS NOT NULL)))
 $$;
 

@@ -9,6 +9,7 @@ DO $script$
 DECLARE
     script_version CONSTANT integer[] := '{1,3}';
     installed integer[];            -- the version before this run, or NULL
+    is_current boolean := false;    -- this version is installed, and has all its objects
     target pg_catalog.regnamespace; -- the schema for the names that users call
     old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
     last_old_token bigint;          -- of an installation whose table was dropped
@@ -19,7 +20,13 @@ DECLARE
                                        'quote_all_identifiers', 'citus.enable_ddl_propagation']) AS s);
 BEGIN
 \ir schema.sql
+
+-- New definitions lock the views, and so would delay running jobs.
+IF NOT is_current THEN
+\ir version.sql
 \ir names.sql
+\ir ../runs/from-1.2.sql
+\ir ../runs/table.sql
 \ir tables.sql
 \ir arguments.sql
 \ir settings.sql
@@ -40,12 +47,23 @@ BEGIN
 \ir purge.sql
 \ir unsupported.sql
 \ir views.sql
+\ir ../runs/views.sql
+\ir ../runs/period.sql
+\ir ../runs/check.sql
+\ir ../runs/start.sql
+\ir ../runs/purge.sql
 SET LOCAL search_path = pg_catalog, pg_temp;
 
-\ir ../runs/period.sql
-\ir ../runs/table.sql
-\ir ../runs/calls.sql
 \ir admission.sql
+-- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
+                  oid::regprocedure)
+      FROM pg_proc
+     WHERE prosecdef
+       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
+END IF;
+
 \ir rights.sql
 PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
 END $script$;

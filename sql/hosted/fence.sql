@@ -28,11 +28,20 @@ CREATE OR REPLACE FUNCTION lease_fence(name text, token bigint) RETURNS void
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
     lease_name text COLLATE "C" := name;
+    lease lease_row;
 BEGIN
     IF pg_is_in_recovery() THEN -- a lock on a standby stops no grant
         RAISE read_only_sql_transaction USING MESSAGE = 'cannot execute lease_fence() during recovery';
     ELSIF events() <> '' THEN
-        PERFORM require_current_token(lease_name, token);
+        BEGIN
+            PERFORM require_current_token(lease_name, token);
+        EXCEPTION WHEN serialization_failure THEN
+            -- This transaction has held the gate since its first fence. So its snapshot can only lack renewals.
+            lease := find_row(lease_name);
+            IF NOT (remembers('fence', lease_name) AND holds(lease, lease.owner, token, '-infinity')) THEN
+                RAISE;
+            END IF;
+        END;
         IF remembers('grant', lease_name) THEN
             RAISE serialization_failure USING
                 MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)

@@ -3,6 +3,7 @@
 
 -- `privileges` is what an application gets, and NULL for the objects of administrators. If an upgrade adds the object,
 -- only the roles that may use `model` get these privileges. So a new object opens nothing that was closed.
+-- A model stands before the objects that follow it.
 CREATE OR REPLACE FUNCTION lease_internal.public_names() RETURNS TABLE (name text, privileges text, model text)
 LANGUAGE sql IMMUTABLE AS $$
     VALUES ('dist_lock', NULL, NULL),
@@ -39,7 +40,7 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_watch', 'EXECUTE', NULL),
            -- runs
            ('dist_lock_run', NULL, 'dist_lock'),
-           ('dist_lock_held_run', 'SELECT, INSERT, UPDATE', 'lease_try'),
+           ('dist_lock_held_run', 'SELECT, UPDATE', 'lease_try'),
            ('dist_lock_own_run', 'SELECT, DELETE', 'lease_try'),
            ('lease_runs', 'SELECT', 'leases'),
            ('dist_lock_require', 'EXECUTE', 'leases'),
@@ -51,7 +52,15 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_run_forget', 'EXECUTE', 'lease_try'),
            ('lease_run_purge', 'EXECUTE', 'lease_try'),
            ('lease_run_start', 'EXECUTE', 'lease_try'),
-           ('lease_try_once', 'EXECUTE', 'lease_try')
+           ('lease_try_once', 'EXECUTE', 'lease_try'),
+           ('dist_lock_check_run', 'EXECUTE', 'lease_run_due'),
+           ('dist_lock_new_run', 'INSERT', 'dist_lock_add_run'),
+           ('dist_lock_purge_runs', 'EXECUTE', 'lease_run_purge'),
+           ('dist_lock_start_run', 'EXECUTE', 'dist_lock_add_run'),
+           ('lease_purge_all', 'EXECUTE', 'lease_run_purge'),
+           ('lease_run_check', 'EXECUTE', 'lease_run_due'),
+           ('lease_run_start_per', 'EXECUTE', 'lease_run_start'),
+           ('lease_try_once_per', 'EXECUTE', 'lease_try_once')
 $$;
 
 -- Returns the routines of this schema that have one of these names. Each version has this function and the next.
@@ -90,14 +99,6 @@ BEGIN
         RAISE duplicate_object USING MESSAGE = format('%s already exists', found_object),
             HINT = 'Rename it, or put another schema first in "search_path".';
     END IF;
-
-    -- Locks each view before those that it reads, as queries do. LOCK TABLE would lock their tables, too.
-    FOR found_object IN
-        SELECT oid::regclass FROM pg_class
-         WHERE relkind = 'v' AND oid IN (SELECT lease_internal.public_relations(target)) ORDER BY oid DESC
-    LOOP
-        EXECUTE format('ALTER VIEW %s OWNER TO CURRENT_USER', found_object);
-    END LOOP;
 END;
 
 PERFORM set_config('search_path', target::text || ', pg_temp', true);

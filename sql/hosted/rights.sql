@@ -1,5 +1,5 @@
--- Sets the rights on new objects, and the planner's options for the functions. A new installation has the rights of the
--- extension, unless the server has roles of a web API. Then only its owner has rights.
+-- Sets the rights on new objects. A new installation has the rights of the extension, unless the server has roles of a
+-- web API. Then only its owner has rights.
 -- Invariant: a later run of the script keeps the rights that an administrator has given on public objects.
 
 IF old_objects IS NULL OR (installed IS NOT NULL AND lease_internal.has_lost_rights()) THEN
@@ -11,11 +11,23 @@ PERFORM lease_internal.run_each(ARRAY(
     SELECT DISTINCT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, object, role) FROM lease_internal.rights()
      WHERE COALESCE(name, object) <> ALL (old_objects)));
 
+DECLARE
+    heir record;
+BEGIN
+    FOR heir IN SELECT * FROM lease_internal.public_names() WHERE old_objects <> '{}' AND name <> ALL (old_objects) LOOP
+        PERFORM lease_internal.run_each(ARRAY(
+            SELECT format('GRANT %s ON %s %s TO %s', COALESCE(heir.privileges, m.privilege), o.kind, o.object, m.role)
+              FROM lease_internal.objects(target) AS o, lease_internal.rights() AS m
+             WHERE o.name = heir.name AND m.name = heir.model
+               AND (heir.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))));
+    END LOOP;
+END;
+
 PERFORM lease_internal.run_each(ARRAY(
-    SELECT format('GRANT %s ON %s %s TO %s', COALESCE(n.privileges, m.privilege), o.kind, o.object, m.role)
-      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
-           JOIN lease_internal.rights() AS m ON m.name = n.model
-     WHERE o.name <> ALL (old_objects) AND (n.privileges IS NULL OR m.privilege IN ('SELECT', 'EXECUTE'))
+    -- With more than its listed privileges on such a view, a role could change the runs of other roles.
+    SELECT format('REVOKE %s ON %s FROM %s CASCADE', r.privilege, r.object, r.role)
+      FROM lease_internal.rights() AS r JOIN lease_internal.public_names() AS n USING (name)
+     WHERE name LIKE 'dist_lock_%_run' AND r.kind = 'TABLE' AND r.privilege <> 'SELECT' AND strpos(n.privileges, r.privilege) = 0
     UNION ALL -- a role that could dump the internal tables still can
     SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
       FROM lease_internal.rights() AS m, (VALUES ('lease_internal.timeline')) AS o (object)
@@ -35,11 +47,3 @@ IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
         HINT = 'To admit the role of an application, run CALL lease_internal.admit(''role'').';
 END IF;
 PERFORM lease_internal.warn_of_web_roles();
-
--- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
-PERFORM lease_internal.run_each(ARRAY(
-    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
-                  oid::regprocedure)
-      FROM pg_proc
-     WHERE prosecdef
-       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));

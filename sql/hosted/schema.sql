@@ -61,6 +61,9 @@ IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
     ELSE
         old_objects := old_objects || ARRAY['lease_internal']
             || ARRAY(SELECT oid::regclass::text FROM pg_class WHERE relnamespace = to_regnamespace('lease_internal'));
+        IF installed = script_version THEN
+            is_current := ARRAY(SELECT name FROM lease_internal.public_names()) <@ old_objects;
+        END IF;
     END IF;
 END IF;
 
@@ -77,21 +80,3 @@ BEGIN
             HINT = 'To change the schema, stop the jobs, and run remove-hosted.sql before this script.';
     END IF;
 END;
-
-IF installed IS NULL THEN
-    CREATE SCHEMA lease_internal;
-END IF;
--- leasectl reads the comment, which needs no rights.
-EXECUTE format($$
-    CREATE OR REPLACE FUNCTION lease_internal.script_version() RETURNS text IMMUTABLE RETURN '%1$s';
-    COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted.sql. Version %1$s.'
-$$, array_to_string(script_version, '.'));
-
--- The scripts of version 1.1 compare no versions, but each of them calls this function first.
-CREATE OR REPLACE FUNCTION lease_internal.public_schema() RETURNS regnamespace
-LANGUAGE plpgsql AS $$
-BEGIN
-    RAISE object_not_in_prerequisite_state USING
-        MESSAGE = format('the database has lease %s, which is newer than this script', lease_internal.script_version()),
-        HINT = 'Use the scripts of the installed version.';
-END $$;

@@ -4,13 +4,24 @@
 CREATE TEMP TABLE saved_lease ON COMMIT DROP AS TABLE ONLY :schema.dist_lock;
 CREATE TEMP TABLE saved_note ON COMMIT DROP AS TABLE ONLY :schema.dist_lock_note;
 LOCK TABLE :schema.dist_lock_run;
+
+-- Renewals wait while the runs are copied, about a second for 100,000 runs.
+SELECT EXISTS (SELECT FROM ONLY :schema.dist_lock_run OFFSET 20000)
+       AND EXISTS (SELECT FROM saved_lease WHERE owner IS NOT NULL AND expiry > clock_timestamp()) AS risks_leases \gset
+\if :risks_leases
+    DO $$ BEGIN
+        RAISE object_in_use USING MESSAGE = 'cannot move more than 20000 runs while leases are held',
+            DETAIL = 'The holders could not renew their leases during the move.',
+            HINT = 'Delete old runs with "leasectl purge --older-than 30d", or stop the jobs.';
+    END $$;
+\endif
 CREATE TEMP TABLE saved_run ON COMMIT DROP AS TABLE ONLY :schema.dist_lock_run;
 CREATE TEMP TABLE saved_command (step integer, command text) ON COMMIT DROP;
 CREATE TEMP TABLE relation ON COMMIT DROP AS
 SELECT oid, relacl, relowner FROM pg_class
  WHERE relnamespace = :'schema'::regnamespace
    AND relname IN ('dist_lock', 'dist_lock_note', 'leases', 'lease_waiters', 'lease_recovery',
-                   'dist_lock_run', 'lease_runs', 'dist_lock_held_run', 'dist_lock_own_run');
+                   'dist_lock_run', 'lease_runs', 'dist_lock_held_run', 'dist_lock_new_run', 'dist_lock_own_run');
 
 -- Refuses to drop what an administrator has added to these tables and views.
 DO $$
@@ -27,7 +38,7 @@ BEGIN
                        WHERE contype NOT IN ('p', 'n') AND conname !~ '^dist_lock_(name|owner)_check$'
             UNION ALL SELECT 'columns', attrelid FROM pg_attribute JOIN pg_class ON oid = attrelid
                        WHERE attnum > CASE relname WHEN 'dist_lock' THEN 15 WHEN 'dist_lock_note' THEN 3
-                                                   WHEN 'dist_lock_run' THEN 10 END
+                                                   WHEN 'dist_lock_run' THEN 13 END
                          AND NOT attisdropped
            ) AS a (kind, oid) JOIN relation USING (oid);
     IF FOUND THEN

@@ -1,7 +1,7 @@
 -- The key of a period.
 -- Invariant: the key depends on no setting of the session, and never returns to an earlier period.
 
-CREATE OR REPLACE FUNCTION @extschema@.lease_period(
+CREATE OR REPLACE FUNCTION lease_period(
     every interval, zone text DEFAULT NULL, start interval DEFAULT '0', at timestamptz DEFAULT clock_timestamp())
 RETURNS text
 LANGUAGE plpgsql STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp AS $$
@@ -53,5 +53,5 @@ BEGIN
     RETURN to_char(wall, 'YYYY-MM-DD"T"HH24:MI:SS');
 END $$;
 
-COMMENT ON FUNCTION @extschema@.lease_period(interval, text, interval, timestamptz) IS
+COMMENT ON FUNCTION lease_period(interval, text, interval, timestamptz) IS
 'Returns the beginning of the period that contains "at", as the key of a run. Periods up to an hour count in UTC, and longer ones by the wall clock of "zone". "start" moves the beginning.';

@@ -75,6 +75,7 @@ for my $file (@ARGV)
 	if ($file =~ /\.sql$/)
 	{
 		$text =~ s/^\\.*$//mg;
+		$text =~ s/^-- Begin of the copy.*^-- End of the copy//ms;    # test/sql/runs_search_path.sql checks the runs
 		$text =~ s/--.*$//mg;
 		$text =~ s/^SET LOCAL search_path = pg_catalog, pg_temp;.*//ms;    # the rest finds nothing of others
 		# An update adds columns to views. The server refuses this for views of others.

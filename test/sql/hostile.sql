@@ -45,9 +45,9 @@ EXCEPTION WHEN SQLSTATE 'LQ001' THEN
 END $$;
 
 -- Functions and procedures with the same names and arguments, also with other results.
-SELECT name, refused(format('CREATE %s target.%I(%s) %s LANGUAGE sql AS ''SELECT NULL::%s''', CASE prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END, name, arguments,
-       CASE WHEN prokind = 'p' OR arguments LIKE '%OUT %' THEN '' ELSE 'RETURNS ' || r END, CASE WHEN name = 'lease_acquire_all' THEN 'bigint[]' WHEN prokind = 'p' THEN 'bigint' ELSE r END)) AS refused
-  FROM ours, (VALUES ('text')) r (r) WHERE kind = 'function' AND name NOT IN ('lease_activity', 'lease_fenced') ORDER BY name;
+SELECT name, refused(format('CREATE %s target.%I(%s) %s LANGUAGE plpgsql AS ''BEGIN END''', CASE prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END, name, arguments,
+       CASE WHEN prokind = 'p' OR arguments LIKE '%OUT %' THEN '' ELSE 'RETURNS text' END)) AS refused
+  FROM ours WHERE kind = 'function' AND name NOT IN ('lease_activity', 'lease_fenced') ORDER BY name;
 SELECT refused('CREATE FUNCTION target.lease_activity() RETURNS int LANGUAGE sql AS ''SELECT 1'''),
        refused('CREATE FUNCTION target.lease_activity(OUT name text, OUT pid integer, OUT kind text, OUT waits_since timestamptz) RETURNS SETOF record LANGUAGE sql AS ''SELECT NULL::text, 1, NULL::text, NULL::timestamptz'''),
        refused('CREATE FUNCTION target.lease_fenced() RETURNS trigger LANGUAGE plpgsql AS ''BEGIN RETURN NEW; END'''),

@@ -19,7 +19,7 @@ SELECT lease_run_forget('job', 'monday');
 SET ROLE regress_lease_other;
 SELECT lease_run_finish('job', :token);
 SELECT lease_run_start('job', 'a', 'monday');
-INSERT INTO dist_lock_held_run (name, key, attempt, token, owner, succeeded) VALUES ('job', 'friday', 1, :token, 'a', true);
+INSERT INTO dist_lock_new_run (name, key, attempt, token, owner) VALUES ('job', 'friday', 1, :token + 1, 'a');
 UPDATE dist_lock_held_run SET succeeded = true;
 DELETE FROM dist_lock_own_run;
 TABLE dist_lock_run;

@@ -1,0 +1,125 @@
+-- Deletes runs.
+-- Invariant: a purge keeps each key that is running, and each period that has not ended.
+
+CREATE OR REPLACE FUNCTION lease_run_forget(name text, key text) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    has_deleted boolean;
+    may_delete boolean;
+BEGIN
+    PERFORM @set_search_path@;
+    IF name IS NULL OR key IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'name and key must not be null';
+    ELSIF octet_length(name) NOT BETWEEN 1 AND 255 OR octet_length(key) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'name and key must have 1 to 255 bytes';
+    END IF;
+    DELETE FROM dist_lock_own_run AS r WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C";
+    has_deleted := FOUND;
+
+    SELECT bool_and(pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE') IS TRUE
+                    OR pg_catalog.has_table_privilege('dist_lock_run', 'DELETE'))
+      INTO may_delete FROM lease_runs AS r WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C";
+    IF may_delete IS NULL THEN -- no run is left
+        RETURN has_deleted;
+    ELSIF may_delete THEN
+        RAISE object_in_use USING MESSAGE = pg_catalog.format('key "%s" of lease "%s" is still running', key, name);
+    END IF;
+    RAISE insufficient_privilege USING
+        MESSAGE = pg_catalog.format('key "%s" of lease "%s" was run by another role', key, name);
+END $$;
+COMMENT ON FUNCTION lease_run_forget(text, text) IS
+'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
+
+-- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
+-- `refused` tells whether runs of other roles had to stay.
+CREATE OR REPLACE FUNCTION dist_lock_purge_runs(older_than interval, name text, keep_last boolean, INOUT after timestamptz,
+                                                OUT deleted bigint, OUT refused boolean)
+LANGUAGE plpgsql COST 10000 SET jit = off SET plan_cache_mode = force_custom_plan AS $$
+#variable_conflict use_variable
+DECLARE
+    cutoff timestamptz;
+    until timestamptz;
+BEGIN
+    IF older_than IS NULL OR keep_last IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'older_than and keep_last must not be null';
+    ELSIF older_than < '0' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'older_than must not be negative';
+    END IF;
+    cutoff := clock_timestamp() - date_part('epoch', LEAST(older_than, interval '1000 years')) * interval '1 s';
+    SELECT r.started_at INTO until FROM lease_runs AS r
+     WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= cutoff
+     ORDER BY r.started_at OFFSET 4999 LIMIT 1;
+
+    WITH batch AS (
+        SELECT DISTINCT r.name, r.key FROM lease_runs AS r
+         WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= COALESCE(until, cutoff)
+    ), last_success AS (
+        SELECT n.name, (SELECT r.key FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > after AND r.succeeded
+                         ORDER BY r.started_at DESC LIMIT 1)
+          FROM (SELECT DISTINCT b.name FROM batch AS b) AS n
+         WHERE keep_last OR (SELECT true FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > cutoff LIMIT 1)
+    ), ended AS (
+        SELECT k.name, k.key FROM (TABLE batch EXCEPT TABLE last_success) AS k
+         WHERE (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff AND r.state <> 'running'
+                                AND (r.period_end IS NULL OR r.period_end <= clock_timestamp()))
+                  FROM lease_runs AS r WHERE r.name = k.name AND r.key = k.key)
+    ), gone AS (
+        DELETE FROM dist_lock_own_run AS r USING ended AS k WHERE r.name = k.name AND r.key = k.key RETURNING r.name, r.key
+    )
+    SELECT (SELECT pg_catalog.count(*) FROM gone), EXISTS (TABLE ended EXCEPT TABLE gone) INTO deleted, refused;
+    after := until;
+END $$;
+COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) IS
+'Internal. Purges one batch of runs.';
+
+CREATE OR REPLACE FUNCTION lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    after timestamptz := '-infinity';
+    deleted bigint;
+    runs bigint := 0;
+BEGIN
+    PERFORM @set_search_path@;
+    WHILE after IS NOT NULL LOOP
+        SELECT b.after, b.deleted INTO after, deleted FROM dist_lock_purge_runs(older_than, name, true, after) AS b;
+        runs := runs + deleted;
+    END LOOP;
+    RETURN runs;
+END $$;
+COMMENT ON FUNCTION lease_run_purge(interval, text) IS
+'Forgets the keys whose runs are all older than "older_than", of one lease or of all. Keeps periods that have not ended, the last success of each lease, and the runs of other roles. Returns the number of deleted runs.';
+
+-- A procedure that commits cannot have a SET clause. So each of its transactions sets search_path.
+CREATE OR REPLACE PROCEDURE lease_purge_all(older_than interval, name text DEFAULT NULL, keep_last boolean DEFAULT true,
+                                            INOUT leases bigint DEFAULT NULL, INOUT runs bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+    after pg_catalog.timestamptz := '-infinity';
+    batch pg_catalog.record;
+    was_refused boolean := false;
+BEGIN
+    COMMIT; -- fails inside a transaction block
+    leases := 0;
+    runs := 0;
+    IF name IS NULL THEN
+        SET LOCAL search_path = pg_catalog, pg_temp;
+        PERFORM @set_search_path@;
+        CALL lease_purge_batches(older_than, leases);
+    END IF;
+    WHILE after IS NOT NULL LOOP
+        SET LOCAL search_path = pg_catalog, pg_temp;
+        PERFORM @set_search_path@;
+        batch := dist_lock_purge_runs(older_than, name, keep_last, after);
+        after := batch.after;
+        runs := runs + batch.deleted;
+        was_refused := was_refused OR batch.refused;
+        COMMIT;
+    END LOOP;
+    IF was_refused THEN
+        RAISE WARNING 'old runs of other roles were not purged' USING
+            HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';
+    END IF;
+END $$;
+COMMENT ON PROCEDURE lease_purge_all(interval, text, boolean, bigint, bigint) IS
+'Purges leases as lease_purge_batches(), and runs as lease_run_purge(), and commits after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease that has no younger run.';
