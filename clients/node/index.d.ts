@@ -1,22 +1,42 @@
 // The types and the documentation of all calls. `npm run lint` compares them with the code in lib/.
 import type { Client, ClientBase, ClientConfig, Pool } from 'pg';
 
+declare global {
+  interface SymbolConstructor {
+    readonly asyncDispose: unique symbol;
+  }
+}
+
 /** One name, or several whose leases are taken together: all or none. */
 export type Names = string | Iterable<string>;
 
 /** May return a promise. The lease is held until that has settled. */
 export type Work = (lease: Lease) => unknown;
 
-/** A client of pg after BEGIN, or a transaction of Knex, Drizzle (over pg) or TypeORM. */
+/** A client of pg after BEGIN, or a transaction of Knex, Drizzle (over pg), TypeORM or Prisma. */
 export type Transaction =
   | ClientBase
   | { isCompleted(): boolean } // Knex
   | { rollback(): never } // Drizzle
+  | { $queryRawUnsafe(query: string, ...values: never[]): unknown } // Prisma
   | { isTransactionActive: boolean } // a QueryRunner of TypeORM
   | { queryRunner?: { isTransactionActive: boolean } | undefined }; // an EntityManager
 
-/** The same, a pool, or the main object of Knex, Drizzle or TypeORM. */
+/** The same, a pool, or the main object of Knex, Drizzle, TypeORM or Prisma. */
 export type Database = Transaction | Pool | { transaction(...args: never[]): unknown };
+
+/** What has happened to one name. A tenure has a grant, renewals, and then a loss or, if the server answers, a release. */
+export interface LeaseEvent {
+  /** A hand-over counts as a release. */
+  kind: 'grant' | 'renewal' | 'release' | 'loss';
+  name: string;
+  token: string;
+  /**
+   * Milliseconds. For a grant: since the call, with the wait. For a renewal or a release: of the statement. For a loss:
+   * since the last renewal that succeeded, or the grant.
+   */
+  latency: number;
+}
 
 export interface LeasesOptions {
   /** The most connections for tries and releases. Renewals have one more. Default: 4. */
@@ -25,13 +45,18 @@ export interface LeasesOptions {
   waits?: number | undefined;
   /** Gets a line for each trouble. Default: `console.warn`. */
   log?: ((line: string) => void) | undefined;
+  /**
+   * Gets each event in a later turn of the event loop. A promise that it returns is not awaited. Its errors are logged,
+   * and so are the events that are dropped while 50,000 wait.
+   */
+  onEvent?: ((event: LeaseEvent) => unknown) | undefined;
 }
 
 /** All times are in milliseconds. */
-export interface Options {
+export interface AcquireOptions {
   /** If this process dies, the lease expires after that time. At least 1000. Default: 30000. */
   ttl?: number | undefined;
-  /** How long to wait for the lease. `Infinity` waits without limit. Default: 0. */
+  /** How long to wait for the lease. `Infinity` waits without limit. Default: 0 for `run()`, `Infinity` for `acquire()`. */
   wait?: number | undefined;
   /** No other process gets the lease until that time after the grant, also after the release. */
   keep?: number | undefined;
@@ -39,6 +64,9 @@ export interface Options {
   grace?: number | undefined;
   /** Ends the wait when it is aborted. Then it also aborts `lease.signal`, with the same reason, which `check()` throws. */
   signal?: AbortSignal | undefined;
+}
+
+export interface Options extends AcquireOptions {
   /**
    * Does the work once in each period of this length: milliseconds, or an interval of PostgreSQL such as `'1 month'`.
    * Work that returns has succeeded. So work that stops early has to throw, as `check()` does.
@@ -82,13 +110,13 @@ export interface Lease {
    * Lets the transaction commit only before the next process gets the lease.
    * Call it first in the transaction. Rejects with `Lost` if the lease is lost.
    *
-   * Refuses a pool, and a connection without a transaction. That check takes two statements with TypeORM, a wrapper of a
-   * client, or pg before 8.21.
+   * Refuses a pool, and a connection without a transaction. That check takes two statements with TypeORM, Prisma, a
+   * wrapper of a client, or pg before 8.21.
    */
   fence(transaction: Transaction): Promise<void>;
   /**
    * Passes the fence, and records the success of the run in this transaction. Its writes then commit at most once for the
-   * key. After a rollback the run has not succeeded, even if the work returns.
+   * key. After a rollback the run has not succeeded, even if the work returns. The log then says so.
    */
   finish(transaction: Transaction): Promise<void>;
   /**
@@ -111,6 +139,11 @@ export interface Lease {
   handOver(client: Database, successor?: string | null): Promise<boolean>;
 }
 
+/** A lease from `acquire()`. `await using` calls `release()` at the end of the block. */
+export interface AcquiredLease extends Lease {
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
 /**
  * The lease is lost. The work has to stop, because another process can take the lease. `cause` has the error of the
  * server, if there is one.
@@ -126,7 +159,8 @@ export class Leases {
    * Connects at the first use.
    *
    * @param database The settings of `pg.Client`, a connection string, a pool, or a function that returns a new client,
-   * connected or not. A pool lends its settings, its `onConnect` and its listeners for `connect`, but no connections.
+   * connected or not. A pool lends its settings, its `onConnect`, `verify` and listeners for `connect`, but no
+   * connections.
    * Cancel requests follow the setting `stream`. For the client of a function, they go to its host and port.
    */
   constructor(
@@ -144,6 +178,16 @@ export class Leases {
    */
   run(names: Names, options: Options, work: Work): Promise<boolean>;
 
+  /** Waits for the lease without limit. */
+  acquire(names: Names, options?: AcquireOptions & { wait?: undefined }): Promise<AcquiredLease>;
+  /**
+   * Takes a lease that spans calls. Returns null if it was not available within `wait`.
+   *
+   * The lease is renewed, and keeps the process alive, until `release()` or its loss. Unlike in `run()`, a lost lease is
+   * not renewed any more: it expires unless it is released.
+   */
+  acquire(names: Names, options: AcquireOptions): Promise<AcquiredLease | null>;
+
   /**
    * Releases all leases of an owner, and returns their names. This does not stop the work of that owner. Rejects after
    * five seconds without an answer.
@@ -151,11 +195,11 @@ export class Leases {
   releaseAll(owner: string): Promise<string[]>;
 
   /**
-   * Refuses new work, rejects the calls that wait, and tells running work of its loss. Waits up to five seconds for work
-   * and releases, and closes the connections. Work that takes longer keeps its lease until it ends.
+   * Refuses new work, rejects the calls that wait, and tells running work of its loss. Waits up to five seconds for work,
+   * releases and events, and closes the connections. Work that takes longer keeps its lease until it ends.
    */
   close(): Promise<void>;
 
-  /** Waits up to five seconds for releases, and closes the idle connections. The object stays usable. */
+  /** Waits up to five seconds for releases and events, and closes the idle connections. The object stays usable. */
   end(): Promise<void>;
 }

@@ -1,10 +1,9 @@
 // Reads the time in milliseconds, and rings the alarms of all leases with one timer.
 // Invariant: the process stays alive exactly while an alarm is set. No connection of the library keeps it alive.
 'use strict';
-const { uptime } = require('node:os');
-// Not the globals, which a test may replace by fake timers.
-const { performance } = require('node:perf_hooks');
-const { clearTimeout, setTimeout } = require('node:timers');
+const { uptime } = require('#host').os;
+const { performance } = require('#host').perfHooks;
+const { clearTimeout, setTimeout } = require('#host').timers;
 
 const LONGEST_TIMER = 1000; // timers stand still while the machine is suspended
 const DRIFT = 10; // one step of uptime()
@@ -130,8 +129,16 @@ async function settles(promise, until) {
   return hasSettled;
 }
 
+/**
+ * Sleeps, but lets the process end meanwhile.
+ *
+ * @param {number} until
+ */
+const doze = (until) => new Promise((resolve) => setTimeout(resolve, Math.max(until - now(), 1)).unref());
+
 exports.Alarm = Alarm;
 exports.Stop = Stop;
+exports.doze = doze;
 exports.now = now;
 exports.settles = settles;
 exports.sleep = sleep;

@@ -5,8 +5,8 @@ const { now } = require('./clock.js');
 /** @type {WeakSet<object>} errors of a driver or a framework that a loss has caused */
 const symptoms = new WeakSet();
 
-/** A fence, a cancel of pg or axios, a statement after these, and the end of a connection */
-const SYMPTOM_CODE = /^(LEASE|57014|ERR_CANCELED|25P02|57P|08|ECONN|EPIPE|ETIMEDOUT)/;
+/** A fence, a cancel of pg or axios, a statement after these, and the end of a connection, also in Prisma */
+const SYMPTOM_CODE = /^(LEASE|57014|ERR_CANCELED|25P02|57P|08|ECONN|EPIPE|ETIMEDOUT|P1017)/;
 /** pg has no code for the end of its connection. */
 const SYMPTOM_MESSAGE = /^(Connection terminated|Client .* is not queryable)/;
 
@@ -35,9 +35,16 @@ class NoAnswer extends Error {
  */
 function causesOf(error) {
   const causes = new Set();
-  for (let each = error; each && !causes.has(each); each = each.cause ?? each.original) causes.add(each);
+  for (let each = error; each && !causes.has(each); each = causeOf(each)) causes.add(each);
   return [...causes];
 }
+
+/**
+ * Prisma has the error of the database in `meta`.
+ *
+ * @param {any} error
+ */
+const causeOf = (error) => error.cause ?? error.original ?? error.driverAdapterError ?? error.meta;
 
 /**
  * Returns what run() throws for an error of work that has lost its lease. An error that reports the loss in its own
@@ -84,6 +91,14 @@ const isLoginRefusal = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test
 const isFinal = (error) => /^(22|42|0A|LEASE|ERR_INVALID_RETURN_VALUE)/.test(error?.code);
 
 /**
+ * Returns whether the error belongs to an outage, a failover or an overload, and not to the statement.
+ *
+ * @param {any} error
+ */
+const isTransient = (error) =>
+  isRefusal(error) ? /^(25006|28|40|53|55P03|57)/.test(error.code) || error.severity === 'FATAL' : !isFinal(error);
+
+/**
  * Returns whether a statement has certainly changed nothing. Other errors can follow a commit.
  *
  * @param {any} error
@@ -100,32 +115,33 @@ const summary = (error) => String(error?.message || error?.code || error).split(
 
 /** A series of errors. It has one line in the log. */
 class Outage {
-  #log;
+  #events;
   #shortestPause;
   /** @type {number | undefined} */
   #since;
 
   /**
-   * @param {(line: string) => void} log
+   * @param {{logFirst: (topic: string, line: string) => void}} events
    * @param {number} shortestPause
    */
-  constructor(log, shortestPause = 500) {
-    this.#log = log;
+  constructor(events, shortestPause = 500) {
+    this.#events = events;
     this.#shortestPause = shortestPause;
   }
 
   /**
    * Returns when to try again: first at once, then after growing pauses that leave time for more tries before `limit`.
    *
-   * @param {string} what
+   * @param {string} verb
+   * @param {string} title
    * @param {unknown} error
    * @param {number} limit
    */
-  retryAt(what, error, limit) {
+  retryAt(verb, title, error, limit) {
     const time = now();
     if (this.#since === undefined) {
       this.#since = time;
-      this.#log(`could not ${what}: ${summary(error)}`);
+      this.#events.logFirst(`${verb} ${summary(error)}`, `could not ${verb} ${title}: ${summary(error)}`);
       return time;
     }
     return time + Math.max(Math.min((time - this.#since) / 4, (limit - time) / 10, 30_000), this.#shortestPause);
@@ -145,4 +161,5 @@ exports.isFinal = isFinal;
 exports.isLoginRefusal = isLoginRefusal;
 exports.isRefusal = isRefusal;
 exports.isRolledBack = isRolledBack;
+exports.isTransient = isTransient;
 exports.summary = summary;

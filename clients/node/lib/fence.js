@@ -1,4 +1,4 @@
-// Sends statements over the application's own connections: those of pg, Knex, Drizzle and TypeORM.
+// Sends statements over the application's own connections: those of pg, Knex, Drizzle, TypeORM and Prisma.
 // Invariant: a fence is sent only into a transaction that outlasts the statement.
 'use strict';
 const { causesOf } = require('./errors.js');
@@ -14,11 +14,13 @@ const { isPool } = require('./source.js');
  * @param {(client: Client) => Promise<T>} action
  */
 async function withClient(db, action) {
+  if (typeof db?.$queryRawUnsafe === 'function')
+    return action({ query: (text, values = []) => db.$queryRawUnsafe(text, ...values) });
   if (typeof db?.query === 'function') return action(db);
   if (typeof db?._?.session?.client?.query === 'function') return action(db._.session.client); // Drizzle
   const knex = db?.client;
   if (!knex?.acquireConnection)
-    throw new TypeError('expected a connection or transaction of pg, Knex, Drizzle or TypeORM');
+    throw new TypeError('expected a connection or transaction of pg, Knex, Drizzle, TypeORM or Prisma');
   if (db.isCompleted?.()) throw new Error('the transaction has ended');
   const client = await knex.acquireConnection();
   try {
@@ -44,33 +46,33 @@ async function isInTransaction(client) {
 }
 
 /**
- * Sends a statement that passes the fence of a holding.
+ * Sends a statement that passes the fence of a tenure.
  *
- * @param {import('./holding.js').Holding} holding
+ * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} transaction
  * @param {string} call its name, for a message
  * @param {string} text
  * @param {unknown[]} values
  */
-const fence = (holding, transaction, call, text, values) =>
+const fence = (tenure, transaction, call, text, values) =>
   withClient(transaction, async (client) => {
     if (!(await isInTransaction(client))) throw new Error(`${call} needs a client in a transaction: BEGIN`);
     try {
       await client.query(text, values);
     } catch (error) {
-      throw asLoss(holding, error);
+      throw asLoss(tenure, error);
     }
   });
 
 /**
  * Returns the loss if the error is the refusal of a fence, and else the error.
  *
- * @param {import('./holding.js').Holding} holding
+ * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} error
  */
-function asLoss(holding, error) {
+function asLoss(tenure, error) {
   const refusal = causesOf(error).find(({ code }) => code === 'LEASE');
-  return refusal ? holding.lose(refusal.message, refusal) : error;
+  return refusal ? tenure.lose(refusal.message, refusal) : error;
 }
 
 /**

@@ -10,40 +10,40 @@ const { IN_TRANSACTION } = require('./statements.js');
 
 const ENDED = 'it has ended, or belongs to another role';
 
+/** @type {typeof Symbol.asyncDispose} with the name that compilers use before Node.js 20.4 */
+const DISPOSE = Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose');
+
 /** @implements {Api.Lease} */
 class Lease {
-  #holding;
-  #sql;
+  #tenure;
   #run;
   #release;
   /** @type {Map<string, string> | undefined} */
   #tokens;
 
   /**
-   * @param {import('./holding.js').Holding} holding
-   * @param {import('./statements.js').Statements} sql
+   * @param {import('./tenure.js').Tenure} tenure
    * @param {import('./runs.js').Run | undefined} run
    * @param {() => Promise<void>} release
    */
-  constructor(holding, sql, run, release) {
-    this.#holding = holding;
-    this.#sql = sql;
+  constructor(tenure, run, release) {
+    this.#tenure = tenure;
     this.#run = run;
     this.#release = release;
   }
 
   get name() {
-    if (this.#holding.kind !== 'one')
+    if (this.#tenure.kind !== 'one')
       throw new Error('several leases have no single name and token: use names and tokens');
     return this.names[0];
   }
 
   get names() {
-    return this.#holding.names;
+    return this.#tenure.names;
   }
 
   get owner() {
-    return this.#holding.owner;
+    return this.#tenure.owner;
   }
 
   get token() {
@@ -51,7 +51,7 @@ class Lease {
   }
 
   get tokens() {
-    return (this.#tokens ??= new Map(this.#holding.tokens.map((token, i) => [this.names[i], token])));
+    return (this.#tokens ??= new Map(this.#tenure.tokens.map((token, i) => [this.names[i], token])));
   }
 
   get runKey() {
@@ -63,22 +63,22 @@ class Lease {
   }
 
   get lost() {
-    return this.#holding.isOver;
+    return this.#tenure.isOver;
   }
 
   get signal() {
-    return this.#holding.signal;
+    return this.#tenure.signal;
   }
 
   check() {
-    if (this.lost) throw this.#holding.whyOver;
-    this.#holding.stop.throwIfSet(); // by the caller of run()
+    if (this.lost) throw this.#tenure.whyOver;
+    this.#tenure.stop.throwIfSet(); // by the caller of run()
   }
 
   /** @param {Api.Transaction} transaction */
   async fence(transaction) {
     this.check();
-    await fence(this.#holding, transaction, 'fence()', this.#sql.fence, [this.names, this.#holding.tokens]);
+    await fence(this.#tenure, transaction, 'fence()', this.#tenure.sql.fence, [this.names, this.#tenure.tokens]);
   }
 
   /** @param {Api.Transaction} transaction */
@@ -86,14 +86,18 @@ class Lease {
     if (!this.#run) throw new Error('finish() needs the option once or oncePer');
     this.#run.isFinishedByWork = true; // also if the call fails, and the work goes on after its ROLLBACK
     this.check();
-    await fence(this.#holding, transaction, 'finish()', this.#sql.runFinish, [this.name, this.token, true, null]);
+    await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runFinish, [this.name, this.token, true, null]);
   }
 
   async release() {
     if (this.#run?.isFinishedByWork === false && !this.lost)
       throw new Error('release() would leave the run without an outcome: call finish() first, or return');
     await this.#release();
-    if (this.#holding.loss) throw this.#holding.loss;
+    if (this.#tenure.loss) throw this.#tenure.loss;
+  }
+
+  [DISPOSE]() {
+    return this.release();
   }
 
   /**
@@ -102,8 +106,8 @@ class Lease {
    */
   async setNote(db, note) {
     this.check();
-    const refused = await query(db, this.#sql.setNote, [this.names, this.owner, note]);
-    if (refused.length > 0) throw this.#holding.lose(ENDED);
+    const refused = await query(db, this.#tenure.sql.setNote, [this.names, this.owner, note]);
+    if (refused.length > 0) throw this.#tenure.lose(ENDED);
   }
 
   /**
@@ -111,20 +115,22 @@ class Lease {
    * @param {string | null} [successor]
    */
   async handOver(db, successor) {
-    const holding = this.#holding;
-    if (holding.kind !== 'one') throw new Error('handOver() needs a single lease');
-    if (this.lost) throw holding.whyOver; // not check(): work that the caller has told to stop may still hand over
+    const tenure = this.#tenure;
+    if (tenure.kind !== 'one') throw new Error('handOver() needs a single lease');
+    if (this.lost) throw tenure.whyOver; // not check(): work that the caller has told to stop may still hand over
     if ((await this.#askInTime(db, IN_TRANSACTION)).length > 0)
       throw new Error('handOver() needs a client outside of a transaction');
+    const sent = now();
     const outcome = await this.#askToHandOver(db, successor);
     if (outcome === 'handed over' && !this.lost) {
-      holding.mayHold = false;
-      holding.end(outcome);
+      tenure.mayHold = false;
+      tenure.end(outcome);
+      tenure.events.emit('release', tenure, sent);
       await this.#release();
       return true;
     }
-    if (outcome !== 'held' || !holding.mayHold) holding.lose(ENDED);
-    if (this.lost) throw holding.whyOver;
+    if (outcome !== 'held' || !tenure.mayHold) tenure.lose(ENDED);
+    if (this.lost) throw tenure.whyOver;
     return false;
   }
 
@@ -135,25 +141,26 @@ class Lease {
    * @param {string | null} [successor]
    */
   async #askToHandOver(db, successor) {
-    const holding = this.#holding;
-    if (this.lost) throw holding.whyOver;
-    if (holding.isHandingOver) throw new Error('another handOver() has not returned yet');
-    holding.isHandingOver = true;
+    const tenure = this.#tenure;
+    if (this.lost) throw tenure.whyOver;
+    if (tenure.isHandingOver) throw new Error('another handOver() has not returned yet');
+    tenure.isHandingOver = true;
     try {
-      return (await this.#askInTime(db, this.#sql.handOver, [this.name, this.owner, successor, this.token]))[0].outcome;
+      return (await this.#askInTime(db, this.#tenure.sql.handOver, [this.name, this.owner, successor, this.token]))[0]
+        .outcome;
     } catch (error) {
-      if (!isRolledBack(error)) throw holding.lose(`it may have been handed over: ${summary(error)}`, error);
-      if (holding.mayHold) throw error;
+      if (!isRolledBack(error)) throw tenure.lose(`it may have been handed over: ${summary(error)}`, error);
+      if (tenure.mayHold) throw error;
       return 'ended';
     } finally {
-      holding.isHandingOver = false;
+      tenure.isHandingOver = false;
     }
   }
 
   /** @param {Parameters<typeof query>} statement */
   async #askInTime(...statement) {
     const rows = query(...statement);
-    if (!(await settles(rows, now() + this.#holding.times.answer))) throw new NoAnswer();
+    if (!(await settles(rows, now() + this.#tenure.times.answer))) throw new NoAnswer();
     return rows;
   }
 }

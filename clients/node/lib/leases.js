@@ -1,20 +1,24 @@
 // Runs work under leases. index.d.ts documents the calls.
 // Invariant: a lease is released only after its work has ended, or by that work.
 'use strict';
-const { AsyncLocalStorage } = require('node:async_hooks');
-const { setMaxListeners } = require('node:events');
-const { isGeneratorFunction } = require('node:util').types;
+const { AsyncLocalStorage } = require('#host').asyncHooks;
+const { setMaxListeners } = require('#host').events;
+const { isGeneratorObject } = require('#host').util.types;
 
-const { Calls } = require('./calls.js');
+const { Acquisition } = require('./acquisition.js');
+const { Batches } = require('./batches.js');
 const { now, sleep } = require('./clock.js');
 const { Connections } = require('./connections.js');
+const { isCancelling } = require('./driver.js');
 const { afterLoss } = require('./errors.js');
-const { Holding } = require('./holding.js');
+const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
+const { checkOptions, checkSettings, checkWork, namesOf } = require('./options.js');
+const { Releases } = require('./releases.js');
 const { Renewer } = require('./renewer.js');
-const { Run } = require('./runs.js');
+const { Run, asksForRun } = require('./runs.js');
 const { isPool, sourceOf } = require('./source.js');
-const { interval } = require('./statements.js');
+const { Tenure } = require('./tenure.js');
 const { RELEASE_TIME, timesOf } = require('./times.js');
 const { Waits } = require('./waits.js');
 
@@ -22,47 +26,21 @@ const { Waits } = require('./waits.js');
 
 const CLOSED = 'the Leases object is closed';
 
-/** @type {AsyncLocalStorage<Holding[]>} the holdings whose work has led to the current call */
+/** @type {import('node:async_hooks').AsyncLocalStorage<Tenure[]>} the tenures whose work has led to the current call */
 const enclosing = new AsyncLocalStorage();
 
-/** @type {WeakMap<object, {calls: Calls, holdings: Set<Holding>}>} by Leases object, for testing.js */
+/** @type {WeakMap<object, {connections: Connections, tenures: Map<Tenure, unknown>}>} by Leases object, for testing.js */
 const parts = new WeakMap();
-
-/**
- * @param {string} option
- * @param {number} limit
- * @param {number} least
- */
-function checkLimit(option, limit, least) {
-  if (limit === Infinity || (Number.isInteger(limit) && limit >= least)) return limit;
-  throw new RangeError(`${option} must be a whole number, at least ${least}`);
-}
-
-/**
- * @param {any} options
- * @param {any} work
- * @returns {[Api.Options, Api.Work]}
- */
-function checkArguments(options = {}, work) {
-  if (typeof options === 'function' && work === undefined) return checkArguments({}, options);
-  if (typeof options !== 'object' || options === null || Array.isArray(options))
-    throw new TypeError('the options must be an object, such as { ttl: 5000 }');
-  if (typeof work !== 'function' || isGeneratorFunction(work))
-    throw new TypeError('the work must be a plain or async function');
-  if (options.signal && !('aborted' in options.signal))
-    throw new TypeError('signal must be an AbortSignal, such as controller.signal');
-  return [options, work];
-}
 
 /** @implements {Api.Leases} */
 class Leases {
-  #log;
+  #events;
   #connections;
-  #calls;
-  #waits;
+  #releases;
+  #acquisition;
   #renewer;
-  /** @type {Set<Holding>} of the calls of run() that have not returned */
-  #holdings = new Set();
+  /** @type {Map<Tenure, (() => void) | undefined>} those that have not ended, and what ends their tie to a signal */
+  #tenures = new Map();
   #isClosed = false;
 
   /**
@@ -70,54 +48,95 @@ class Leases {
    * @param {Api.LeasesOptions} [options]
    */
   constructor(database = {}, options = {}) {
-    const inSettings = typeof database === 'object' && !isPool(database) ? database : {};
-    const { log = console.warn, connections = 4, waits = Infinity } = { ...inSettings, ...options };
-    this.#log = (/** @type {string} */ line) => {
-      try {
-        log(line);
-      } catch (error) {
-        console.warn(line, error); // the work must still be told
-      }
-    };
-    this.#connections = new Connections(sourceOf(database));
-    this.#calls = new Calls(this.#connections, checkLimit('connections', connections, 1));
-    this.#waits = new Waits(this.#connections, this.#calls, checkLimit('waits', waits, 0));
-    this.#renewer = new Renewer(this.#connections, this.#log);
-    parts.set(this, { calls: this.#calls, holdings: this.#holdings });
+    const source = sourceOf(database);
+    const settings = { ...(typeof database === 'object' && !isPool(database) ? database : {}), ...options };
+    const { log = console.warn, onEvent, connections = 4, waits = Infinity } = settings;
+    this.#events = new Events(log, onEvent);
+    checkSettings(settings, this.#events);
+    this.#connections = new Connections(source, connections);
+    const batches = new Batches(this.#connections);
+    this.#releases = new Releases(this.#connections, batches);
+    this.#acquisition = new Acquisition(
+      this.#connections,
+      batches,
+      new Waits(this.#connections, waits),
+      this.#releases,
+    );
+    this.#renewer = new Renewer(this.#connections, this.#events);
+    parts.set(this, { connections: this.#connections, tenures: this.#tenures });
   }
 
   /**
    * @param {Api.Names} names
-   * @param {Api.Options | Api.Work} second
-   * @param {Api.Work} [third]
+   * @param {any} options
+   * @param {any} [work]
    */
-  async run(names, second, third) {
-    const [options, work] = checkArguments(second, third);
-    const holding = new Holding(names, timesOf(options), this.#log);
-    const run = Run.of(this.#calls, holding, options);
-    const { signal } = options;
-    const abort = () => holding.abort(signal?.reason);
-    if (this.#isClosed) throw new Error(CLOSED);
-    signal?.throwIfAborted();
-    if (signal) setMaxListeners(0, signal); // many leases may share it
-    signal?.addEventListener('abort', abort);
-    this.#holdings.add(holding);
+  async run(names, options = {}, work = undefined) {
+    if (typeof options === 'function' && work === undefined) [options, work] = [{}, options];
+    checkOptions(options, this.#events);
+    checkWork(work);
+    const called = now();
+    const tenure = new Tenure(namesOf(names), timesOf(options), this.#events);
+    const run = asksForRun(options) ? new Run(this.#connections, tenure, options) : undefined;
+    let hasBegun = false;
+    /** @type {Promise<void> | undefined} */
+    let released;
+    const release = () => (released ??= this.#release(tenure, hasBegun ? tenure.times.keep : undefined));
+    this.#admit(tenure, options.signal);
     try {
-      const hasRun = await this.#hold(holding, run, work);
-      if (hasRun && holding.loss) throw holding.loss;
-      return hasRun;
+      try {
+        if (!this.#hold(tenure, called, await this.#acquisition.take(tenure, run))) return false;
+        if (run && !(await run.start())) return false;
+        if (tenure.isLost) throw tenure.loss;
+        hasBegun = true;
+        const begin = () => perform(work, tenure, new Lease(tenure, run, release));
+        await (run ? run.perform(begin) : begin());
+      } finally {
+        await release();
+      }
+      if (tenure.loss) throw tenure.loss;
+      if (run) await run.warnOfRollback();
+      return true;
     } catch (error) {
-      throw holding.loss ? afterLoss(error, holding.loss) : error;
+      throw tenure.loss ? afterLoss(error, tenure.loss) : error;
     } finally {
-      signal?.removeEventListener('abort', abort);
-      this.#holdings.delete(holding);
+      this.#forget(tenure);
     }
+  }
+
+  /**
+   * @param {Api.Names} names
+   * @param {Api.AcquireOptions} [options]
+   * @returns {Promise<any>}
+   */
+  async acquire(names, options = {}) {
+    checkOptions(options, this.#events);
+    if (asksForRun(options)) throw new TypeError('once and oncePer need run(), which records the outcome of the work');
+    const called = now();
+    const tenure = new Tenure(namesOf(names), timesOf({ ...options, wait: options.wait ?? Infinity }), this.#events);
+    /** @type {Promise<void> | undefined} */
+    let released;
+    /** @param {number} [keep] */
+    const release = (keep) => (released ??= this.#release(tenure, keep).then(() => this.#forget(tenure)));
+    this.#admit(tenure, options.signal);
+    try {
+      if (!this.#hold(tenure, called, await this.#acquisition.take(tenure))) return await release().then(() => null);
+    } catch (error) {
+      await release();
+      throw error;
+    }
+    // No work shows when it has stopped. A holder that never calls release() must not keep the lease from others.
+    tenure.onLoss = () => {
+      void this.#renewer.remove(tenure);
+      if (!this.#isClosed) this.#forget(tenure);
+    };
+    return new Lease(tenure, undefined, () => release(tenure.times.keep));
   }
 
   /** @param {string} owner */
   async releaseAll(owner) {
     if (this.#isClosed) throw new Error(CLOSED);
-    return this.#calls.releaseAll(owner);
+    return this.#releases.releaseAll(owner);
   }
 
   async end() {
@@ -126,91 +145,99 @@ class Leases {
 
   async close() {
     this.#isClosed = true;
-    for (const holding of this.#holdings) {
-      if (holding.state === 'held') holding.lose(CLOSED);
-      else if (holding.state === 'wanted') holding.abort(new Error(CLOSED));
+    for (const tenure of this.#tenures.keys()) {
+      if (tenure.state === 'held') tenure.lose(CLOSED);
+      else if (tenure.state === 'wanted') tenure.abort(new Error(CLOSED));
     }
     const callers = this.#enclosing().length; // their work waits for this call
-    await this.#disconnectAfter(() => this.#holdings.size > callers);
+    await this.#disconnectAfter(() => this.#tenures.size > callers);
   }
 
   /** @param {() => boolean} isWorking */
   async #disconnectAfter(isWorking) {
     const until = now() + RELEASE_TIME;
-    while ((isWorking() || this.#calls.releases > 0) && now() < until) await sleep(now() + 10);
-    if (this.#isClosed) this.#connections.keepsIdle = this.#calls.waitsForFences = false;
+    const isBusy = () => isWorking() || this.#releases.count > 0 || this.#events.isBusy || isCancelling();
+    while (isBusy() && now() < until) await sleep(now() + 10);
+    this.#connections.keepsIdle = !this.#isClosed;
+    this.#releases.isClosed = this.#isClosed;
     await this.#connections.closeIdle();
   }
 
   /**
-   * Takes the lease, does the work, and releases the lease. Returns whether the work has run.
-   *
-   * @param {Holding} holding
-   * @param {Run | undefined} run
-   * @param {Api.Work} work
+   * @param {Tenure} tenure
+   * @param {AbortSignal} [signal]
    */
-  async #hold(holding, run, work) {
-    const { wait, keep } = holding.times;
-    const until = now() + wait;
-    let hasBegun = false;
-    /** @type {Promise<void> | undefined} */
-    let released;
-    const release = () => (released ??= this.#release(holding, hasBegun ? keep : undefined));
-    try {
-      if (keep !== undefined) await this.#checkKeep(holding, until);
-      if (run && !(await this.#calls.persist(holding, until, () => run.isDue()))) return false;
-      if (wait > 0) this.#warnOfOwnLease(holding);
-      const grant = await this.#waits.acquire(holding, until);
-      holding.stop.throwIfSet();
-      if (!grant) return false;
-      this.#renewer.add(holding, grant.sent);
-      if (run && !(await run.start())) return false;
-      if (holding.isLost) throw holding.loss;
-      hasBegun = true;
-      const outer = enclosing.getStore()?.filter(({ state }) => state === 'held') ?? [];
-      const begin = () => enclosing.run([...outer, holding], work, new Lease(holding, grant.sql, run, release));
-      await (run ? run.perform(begin) : begin());
-      return true;
-    } finally {
-      if (holding.state !== 'wanted' || holding.mayHold) await release();
-    }
+  #admit(tenure, signal) {
+    if (this.#isClosed) throw new Error(CLOSED);
+    signal?.throwIfAborted();
+    if (tenure.times.wait > 0) this.#warnOfOwnLease(tenure);
+    if (!signal) return void this.#tenures.set(tenure, undefined);
+    const abort = () => tenure.abort(signal.reason);
+    setMaxListeners(0, signal); // many leases may share it
+    signal.addEventListener('abort', abort);
+    this.#tenures.set(tenure, () => signal.removeEventListener('abort', abort));
+  }
+
+  /** @param {Tenure} tenure */
+  #forget(tenure) {
+    this.#tenures.get(tenure)?.();
+    this.#tenures.delete(tenure);
   }
 
   /**
-   * @param {Holding} holding
-   * @param {number} until
+   * Begins to renew a lease, unless its caller has given up. Returns `isGranted`.
+   *
+   * @param {Tenure} tenure
+   * @param {number} called
+   * @param {boolean} isGranted
    */
-  #checkKeep(holding, until) {
-    const values = [holding.names[0], holding.owner, interval(holding.times.keep)];
-    return this.#calls.persist(holding, until, () => this.#calls.ask(holding, 'checkKeep', values));
+  #hold(tenure, called, isGranted) {
+    tenure.stop.throwIfSet();
+    if (!isGranted) return false;
+    this.#events.emit('grant', tenure, called);
+    this.#renewer.add(tenure);
+    return true;
   }
 
   #enclosing() {
-    return enclosing.getStore()?.filter((holding) => this.#holdings.has(holding)) ?? [];
+    return enclosing.getStore()?.filter((tenure) => this.#tenures.has(tenure)) ?? [];
   }
 
   /**
    * No error, because the work need not await the call.
    *
-   * @param {Holding} holding
+   * @param {Tenure} tenure
    */
   #warnOfOwnLease({ names }) {
     const own = this.#enclosing().find((outer) => !outer.isOver && outer.names.some((name) => names.includes(name)));
-    if (own) this.#log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
+    if (!own) return;
+    this.#events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
   }
 
   /**
-   * @param {Holding} holding
+   * @param {Tenure} tenure
    * @param {number | undefined} keep
    */
-  async #release(holding, keep) {
-    holding.end('released');
-    const batch = this.#renewer.remove(holding);
-    if (!holding.mayHold) return;
-    if (batch) await batch;
-    const wasHeld = await this.#calls.release(holding, keep);
-    if (!wasHeld && holding.state === 'released') holding.lose('it had ended before the work');
+  async #release(tenure, keep) {
+    tenure.end('released');
+    const renewal = this.#renewer.remove(tenure);
+    if (!tenure.mayHold) return;
+    if (renewal) await renewal;
+    const wasHeld = await this.#releases.release(tenure, keep);
+    if (!wasHeld && tenure.state === 'released') tenure.lose('it had ended before the work');
   }
+}
+
+/**
+ * @param {Api.Work} work
+ * @param {Tenure} tenure
+ * @param {Lease} lease
+ */
+async function perform(work, tenure, lease) {
+  const outer = enclosing.getStore()?.filter(({ state }) => state === 'held') ?? [];
+  const result = await enclosing.run([...outer, tenure], work, lease);
+  if (result && isGeneratorObject(result))
+    throw new TypeError('the work has returned a generator, which would run without the lease');
 }
 
 exports.Leases = Leases;

@@ -3,12 +3,12 @@
 // names, also after a loss: other owners do not start beside work that stops slowly.
 'use strict';
 const { Alarm, now, settles } = require('./clock.js');
-const { Outage, summary } = require('./errors.js');
-const { columnsOf } = require('./holding.js');
+const { NoAnswer, Outage, summary } = require('./errors.js');
+const { columnsOf } = require('./tenure.js');
 
-/** @import { Holding } from './holding.js' */
+/** @import { Tenure } from './tenure.js' */
 /** @import { Session } from './session.js' */
-/** @typedef {{holding: Holding, dueAt: number, isLocked: boolean, batch?: Promise<unknown>}} Entry */
+/** @typedef {{tenure: Tenure, dueAt: number, isLocked: boolean, batch?: Promise<unknown>}} Entry */
 
 const BATCH_SIZE = 250;
 const EARLY = 1 / 12; // of its ttl, to join the batch of another lease
@@ -21,44 +21,44 @@ const FALLBACK_TIME = 60_000;
 class Renewer {
   #connections;
   #outage;
-  /** @type {Map<Holding, Entry>} */
+  /** @type {Map<Tenure, Entry>} */
   #entries = new Map();
   /** @type {Session | undefined} */
   #session;
   #alarm = new Alarm((delay) => void this.#renewDue(delay));
   #isBusy = false;
   #singlyUntil = 0;
+  /** Twice the time that the last renewal has taken, or has waited in vain. */
+  #slowness = 0;
 
   /**
    * @param {import('./connections.js').Connections} connections
-   * @param {(line: string) => void} log
+   * @param {import('./events.js').Events} events
    */
-  constructor(connections, log) {
+  constructor(connections, events) {
     this.#connections = connections;
-    this.#outage = new Outage(log, PAUSE);
+    this.#outage = new Outage(events, PAUSE);
   }
 
-  /**
-   * @param {Holding} holding
-   * @param {number} sent when its grant was asked for
-   */
-  add(holding, sent) {
-    holding.state = 'held';
-    holding.countFrom(sent);
-    this.#entries.set(holding, { holding, dueAt: sent + holding.times.renewal, isLocked: false });
-    if (this.#isBusy) return this.#session?.hurry(now() + holding.times.silence);
+  /** @param {Tenure} tenure that was just granted */
+  add(tenure) {
+    const { sent } = tenure;
+    tenure.state = 'held';
+    tenure.countFrom(sent);
+    this.#entries.set(tenure, { tenure, dueAt: sent + tenure.times.renewal, isLocked: false });
+    if (this.#isBusy) return this.#session?.hurry(now() + Math.max(tenure.times.silence, this.#slowness));
     this.#session ??= this.#connections.reuse(); // that of the grant: the server may have no other left
-    this.#alarm.set(Math.min(this.#alarm.at, sent + holding.times.ttl * EARLY));
+    this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.times.ttl * EARLY));
   }
 
   /**
    * Returns a promise if a batch has locked the row at this moment.
    *
-   * @param {Holding} holding
+   * @param {Tenure} tenure
    */
-  remove(holding) {
-    const batch = this.#entries.get(holding)?.batch;
-    this.#entries.delete(holding);
+  remove(tenure) {
+    const batch = this.#entries.get(tenure)?.batch;
+    this.#entries.delete(tenure);
     if (this.#entries.size === 0) this.#rest();
     return batch && settles(batch, now() + BATCH_TIME);
   }
@@ -76,8 +76,13 @@ class Renewer {
     this.#session = undefined;
   }
 
-  get #silence() {
-    return this.#least(({ holding }) => holding.times.silence);
+  /** How long to wait for an answer: what the shortest lease allows, or more for a server that is slow. */
+  get #patience() {
+    const longest = -this.#least(({ tenure }) => -tenure.expiry) - now();
+    return Math.max(
+      this.#least(({ tenure }) => tenure.times.silence),
+      Math.min(this.#slowness, longest),
+    );
   }
 
   /** @param {(entry: Entry) => number} valueOf */
@@ -99,7 +104,7 @@ class Renewer {
         delay = Math.min(delay, now() - began);
       }
       const time = now();
-      next = this.#least(({ holding, dueAt }) => Math.min(dueAt, time + holding.times.ttl * EARLY));
+      next = this.#least(({ tenure, dueAt }) => Math.min(dueAt, time + tenure.times.ttl * EARLY));
     } catch (error) {
       next = this.#retryAt(error);
     }
@@ -117,29 +122,51 @@ class Renewer {
     const time = now() + delay;
     if (this.#least(({ dueAt }) => dueAt) > time) return [];
     return [...this.#entries.values()]
-      .filter(({ holding, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : holding.times.ttl * EARLY))
+      .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.times.ttl * EARLY))
       .sort((a, b) => Number(a.isLocked) - Number(b.isLocked) || urgency(a) - urgency(b));
   }
 
   /** @param {Entry[]} due */
   async #renewRound(due) {
-    const connect = this.#least(({ holding }) => holding.times.connect);
     if (!this.#session?.isUsable) this.#giveBack();
-    const session = (this.#session ??=
-      this.#connections.reuse() ??
-      (await this.#connections.open({ connect, answer: Math.min(connect, this.#silence) })));
-    const silence = this.#silence;
+    const session = (this.#session ??= this.#connections.reuse() ?? (await this.#connect()));
+    const patience = this.#patience;
     const end = now() + ROUND_TIME;
     do {
       const sent = now();
-      const isSingly = !session.sql.isCurrent || sent < this.#singlyUntil;
-      const entries = due.splice(0, isSingly ? 1 : BATCH_SIZE).filter(({ holding }) => this.#entries.has(holding));
+      const isSingly = !session.sql.hasNowait || sent < this.#singlyUntil;
+      const entries = due.splice(0, isSingly ? 1 : BATCH_SIZE).filter(({ tenure }) => this.#entries.has(tenure));
       if (entries.length === 0) continue;
-      const batch = this.#ask(session, entries, isSingly, sent + silence);
+      const batch = this.#timed(this.#ask(session, entries, isSingly, sent + patience));
       for (const entry of entries) entry.batch = batch;
       const answers = await batch;
-      for (const entry of entries) this.#record(entry, answers.splice(0, entry.holding.names.length), sent);
+      for (const entry of entries) this.#record(entry, answers.splice(0, entry.tenure.names.length), sent);
     } while (due.length > 0 && now() < end);
+  }
+
+  #connect() {
+    const answer = this.#patience;
+    const connect = Math.max(
+      this.#least(({ tenure }) => tenure.times.connect),
+      Math.min(answer, this.#slowness),
+    );
+    return this.#timed(this.#connections.open({ connect, answer: Math.min(connect, answer) }));
+  }
+
+  /**
+   * @template T
+   * @param {Promise<T>} step that has just begun
+   */
+  async #timed(step) {
+    const began = now();
+    try {
+      const result = await step;
+      this.#slowness = 2 * (now() - began);
+      return result;
+    } catch (error) {
+      if (error instanceof NoAnswer) this.#slowness = 2 * (now() - began);
+      throw error;
+    }
   }
 
   /**
@@ -149,12 +176,14 @@ class Renewer {
    * @param {Entry[]} entries
    * @param {boolean} isSingly
    * @param {number} until
+   * @returns {Promise<(string | null)[]>}
    */
   async #ask(session, entries, isSingly, until) {
-    const columns = columnsOf(entries.map(({ holding }) => holding));
+    const columns = columnsOf(entries.map(({ tenure }) => tenure));
     try {
       return (await session.ask(isSingly ? session.sql.renewNowait : session.sql.renewEach, columns, until)).flat();
     } catch (/** @type {any} */ error) {
+      if (error.code === '40001' && now() < until) return this.#ask(session, entries, isSingly, until);
       if (isSingly && /^(55P03|22)/.test(error.code)) return columns[0].map(() => null);
       // Behind a pooler, a server session can still have the library of version 1.1.
       if (['42883', '42501'].includes(error.code)) this.#singlyUntil = now() + FALLBACK_TIME;
@@ -168,30 +197,32 @@ class Renewer {
    * @param {number} sent
    */
   #record(entry, answers, sent) {
-    const { holding } = entry;
+    const { tenure } = entry;
     entry.batch = undefined;
-    if (!this.#entries.has(holding)) return;
+    if (!this.#entries.has(tenure)) return;
     entry.isLocked = answers.includes(null);
-    entry.dueAt = entry.isLocked ? now() + PAUSE : sent + holding.times.renewal;
+    entry.dueAt = entry.isLocked ? now() + PAUSE : sent + tenure.times.renewal;
     // During a hand-over, only the answer to that call tells whether this is a loss.
-    if (answers.includes('f') && !holding.isHandingOver) holding.lose('it has expired or was broken');
-    if (entry.isLocked) holding.trouble = 'its row is locked, or the server refuses its ttl';
-    else if (answers.includes('t')) holding.countFrom(sent);
-    else {
-      holding.mayHold = false;
-      this.#entries.delete(holding);
+    if (answers.includes('f') && !tenure.isHandingOver) tenure.lose('it has expired or was broken');
+    if (entry.isLocked) tenure.trouble = 'its row is locked, or the server refuses its ttl';
+    else if (answers.includes('t')) {
+      tenure.countFrom(sent);
+      if (!tenure.loss) tenure.events.emit('renewal', tenure, sent);
+    } else {
+      tenure.mayHold = false;
+      this.#entries.delete(tenure);
     }
   }
 
   /** @param {unknown} error */
   #retryAt(error) {
     this.#giveBack(error);
-    const holdings = [...this.#entries.keys()];
-    if (holdings.length === 0) return Infinity;
+    const tenures = [...this.#entries.keys()];
+    if (tenures.length === 0) return Infinity;
     const trouble = summary(error);
-    for (const holding of holdings) holding.trouble = trouble;
-    const title = holdings.length === 1 ? holdings[0].title : `${holdings.length} leases`;
-    return this.#outage.retryAt(`renew ${title}`, error, this.#least(urgency));
+    for (const tenure of tenures) tenure.trouble = trouble;
+    const title = tenures.length === 1 ? tenures[0].title : `${tenures.length} leases`;
+    return this.#outage.retryAt('renew', title, error, this.#least(urgency));
   }
 }
 
@@ -200,8 +231,6 @@ class Renewer {
  *
  * @param {Entry} entry
  */
-const urgency = ({ holding: { expiry, times }, dueAt, isLocked }) =>
-  isLocked ? dueAt : expiry - times.ttl + times.useful;
+const urgency = ({ tenure, dueAt, isLocked }) => (isLocked ? dueAt : tenure.deadline);
 
-exports.BATCH_SIZE = BATCH_SIZE;
 exports.Renewer = Renewer;

@@ -1,17 +1,17 @@
 // One connection through pg.
 // Invariant: each call ends in time, also if the driver does not return.
 'use strict';
-const { setImmediate } = require('node:timers');
-const pg = require('pg');
+const { setImmediate } = require('#host').timers;
 
 const { Alarm, now, settles, sleep } = require('./clock.js');
+const driver = require('./driver.js');
 const { NoAnswer } = require('./errors.js');
-const { FIND_SCHEMA, statementsOf } = require('./statements.js');
+const { FIND_SCHEMA, NO_SERVER, statementsOf } = require('./statements.js');
+const { CANCEL_TIME } = require('./times.js');
 
 /** @import { Stop } from './clock.js' */
 /** @typedef {(string | null)[][]} Rows */
 
-const CANCEL_TIME = 2000;
 const CANCEL_PAUSE = 100;
 const CLOSE_TIME = 1000;
 const BLOCKED = 100; // an alarm that is so late shows that the event loop was blocked
@@ -19,7 +19,7 @@ const LOGIN_STEPS = 12; // turns of the event loop
 const AS_TEXT = { getTypeParser: () => String };
 
 class Session {
-  sql = statementsOf('public', false);
+  sql = NO_SERVER;
   /** False after a cancel request, too: it could hit a later statement. */
   isUsable = false;
   /** When the session was last given back, or 0 if it is new. */
@@ -31,11 +31,19 @@ class Session {
   #loginSteps = LOGIN_STEPS;
   /** @type {((error: unknown) => void) | undefined} fails the current call */
   #reject;
+  /** @type {Promise<unknown> | undefined} */
+  #cancelling;
   #deadline = new Alarm((delay) => this.#giveUp(delay));
 
   /** @param {import('./source.js').Source} source */
   constructor(source) {
     this.#source = source;
+  }
+
+  /** Tells the sessions of one role and database from others. */
+  get address() {
+    const { user, host, port, database } = this.#client;
+    return `${user}@${host}:${port}/${database}`;
   }
 
   /**
@@ -51,8 +59,7 @@ class Session {
           (error) => done(error ?? new Error('could not connect')),
         );
     });
-    this.#client.connection.stream.unref?.();
-    this.#client.connectionParameters.query_timeout = 0; // would end a wait
+    driver.prepare(this.#client, this.#source.settings);
     this.#loginSteps = 0;
     this.isUsable = true;
   }
@@ -62,10 +69,10 @@ class Session {
    * @param {Stop} [stop]
    */
   async findSchema(until, stop) {
-    const [[schema, isCurrent] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
+    const [[schema, functions] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
     const why = 'the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql';
     if (!schema) throw Object.assign(new Error(why), { code: '42704' });
-    this.sql = statementsOf(schema, isCurrent === 't');
+    this.sql = statementsOf(schema, functions?.match(/\w+/g) ?? []);
   }
 
   /**
@@ -91,7 +98,7 @@ class Session {
     this.#drop();
   }
 
-  /** @param {pg.Client} client */
+  /** @param {import('pg').Client} client */
   #adopt(client) {
     const onEnd = () => (this.isUsable = false);
     client.on('end', onEnd);
@@ -109,7 +116,7 @@ class Session {
     this.#deadline.clear();
     this.#reject?.(why);
     this.#reject = undefined;
-    this.#client?.connection.stream.destroy();
+    if (this.#client) driver.destroy(this.#client);
   }
 
   /**
@@ -125,8 +132,10 @@ class Session {
         if (this.#reject !== reject) return;
         this.#reject = undefined;
         this.#deadline.clear();
-        if (error) reject(error);
-        else resolve(result?.rows ?? []);
+        const end = () => (error ? reject(error) : resolve(result?.rows ?? []));
+        // The caller may end the process next.
+        if (this.#cancelling) void this.#cancelling.then(end);
+        else end();
       });
       this.#reject = reject;
       this.#deadline.set(until);
@@ -144,7 +153,7 @@ class Session {
     setImmediate(() => {
       if (this.#reject !== call) return;
       if (delay > BLOCKED && this.#loginSteps-- > 0) return this.#deadline.set(now() + BLOCKED);
-      if (this.isUsable) void this.#cancel(); // the statement may still wait for a lock
+      if (this.isUsable) void driver.cancel(this.#client, this.#source.settings); // the statement may still wait for a lock
       this.#drop(new NoAnswer());
     });
   }
@@ -153,30 +162,13 @@ class Session {
   async #interrupt(why) {
     if (!this.isUsable) return this.#drop(why);
     this.isUsable = false;
-    this.hurry(now() + CANCEL_TIME);
+    const until = now() + CANCEL_TIME;
+    this.hurry(until);
     // A request that overtakes the statement has no effect.
     do {
-      await this.#cancel();
+      await (this.#cancelling = driver.cancel(this.#client, this.#source.settings));
       if (this.#reject) await sleep(now() + CANCEL_PAUSE);
-    } while (this.#reject);
-  }
-
-  /** Asks the server to cancel the current statement, over another connection. */
-  async #cancel() {
-    const { host, port, processID, secretKey } = this.#client;
-    const { stream } = this.#source.settings;
-    if (typeof stream === 'object') return; // the only way to the server is in use
-    /** @type {any} */
-    let connection;
-    const request = new Promise((resolve, reject) => {
-      connection = new pg.Connection({ stream });
-      connection.on('connect', () => connection.cancel(processID, secretKey));
-      connection.on('error', reject).on('end', resolve);
-      if (host.startsWith('/')) connection.connect(`${host}/.s.PGSQL.${port}`);
-      else connection.connect(port, host);
-    });
-    await settles(request, now() + CANCEL_TIME);
-    connection?.stream.destroy();
+    } while (this.#reject && now() < until);
   }
 }
 

@@ -1,5 +1,6 @@
 // The SQL of the library.
-// Invariant: no statement depends on search_path or leaves a setting behind, and all values are parameters.
+// Invariant: no statement depends on search_path or leaves a setting behind, and all values are parameters. None
+// returns void, which Prisma cannot read.
 'use strict';
 
 const IS = 'OPERATOR(pg_catalog.=)';
@@ -7,9 +8,16 @@ const TEXT = 'pg_catalog.text';
 const INTERVAL = 'pg_catalog.interval';
 const TOKEN = 'pg_catalog.int8';
 
-/** Returns the schema of the extension or of the hosted script, and whether the role can use version 1.2. */
-const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), EXISTS (SELECT FROM pg_catalog.pg_proc AS f
-    WHERE f.pronamespace ${IS} n.oid AND f.proname ${IS} 'lease_release_nowait'
+/** What the role must be allowed to execute for each feature. Older versions lack some of these functions. */
+const FEATURES = {
+  hasNowait: ['lease_release_nowait'], // stands for version 1.2
+  hasBatches: ['lease_try', 'lease_try_each', 'lease_release_each'],
+  hasPeriods: ['lease_run_check', 'lease_run_start_per'],
+};
+
+/** Returns the schema of the extension or of the hosted script, and those of these functions that the role can use. */
+const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS f
+    WHERE f.pronamespace ${IS} n.oid AND f.proname ${IS} ANY ('{${Object.values(FEATURES).flat()}}')
       AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))
   FROM pg_catalog.pg_namespace AS n WHERE n.oid ${IS} COALESCE(
     (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname ${IS} 'lease'),
@@ -48,21 +56,28 @@ const nowait = (call) => `CASE WHEN pg_catalog.set_config('lock_timeout', '10ms'
 
 /**
  * @param {string} schema quoted
- * @param {boolean} isCurrent whether the database has version 1.2
+ * @param {string[]} functions as FIND_SCHEMA returns them
  */
-function statementsOf(schema, isCurrent) {
+function statementsOf(schema, functions) {
+  const [hasNowait, hasBatches, hasPeriods] = Object.values(FEATURES).map((needed) =>
+    needed.every((name) => functions.includes(name)),
+  );
   const time = `$3::${INTERVAL}`;
   const names = table({ name: TEXT });
   const renewals = table({ name: TEXT, owner: TEXT, ttl: INTERVAL, token: TOKEN });
   const renew = `${schema}.lease_renew(name, owner, ttl, token)`;
-  const finish = `${schema}.lease_run_finish($1, $2::${TOKEN}, $3::pg_catalog.bool, $4)`;
+  const finish = `${schema}.lease_run_finish($1, $2::${TOKEN}, $3::pg_catalog.bool, $4) IS NULL`;
+  const releaseEach = `${schema}.lease_release_each($1, $2, $3)`;
+  const attempts = '$3::pg_catalog.int4';
+  const period = `$4::${INTERVAL}, $5::${TEXT}, $6::${INTERVAL}`;
   /** @param {string} name */
   const release = (name) =>
-    isCurrent
+    hasNowait
       ? `${schema}.lease_release_nowait(${name}, $2, ${time})`
       : nowait(`${schema}.lease_release(${name}, $2, ${time})`);
   return {
-    isCurrent,
+    hasNowait,
+    hasBatches,
     // One lease needs only the functions of version 1.0.
     one: {
       try: `SELECT ${schema}.lease_token($1, $2) WHERE ${schema}.lease_try($1, $2, ${time})`,
@@ -74,21 +89,30 @@ function statementsOf(schema, isCurrent) {
       acquire: `CALL ${schema}.lease_acquire_all($1::${TEXT}[], $2, ${time}, $4::${INTERVAL}, NULL)`,
       release: `SELECT pg_catalog.bool_and(${release('name')}) FROM ${names}`,
     },
-    tryEach: `SELECT CASE WHEN ${schema}.lease_try(name, owner, ttl) THEN ${schema}.lease_token(name, owner) END
-      FROM ${table({ name: TEXT, owner: TEXT, ttl: INTERVAL })}`,
+    // Each returns one array. That of the last has the answers to the releases first.
+    tryEach: `SELECT ${schema}.lease_try_each($1, $2, $3)`,
+    releaseEach: `SELECT ${releaseEach}`,
+    releaseAndTryEach: `SELECT pg_catalog.array_cat(${releaseEach}, ${schema}.lease_try_each($4, $5, $6))`,
     // No tenure has token 0, so this renews nothing. The server checks the time as it does for a release.
     checkKeep: `SELECT ${schema}.lease_renew($1, $2, ${time}, 0)`,
     renew: `SELECT ${renew} FROM ${renewals}`,
     renewNowait: `SELECT ${nowait(renew)} FROM ${renewals}`,
     renewEach: `SELECT pg_catalog.unnest(${schema}.lease_renew_each($1::${TEXT}[], $2::${TEXT}[], ${time}[], $4::${TOKEN}[]))`,
     releaseAll: `SELECT pg_catalog.unnest(${schema}.lease_release_all($1))`,
-    fence: `SELECT ${schema}.lease_fence(name, token) FROM ${table({ name: TEXT, token: TOKEN })}`,
+    fence: `SELECT ${schema}.lease_fence(name, token) IS NULL FROM ${table({ name: TEXT, token: TOKEN })}`,
     setNote: `SELECT name AS refused FROM ${names} WHERE NOT ${schema}.lease_set_note(name, $2, $3)`,
     handOver: `SELECT CASE WHEN ${schema}.lease_hand_over($1, $2, $3, $4::${TOKEN}) THEN 'handed over'
       WHEN ${schema}.lease_token($1, $2) ${IS} $4 THEN 'held' ELSE 'ended' END AS outcome`,
-    period: `SELECT ${schema}.lease_period($1::${INTERVAL}, $2, ${time})`,
-    runDue: `SELECT ${schema}.lease_run_due($1, $2, $3::pg_catalog.int4)`,
-    runStart: `SELECT ${schema}.lease_run_start($1, $2, $3, $4::pg_catalog.int4)`,
+    // Both take the name, the key or NULL, the attempts and the period. A start also takes the owner.
+    runCheck: hasPeriods
+      ? `SELECT key, due, warning, overlap FROM ${schema}.lease_run_check($1, ${period}, ${attempts}, $2)`
+      : `SELECT key, ${schema}.lease_run_due($1, key, ${attempts})
+          FROM COALESCE($2, ${schema}.lease_period(${period})) AS key`,
+    runStart: hasPeriods
+      ? `SELECT ${schema}.lease_run_start_per($1, $7, ${period}, ${attempts}, $2)`
+      : `SELECT ${schema}.lease_run_start($1, $7, $2, ${attempts}), ${period}`,
+    runState: `SELECT pg_catalog.max(state) FROM ${schema}.lease_runs
+      WHERE name ${IS} $1 AND key ${IS} $2 AND token ${IS} $3::${TOKEN}`,
     runFinish: `SELECT ${finish}`,
     runFinishNowait: `SELECT ${nowait(finish)}`,
     // The views show an owner to the roles that may end its tenures. Each release takes a place in the lock table.
@@ -104,5 +128,6 @@ function statementsOf(schema, isCurrent) {
 
 exports.FIND_SCHEMA = FIND_SCHEMA;
 exports.IN_TRANSACTION = IN_TRANSACTION;
+exports.NO_SERVER = statementsOf('public', []);
 exports.interval = interval;
 exports.statementsOf = statementsOf;

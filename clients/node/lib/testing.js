@@ -9,27 +9,27 @@ const { timesOf } = require('./times.js');
 function partsOf(leases) {
   const found = parts.get(leases);
   if (!found) throw new TypeError('the first argument must be a Leases object');
-  return { calls: found.calls, held: [...found.holdings].filter(({ state }) => state === 'held') };
+  return { connections: found.connections, held: [...found.tenures.keys()].filter(({ state }) => state === 'held') };
 }
 
 /** @type {typeof Api.freeAll} */
 const freeAll = async (leases) => {
-  const { calls, held } = partsOf(leases);
-  for (const holding of held) holding.lose('a test has freed it');
+  const { connections, held } = partsOf(leases);
+  for (const tenure of held) tenure.lose('a test has freed it');
   const caller = { times: timesOf({}) };
   let freed;
-  do freed = await calls.use(caller, (session, until) => session.ask(session.sql.freeAll, [], until));
+  do freed = await connections.use(caller, (session, until) => session.ask(session.sql.freeAll, [], until));
   while (freed.flat().includes('t'));
-  await calls.use(caller, async (session, until) => {
-    if (session.sql.isCurrent) await session.ask(session.sql.forgetRuns, [], until);
+  await connections.use(caller, async (session, until) => {
+    if (session.sql.hasNowait) await session.ask(session.sql.forgetRuns, [], until);
   });
 };
 
 /** @type {typeof Api.lose} */
 const lose = (leases, name) => {
-  const holdings = partsOf(leases).held.filter(({ names }) => names.includes(name));
-  if (holdings.length === 0) throw new Error(`this Leases object does not hold lease "${name}"`);
-  for (const holding of holdings) holding.lose('a test has asked for its loss');
+  const tenures = partsOf(leases).held.filter(({ names }) => names.includes(name));
+  if (tenures.length === 0) throw new Error(`this Leases object does not hold lease "${name}"`);
+  for (const tenure of tenures) tenure.lose('a test has asked for its loss');
 };
 
 exports.freeAll = freeAll;

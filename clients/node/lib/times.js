@@ -1,5 +1,6 @@
 // The times of a lease, in milliseconds. They are the same as in leasectl and in other languages.
 'use strict';
+const { interval } = require('./statements.js');
 
 /**
  * @param {unknown} time
@@ -22,6 +23,8 @@ function timesOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl / 4)
   const margin = Math.min(Math.max(ttl / 50, 20), 500);
   return {
     ttl,
+    /** The ttl for the server. */
+    interval: interval(ttl),
     wait,
     keep,
     grace,
@@ -44,5 +47,9 @@ function timesOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl / 4)
 /** Limit for a release, and for close(). */
 const RELEASE_TIME = 5000;
 
+/** Limit for the answer to a statement that its caller has given up. */
+const CANCEL_TIME = 2000;
+
+exports.CANCEL_TIME = CANCEL_TIME;
 exports.RELEASE_TIME = RELEASE_TIME;
 exports.timesOf = timesOf;

@@ -1,11 +1,30 @@
 // Where the connections come from, and how many there are.
 import assert from 'node:assert/strict';
-import { Socket } from 'node:net';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { Socket, connect, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import { inspect } from 'node:util';
 import pg from 'pg';
 
-import { breakLease, database, fail, holdElsewhere, open, pool, queued, sql, state, until } from './server.mjs';
+import { Leases } from 'pg-lease';
+
+import {
+  breakLease,
+  database,
+  fail,
+  holdElsewhere,
+  open,
+  pool,
+  queued,
+  renewed,
+  sql,
+  state,
+  until,
+} from './server.mjs';
 
 const roleOf = (name) => sql('SELECT role::text FROM leases WHERE name = $1', name);
 const sessionsOf = (name) => `(SELECT count(*)::int FROM pg_stat_activity WHERE application_name = '${name}')`;
@@ -23,6 +42,7 @@ test('the hooks of a pool prepare the connections of the library', async (t) => 
   const setRole = (client) => client.query('SET ROLE app');
   const pools = {
     hook: new pg.Pool({ database, onConnect: setRole }),
+    verify: new pg.Pool({ database, verify: (client, done) => client.query('SET ROLE app', done) }),
     listener: new pg.Pool({ database }).on('connect', setRole),
   };
   for (const [name, source] of Object.entries(pools)) {
@@ -79,8 +99,7 @@ test('a single lease is awaited, renewed and released over one connection', asyn
   let logins = 0;
   const [own] = open(t, () => new pg.Client({ database, application_name: `login ${++logins}` }));
   await holdElsewhere('single');
-  const renewed = () => until("SELECT renewed_at > acquired_at FROM leases WHERE name = 'single'");
-  const run = own.run('single', { ttl: 9000, wait: Infinity }, renewed);
+  const run = own.run('single', { ttl: 9000, wait: Infinity }, () => renewed('single'));
   await queued('single');
   await breakLease('single');
   assert.equal(await run, true);
@@ -91,7 +110,6 @@ test('a renewal that hangs for a long ttl does not cost a later lease with a sho
   const sockets = [];
   const stream = () => sockets[sockets.push(new Socket()) - 1];
   const [own, lines] = open(t, { database, stream });
-  const renewed = (name) => until(`SELECT renewed_at > acquired_at FROM leases WHERE name = '${name}'`);
   const ran = await own.run('long ttl', { ttl: 18_000 }, async () => {
     sockets[0].pause();
     await renewed('long ttl');
@@ -175,3 +193,80 @@ for (const [call, names] of Object.entries({ lease_try: 'untried', lease_try_all
     assert.equal(await waiter, true);
   });
 }
+
+test('a Leases object for each request does not fill the server, and lasting ones keep their connections', async (t) => {
+  const requests = new pg.Pool({ database, application_name: 'request' });
+  for (let i = 0; i < 120; i++) assert.equal(await open(t, requests)[0].run('request', () => {}), true);
+  await until(`${sessionsOf('request')} <= 5`);
+
+  let logins = 0;
+  const lasting = Array.from({ length: 8 }, () => open(t, () => ++logins && new pg.Client({ database }))[0]);
+  const useAll = async () => {
+    logins = 0;
+    for (const own of lasting) await own.run('lasting', () => {});
+  };
+  for (let round = 0; round < 3; round++) await useAll();
+  assert.equal(logins, 0);
+});
+
+test('an object that is idle closes its last connection', { skip: !process.env.LONG }, async (t) => {
+  await open(t, { database, application_name: 'idle' })[0].run('idle', () => {});
+  await until(`${sessionsOf('idle')} = 0`);
+});
+
+test('no error shows the password of a URL', async () => {
+  const { PGHOST, PGPORT } = process.env;
+  for (const rest of [`${PGHOST}:${PGPORT}/jobs`, `${PGHOST}:port/jobs`]) {
+    const run = async () => new Leases(`postgresql+other://secret:hunter2@${rest}`).run('url', fail);
+    await assert.rejects(run, (error) => !inspect(error).includes('hunter2'));
+  }
+});
+
+test('pgbouncer survives a wait that is aborted while the server is silent', async (t) => {
+  const folder = mkdtempSync(`${tmpdir()}/pgbouncer`);
+  const sockets = [];
+  let isSilent = false;
+  const relay = createServer((near) => {
+    sockets.push(near.on('error', () => {}));
+    if (isSilent) return;
+    const far = connect(process.env.PGPORT, process.env.PGHOST).on('error', () => {});
+    sockets.push(near.pipe(far));
+    far.pipe(near);
+  }).listen(0, '127.0.0.1');
+  const free = createServer().listen(0, '127.0.0.1');
+  await Promise.all([once(relay, 'listening'), once(free, 'listening')]);
+  const { port } = free.address();
+  free.close();
+  const settings = `[databases]
+    jobs = host=127.0.0.1 port=${relay.address().port} user=postgres
+    [pgbouncer]
+    listen_addr = 127.0.0.1
+    listen_port = ${port}
+    unix_socket_dir =
+    auth_type = any
+    server_login_retry = 0
+    pool_mode = transaction
+    ${process.getuid() === 0 ? 'user = nobody' : ''}`;
+  writeFileSync(`${folder}/settings`, settings.replace(/^ +/gm, ''));
+  const pooler = spawn('pgbouncer', [`${folder}/settings`], { env: { PATH: `${process.env.PATH}:/usr/sbin` } });
+  t.after(() => {
+    pooler.kill('SIGKILL');
+    relay.close();
+    for (const socket of sockets) socket.destroy();
+    rmSync(folder, { recursive: true });
+  });
+  await once(pooler.stderr, 'data');
+
+  const [own] = open(t, { database, port });
+  const stop = new AbortController();
+  await holdElsewhere('bounced');
+  const waiting = own.run('bounced', { ttl: 1000, wait: Infinity, signal: stop.signal }, fail);
+  await queued('bounced');
+  isSilent = true;
+  stop.abort();
+  await assert.rejects(waiting, { name: 'AbortError' });
+  isSilent = false;
+  for (const socket of sockets) socket.destroy();
+  assert.equal(await own.run('after the silence', { wait: 10_000 }, () => {}), true);
+  assert.equal(pooler.signalCode ?? pooler.exitCode, null);
+});

@@ -50,6 +50,14 @@ await new Leases(pool, { waits: 4 }).run(new Set(['invoices']), async (lease) =>
   await lease.fence(typeorm);
   await lease.release();
 });
+{
+  await using lease = await new Leases(pool, { onEvent: ({ kind, latency }) => console.log(kind, latency) }).acquire(
+    'a',
+  );
+  await using maybe = await leases.acquire('b', { wait: 0 });
+  // @ts-expect-error: it may be null
+  console.log(lease.token, maybe.token);
+}
 await freeAll(new Leases(() => new pg.Client()));
 lose(new Leases(pool.options), 'invoices');
 await leases.close();

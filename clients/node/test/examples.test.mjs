@@ -23,6 +23,11 @@ test('example: a job', async () => {
   await leases.run('nightly-report', {}, () => assert.equal(run(), 'another process does the job\n'));
 });
 
+test('example: a lock', () => {
+  const lock = fileURLToPath(new URL('../examples/lock.mjs', import.meta.url));
+  assert.equal(execFileSync(process.execPath, [lock], { encoding: 'utf8' }), 'no other process works on order 42\n');
+});
+
 test('example: fenced writes', async () => {
   await sql('DROP TABLE IF EXISTS sent; CREATE TABLE sent (invoice int)');
   const send = (db, invoice) => db.query('INSERT INTO sent VALUES ($1)', [invoice]);

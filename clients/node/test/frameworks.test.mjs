@@ -1,7 +1,8 @@
-// The library beside Knex, Drizzle, TypeORM, Jest and the oldest pg that it supports.
+// The library beside Knex, Drizzle, TypeORM, Prisma, Jest and the oldest pg that it supports.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { after, test } from 'node:test';
+import { PrismaPg } from '@prisma/adapter-pg';
 import axios from 'axios';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import makeKnex from 'knex';
@@ -13,13 +14,38 @@ import { Leases, Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
 
 import { bill } from '../examples/daily.mjs';
-import { breakLease, database, db, fail, holdElsewhere, leases, open, pool, queued, sql, until } from './server.mjs';
+import {
+  breakLease,
+  database,
+  db,
+  fail,
+  holdElsewhere,
+  leases,
+  open,
+  pool,
+  queued,
+  renewed,
+  sql,
+  until,
+} from './server.mjs';
 
+const node = (...words) =>
+  execFileSync(process.execPath, words, {
+    cwd: new URL('..', import.meta.url),
+    // Prisma then neither looks for updates nor downloads its engine for migrations.
+    env: { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath },
+    stdio: 'pipe',
+    timeout: 120_000,
+  });
+
+node('node_modules/prisma/build/index.js', 'generate', '--schema=test/schema.prisma');
+const { PrismaClient } = await import('@prisma/client');
+const prisma = new PrismaClient({ adapter: new PrismaPg({ database }) });
 const knex = makeKnex({ client: 'pg', connection: { database } });
 const orm = drizzle(pool);
 const typeorm = await new DataSource({ type: 'postgres', database }).initialize();
 const oldPool = new oldPg.Pool({ database });
-after(() => Promise.all([knex.destroy(), typeorm.destroy(), oldPool.end()]));
+after(() => Promise.all([knex.destroy(), typeorm.destroy(), prisma.$disconnect(), oldPool.end()]));
 
 const wrap = (client) => ({ query: (text, values) => client.query(text, values) });
 const query = (client, text) => client.query(text);
@@ -39,6 +65,7 @@ const frameworks = {
   Knex: [knex, (action) => knex.transaction(action), (client, text) => client.raw(text)],
   Drizzle: [orm, (action) => orm.transaction(action), (client, text) => client.execute(text)],
   TypeORM: [typeorm, (action) => typeorm.transaction(action), query],
+  Prisma: [prisma, (action) => prisma.$transaction(action), (client, text) => client.$executeRawUnsafe(text)],
   'pg 8.8': [oldPool, (action) => inTransaction(oldPool, action), query],
   'a wrapper of pg': [wrap(pool), (action) => inTransaction(pool, (client) => action(wrap(client))), query],
 };
@@ -86,7 +113,7 @@ for (const [name, [main, transact, execute]] of Object.entries(frameworks)) {
         throw thrown;
       });
       await assert.rejects(run, (error) => error === thrown && error instanceof Lost === isBroken);
-      assert.equal(thrown.code ?? thrown.cause.code, 'LEASE');
+      assert.equal(thrown.meta?.driverAdapterError.cause.code ?? thrown.code ?? thrown.cause.code, 'LEASE');
     }
   });
 
@@ -139,15 +166,14 @@ test('a connection or request that ends is a Lost only after a loss, and keeps i
 });
 
 test('an ORM or a client is not mistaken for settings', () => {
-  for (const wrong of [knex, orm, typeorm, db, Promise.resolve({})]) assert.throws(() => new Leases(wrong), TypeError);
+  for (const wrong of [knex, orm, typeorm, prisma, db, Promise.resolve({})])
+    assert.throws(() => new Leases(wrong), TypeError);
 });
 
 test('the library takes, awaits and renews a lease through pg 8.8', async (t) => {
   const [own, lines] = open(t, () => new oldPg.Client({ database }));
   await holdElsewhere('old');
-  const run = own.run('old', { ttl: 6000, wait: Infinity }, () =>
-    until("SELECT renewed_at > acquired_at FROM leases WHERE name = 'old'"),
-  );
+  const run = own.run('old', { ttl: 6000, wait: Infinity }, () => renewed('old'));
   await queued('old');
   await breakLease('old');
   assert.equal(await run, true);
@@ -168,10 +194,6 @@ test('example: the daily bill is repeated after a failure, and not after a succe
 
 test('Jest loads the library by require(), and exits by itself', () => {
   const jest = ['node_modules/jest/bin/jest.js', '--runInBand', '--json', '--testTimeout=60000', 'application.spec'];
-  const report = execFileSync(process.execPath, jest, {
-    cwd: new URL('..', import.meta.url),
-    stdio: 'pipe',
-    timeout: 120_000,
-  });
+  const report = node(...jest);
   assert.equal(JSON.parse(report).numPassedTests, 4);
 });

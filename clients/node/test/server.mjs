@@ -22,6 +22,7 @@ export const breakLease = (name) => sql('SELECT lease_break($1)', name);
 export const state = (name) => sql("SELECT state || ', ' || last_end FROM leases WHERE name = $1", name);
 export const holdElsewhere = (name) => sql("SELECT 1 / lease_try($1, 'elsewhere', '10 min')::int", name);
 export const queued = (name) => until(`EXISTS (SELECT FROM lease_waiters WHERE name = '${name}' AND kind = 'acquire')`);
+export const renewed = (name) => until(`SELECT renewed_at > acquired_at FROM leases WHERE name = '${name}'`);
 
 export async function until(condition) {
   const signal = AbortSignal.timeout(60_000);

@@ -52,6 +52,35 @@ test('wrong arguments fail before a lease is taken', async () => {
     assert.throws(() => new Leases(options), RangeError);
 });
 
+test('another spelling of oncePer is an error, and other unknown options and settings get one warning', async (t) => {
+  const [own, lines] = open(t, { database, userName: 'app', max: 5 }, { on_event: fail });
+  for (const key of ['once_per', 'onceper'])
+    await assert.rejects(own.run('spelling', { [key]: '1 hour' }, fail), /^TypeError: .* write oncePer$/);
+  for (let i = 0; i < 2; i++) assert.equal(await own.run('spelling', { timeout: 5, TTL: 5000 }, () => {}), true);
+  assert.deepEqual(lines, [
+    'the setting userName is ignored',
+    'the setting on_event is ignored: write onEvent',
+    'the option timeout is ignored',
+    'the option TTL is ignored: write ttl',
+  ]);
+});
+
+test('work that returns a generator has failed', async () => {
+  for (const steps of [function* () {}, async function* () {}])
+    for (const work of [() => steps(), async () => steps()])
+      await assert.rejects(leases.run('generator', { once: 'key', attempts: 4 }, work), /returned a generator/);
+  assert.equal(await sql("SELECT count(*) FROM lease_runs WHERE name = 'generator' AND state = 'failed'"), '4');
+});
+
+test('a run that the server has finished already is a success only if the record says so', async () => {
+  const attempt = (hasSucceeded) =>
+    leases.run('finished', { once: 'key', attempts: 2 }, ({ name, token }) =>
+      sql('SELECT lease_run_finish($1, $2, $3)', name, token, hasSucceeded),
+    );
+  await assert.rejects(attempt(false), { code: '55000' });
+  assert.equal(await attempt(true), true);
+});
+
 test('work that blocks the event loop in steps of 0.3 ttl keeps its lease', async (t) => {
   const [own, lines] = open(t, { database });
   const ran = await own.run('blocking', { ttl: 5000, grace: 600 }, async (lease) => {
@@ -102,9 +131,10 @@ test('close() inside the work leaves the lease held until the work ends', async 
   assert.equal(await state('closing'), 'free, released');
 });
 
-test('a finish() that is rolled back is no success', async () => {
+test('a finish() that is rolled back is no success', async (t) => {
+  const [own, lines] = open(t, { database });
   const attempt = (end, then) =>
-    leases.run('undone', { once: 'key', attempts: 9 }, async (lease) => {
+    own.run('undone', { once: 'key', attempts: 9 }, async (lease) => {
       await assert.rejects(lease.release(), /finish\(\) first/);
       await db.query('BEGIN');
       await lease.finish(db);
@@ -119,6 +149,7 @@ test('a finish() that is rolled back is no success', async () => {
   assert.equal(await attempt('COMMIT'), true);
   assert.equal(await attempt('COMMIT'), false);
   assert.deepEqual(await runsOf('undone'), ['lost', 'failed: no paper', 'succeeded']);
+  assert.match(lines.join('\n'), /^the run of lease "undone" has not succeeded: .* rolled back$/);
 });
 
 test("a failure is recorded although the database's encoding lacks a character of it", needsExtension, async (t) => {

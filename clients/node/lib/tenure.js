@@ -2,13 +2,15 @@
 // Invariant: `isLost` is true before the lease expires, on clocks that run at the same rate. The time counts from when
 // the last renewal that succeeded was sent. A lease that is lost stays lost.
 'use strict';
-const { randomUUID } = require('node:crypto');
-const { setMaxListeners } = require('node:events');
-const { hostname } = require('node:os');
+const { randomUUID } = require('#host').crypto;
+const { setMaxListeners } = require('#host').events;
+const { hostname } = require('#host').os;
 
 const { Alarm, Stop, now } = require('./clock.js');
-const { Lost } = require('./errors.js');
-const { interval } = require('./statements.js');
+const { Lost, isRolledBack } = require('./errors.js');
+const { NO_SERVER } = require('./statements.js');
+
+/** @import { Session } from './session.js' */
 
 const PROCESS = `${hostname()}:${process.pid}`;
 
@@ -18,23 +20,7 @@ function newOwner() {
   return `${PROCESS}:${random.slice(0, 8)}${random.slice(-8)}`;
 }
 
-/**
- * Returns the names in the order in which all processes lock several leases.
- *
- * @param {any} given
- * @returns {string[]}
- */
-function namesOf(given) {
-  if (given instanceof String) return [String(given)]; // no list of characters
-  const isList = typeof given === 'object' && given?.[Symbol.iterator] && !ArrayBuffer.isView(given);
-  const names = isList ? [...new Set(given)] : [given];
-  if (names.length === 0) throw new RangeError('a lease needs a name');
-  if (!names.every((name) => ['string', 'number', 'bigint'].includes(typeof name)))
-    throw new TypeError('the name of a lease must be a string, or a list of strings');
-  return names.sort();
-}
-
-class Holding {
+class Tenure {
   owner = newOwner();
   /** @type {'wanted' | 'held' | 'released' | 'handed over'} */
   state = 'wanted';
@@ -43,7 +29,12 @@ class Holding {
   /** Whether the owner may have one of the names, for all that the server has answered. */
   mayHold = false;
   isHandingOver = false;
-  expiry = Infinity;
+  /** When the grant, or the last renewal that succeeded, was asked for. */
+  sent = Infinity;
+  /** The statements for the server that has granted the lease. */
+  sql = NO_SERVER;
+  /** @type {(() => void) | undefined} */
+  onLoss;
   /** @type {Error | undefined} */
   loss;
   /** Why the last renewal has failed. */
@@ -55,24 +46,32 @@ class Holding {
   #deadline = new Alarm(() => this.#loseByClock());
 
   /**
-   * @param {unknown} names
+   * @param {string[]} names
    * @param {import('./times.js').Times} times
-   * @param {(line: string) => void} log
+   * @param {import('./events.js').Events} events
    */
-  constructor(names, times, log) {
-    this.names = namesOf(names);
+  constructor(names, times, events) {
+    this.names = names;
     /** @type {'one' | 'several'} */
     this.kind = this.names.length === 1 ? 'one' : 'several';
     /** The first argument of the statements of that kind. */
     this.subject = this.kind === 'one' ? this.names[0] : this.names;
     this.times = times;
-    this.ttl = interval(times.ttl);
-    this.log = log;
+    this.events = events;
   }
 
   /** The names, for a message. */
   get title() {
     return `${this.kind === 'one' ? 'lease' : 'leases'} ${this.names.map((name) => `"${name}"`).join(', ')}`;
+  }
+
+  get expiry() {
+    return this.sent + this.times.ttl;
+  }
+
+  /** When the work is told to stop, unless a renewal succeeds before. */
+  get deadline() {
+    return this.sent + this.times.useful;
   }
 
   get signal() {
@@ -103,6 +102,43 @@ class Holding {
     );
   }
 
+  /**
+   * Asks for the lease by a try or a wait, and returns whether the server has granted it.
+   *
+   * @param {Session} session
+   * @param {number} until
+   * @param {string | null} [wait] an interval, or null for no limit
+   */
+  async claim(session, until, wait) {
+    const sent = now();
+    const { try: withoutWait, acquire } = session.sql[this.kind];
+    const values = [this.subject, this.owner, this.times.interval];
+    if (wait !== undefined) values.push(wait);
+    try {
+      const rows = await session.ask(wait === undefined ? withoutWait : acquire, values, until, this.stop);
+      return this.noteAnswer(rows[0]?.[0]?.match(/\d+/g) ?? [], sent, session.sql);
+    } catch (error) {
+      if (!isRolledBack(error)) this.mayHold = true;
+      throw error;
+    }
+  }
+
+  /**
+   * Returns whether the answer is a grant.
+   *
+   * @param {string[]} tokens none for a refusal
+   * @param {number} sent
+   * @param {import('./statements.js').Statements} sql
+   */
+  noteAnswer(tokens, sent, sql) {
+    const isGrant = tokens.length > 0;
+    if (isGrant || this.kind === 'one') this.mayHold = isGrant; // of several, some may be left
+    this.tokens = tokens;
+    this.sent = isGrant ? sent : Infinity;
+    this.sql = sql;
+    return isGrant;
+  }
+
   changeOwner() {
     this.owner = newOwner();
     this.mayHold = false;
@@ -123,7 +159,10 @@ class Holding {
     if (this.state === 'handed over') return this.whyOver;
     if (!this.loss) {
       this.loss = new Lost(`lost ${this.title}: ${why}`, cause ? { cause } : {});
-      this.log(this.loss.message);
+      this.#deadline.clear();
+      this.events.logFirst(why, this.loss.message);
+      this.events.emit('loss', this, this.sent);
+      this.onLoss?.();
       this.abort(this.loss);
     }
     return this.loss;
@@ -131,8 +170,9 @@ class Holding {
 
   /** @param {number} sent when the grant or the renewal was asked for */
   countFrom(sent) {
-    if (!this.isOver) this.#deadline.set(sent + this.times.useful);
-    this.expiry = sent + this.times.ttl;
+    const { isOver } = this;
+    this.sent = sent;
+    if (!isOver) this.#deadline.set(this.deadline);
     this.trouble = '';
   }
 
@@ -150,14 +190,14 @@ class Holding {
 /**
  * Returns the arrays of names, owners, ttls and tokens, with one element for each name.
  *
- * @param {Holding[]} holdings
+ * @param {Tenure[]} tenures
  */
-const columnsOf = (holdings) => [
-  holdings.flatMap(({ names }) => names),
-  holdings.flatMap(({ names, owner }) => names.map(() => owner)),
-  holdings.flatMap(({ names, ttl }) => names.map(() => ttl)),
-  holdings.flatMap(({ tokens }) => tokens),
+const columnsOf = (tenures) => [
+  tenures.flatMap(({ names }) => names),
+  tenures.flatMap(({ names, owner }) => names.map(() => owner)),
+  tenures.flatMap(({ names, times }) => names.map(() => times.interval)),
+  tenures.flatMap(({ tokens }) => tokens),
 ];
 
-exports.Holding = Holding;
+exports.Tenure = Tenure;
 exports.columnsOf = columnsOf;

@@ -1,0 +1,95 @@
+// Tells the application what happens: by lines in its log, and by events for its figures.
+// Invariant: neither a crowd of leases nor a function that fails or is slow delays a loss or a renewal for long.
+'use strict';
+const { setImmediate, setTimeout } = require('#host').timers;
+
+const { now } = require('./clock.js');
+const { summary } = require('./errors.js');
+
+/** @import { LeaseEvent, LeasesOptions } from '../index.js' */
+
+const QUIET_TIME = 5000;
+const MOST_EVENTS = 50_000;
+const TURN_TIME = 2; // for events, in one turn of the event loop
+
+class Events {
+  #log;
+  #onEvent;
+  /** @type {Map<string, {count: number, line: string}>} by topic: what was left out of the log */
+  #repeats = new Map();
+  /** @type {LeaseEvent[]} */
+  #queue = [];
+
+  /**
+   * @param {(line: string) => void} log
+   * @param {LeasesOptions['onEvent']} onEvent
+   */
+  constructor(log, onEvent) {
+    this.#log = log;
+    this.#onEvent = onEvent;
+  }
+
+  get isBusy() {
+    return this.#queue.length > 0;
+  }
+
+  /** @param {string} line */
+  log(line) {
+    try {
+      this.#log(line);
+    } catch (error) {
+      console.warn(line, error);
+    }
+  }
+
+  /**
+   * Logs the first line of a topic when the current task has ended. Those of the next seconds get one line together.
+   *
+   * @param {string} topic
+   * @param {string} line
+   */
+  logFirst(topic, line) {
+    const earlier = this.#repeats.get(topic);
+    if (earlier) return void Object.assign(earlier, { count: earlier.count + 1, line });
+    const repeats = { count: 0, line };
+    this.#repeats.set(topic, repeats);
+    void Promise.resolve().then(() => this.log(line));
+    setTimeout(() => {
+      this.#repeats.delete(topic);
+      if (repeats.count > 0) this.log(repeats.line + (repeats.count > 1 ? ` (${repeats.count - 1} more like it)` : ''));
+    }, QUIET_TIME).unref();
+  }
+
+  /**
+   * @param {LeaseEvent['kind']} kind
+   * @param {{names: string[], tokens: string[]}} tenure
+   * @param {number} since the time from which the latency counts
+   */
+  emit(kind, { names, tokens }, since) {
+    if (!this.#onEvent) return;
+    if (this.#queue.length >= MOST_EVENTS) return this.logFirst('dropped', 'dropped an event: onEvent is too slow');
+    if (!this.isBusy) setImmediate(() => this.#deliver());
+    const latency = now() - since;
+    names.forEach((name, i) => this.#queue.push({ kind, name: String(name), token: tokens[i], latency }));
+  }
+
+  #deliver() {
+    const end = now() + TURN_TIME;
+    let count = 0;
+    do void this.#call(this.#queue[count++]);
+    while (count < this.#queue.length && now() < end);
+    this.#queue.splice(0, count);
+    if (this.isBusy) setImmediate(() => this.#deliver());
+  }
+
+  /** @param {LeaseEvent} event */
+  async #call(event) {
+    try {
+      await this.#onEvent?.(event);
+    } catch (error) {
+      this.logFirst('onEvent', `onEvent failed: ${summary(error)}`);
+    }
+  }
+}
+
+exports.Events = Events;

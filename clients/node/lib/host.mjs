@@ -1,0 +1,9 @@
+// The same as host.js, for bundlers. package.json selects it by the condition "module".
+export { default as asyncHooks } from 'node:async_hooks';
+export { default as crypto } from 'node:crypto';
+export { default as events } from 'node:events';
+export { default as os } from 'node:os';
+export { default as perfHooks } from 'node:perf_hooks';
+export { default as timers } from 'node:timers';
+export { default as util } from 'node:util';
+export { default as pg } from 'pg';

@@ -1,0 +1,93 @@
+// Checks what the application passes, before anything is sent. times.js checks the times, and runs.js its options.
+'use strict';
+const { isGeneratorFunction } = require('#host').util.types;
+
+/** @param {string} text */
+const words = (text) => new Set(text.split(/\s+/));
+
+const OPTIONS = words('ttl wait keep grace signal oncePer zone start once attempts');
+/** Those of Leases, of pg.Client, of a parsed connection string, and of pg.Pool. */
+const SETTINGS = words(`connections waits log onEvent
+  application_name binary client_encoding connection connectionString connectionTimeoutMillis database
+  enableChannelBinding fallback_application_name host idle_in_transaction_session_timeout keepAlive
+  keepAliveInitialDelayMillis lock_timeout options password pipeline port Promise query_timeout replication
+  scramMaxIterations ssl sslnegotiation statement_timeout stream types user
+  sslcert sslkey sslmode sslrootcert uselibpqcompat
+  allowExitOnIdle Client idleTimeoutMillis max maxLifetimeSeconds maxUses min onConnect poolSize verify`);
+
+/** @type {Set<string>} the lines that this process has logged */
+const warnings = new Set();
+
+/**
+ * Warns of the keys that are not known. Throws if one of them means oncePer: the job would run at each call.
+ *
+ * @param {Record<string, unknown>} given
+ * @param {Set<string>} known
+ * @param {import('./events.js').Events} events
+ */
+function checkKeys(given, known, events) {
+  for (const key in given) {
+    if (known.has(key) || given[key] === undefined) continue;
+    const meant = [...known].find((each) => bare(each) === bare(key));
+    if (meant === 'oncePer') throw new TypeError(`there is no option ${key}: write oncePer`);
+    const line = `the ${known === SETTINGS ? 'setting' : 'option'} ${key} is ignored${meant ? `: write ${meant}` : ''}`;
+    if (!warnings.has(line)) events.log(line);
+    warnings.add(line);
+  }
+}
+
+/** @param {string} key */
+const bare = (key) => key.replace(/[-_ ]/g, '').toLowerCase();
+
+/**
+ * @param {any} options of run() or acquire()
+ * @param {import('./events.js').Events} events
+ */
+function checkOptions(options, events) {
+  if (typeof options !== 'object' || options === null || Array.isArray(options))
+    throw new TypeError('the options must be an object, such as { ttl: 5000 }');
+  if (options.signal && !('aborted' in options.signal))
+    throw new TypeError('signal must be an AbortSignal, such as controller.signal');
+  checkKeys(options, OPTIONS, events);
+}
+
+/**
+ * @param {any} settings
+ * @param {import('./events.js').Events} events
+ */
+function checkSettings(settings, events) {
+  for (const [key, least] of Object.entries({ connections: 1, waits: 0 })) {
+    const limit = settings[key];
+    if (limit !== undefined && limit !== Infinity && !(Number.isInteger(limit) && limit >= least))
+      throw new RangeError(`${key} must be a whole number, at least ${least}`);
+  }
+  if (settings.onEvent && typeof settings.onEvent !== 'function') throw new TypeError('onEvent must be a function');
+  checkKeys(settings, SETTINGS, events);
+}
+
+/** @param {unknown} work */
+function checkWork(work) {
+  if (typeof work !== 'function' || isGeneratorFunction(work))
+    throw new TypeError('the work must be a plain or async function');
+}
+
+/**
+ * Returns the names in the order in which all processes lock several leases.
+ *
+ * @param {any} given
+ * @returns {string[]}
+ */
+function namesOf(given) {
+  if (typeof given === 'string' || given instanceof String) return [String(given)]; // no list of characters
+  const isList = typeof given === 'object' && given?.[Symbol.iterator] && !ArrayBuffer.isView(given);
+  const names = isList ? [...new Set(given)] : [given];
+  if (names.length === 0) throw new RangeError('a lease needs a name');
+  if (!names.every((name) => ['string', 'number', 'bigint'].includes(typeof name)))
+    throw new TypeError('the name of a lease must be a string, or a list of strings');
+  return names.sort();
+}
+
+exports.checkOptions = checkOptions;
+exports.checkSettings = checkSettings;
+exports.checkWork = checkWork;
+exports.namesOf = namesOf;

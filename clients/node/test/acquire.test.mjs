@@ -1,0 +1,100 @@
+// Leases that span calls, the events, and programs that esbuild has bundled.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { EventEmitter, once } from 'node:events';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { buildSync } from 'esbuild';
+
+import { Lost } from 'pg-lease';
+import { lose } from 'pg-lease/testing';
+
+import { breakLease, database, holdElsewhere, leases, open, pool, queued, renewed, state, until } from './server.mjs';
+
+test('acquire() waits without limit, and holds the lease until release()', async () => {
+  await holdElsewhere('spanning');
+  assert.equal(await leases.acquire('spanning', { wait: 0 }), null);
+  const waiting = leases.acquire('spanning', { ttl: 3000, keep: 600_000 });
+  await queued('spanning');
+  await breakLease('spanning');
+  const lease = await waiting;
+  await renewed('spanning');
+  lease.check();
+  await lease.release();
+  assert.equal(await state('spanning'), 'cooling, released');
+  await assert.rejects(leases.acquire('spanning', { once: 'key' }), /need run\(\)/);
+  await assert.rejects(leases.acquire('spanning', { signal: AbortSignal.timeout(10) }), { name: 'TimeoutError' });
+});
+
+test('an acquired lease that is lost expires, although its holder never releases it', async () => {
+  const lease = await leases.acquire('forgotten', { ttl: 1000 });
+  lose(leases, 'forgotten');
+  await until("SELECT state <> 'held' FROM leases WHERE name = 'forgotten'");
+  await assert.rejects(lease.release(), Lost);
+});
+
+test('close() tells the holder of an acquired lease, and waits for its release', async (t) => {
+  const [own] = open(t, { database });
+  const lease = await own.acquire('stopping');
+  const released = once(lease.signal, 'abort').then(() => assert.rejects(lease.release(), /closed/));
+  await own.close();
+  assert.equal(await state('stopping'), 'free, released');
+  await released;
+});
+
+for (const format of ['esm', 'cjs'])
+  test(`a bundle of esbuild in format ${format} releases a lease at the end of "await using"`, async () => {
+    const contents = `import { Leases } from 'pg-lease';
+      async function main() {
+        await using lease = await new Leases().acquire('${format}');
+        console.log(lease.name);
+      }
+      main();`;
+    const cwd = fileURLToPath(new URL('..', import.meta.url));
+    const options = { bundle: true, platform: 'node', target: 'node20', format, external: ['pg'], write: false };
+    const [{ text }] = buildSync({ stdin: { contents, resolveDir: cwd }, ...options }).outputFiles;
+    const type = `--input-type=${format === 'esm' ? 'module' : 'commonjs'}`;
+    assert.equal(execFileSync(process.execPath, [type], { cwd, input: text, encoding: 'utf8' }), `${format}\n`);
+    assert.equal(await state(format), 'free, released');
+  });
+
+test('onEvent gets a grant, the renewals, and a release or a loss for each name', async (t) => {
+  const events = [];
+  const kinds = new EventEmitter();
+  const [own] = open(t, { database }, { onEvent: (event) => events.push(event) && kinds.emit(event.kind) });
+  await holdElsewhere('a');
+  const waiting = own.acquire(['a', 'b'], { ttl: 3000 });
+  const called = performance.now();
+  await queued('a');
+  const waited = performance.now() - called;
+  await breakLease('a');
+  const lease = await waiting;
+  await once(kinds, 'renewal');
+  await lease.release();
+  await assert.rejects(own.run('broken', () => breakLease('broken')));
+  await own.run('passed on', (lease) => lease.handOver(pool, 'next'));
+  assert.equal(await own.run('passed on', () => {}), false);
+  await own.end();
+  const story = events.map(({ kind, name }) => `${kind} ${name}`).join();
+  assert.match(story, /^grant a,grant b,(renewal a,renewal b,)+release a,release b,grant broken,loss broken,/);
+  assert.match(story, /,grant passed on,release passed on$/);
+  assert.equal(events[1].token, lease.tokens.get('b'));
+  assert.ok(events[0].latency >= waited);
+  assert.ok(events.every(({ latency }) => latency > 0 && latency < 60_000));
+});
+
+test('an onEvent that blocks and fails costs no lease, and has one line in the log', async (t) => {
+  const renewals = new EventEmitter();
+  const onEvent = async ({ kind }) => {
+    if (kind === 'renewal') renewals.emit('renewal');
+    if (!isOver) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+    throw new Error('no figures');
+  };
+  let isOver = false;
+  const [own, lines] = open(t, { database }, { onEvent });
+  const names = Array.from({ length: 150 }, (_, i) => `slow ${i}`); // their grants take the function a whole ttl
+  assert.equal(await own.run(names, { ttl: 3000 }, () => once(renewals, 'renewal')), true);
+  isOver = true;
+  assert.equal(lines[0], 'onEvent failed: no figures');
+  assert.ok(lines.length <= 3);
+});
