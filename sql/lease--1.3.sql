@@ -749,7 +749,7 @@ LANGUAGE plpgsql COST 10000 AS $$
 #variable_conflict use_variable
 DECLARE
     run record := dist_lock_check_run(name, every, zone, start, attempts, key);
-    numbers integer[] := '{}';
+    numbers integer[];
     started record;
 BEGIN
     PERFORM dist_lock_prepare_write(name, token);
@@ -959,7 +959,7 @@ COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) I
 CREATE FUNCTION lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
 LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-    after timestamptz := '-infinity';
+    after timestamptz := timestamptz '-infinity';
     deleted bigint;
     runs bigint := 0;
 BEGIN
@@ -979,7 +979,7 @@ CREATE PROCEDURE lease_purge_all(older_than interval, name text DEFAULT NULL, ke
                                             INOUT leases bigint DEFAULT NULL, INOUT runs bigint DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
-    after pg_catalog.timestamptz := '-infinity';
+    after pg_catalog.timestamptz := pg_catalog.timestamptz '-infinity';
     batch pg_catalog.record;
     was_refused boolean := false;
 BEGIN

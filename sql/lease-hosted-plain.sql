@@ -301,13 +301,10 @@ COMMENT ON TABLE dist_lock_run IS 'One row for each attempt at a key. Read it th
 
 -- Locks each view before those that it reads, as queries do. LOCK TABLE would lock their tables, too.
 DECLARE
-    old_view pg_catalog.regclass;
+    old_view pg_catalog.text;
 BEGIN
-    FOR old_view IN
-        SELECT c.oid FROM lease_internal.public_relations(target) AS r JOIN pg_class AS c ON c.oid = r::oid
-         WHERE relkind = 'v' ORDER BY c.oid DESC
-    LOOP
-        EXECUTE pg_catalog.format('ALTER VIEW %s OWNER TO CURRENT_USER', old_view);
+    FOREACH old_view IN ARRAY ARRAY['lease_recovery', 'leases', 'lease_waiters'] LOOP
+        EXECUTE pg_catalog.format('ALTER VIEW IF EXISTS %I OWNER TO CURRENT_USER', old_view);
     END LOOP;
 END;
 
@@ -2831,7 +2828,7 @@ LANGUAGE plpgsql COST 10000 AS $$
 #variable_conflict use_variable
 DECLARE
     run record := dist_lock_check_run(name, every, zone, start, attempts, key);
-    numbers integer[] := '{}';
+    numbers integer[];
     started record;
 BEGIN
     PERFORM dist_lock_prepare_write(name, token);
@@ -3037,7 +3034,7 @@ COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) I
 CREATE OR REPLACE FUNCTION lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
 LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-    after timestamptz := '-infinity';
+    after timestamptz := timestamptz '-infinity';
     deleted bigint;
     runs bigint := 0;
 BEGIN
@@ -3056,7 +3053,7 @@ CREATE OR REPLACE PROCEDURE lease_purge_all(older_than interval, name text DEFAU
                                             INOUT leases bigint DEFAULT NULL, INOUT runs bigint DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
-    after pg_catalog.timestamptz := '-infinity';
+    after pg_catalog.timestamptz := pg_catalog.timestamptz '-infinity';
     batch pg_catalog.record;
     was_refused boolean := false;
 BEGIN

@@ -3,13 +3,10 @@
 
 -- Locks each view before those that it reads, as queries do. LOCK TABLE would lock their tables, too.
 DECLARE
-    old_view pg_catalog.regclass;
+    old_view pg_catalog.text;
 BEGIN
-    FOR old_view IN
-        SELECT c.oid FROM lease_internal.public_relations(target) AS r JOIN pg_class AS c ON c.oid = r::oid
-         WHERE relkind = 'v' ORDER BY c.oid DESC
-    LOOP
-        EXECUTE pg_catalog.format('ALTER VIEW %s OWNER TO CURRENT_USER', old_view);
+    FOREACH old_view IN ARRAY ARRAY['lease_recovery', 'leases', 'lease_waiters'] LOOP
+        EXECUTE pg_catalog.format('ALTER VIEW IF EXISTS %I OWNER TO CURRENT_USER', old_view);
     END LOOP;
 END;
 

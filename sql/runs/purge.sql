@@ -76,7 +76,7 @@ COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) I
 CREATE OR REPLACE FUNCTION lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
 LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-    after timestamptz := '-infinity';
+    after timestamptz := timestamptz '-infinity';
     deleted bigint;
     runs bigint := 0;
 BEGIN
@@ -95,7 +95,7 @@ CREATE OR REPLACE PROCEDURE lease_purge_all(older_than interval, name text DEFAU
                                             INOUT leases bigint DEFAULT NULL, INOUT runs bigint DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
-    after pg_catalog.timestamptz := '-infinity';
+    after pg_catalog.timestamptz := pg_catalog.timestamptz '-infinity';
     batch pg_catalog.record;
     was_refused boolean := false;
 BEGIN

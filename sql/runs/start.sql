@@ -29,7 +29,7 @@ LANGUAGE plpgsql COST 10000 AS $$
 #variable_conflict use_variable
 DECLARE
     run record := dist_lock_check_run(name, every, zone, start, attempts, key);
-    numbers integer[] := '{}';
+    numbers integer[];
     started record;
 BEGIN
     PERFORM dist_lock_prepare_write(name, token);

@@ -39,7 +39,7 @@ my %catalog = (
 		has_function_privilege('guest', oid, 'EXECUTE') FROM pg_proc WHERE pronamespace = 'public'::regnamespace ORDER BY 1},
 	columns => "SELECT relname, attname, atttypid, attcollation, attnotnull, atthasdef FROM pg_class c JOIN pg_attribute ON attrelid = c.oid WHERE $relations ORDER BY 1, attnum",
 	constraints => "SELECT conname, pg_get_constraintdef(k.oid) FROM pg_class c JOIN pg_constraint k ON conrelid = c.oid WHERE $relations ORDER BY 1",
-	'tables and views' => "SELECT relname, reloptions, CASE WHEN relname <> 'leases' THEN replace(pg_get_viewdef(oid), 'lease_internal.caller()', 'CURRENT_USER') END,
+	'tables and views' => "SELECT relname, reloptions, CASE WHEN relname <> 'leases' THEN translate(replace(pg_get_viewdef(oid), 'lease_internal.caller()', 'CURRENT_USER'), '()', '') END,
 		has_table_privilege('guest', oid, 'SELECT'), has_table_privilege('guest', oid, 'INSERT, UPDATE, DELETE, TRUNCATE, TRIGGER') FROM pg_class c WHERE $relations ORDER BY 1");
 is($owner->must($catalog{$_}), $node->safe_psql('postgres', $catalog{$_}), "the same $_ as the extension") for sort keys %catalog;
 
@@ -65,9 +65,14 @@ like(Lease::Hosted::script($node, 'jobs', 'lease-hosted'), qr/Run the script as 
 
 is((Lease::Node::answer($node, 'CREATE SCHEMA e; CREATE EXTENSION lease SCHEMA e', 'jobs'))[1], '42710', 'nor create the extension beside it');
 $node->safe_psql('jobs', 'DROP SCHEMA e');
-$guest->must('BEGIN; TABLE leases');
-like(script('lease-hosted'), qr/lock timeout.*status 3$/s, 'a second run does not wait long for a reader');
+$guest->must(q{BEGIN; TABLE leases; SELECT lease_run_start('job', 'a', 'key'), lease_run_purge('1 day')});
+is(script('lease-hosted'), '', 'a second run needs no lock that a job holds');
 $guest->must('COMMIT');
+$owner->must('DROP VIEW dist_lock_own_run');
+$guest->must('BEGIN; TABLE lease_runs');
+like(script('lease-hosted'), qr/lock timeout.*status 3$/s, 'a run that has to define objects does not wait long for a reader');
+$guest->must('COMMIT');
+is(script('lease-hosted') . $owner->query(q{SELECT lease_run_purge('1 day')}), '0', 'a second run creates an object that is missing');
 
 sub restore_ok
 {

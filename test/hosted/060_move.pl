@@ -68,6 +68,9 @@ for ([ 'extension', $to_extension, 1 ], [ 'hosted', $to_hosted, 0 ])
 		like($refusal->(), qr/additional $kind.*status 3$/s, "nor $kind");
 		$node->safe_psql('jobs', $remove);
 	}
+	$node->safe_psql('jobs', q{INSERT INTO dist_lock_run (name, key, attempt, token, owner, succeeded) SELECT 'old', i, 1, i, 'a', false FROM generate_series(1, 20001) AS i});
+	like($refusal->(), qr/more than 20000 runs.*leasectl purge.*status 3$/s, 'not if the copy of the runs could cost a lease');
+	$node->safe_psql('jobs', q{CALL lease_purge_all('0', 'old')});
 	if ($form eq 'hosted')
 	{
 		$other->must(q{SELECT lease_attach('held', 'a')});

@@ -13,7 +13,10 @@ plan skip_all => '!!! plpgsql_check is not installed' if (Lease::Node::answer($n
 
 my $routines = q{pg_proc p JOIN pg_language l ON l.oid = prolang AND lanname = 'plpgsql' AND proowner = 'tenant'::regrole};
 cmp_ok($node->safe_psql('postgres', "SELECT count(*) FROM $routines"), '>', 50, 'the routines are found');
+# The routines of the runs put their schema into search_path while they run.
 is($node->safe_psql('postgres', <<"SQL"), '', 'no finding');
+SELECT format('ALTER ROUTINE %s SET search_path = public', p.oid::regprocedure) FROM $routines
+WHERE prosrc ~ 'FROM lease_runs|set_config..search_path' \\gexec
 SET search_path = lease_internal;
 SELECT proname, lineno, message FROM $routines,
 	public.plpgsql_check_function_tb(p.oid, CASE WHEN prorettype = 'trigger'::regtype THEN 'gate'::regclass ELSE 0 END, fatal_errors => false)

@@ -29,7 +29,7 @@ is($admin->must(q{SELECT count(*) FROM pg_class WHERE relname LIKE 'dist_lock%'}
 
 $admin->must('CREATE EXTENSION lease');
 is($owner->query(q{SELECT lease_try('job', 'a', '1 h'), lease_token('job', 'a') > 0, lease_release('job', 'a')}), 't|t|t', 'made by a superuser: the owner uses it');
-for my $statement (q{SELECT lease_break('job')}, q{SELECT lease_purge('0')}, 'TABLE dist_lock', 'DROP EXTENSION lease', 'ALTER EXTENSION lease UPDATE',
+for my $statement (q{SELECT lease_break('job')}, q{SELECT lease_purge('0')}, 'DELETE FROM dist_lock', 'DROP EXTENSION lease', 'ALTER EXTENSION lease UPDATE',
 	q{CREATE INDEX ON dist_lock (lower(name))}, q{ALTER TABLE dist_lock ADD CHECK (true)})
 {
 	is($owner->query($statement), '42501', "not his: $statement");

@@ -82,9 +82,10 @@ $old->must(q{SELECT lease_token('held', 'me')});
 # Replaces the files, as a package does.
 system_or_bail('cp', '-a', '--remove-destination', "$ENV{LEASE_DEST}/.", "$dir/files");
 like($old->send('ALTER EXTENSION lease UPDATE')->answer->{message}, qr/older library/, 'an update in a session with the old library names the cause');
-is(differences($released{v1_0}, copy('v1_0', 'old_1_0')), '', 'a dump of 1.0 keeps data and rights');
-is(differences($released{v1_1}, copy('v1_1', 'old_1_1')), 'dist_lock_note|pg_database_owner|INSERT|f, dist_lock_note|pg_database_owner|SELECT|f',
-	'a dump of 1.1 keeps data and rights, and the owner of the database gains what its own dumps need');
+is(differences($released{v1_0}, copy('v1_0', 'old_1_0')), 'dist_lock|pg_database_owner|SELECT|f',
+	'a dump of 1.0 keeps data and rights, and the owner of the database gains what its own dumps need');
+is(differences($released{v1_1}, copy('v1_1', 'old_1_1')),
+	'dist_lock_note|pg_database_owner|INSERT|f, dist_lock_note|pg_database_owner|SELECT|f, dist_lock|pg_database_owner|SELECT|f', 'so does a dump of 1.1');
 sql('postgres', 'DROP DATABASE old_1_0; DROP DATABASE old_1_1');
 
 my %updated;

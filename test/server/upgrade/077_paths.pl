@@ -1,0 +1,112 @@
+# A new database and each path of updates end with the same objects and rights. The update to 1.3 keeps the runs of 1.2,
+# opens nothing that was closed, and stops no job.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../../harness/lib";
+
+use Lease::Node;
+use Lease::Queue qw(eventually);
+use Lease::Session;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $top = "$FindBin::Bin/../../..";
+my $node = Lease::Node::make('paths');
+$node->safe_psql('postgres', 'CREATE ROLE boss LOGIN; CREATE ROLE app; CREATE ROLE guest; CREATE DATABASE db OWNER boss');
+my $admin = Lease::Session->connect($node, database => 'db');
+my $dump = $node->basedir . '/dump';
+
+# Creates the extension in this version, and runs each further command in its own transaction.
+sub install
+{
+	my ($version, @commands) = @_;
+	$admin->must($_) for 'DROP EXTENSION IF EXISTS lease', "CREATE EXTENSION lease VERSION '$version'", @commands;
+	return;
+}
+my $update = 'ALTER EXTENSION lease UPDATE';
+
+unlike(slurp_file("$top/sql/lease--1.3.sql"), qr/(?:INSERT INTO|UPDATE|DELETE FROM) (?:pg_catalog\.)?pg_/, 'the script of a new database writes no catalog');
+
+my $objects = slurp_file("$top/test/upgrade/objects.sql");
+my %defaults = (
+	'no default privileges' => [],
+	'all for a role' => [ map { "GRANT ALL ON $_ TO app" } qw(TABLES SEQUENCES FUNCTIONS) ],
+	'a reader, and no public functions' => [ 'GRANT SELECT ON TABLES TO guest', 'REVOKE ALL ON FUNCTIONS FROM PUBLIC', 'GRANT ALL ON FUNCTIONS TO app' ]);
+for my $case (sort keys %defaults)
+{
+	$admin->must("ALTER DEFAULT PRIVILEGES $_") for @{ $defaults{$case} };
+	# A new database records default privileges as initial privileges, as each extension does. The updates remove them.
+	my $lines = sub { [ grep { !@{ $defaults{$case} } || !/^rights at first/ } split /\n/, $node->safe_psql('db', $objects) ] };
+	install('1.3');
+	my $new = $lines->();
+	for my $path ([ '1.0' ], [ '1.1' ], [ '1.2' ], [ '1.0', map { "$update TO '$_'" } '1.1', '1.2' ])
+	{
+		install(@$path, $update);
+		is_deeply($lines->(), $new, "$case: @$path, then the update, equals a new database");
+	}
+	$admin->must('DROP OWNED BY app, guest; ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO PUBLIC');
+}
+
+my @dump_by_owner = ('pg_dump', '-U', 'boss', '-f', $dump, $node->connstr('db'));
+for my $version ('1.3', '1.0', '1.2')
+{
+	install($version, $update);
+	command_ok(\@dump_by_owner, "$version: the owner of the database dumps it without a grant");
+}
+for my $hidden (qw(leases dist_lock_note))
+{
+	install('1.2', "REVOKE SELECT ON $hidden FROM PUBLIC", $update);
+	is($admin->must(q{SELECT has_table_privilege('boss', 'dist_lock', 'SELECT')}), 'f', "if $hidden is hidden, the update does not open dist_lock");
+}
+
+my @close = ('REVOKE ALL ON ALL TABLES IN SCHEMA public FROM PUBLIC; REVOKE ALL ON ALL ROUTINES IN SCHEMA public FROM PUBLIC',
+	'GRANT SELECT ON leases TO app; GRANT ALL ON ALL ROUTINES IN SCHEMA public TO app');
+my $open_views = q{SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace
+	AND relkind <> 'i' AND has_table_privilege('guest', oid, 'SELECT, INSERT, UPDATE, DELETE')};
+my $run = q{SET LOCAL ROLE app; SELECT lease_run_finish('job', lease_try_once_per('job', 'a', '1 h', '1 h')); SELECT lease_run_forget(name, key) FROM lease_runs};
+install('1.1', @close, $update);
+is($admin->must("$open_views UNION SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('guest', oid, 'EXECUTE')"),
+	'', 'a closed database of 1.1 stays closed');
+is($admin->query($run), "\nt", 'its admitted role uses runs');
+install('1.1', @close, "$update TO '1.2'", $update);
+is($admin->must($open_views), '', 'the update closes the views that the update to 1.2 has opened');
+is($admin->query($run), "\nt", 'the admitted role still uses runs');
+
+install('1.2', q{
+	REVOKE ALL ON dist_lock_held_run FROM PUBLIC; GRANT ALL ON dist_lock_held_run TO app;
+	REVOKE ALL ON FUNCTION dist_lock_add_run, dist_lock_prepare_write, lease_try_once FROM PUBLIC;
+	GRANT ALL ON FUNCTION dist_lock_add_run, dist_lock_prepare_write, lease_try_once TO app;
+	SET LOCAL ROLE app;
+	SELECT lease_run_finish('done', lease_try_once('done', 'a', '1 h', 'key')), lease_try_once('running', 'a', '1 h', 'key'), lease_try_once('odd', 'a', '1 h', 'key');
+	UPDATE dist_lock_held_run SET succeeded = true, finished_at = 'infinity', detail = repeat('x', 2000) WHERE name = 'odd'});
+my $rows = 'SELECT name, key, attempt, token, owner, role, started_at, finished_at, succeeded, detail FROM dist_lock_run ORDER BY 1';
+my $before = $admin->must($rows);
+$node->safe_psql('postgres', 'CREATE DATABASE restored');
+system_or_bail('pg_dump', '-Fc', '-f', $dump, $node->connstr('db'));
+system_or_bail('pg_restore', '--exit-on-error', '-d', $node->connstr('restored'), $dump);
+$admin->must($update);
+for my $database (qw(db restored))
+{
+	my $session = Lease::Session->connect($node, database => $database);
+	is($session->must($rows), $before, "$database: all runs of 1.2 are there");
+	is($session->query(q{SET ROLE app; SELECT lease_try_once('done', 'b', '1 h', 'key'), lease_run_finish('running', lease_token('running', 'a')),
+		lease_try_once('new', 'a', '1 h', 'key') > 0, lease_run_purge('0')}), '||t|0', "$database: the role goes on with its runs");
+}
+is($admin->must(q{SELECT r, has_table_privilege(r, 'dist_lock_held_run', 'INSERT'), has_table_privilege(r, 'dist_lock_new_run', 'INSERT'),
+	has_function_privilege(r, 'lease_try_once_per'::regproc, 'EXECUTE') FROM unnest('{app,guest}'::name[]) AS r}),
+	"app|f|t|t\nguest|f|f|f", 'the new objects have the rights of their models');
+
+$admin = Lease::Session->connect($node);
+install('1.2');
+my $load = Lease::Node::pgbench_start($node, '-c 4', slurp_file("$top/test/upgrade/runs.pgbench"));
+ok(eventually($admin, 'SELECT count(*) > 10 FROM lease_runs'), 'jobs run in version 1.2');
+$admin->must("BEGIN; $update");
+is(Lease::Session->connect($node)->query(q{SELECT lease_try('plain', 'a', '1 h'), lease_renew('plain', 'a', '1 h')}), 't|t', 'an open update blocks no lease');
+my $count = $admin->must('SELECT count(*) FROM lease_runs; COMMIT');
+ok(eventually($admin, "SELECT count(*) > $count + 30 FROM lease_runs"), 'the jobs go on after the update');
+Lease::Node::pgbench_stop($load, 'no call fails during the update');
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
