@@ -7,8 +7,12 @@ use warnings;
 use IO::Select;
 use IO::Socket::INET;
 use IO::Socket::UNIX;
+use List::Util qw(max min);
 use POSIX ();
 use Socket qw(AF_UNIX PF_UNSPEC SOCK_STREAM);
+use Time::HiRes qw(time);
+
+my $cancel_request = pack 'NN', 16, 80_877_102;
 
 # start($node): its process ID and port. USR1: silent, for all; USR2: silent for
 # those that are there, while new ones get through. Neither side is told.
@@ -31,20 +35,29 @@ sub new
 	# It has no part in the test's own end.
 	$SIG{__DIE__} = sub { POSIX::_exit(1) };
 	close $orders;
-	_relay($node->host . '/.s.PGSQL.' . $node->port, $listener, $control);
+	my $self = { path => $node->host . '/.s.PGSQL.' . $node->port, listener => $listener, control => $control, links => {}, delay => 0 };
+	undef $listener;
+	_relay($self);
 }
 
 # Returns when the order is carried out:
-#   freeze, thaw      nothing gets through, and neither side is told; on again
-#   cut               all connections break, and new ones are refused
+#   freeze            nothing gets through, and neither side is told
+#   stall             the same for the present connections, while new ones get through
+#   slow SECONDS      each answer takes that long
+#   thaw              ends these three
+#   break             all connections break
+#   cut               the same, and new ones are refused
 #   swallow PATTERN   the next statement like that reaches the server, but its answer is lost, and the
 #                     connection breaks
+#   linger            cancel requests reach the server, but their connections stay open, as with a busy pooler
+#   cancels           returns "open" for each of these connections, or "closed" if its client has gone
 sub order
 {
 	my ($self, $order) = @_;
 	syswrite $self->{orders}, "$order\n";
-	sysread $self->{orders}, my $done, 1 or die "the relay has ended: $order";
-	return;
+	sysread $self->{orders}, my $answer, 65536 or die "the relay has ended: $order";
+	chomp $answer;
+	return $answer;
 }
 
 sub stop
@@ -55,63 +68,109 @@ sub stop
 	return;
 }
 
+# The rest runs in the process of the relay. A link has the sockets of one connection, and the answers that are delayed.
+
+sub _links { my ($self) = @_; return values %{ $self->{links} } }
+
+sub _accept
+{
+	my ($self) = @_;
+	my $client = $self->{listener}->accept or return;
+	my $server = IO::Socket::UNIX->new($self->{path}) or return;
+	$self->{links}{$client} = { client => $client, server => $server, answers => [] };
+	return;
+}
+
+sub _end
+{
+	my ($self, $link) = @_;
+	delete $self->{links}{ $link->{client} };
+	$link->{is_over} = 1;
+	shutdown $link->{$_}, 2 for qw(client server);
+	return;
+}
+
+sub _read_client
+{
+	my ($self, $link) = @_;
+	sysread $link->{client}, my $data, 65536 or return _end($self, $link);
+	if (defined $self->{pattern} && $data =~ /$self->{pattern}/)
+	{
+		$link->{is_swallowed} = 1;
+		delete $self->{pattern};
+	}
+	if ($self->{cancels} && index($data, $cancel_request) == 0)
+	{
+		$link->{is_drained} = 1;
+		push @{ $self->{cancels} }, $link;
+	}
+	return syswrite $link->{server}, $data;
+}
+
+# An empty answer stands for the end of the connection.
+sub _read_server
+{
+	my ($self, $link) = @_;
+	return _end($self, $link) if $link->{is_swallowed};
+	my $data = '';
+	sysread $link->{server}, $data, 65536 or $link->{is_drained} = 1;
+	return push @{ $link->{answers} }, { due => time + $self->{delay}, data => $data };
+}
+
+sub _answer
+{
+	my ($self, $link) = @_;
+	while (@{ $link->{answers} } && $link->{answers}[0]{due} <= time)
+	{
+		my $data = shift(@{ $link->{answers} })->{data};
+		$data eq '' ? _end($self, $link) : syswrite $link->{client}, $data;
+	}
+	return;
+}
+
+sub _obey
+{
+	my ($self) = @_;
+	sysread $self->{control}, my $line, 1000 or return delete $self->{control};    # no more orders can come
+	my ($order, $argument) = $line =~ /^(\w+) ?(.*)$/;
+	my %carry_out = (
+		freeze => sub { $self->{is_frozen} = 1 },
+		stall => sub { $_->{is_stalled} = 1 for _links($self) },
+		slow => sub { $self->{delay} = $argument },
+		thaw => sub { $_ = 0 for @$self{qw(is_frozen delay)}; $_->{is_stalled} = 0 for _links($self) },
+		break => sub { _end($self, $_) for _links($self) },
+		cut => sub { delete $self->{listener}; _end($self, $_) for _links($self) },
+		swallow => sub { $self->{pattern} = $argument },
+		linger => sub { $self->{cancels} = [] },
+		cancels => sub { join ' ', map { $_->{is_over} ? 'closed' : 'open' } @{ $self->{cancels} } });
+	my $answer = $carry_out{$order}->();
+	return syswrite $self->{control}, $order eq 'cancels' ? "$answer\n" : "\n";
+}
+
 sub _relay
 {
-	my ($socket, $listener, $control) = @_;
-	my ($silent, $mute, $pattern, %peer, %forgotten, %swallowed) = (0, 0);
-	local $SIG{USR1} = sub { $silent = 1 };
-	local $SIG{HUP} = sub { $mute = 1 };
-	local $SIG{USR2} = sub { %forgotten = (%forgotten, %peer); %peer = () };
+	my ($self) = @_;
+	local $SIG{USR1} = sub { $self->{is_frozen} = 1 };
+	local $SIG{USR2} = sub { $_->{is_stalled} = 1 for _links($self) };
+	local $SIG{HUP} = sub { $self->{is_mute} = 1 };
 	local $SIG{TERM} = sub { POSIX::_exit(0) };
-	my $end = sub {
-		my ($pair) = @_;
-		delete @peer{@$pair};
-		delete @swallowed{@$pair};
-		shutdown $_, 2 for @$pair;
-	};
-	my %carry_out = (
-		freeze => sub { $silent = 1 },
-		thaw => sub { $silent = 0 },
-		cut => sub { undef $listener; $end->($_) for map { [@$_] } values %peer },
-		swallow => sub { $pattern = $_[0] });
+	local $SIG{PIPE} = 'IGNORE';
 
 	while (1)
 	{
-		my @all = $silent ? () : (grep { defined } $listener, map { $_->[0] } values %peer);
-		@all = grep { !$_->isa('IO::Socket::UNIX') } @all if $mute;
-		select undef, undef, undef, 0.05 if !$control && !@all;    # can_read() of nothing does not wait
-		for my $from (IO::Select->new($control // (), @all)->can_read(0.05))
-		{
-			if ($control && $from == $control)
-			{
-				sysread $control, my $line, 1000;
-				if (!$line) { undef $control; last }    # no more orders can come
-				my ($order, $argument) = $line =~ /^(\w+) ?(.*)$/;
-				$carry_out{$order}->($argument);
-				syswrite $control, '.';
-				last;
-			}
-			elsif ($listener && $from == $listener)
-			{
-				my $client = $listener->accept or next;
-				my $server = IO::Socket::UNIX->new($socket) or next;
-				$peer{$client} = [ $client, $server ];
-				$peer{$server} = [ $server, $client ];
-			}
-			elsif (my $pair = $peer{$from})
-			{
-				if (!sysread($from, my $data, 65536) || $swallowed{$from}) { $end->($pair) }
-				else
-				{
-					if (defined $pattern && $data =~ /$pattern/)
-					{
-						$swallowed{ $pair->[1] } = 1;
-						undef $pattern;
-					}
-					syswrite $pair->[1], $data;
-				}
-			}
-		}
+		my @links = $self->{is_frozen} ? () : grep { !$_->{is_stalled} } _links($self);
+		_answer($self, $_) for @links;
+		@links = grep { !$_->{is_over} } @links;
+		my @sockets = grep { defined } $self->{control}, $self->{is_frozen} ? undef : $self->{listener},
+		  map { ($_->{client}, $self->{is_mute} || $_->{is_drained} ? () : $_->{server}) } @links;
+		my $pause = max 0, min 0.05, map { $_->{due} - time } map { $_->{answers}[0] // () } @links;
+		Time::HiRes::sleep($pause) if !@sockets;    # can_read() of nothing does not wait
+		my %is_ready = map { $_ => 1 } IO::Select->new(@sockets)->can_read($pause);
+
+		if ($is_ready{ $self->{control} // '' }) { _obey($self); next }
+		_accept($self) if $is_ready{ $self->{listener} // '' };
+		_read_client($self, $_) for grep { $is_ready{ $_->{client} } } @links;
+		_read_server($self, $_) for grep { $is_ready{ $_->{server} } && !$_->{is_over} && !$_->{is_drained} } @links;
 	}
 }
 

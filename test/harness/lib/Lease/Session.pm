@@ -127,7 +127,7 @@ sub _take
 		}
 		else
 		{
-			@$answer{qw(state message)} = @fields{qw(C M)};
+			@$answer{qw(state message hint)} = @fields{qw(C M H)};
 		}
 	}
 	elsif ($type eq 'C') { push @{ $answer->{tags} }, $body =~ s/\0$//r; }
@@ -169,7 +169,7 @@ sub done
 	return 1;
 }
 
-# The answer: rows, state (the SQLSTATE of an error, or ''), message, notices,
+# The answer: rows, state (the SQLSTATE of an error, or ''), message, hint, notices,
 # tags, transaction (I, T, E), seconds since the question, closed.
 sub answer
 {
