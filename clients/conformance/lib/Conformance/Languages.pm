@@ -10,30 +10,42 @@ use IPC::Run;
 
 our @EXPORT = qw(languages);
 
-my $top = "$FindBin::Bin/../..";
+# With LIBRARIES, ../../released-libraries has built the probes in a tree of their own.
+my $top = "$FindBin::Bin/../.." . ($ENV{LIBRARIES} ? '/build/released-libraries' : '');
+my $built = "$top/build/clients";
 my $python = '/usr/bin/python3';    # Debian's, which has the drivers
-my @python_probe = ('env', "PYTHONPATH=$top/build/clients/python", $python);
-my $java = "$top/build/clients/java";
+my @python_probe = ('env', "PYTHONPATH=$built/python", $python);
+my $jars = join ':', "$built/java/probe.jar", map { "/usr/share/java/$_.jar" } qw(postgresql HikariCP slf4j-api slf4j-nop);
 
 # has: a command that succeeds if the language is installed
 # run, env: starts the probe
 # variant: `make test` leaves it out
 # forks: the mode `twice` forks a child
 # blocks: a work that blocks its thread also blocks the renewals
+# pool: the probe knows PROBE_POOL
+# borrows: the library borrows from a pool that hides its settings, or if the server refuses its own connections
+# cancels: the order `cancel` ends "any" job, or those of the "main" thread
+# combines: calls at the same time share a statement
+my %go = (has => [ 'test', '-x', "$built/go/probe" ], run => ["$built/go/probe"], pool => 1, borrows => 1, cancels => 'any');
+my %python = (
+	has => [ $python, '-c', 'import psycopg, psycopg_pool' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
+	forks => 1, pool => 1, borrows => 1, cancels => 'main');
 my %languages = (
-	cpp => { has => [ 'test', '-x', "$top/build/clients/cpp/probe" ], run => ["$top/build/clients/cpp/probe"], forks => 1 },
-	go => { has => [ 'test', '-x', "$top/build/clients/go/probe" ], run => ["$top/build/clients/go/probe"] },
-	go_pq => {
-		variant => 1, has => [ 'test', '-x', "$top/build/clients/go/probe" ], run => ["$top/build/clients/go/probe"],
-		env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },
-	java => { has => [ 'test', '-e', "$java/probe.jar" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData),
-			'-cp', "$java/probe.jar:/usr/share/java/postgresql.jar", 'pg_lease.Probe' ] },
-	node => { has => [ 'node', "$top/build/clients/node/probe.mjs", 'numbers', '-', 30 ], run => [ 'node', "$top/build/clients/node/probe.mjs" ], blocks => 1 },
-	python => { has => [ $python, '-c', 'import psycopg' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ], forks => 1 },
-	python_psycopg2 => {
-		variant => 1, has => [ $python, '-c', 'import psycopg2' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
-		env => { PROBE_DRIVER => 'psycopg2' }, forks => 1 },
-	python_asyncio => { variant => 1, has => [ $python, '-c', 'import psycopg' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe_aio.py" ] });
+	cpp => { has => [ 'test', '-x', "$built/cpp/probe" ], run => ["$built/cpp/probe"], forks => 1 },
+	# The page of 1.2 passes a pgxpool in the way that hides its settings.
+	go => { %go, env => { $ENV{LIBRARIES} ? (PROBE_HIDDEN => 1) : () } },
+	go_pq => { %go, variant => 1, env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },
+	java => {
+		has => [ 'test', '-e', "$built/java/probe.jar" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp), $jars, 'pg_lease.Probe' ],
+		pool => 1, borrows => 1, cancels => 'any' },
+	node => {
+		has => [ 'node', "$built/node/probe.mjs", 'numbers', '-', 30 ], run => [ 'node', "$built/node/probe.mjs" ],
+		blocks => 1, pool => 1, cancels => 'any' },
+	python => {%python},
+	python_psycopg2 => { %python, variant => 1, has => [ $python, '-c', 'import psycopg2' ], env => { PROBE_DRIVER => 'psycopg2' } },
+	python_asyncio => {
+		%python, variant => 1, run => [ @python_probe, "$top/clients/conformance/probes/python/probe_aio.py" ],
+		forks => 0, cancels => 'any' });
 
 # languages(NAME...): the entries of the languages that are installed, and the names of the others. Without a name: all
 # but variants. "all": variants, too.

@@ -314,6 +314,8 @@ public:
         for (std::string word; (word = next()) != "return"; print("did " + id)) {
             if (word == "fail")
                 throw OwnError();
+            if (word == "check" && !lease.lost())
+                print("passed " + id);
             if (word == "release")
                 lease.release();
             if (word == "hand_over")

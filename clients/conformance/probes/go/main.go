@@ -243,6 +243,7 @@ func main() {
 		return
 	}
 	leases = must(lease.Open(driver, ""))
+	defer leases.Close()
 	options := []lease.Option{lease.Also(names[1:]...)}
 	if keep := os.Getenv("PROBE_KEEP"); keep != "" {
 		options = append(options, lease.Keep(seconds(keep)))

@@ -22,20 +22,41 @@ func many() {
 			settings = append(settings, setting(must(strconv.Atoi(number))))
 		}
 	}
-	leases = must(lease.OpenWith(driver, "", settings...))
+	var borrow func() (giveBack func(), err error)
+	if size := os.Getenv("PROBE_POOL"); size != "" {
+		borrow = openWithPool(must(strconv.Atoi(size)), settings)
+	} else {
+		leases = must(lease.OpenWith(driver, "", settings...))
+	}
 	tell("ready")
-	jobs := make(map[string]chan string)
+	jobs, cancels := make(map[string]chan string), make(map[string]func())
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		switch words := strings.Fields(input.Text()); words[0] {
 		case "run":
-			jobs[words[1]] = make(chan string, 16)
-			go runJob(words[1], strings.Split(words[2], ","), words[3:], jobs[words[1]])
+			ctx, cancel := context.WithCancel(context.Background())
+			jobs[words[1]], cancels[words[1]] = make(chan string, 16), cancel
+			go runJob(ctx, words[1], strings.Split(words[2], ","), words[3:], jobs[words[1]])
+		case "borrow":
+			jobs[words[1]] = make(chan string, 1)
+			go keepConnection(words[1], borrow, jobs[words[1]])
+		case "cancel":
+			cancels[words[1]]()
 		case "close":
 			go shutDown()
 		default:
 			jobs[words[1]] <- words[0]
 		}
 	}
+}
+
+func keepConnection(id string, borrow func() (func(), error), orders <-chan string) {
+	giveBack, err := borrow()
+	if err == nil {
+		tell("held " + id)
+		<-orders
+		giveBack()
+	}
+	tell("end " + id + " " + outcome(err))
 }
 
 func shutDown() {
@@ -45,7 +66,7 @@ func shutDown() {
 	tell("closed")
 }
 
-func runJob(id string, names, settings []string, orders <-chan string) {
+func runJob(ctx context.Context, id string, names, settings []string, orders <-chan string) {
 	durations := map[string]func(time.Duration) lease.Option{"wait": lease.Wait, "keep": lease.Keep, "once_per": lease.OncePer, "start": lease.Start}
 	ttl, options := ttl, []lease.Option{lease.Also(names[1:]...)}
 	for _, setting := range settings {
@@ -62,7 +83,7 @@ func runJob(id string, names, settings []string, orders <-chan string) {
 			options = append(options, durations[name](seconds(value)))
 		}
 	}
-	tell("end " + id + " " + outcome(leases.Run(context.Background(), names[0], ttl, func(ctx context.Context, l *lease.Lease) error {
+	tell("end " + id + " " + outcome(leases.Run(ctx, names[0], ttl, func(ctx context.Context, l *lease.Lease) error {
 		stop := context.AfterFunc(ctx, func() { tell("told " + id) })
 		defer stop()
 		held := "held " + id + " " + tokens(l)
@@ -74,7 +95,7 @@ func runJob(id string, names, settings []string, orders <-chan string) {
 			if order == "release" {
 				stop() // a release ends the context, too
 			}
-			if err := obey(ctx, l, order); err != nil {
+			if err := obey(ctx, id, l, order); err != nil {
 				return err
 			}
 			tell("did " + id)
@@ -83,10 +104,14 @@ func runJob(id string, names, settings []string, orders <-chan string) {
 	}, options...)))
 }
 
-func obey(ctx context.Context, l *lease.Lease, order string) (err error) {
+func obey(ctx context.Context, id string, l *lease.Lease, order string) (err error) {
 	db := must(sql.Open(driver, ""))
 	defer db.Close()
 	switch order {
+	case "check":
+		if ctx.Err() == nil {
+			tell("passed " + id)
+		}
 	case "fail":
 		err = errOwn
 	case "release":

@@ -1,23 +1,29 @@
 package pg_lease;
 
+import com.zaxxer.hikari.HikariDataSource;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.time.ZoneId;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import javax.sql.DataSource;
 
 /** The mode "many" of the probe: jobs that share one Leases object, and obey orders. */
 final class Jobs {
   private final Map<String, LinkedBlockingQueue<String>> orders = new ConcurrentHashMap<>();
+  private final Map<String, Thread> threads = new ConcurrentHashMap<>();
   private final Duration ttl;
   private final Leases leases;
+  private HikariDataSource pool;
 
   Jobs(Duration ttl) {
     this.ttl = ttl;
@@ -28,7 +34,29 @@ final class Jobs {
     if (System.getenv("PROBE_WAITS") != null) {
       settings = settings.waits(Integer.parseInt(System.getenv("PROBE_WAITS")));
     }
-    leases = new Leases(Probe.url(), null, null, settings);
+    if (System.getenv("PROBE_POOL") == null) {
+      leases = new Leases(Probe.url(), null, null, settings);
+      return;
+    }
+    pool = new HikariDataSource();
+    pool.setJdbcUrl(Probe.url());
+    pool.setMaximumPoolSize(Integer.parseInt(System.getenv("PROBE_POOL")));
+    leases = new Leases(System.getenv("PROBE_HIDDEN") == null ? pool : hidden(pool), settings);
+  }
+
+  /** Returns a source that lends the connections of the pool, and tells nothing about it. */
+  private static DataSource hidden(DataSource pool) {
+    return (DataSource) Proxy.newProxyInstance(Jobs.class.getClassLoader(),
+        new Class<?>[] {DataSource.class}, (proxy, method, arguments) -> {
+          if (method.getDeclaringClass() == Object.class) {
+            return method.invoke(pool, arguments);
+          }
+          return switch (method.getName()) {
+            case "getConnection" -> pool.getConnection();
+            case "isWrapperFor" -> false;
+            default -> throw new SQLException("not supported: " + method.getName());
+          };
+        });
   }
 
   void serve() {
@@ -38,19 +66,48 @@ final class Jobs {
   }
 
   private void dispatch(String[] words) {
-    if (words[0].equals("close")) {
-      Background.thread(() -> {
+    switch (words[0]) {
+      case "run" -> start(words[1], () -> leases.run(
+          List.of(words[2].split(",")), options(words), lease -> work(words[1], lease)));
+      case "borrow" -> start(words[1], () -> borrow(words[1]));
+      case "cancel" -> threads.get(words[1]).interrupt();
+      case "close" -> startThread(() -> {
         leases.close();
         Probe.tell("closed");
-      }).start();
-    } else if (words[0].equals("run")) {
-      List<String> names = List.of(words[2].split(","));
-      orders.put(words[1], new LinkedBlockingQueue<>());
-      Background.thread(() -> Probe.tell("end " + words[1] + " " + Probe.outcome(
-          () -> leases.run(names, options(words), lease -> work(words[1], lease))))).start();
-    } else {
-      orders.get(words[1]).add(words[0]);
+      });
+      default -> orders.get(words[1]).add(words[0]);
     }
+  }
+
+  private void start(String id, Callable<Boolean> call) {
+    orders.put(id, new LinkedBlockingQueue<>());
+    threads.put(id, startThread(() -> Probe.tell("end " + id + " " + Probe.outcome(call))));
+  }
+
+  private static Thread startThread(Runnable task) {
+    Thread thread = new Thread(task);
+    thread.setDaemon(true);
+    thread.start();
+    return thread;
+  }
+
+  /** Waits for an order. An interrupt stays pending. */
+  private String nextOrder(String id) {
+    try {
+      return orders.get(id).take();
+    } catch (InterruptedException error) {
+      String order = nextOrder(id);
+      Thread.currentThread().interrupt();
+      return order;
+    }
+  }
+
+  private boolean borrow(String id) throws SQLException {
+    Connection db = pool.getConnection();
+    Probe.tell("held " + id);
+    nextOrder(id);
+    db.close();
+    return true;
   }
 
   private Leases.Options options(String[] words) {
@@ -82,14 +139,15 @@ final class Jobs {
     lease.onLost(() -> Probe.tell("told " + id));
     Probe.tell("held " + id + " " + Probe.tokens(lease)
         + (lease.runKey() == null ? "" : " " + lease.runKey() + " " + lease.runAttempt()));
-    for (String order; !(order = Interruption.defer(orders.get(id)::take)).equals("return");) {
-      obey(order, lease);
+    for (String order; !(order = nextOrder(id)).equals("return");) {
+      obey(id, order, lease);
       Probe.tell("did " + id);
     }
   }
 
-  private void obey(String order, Lease lease) throws Exception {
+  private void obey(String id, String order, Lease lease) throws Exception {
     switch (order) {
+      case "check" -> check(id, lease);
       case "fail" -> throw new Probe.OwnException();
       case "release" -> lease.release();
       case "finish" -> finish(lease);
@@ -98,6 +156,15 @@ final class Jobs {
           new Leases.Options(ttl).waitFor(Duration.ofSeconds(1)), Lease::check);
       default -> throw new IllegalArgumentException(order);
     }
+  }
+
+  private static void check(String id, Lease lease) {
+    try {
+      lease.check();
+    } catch (Lost error) {
+      return;
+    }
+    Probe.tell("passed " + id);
   }
 
   private static void finish(Lease lease) throws SQLException {

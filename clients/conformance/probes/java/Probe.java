@@ -182,7 +182,7 @@ final class Probe {
   }
 
   static Duration seconds(String text) {
-    return Duration.ofNanos(Math.round(Double.parseDouble(text) * Times.SECOND));
+    return Duration.ofNanos(Math.round(Double.parseDouble(text) * 1e9));
   }
 
   /** Without a time to wait it tries once. Returns false if the lease is not acquired. */
@@ -202,8 +202,6 @@ final class Probe {
       held = "forever".equals(wait)
           ? leases.acquire(names, options)
           : leases.acquire(names, options.waitFor(seconds(wait)));
-    } catch (InterruptedException error) {
-      return false;
     } finally {
       input.interruptAtEnd(null);
     }
@@ -223,7 +221,7 @@ final class Probe {
   static String outcome(Callable<Boolean> call) {
     try {
       return call.call() ? "done" : "busy";
-    } catch (NotAcquired error) {
+    } catch (NotAcquired | InterruptedException error) {
       return "busy";
     } catch (Lost error) {
       return "lost";

@@ -1,18 +1,22 @@
 // The mode `many` of clients/conformance/README.md.
-import { EventEmitter, on } from 'node:events';
+import { EventEmitter, on, once } from 'node:events';
 import { createInterface } from 'node:readline';
+import pg from 'pg';
 
 import { Leases } from 'pg-lease';
 
 import { OwnError, connect, log, outcomeOf, tell } from './common.mjs';
 
-const { PROBE_CONNECTIONS, PROBE_WAITS } = process.env;
-const leases = new Leases({
+const { PROBE_CONNECTIONS, PROBE_POOL, PROBE_WAITS } = process.env;
+const pool = PROBE_POOL && new pg.Pool({ max: Number(PROBE_POOL) });
+if (pool) pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {}));
+const leases = new Leases(pool || {}, {
   log,
   connections: PROBE_CONNECTIONS && Number(PROBE_CONNECTIONS),
   waits: PROBE_WAITS && Number(PROBE_WAITS),
 });
 const ordersById = new EventEmitter().setMaxListeners(0);
+const calls = new Map(); // an AbortController for each ID
 
 async function connected(action) {
   const db = await connect();
@@ -20,6 +24,14 @@ async function connected(action) {
 }
 
 const steps = {
+  check(lease, id) {
+    try {
+      lease.check();
+    } catch {
+      return;
+    }
+    tell('passed', id);
+  },
   fail: () => Promise.reject(new OwnError('the work failed')),
   release: (lease) => lease.release(),
   finish: (lease) =>
@@ -41,16 +53,28 @@ function optionOf(word) {
 
 async function run(id, names, options) {
   const orders = on(ordersById, `job ${id}`);
-  const result = leases.run(names, options, async (lease) => {
+  const { signal } = calls.set(id, new AbortController()).get(id);
+  const result = leases.run(names, { ...options, signal }, async (lease) => {
     lease.signal.addEventListener('abort', () => tell('told', id));
     tell('held', id, [...lease.tokens.values()].join(), ...(lease.runKey ? [lease.runKey, lease.runAttempt] : []));
     for await (const [order] of orders) {
       if (order === 'return') return;
-      await steps[order](lease);
+      await steps[order](lease, id);
       tell('did', id);
     }
   });
-  tell('end', id, await result.then((hasRun) => (hasRun ? 'done' : 'busy'), outcomeOf));
+  const ofError = (error) => (error === signal.reason ? 'busy' : outcomeOf(error));
+  tell('end', id, await result.then((hasRun) => (hasRun ? 'done' : 'busy'), ofError));
+}
+
+async function borrow(id) {
+  const returned = once(ordersById, `job ${id}`);
+  const result = pool.connect().then(async (client) => {
+    tell('held', id);
+    await returned;
+    client.release();
+  });
+  tell('end', id, await result.then(() => 'done', outcomeOf));
 }
 
 export async function obeyOrders(ttl) {
@@ -59,6 +83,8 @@ export async function obeyOrders(ttl) {
   for await (const line of lines) {
     const [order, id, names, ...options] = line.split(' ');
     if (order === 'run') void run(id, names.split(','), { ttl, ...Object.fromEntries(options.map(optionOf)) });
+    else if (order === 'borrow') void borrow(id);
+    else if (order === 'cancel') calls.get(id).abort();
     else if (order === 'close') void leases.close().then(() => tell('closed'));
     else ordersById.emit(`job ${id}`, order);
   }

@@ -1,48 +1,25 @@
-"""Takes a lease and works, as clients/conformance/README.md describes.
+"""Takes a lease and works, as clients/conformance/README.md describes."""
 
-PROBE_DRIVER=psycopg2 selects that driver.
-"""
-
-import importlib
 import logging
 import os
-import queue
 import select
 import signal
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
-if os.environ.get("PROBE_DRIVER") == "psycopg2":
-    sys.modules["psycopg"] = None  # type: ignore[assignment]  # as if it was not installed
-driver = importlib.import_module(os.environ.get("PROBE_DRIVER", "psycopg"))
-
-from pg_lease import Error, Lease, Leases, Lost, NotAcquired  # noqa: E402
-from pg_lease._lease import BaseLease  # noqa: E402
-from pg_lease._times import Times  # noqa: E402
+from common import GivenUp, OwnError, driver, names_in, outcome, tell, tokens_of, ttl
+from many import Jobs
+from pg_lease import Error, Lease, Leases, Lost
 
 STEP = 0.005
-ttl = float(sys.argv[3])
-
-
-class OwnError(Exception):
-    """The work has failed."""
-
-
-class GivenUp(Exception):
-    """The program does not wait for the lease any more."""
 
 
 class Child(BaseException):
     """Leaves all scopes of a forked child."""
-
-
-def tell(*words: object) -> None:
-    """Writes a line in one piece, because many threads tell."""
-    os.write(1, f"{time.time():.6f} {' '.join(map(str, words))}\n".encode())
 
 
 class Input:
@@ -183,14 +160,6 @@ def twice(lease: Lease, steps: Input) -> None:
     work(lease, steps)
 
 
-def names_in(text: str) -> str | list[str]:
-    return text.split(",") if "," in text else text
-
-
-def tell_tokens(lease: BaseLease) -> None:
-    tell("held", ",".join(map(str, lease.tokens.values())))
-
-
 def hold(
     names: str | list[str],
     wait: str | None,
@@ -200,7 +169,7 @@ def hold(
     """Returns false if the lease was not acquired. Without a time to wait, tries once."""
 
     def begin(lease: Lease) -> None:
-        tell_tokens(lease)
+        tell("held", tokens_of(lease))
         work(lease, Input())
 
     if not wait:
@@ -212,84 +181,13 @@ def hold(
     return True
 
 
-def outcome(hold: Callable[[], bool]) -> str:
-    """Returns how the call of the library ended."""
-    try:
-        return "done" if hold() else "busy"
-    except (NotAcquired, GivenUp):
-        return "busy"
-    except Lost:
-        return "lost"
-    except OwnError:
-        return "own"
-    except Exception as error:
-        print(error, file=sys.stderr)
-        return f"error {getattr(error, 'sqlstate', None) or getattr(error, 'pgcode', None)}"
-
-
-def options_in(words: list[str]) -> dict[str, Any]:
-    kinds: dict[str, Any] = {"zone": str, "once": str, "attempts": int}
-    pairs = (word.split("=", 1) for word in words)
-    return {"ttl": ttl} | {key: kinds.get(key, float)(value) for key, value in pairs}
-
-
-def limits() -> dict[str, int]:
-    values = {key: os.environ.get(f"PROBE_{key.upper()}") for key in ("connections", "waits")}
-    return {key: int(value) for key, value in values.items() if value}
-
-
-def tell_of_job(job: str, lease: BaseLease) -> None:
-    lease.on_lost(lambda: tell("told", job))
-    run = (lease.run_key, lease.run_attempt) if lease.run_key else ()
-    tell("held", job, ",".join(map(str, lease.tokens.values())), *run)
-
-
-def obey(order: str, lease: Lease) -> None:
-    if order == "fail":
-        raise OwnError("the work failed")
-    if order == "release":
-        lease.release()
-    elif order == "nest":
-        leases.run(lease.name, lambda _: None, ttl, 1)
-    else:
-        with closing(driver.connect("")) as db:
-            if order == "hand_over":
-                db.autocommit = True
-                lease.hand_over(db)
-            else:
-                db.cursor().execute("INSERT INTO written VALUES (%s)", (lease.token,))
-                lease.finish(db)
-                db.commit()
-
-
 def many() -> None:
-    def run(job: str, name: str, *options: str) -> None:
-        def work(lease: Lease) -> None:
-            tell_of_job(job, lease)
-            while (order := orders[job].get()) != "return":
-                obey(order, lease)
-                tell("did", job)
-
-        tell(
-            "end", job, outcome(lambda: leases.run(names_in(name), work, **options_in([*options])))
-        )
-
-    def close() -> None:
-        leases.close()
-        tell("closed")
-
-    orders: dict[str, queue.SimpleQueue[str]] = {}
-    for order, *words in map(str.split, sys.stdin):
-        if order == "run":
-            orders[words[0]] = queue.SimpleQueue()
-            threading.Thread(target=run, args=words).start()
-        elif order == "close":
-            threading.Thread(target=close).start()
-        else:
-            orders[words[0]].put(order)
+    Jobs().serve()
 
 
 def numbers() -> str:
+    from pg_lease._times import Times
+
     times = Times.checked(ttl, None, None, None)
     each = (times.grace, times.margin, times.renewal, times.silence, times.connect)
     return " ".join(str(int(round(value * 1e6, 3))) for value in each)
@@ -302,14 +200,12 @@ def main(modes: dict[str, Any], hold: Callable[[Any, str | None, Any, float | No
         return
     logging.basicConfig(format="%(created).6f %(message)s")
     if mode == "many":
-        tell("ready")
         modes[mode]()
-        os._exit(0)
     keep = float(os.environ["PROBE_KEEP"]) if "PROBE_KEEP" in os.environ else None
     with suppress(Child):
         tell(outcome(lambda: hold(names_in(name), wait[0] if wait else None, modes[mode], keep)))
 
 
 if __name__ == "__main__":
-    leases = Leases(**limits())
+    leases = Leases()
     main(globals(), hold)

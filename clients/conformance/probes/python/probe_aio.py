@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable
@@ -10,23 +9,11 @@ from contextlib import suppress
 
 import psycopg
 
+from common import GivenUp, OwnError, tell, tokens_of, ttl
+from many_aio import serve
 from pg_lease import Error, Lost
 from pg_lease.aio import Lease, Leases
-from probe import (
-    STEP,
-    GivenUp,
-    Input,
-    OwnError,
-    limits,
-    main,
-    names_in,
-    options_in,
-    outcome,
-    tell,
-    tell_of_job,
-    tell_tokens,
-    ttl,
-)
+from probe import STEP, Input, main
 
 
 async def goes_on(steps: Input) -> bool:
@@ -145,7 +132,7 @@ async def hold(
     keep: float | None,
 ) -> bool:
     async def begin(lease: Lease) -> None:
-        tell_tokens(lease)
+        tell("held", tokens_of(lease))
         await work(lease, Input())
 
     if not wait:
@@ -155,51 +142,10 @@ async def hold(
     return True
 
 
-async def obey(order: str, lease: Lease) -> None:
-    if order == "fail":
-        raise OwnError("the work failed")
-    if order == "release":
-        await lease.release()
-    elif order == "nest":
-        await leases.run(lease.name, lambda _: asyncio.sleep(0), ttl, 1)
-    else:
-        async with await psycopg.AsyncConnection.connect("", autocommit=order != "finish") as db:
-            if order == "hand_over":
-                await lease.hand_over(db)
-            else:
-                await db.execute("INSERT INTO written VALUES (%s)", (lease.token,))
-                await lease.finish(db)
-
-
 def many() -> None:
-    def start(job: str, name: str, *options: str) -> None:
-        async def work(lease: Lease) -> None:
-            tell_of_job(job, lease)
-            while True:
-                with suppress(asyncio.CancelledError):
-                    if (order := await orders[job].get()) == "return":
-                        return
-                    await obey(order, lease)
-                    tell("did", job)
-
-        orders[job] = asyncio.Queue()
-        call = leases.run(names_in(name), work, **options_in([*options]))
-        result = asyncio.run_coroutine_threadsafe(call, loop)
-        result.add_done_callback(lambda _: tell("end", job, outcome(result.result)))
-
-    orders: dict[str, asyncio.Queue[str]] = {}
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever).start()
-    for order, *words in map(str.split, sys.stdin):
-        if order == "run":
-            start(*words)
-        elif order == "close":
-            closing = asyncio.run_coroutine_threadsafe(leases.close(), loop)
-            closing.add_done_callback(lambda _: tell("closed"))
-        else:
-            loop.call_soon_threadsafe(orders[words[0]].put_nowait, order)
+    asyncio.run(serve())
 
 
 if __name__ == "__main__":
-    leases = Leases(**limits())
+    leases = Leases()
     main(globals(), lambda *how: asyncio.run(hold(*how)))

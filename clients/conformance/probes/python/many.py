@@ -1,0 +1,145 @@
+"""The mode `many` of clients/conformance/README.md, with threads."""
+
+import importlib
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+from functools import partial
+from queue import SimpleQueue
+from typing import Any
+
+from common import GivenUp, OwnError, driver, names_in, outcome, tell, tokens_of, ttl
+from pg_lease import Lease, Leases, Lost
+
+POOL_SIZE = int(os.environ.get("PROBE_POOL", 0))
+
+
+def options_in(words: list[str]) -> dict[str, Any]:
+    kinds: dict[str, Any] = {"zone": str, "once": str, "attempts": int}
+    pairs = (word.split("=", 1) for word in words)
+    return {"ttl": ttl} | {key: kinds.get(key, float)(value) for key, value in pairs}
+
+
+def limits() -> dict[str, Any]:
+    values = {key: os.environ.get(f"PROBE_{key.upper()}") for key in ("connections", "waits")}
+    return {key: int(value) for key, value in values.items() if value}
+
+
+def tell_of_job(job: str, lease: Any) -> None:
+    lease.on_lost(lambda: tell("told", job))
+    run = (lease.run_key, lease.run_attempt) if lease.run_key else ()
+    tell("held", job, tokens_of(lease), *run)
+
+
+def check(job: str, lease: Any) -> None:
+    with suppress(Lost):
+        lease.check()
+        tell("passed", job)
+
+
+def open_pool() -> Any:
+    if driver.__name__ == "psycopg2":
+        pools = importlib.import_module("psycopg2.pool")
+        return pools.ThreadedConnectionPool(POOL_SIZE, POOL_SIZE, "")
+    pool = importlib.import_module("psycopg_pool").ConnectionPool(min_size=POOL_SIZE, open=True)
+    pool.wait()
+    return pool
+
+
+class Jobs:
+    def __init__(self) -> None:
+        self.pool: Any = open_pool() if POOL_SIZE else None
+        self.leases = Leases(self.pool or "", **limits())
+        self.orders: dict[str, SimpleQueue[str]] = {}
+        self.for_main_thread: SimpleQueue[Callable[[], None]] = SimpleQueue()
+        self.in_main_thread: str | None = None  # while the job is in the library or its work
+        self.cancelled: set[str] = set()
+
+    def serve(self) -> None:
+        signal.signal(signal.SIGUSR1, self.end_if_cancelled)
+        threading.Thread(target=self.read).start()
+        tell("ready")
+        while True:
+            self.for_main_thread.get()()
+
+    def read(self) -> None:
+        for order, *words in map(str.split, sys.stdin):
+            if order in ("run", "borrow"):
+                self.start(words[0], partial(getattr(self, order), *words))
+            elif order == "cancel":
+                self.cancelled.add(words[0])
+                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+            elif order == "close":
+                threading.Thread(target=self.close).start()
+            else:
+                self.orders[words[0]].put(order)
+        os._exit(0)
+
+    def start(self, job: str, call: Callable[[], bool]) -> None:
+        self.orders[job] = SimpleQueue()
+        if job.startswith("main"):
+            call = partial(self.until_cancelled, job, call)
+            self.for_main_thread.put(lambda: tell("end", job, outcome(call)))
+        else:
+            threading.Thread(target=lambda: tell("end", job, outcome(call))).start()
+
+    def until_cancelled(self, job: str, call: Callable[[], bool]) -> bool:
+        try:
+            self.in_main_thread = job
+            self.end_if_cancelled()
+            return call()
+        finally:
+            self.in_main_thread = None
+
+    def end_if_cancelled(self, *_: object) -> None:
+        if self.in_main_thread in self.cancelled:
+            self.in_main_thread = None
+            raise GivenUp
+
+    def run(self, job: str, name: str, *options: str) -> bool:
+        def work(lease: Lease) -> None:
+            tell_of_job(job, lease)
+            while (order := self.orders[job].get()) != "return":
+                self.obey(job, order, lease)
+                tell("did", job)
+
+        return self.leases.run(names_in(name), work, **options_in([*options]))
+
+    def obey(self, job: str, order: str, lease: Lease) -> None:
+        if order == "fail":
+            raise OwnError("the work failed")
+        if order == "check":
+            check(job, lease)
+        elif order == "release":
+            lease.release()
+        elif order == "nest":
+            self.leases.run(lease.name, lambda _: None, ttl, 1)
+        else:
+            with closing(driver.connect("")) as db:
+                if order == "hand_over":
+                    db.autocommit = True
+                    lease.hand_over(db)
+                else:
+                    db.cursor().execute("INSERT INTO written VALUES (%s)", (lease.token,))
+                    lease.finish(db)
+                    db.commit()
+
+    def borrow(self, job: str) -> bool:
+        db = None
+        while not db:
+            try:
+                db = self.pool.getconn()
+            except driver.Error:  # the pool of psycopg2 does not wait
+                time.sleep(0.01)
+        tell("held", job)
+        self.orders[job].get()
+        self.pool.putconn(db)
+        return True
+
+    def close(self) -> None:
+        self.leases.close()
+        tell("closed")

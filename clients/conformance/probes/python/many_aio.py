@@ -1,0 +1,95 @@
+"""The mode `many` of clients/conformance/README.md, in an event loop."""
+
+import asyncio
+import importlib
+import os
+import sys
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import psycopg
+
+from common import OwnError, names_in, outcome, tell, ttl
+from many import POOL_SIZE, check, limits, options_in, tell_of_job
+from pg_lease.aio import Lease, Leases
+
+
+class Jobs:
+    def __init__(self, pool: Any) -> None:
+        self.pool = pool
+        self.leases = Leases(pool or "", **limits())
+        self.orders: dict[str, asyncio.Queue[str]] = {}
+        self.tasks: dict[str, asyncio.Future[Any]] = {}
+
+    def read(self, loop: asyncio.AbstractEventLoop) -> None:
+        for words in map(str.split, sys.stdin):
+            loop.call_soon_threadsafe(self.dispatch, *words)
+        os._exit(0)
+
+    def dispatch(self, order: str, job: str = "", *words: str) -> None:
+        if order in ("run", "borrow"):
+            self.start(job, partial(getattr(self, order), job, *words))
+        elif order == "cancel":
+            self.tasks[job].cancel()
+        elif order == "close":
+            self.tasks[job] = asyncio.ensure_future(self.leases.close())
+            self.tasks[job].add_done_callback(lambda _: tell("closed"))
+        else:
+            self.orders[job].put_nowait(order)
+
+    def start(self, job: str, call: Callable[[], Awaitable[bool]]) -> None:
+        self.orders[job] = asyncio.Queue()
+        self.tasks[job] = asyncio.ensure_future(call())
+        self.tasks[job].add_done_callback(
+            lambda task: tell("end", job, "busy" if task.cancelled() else outcome(task.result))
+        )
+
+    async def run(self, job: str, name: str, *options: str) -> bool:
+        async def work(lease: Lease) -> None:
+            tell_of_job(job, lease)
+            while True:
+                with suppress(asyncio.CancelledError):
+                    if (order := await self.orders[job].get()) == "return":
+                        return
+                    await self.obey(job, order, lease)
+                    tell("did", job)
+
+        return await self.leases.run(names_in(name), work, **options_in([*options]))
+
+    async def obey(self, job: str, order: str, lease: Lease) -> None:
+        if order == "fail":
+            raise OwnError("the work failed")
+        if order == "check":
+            check(job, lease)
+        elif order == "release":
+            await lease.release()
+        elif order == "nest":
+            await self.leases.run(lease.name, lambda _: asyncio.sleep(0), ttl, 1)
+        else:
+            async with await psycopg.AsyncConnection.connect(autocommit=order != "finish") as db:
+                if order == "hand_over":
+                    await lease.hand_over(db)
+                else:
+                    await db.execute("INSERT INTO written VALUES (%s)", (lease.token,))
+                    await lease.finish(db)
+
+    async def borrow(self, job: str) -> bool:
+        db = await self.pool.getconn()
+        tell("held", job)
+        await self.orders[job].get()
+        await self.pool.putconn(db)
+        return True
+
+
+async def serve() -> None:
+    pool = None
+    if POOL_SIZE:
+        pools = importlib.import_module("psycopg_pool")
+        pool = pools.AsyncConnectionPool(min_size=POOL_SIZE, open=False)
+        await pool.open(wait=True)
+    threading.Thread(target=Jobs(pool).read, args=[asyncio.get_running_loop()]).start()
+    tell("ready")
+    await asyncio.Future()
