@@ -1,5 +1,6 @@
 # run.pl: the scenarios, with the library of each language. README.md describes the probes.
 #   LANGS="cpp python" SCENARIOS="3 16" TIMES=20    only these; that many times
+#   LIBRARIES=1.2 SERVER=1.1                        with the libraries or the server of a release
 # Most scenarios wait most of their time. So several run at once, each in a separate process and database.
 use strict;
 use warnings;
@@ -10,14 +11,16 @@ use Conformance::Languages;
 use Conformance::Scenarios;
 use Conformance::Stage;
 use Lease::Node;
-use List::Util qw(sum0);
+use List::Util qw(min sum0);
 use POSIX ();
 use PostgreSQL::Test::Utils;
+use Storable qw(nstore retrieve);
 use Test::More;
 use Time::HiRes qw(sleep);
 
 my $capacity = 10;    # for the loads of the scenarios that run at once
-my $limit = 300;    # seconds for a scenario
+my $top = "$FindBin::Bin/../..";
+my $limit = 300 + 60 * ($ENV{MINUTES} // 0);    # seconds for a scenario
 my %scenarios = Conformance::Scenarios::all();
 
 my ($languages, @missing) = languages(split ' ', $ENV{LANGS} // '');
@@ -28,39 +31,52 @@ for (@missing)
 }
 
 # The times that follow from a ttl are the same everywhere.
-for my $name (sort keys %$languages)
+for my $name ($ENV{SCENARIOS} ? () : sort keys %$languages)
 {
 	my @ttls = (1, 1.5, 3, 7, 30, 61, 3600);
 	my $numbers = sub { my ($probe) = @_; return [ map { (run_command([ @$probe, 'numbers', '-', $_ ]))[0] =~ s/^\S+ //r } @ttls ] };
-	is_deeply($numbers->($languages->{$name}{run}), $numbers->(["$FindBin::Bin/../../build/clients/leasectl"]), "$name: the times of leasectl");
+	is_deeply($numbers->($languages->{$name}{run}), $numbers->(["$top/build/clients/leasectl"]), "$name: the times of leasectl");
 }
 
 my @chosen = map { $scenarios{$_} // die "There is no scenario $_.\n" } split ' ', $ENV{SCENARIOS} || join ' ', keys %scenarios;
 @chosen = grep { !$_->{needs_extension} } @chosen if $ENV{HOSTED};
+@chosen = grep { $_->{since} <= $ENV{SERVER} } @chosen if $ENV{SERVER};
 my @waiting;
 for my $round (1 .. $ENV{TIMES} || 1)
 {
-	# Long scenarios come first, so that all end at about the same time. Restarts cannot overlap, so they count as long.
-	for my $scenario (sort { !$a->{restarts} <=> !$b->{restarts} || $b->{seconds} <=> $a->{seconds} || $a->{number} <=> $b->{number} } @chosen)
+	# Long scenarios come first, so that all end at about the same time. The restarts of a language cannot overlap, so they count as long.
+	for my $scenario (sort { !$a->{restarts} <=> !$b->{restarts} || $b->{seconds} <=> $a->{seconds} || $a->{number} cmp $b->{number} } @chosen)
 	{
-		push @waiting, { %$scenario, language => $_, id => "c$scenario->{number}_${_}_$round" } for sort keys %$languages;
+		push @waiting, { %$scenario, language => $_, id => "c$scenario->{number}_${_}_$round", server => $scenario->{restarts} ? $_ : 'conformance' }
+		  for grep { !$scenario->{needs} || $languages->{$_}{ $scenario->{needs} } } sort keys %$languages;
 	}
 }
+
+# Builds the extension of a release. Returns the settings with which a server loads it.
+sub released_extension
+{
+	my ($version) = @_;
+	my $files = PostgreSQL::Test::Utils::tempdir();
+	system_or_bail('make', '-s', '-j2', '-C', "$top/build/$version", "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
+	return slurp_file($ENV{TEMP_CONFIG}) =~ s{\Q$ENV{LEASE_DEST}\E}{$files}gr =~ /^(\w+) = '(.*)'$/mg;
+}
+my @release = $ENV{SERVER} && !$ENV{HOSTED} ? released_extension($ENV{SERVER}) : ();
+local $Lease::Hosted::top = $ENV{SERVER} ? "$top/build/$ENV{SERVER}" : $top;
 
 sub make_node
 {
 	my ($name) = @_;
-	my $node = Lease::Node::make($name, listen_addresses => '127.0.0.1', max_connections => 300,
+	my $node = Lease::Node::make($name, @release, listen_addresses => '127.0.0.1', max_connections => 300,
 		log_statement => 'all', log_connections => 'on', shared_buffers => '128MB', log_line_prefix => '%m [%p] %d ');
 	Lease::Node::install($node, 'template1');
 	$node->safe_psql('postgres', 'CREATE ROLE visitor LOGIN');
 	return $node;
 }
-my $node = make_node('conformance');
-my $restarting = (grep { $_->{restarts} } @chosen) && make_node('restarting');
+my %nodes;
+$nodes{ $_->{server} } //= make_node($_->{server}) for @waiting;
 
-# Plays a scenario in this process, which then ends. The first line of its report is the time that was left
-# between the work's last step and the expiry, if the scenario measures it.
+# Plays a scenario in this process, which then ends. Its report has the failure, a summary, and the time that was left
+# between the work's last step and the expiry, as far as there are such.
 sub play
 {
 	my ($job) = @_;
@@ -68,14 +84,14 @@ sub play
 	my $stage;
 	my $fine = eval {
 		alarm $limit;
-		$stage = Conformance::Stage->new($job->{restarts} ? $restarting : $node, $languages->{ $job->{language} }, $job->{id});
+		$stage = Conformance::Stage->new($nodes{ $job->{server} }, $languages->{ $job->{language} }, $job->{id});
 		$job->{play}->($stage);
 		$stage->check_ticks;
 		1;
 	};
 	my $error = $@;
 	alarm 0;
-	append_to_file($job->{report}, ($stage->{left} // '') . "\n" . ($fine ? '' : $error . ($stage ? $stage->story : '')));
+	nstore({ failure => $fine ? '' : $error . ($stage ? $stage->story : ''), %{ $stage // {} }{qw(left summary)} }, $job->{report});
 	eval { $stage->clean_up };
 	POSIX::_exit($fine ? 0 : 1);
 }
@@ -83,12 +99,12 @@ sub play
 my (%playing, %least);
 while (@waiting || %playing)
 {
-	my $restarts_now = grep { $_->{restarts} } values %playing;
-	my ($next) = grep { !$restarts_now || !$waiting[$_]{restarts} } 0 .. $#waiting;
+	my %is_restarting = map { $_->{server} => $_->{restarts} } values %playing;
+	my ($next) = grep { !$is_restarting{ $waiting[$_]{server} } } 0 .. $#waiting;
 	if (defined $next && sum0(map { $_->{load} } $waiting[$next], values %playing) <= $capacity)
 	{
 		my $job = splice @waiting, $next, 1;
-		$job->{report} = $node->basedir . "/$job->{id}.report";
+		$job->{report} = $nodes{ $job->{server} }->basedir . "/$job->{id}.report";
 		my $pid = fork // die $!;
 		play($job) if !$pid;
 		$playing{$pid} = $job;
@@ -97,13 +113,14 @@ while (@waiting || %playing)
 	}
 	my $job = delete $playing{ waitpid -1, 0 } or next;
 	my $fine = $? == 0;
-	my ($left, $report) = -e $job->{report} ? split /\n/, slurp_file($job->{report}), 2 : ('', 'It has ended without a report.');
-	ok($fine, "$job->{language} $job->{number}: $job->{title}") or diag($report);
-	$least{ $job->{language} } = $left if $left ne '' && $left < ($least{ $job->{language} } // 9e9);
+	my $report = -e $job->{report} ? retrieve($job->{report}) : { failure => 'It has ended without a report.' };
+	ok($fine, "$job->{language} $job->{number}: $job->{title}") or diag($report->{failure});
+	diag("$job->{language} $job->{number}: $report->{summary}") if $report->{summary};
+	$least{ $job->{language} } = min($report->{left}, $least{ $job->{language} } // ()) if defined $report->{left};
 }
 diag(sprintf "%s: the work's last step came at least %.2f s before the expiry.", $_, $least{$_}) for sort keys %least;
 
-for ($node, $restarting || ())
+for (values %nodes)
 {
 	Lease::Node::unhurt($_);
 	$_->stop;

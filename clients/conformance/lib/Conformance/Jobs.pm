@@ -39,6 +39,14 @@ sub runs
 	return $self->{stage}->expect($outcome eq 'done' || !$self->clock(held => $id), "job $id does no work");
 }
 
+# The application takes connections from its pool, or waits for them, until these jobs return.
+sub borrow
+{
+	my ($self, @ids) = @_;
+	$self->order(borrow => @ids);
+	return $self->latest(held => @ids);
+}
+
 # Returns the time just before the order.
 sub order
 {
@@ -101,5 +109,15 @@ sub latest
 }
 
 sub messages { my ($self) = @_; return $self->{probe}->messages }
+
+# Waits until the library has logged the text, and expects it once.
+sub logs_once
+{
+	my ($self, $text) = @_;
+	my $count = sub { scalar(() = $self->messages =~ /\Q$text\E/g) };
+	$self->{stage}->expect($text ne '', 'the server has a message');
+	$self->{stage}->wait_until($count, "the library logs: $text");
+	return $self->{stage}->expect_is($count->(), 1, 'how often it is logged');
+}
 
 1;

@@ -53,7 +53,7 @@ sub has { my ($self, $word) = @_; return scalar $self->lines_with($word) }
 sub token { my ($self) = @_; return (map { $_->[2] } $self->lines_with('held'))[0] }
 sub first_tick { my ($self) = @_; return ($self->clocks('tick'))[0] }
 sub last_tick { my ($self) = @_; return ($self->clocks('tick'))[-1] }
-sub messages { my ($self) = @_; return -e "$self->{base}.err" ? slurp_file("$self->{base}.err") : '' }
+sub messages { my ($self, $offset) = @_; return -e "$self->{base}.err" ? slurp_file("$self->{base}.err", $offset) : '' }
 
 # How the call of the library ended, such as "error 42501", and when; nothing while it goes on.
 sub outcome

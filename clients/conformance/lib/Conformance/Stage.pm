@@ -26,7 +26,7 @@ sub new
 	my ($class, $node, $language, $id) = @_;
 	my $self = bless {
 		node => $node, language => $language, database => $id, base => $node->basedir . "/$id",
-		log => -s $node->logfile, probes => [], expiry => {}, renewals => {}, sample_at => 0,
+		log => -s $node->logfile, probes => [], relays => [], expiry => {}, renewals => {}, sample_at => 0,
 		log_lines => [], most_connections => 0 }, $class;
 	Lease::Session->connect($node)->must("CREATE DATABASE $id");
 	$self->{look} = $self->session;
@@ -40,6 +40,7 @@ sub session
 }
 
 sub sql { my ($self, $sql) = @_; return $self->{look}->must($sql) }
+sub has_function { my ($self, $name) = @_; return $self->sql("SELECT count(*) FROM pg_proc WHERE proname = '$name'") }
 
 # Returns a session whose open transaction has run the statement.
 sub begin
@@ -99,12 +100,21 @@ sub ask_pool
 }
 
 # From now on probes reach the server through a relay. Call it before the first probe.
-sub relay { my ($self) = @_; return $self->{relay} //= Lease::Relay->new($self->{node}) }
+sub relay { my ($self) = @_; return $self->{relay} //= $self->new_relay }
+
+# Returns a relay for the probes that get its port.
+sub new_relay
+{
+	my ($self) = @_;
+	push @{ $self->{relays} }, Lease::Relay->new($self->{node});
+	return $self->{relays}[-1];
+}
 
 # Follows the name of a function in a call, but not in a search of the catalog.
 my $arguments = '\((?!text|pg_catalog\.text)';
 
 sub lose_answer { my ($self, $function) = @_; return $self->relay->order("swallow $function$arguments") }
+sub lose_answer_about { my ($self, $name) = @_; return $self->relay->order("swallow $name") }
 sub calls { my ($self, $function) = @_; return $self->logged("LOG: .*$function$arguments") }
 
 # probe(MODE, name => .., ttl => .., wait => .., env => {..})
@@ -152,6 +162,14 @@ sub jobs
 	return Conformance::Jobs->new($self, $probe);
 }
 
+# Creates a role that can log in, and returns its name.
+sub role
+{
+	my ($self, $name, $options) = @_;
+	$self->sql("CREATE ROLE ${name}_$self->{database} LOGIN " . ($options // ''));
+	return "${name}_$self->{database}";
+}
+
 sub waiting
 {
 	my ($self, $name) = @_;
@@ -163,6 +181,7 @@ sub sample
 {
 	my ($self) = @_;
 	$self->{sample_at} = time + 0.2;
+	return if !$self->{look};
 	return $self->{most_connections} = max($self->{most_connections}, $self->connections) if $self->{has_jobs};
 	my $rows = $self->{look}->query(q{SELECT token, extract(epoch FROM expiry), extract(epoch FROM renewed_at) FROM leases WHERE state = 'held'});
 	for (split /\n/, $rows)
@@ -250,6 +269,7 @@ sub await_renewal
 }
 
 sub expiries { my ($self) = @_; return { split /[|\n]/, $self->sql('SELECT name, extract(epoch FROM expiry) FROM dist_lock WHERE expiry IS NOT NULL') } }
+sub run_states { my ($self) = @_; return $self->sql(q{SELECT string_agg(state, ' ' ORDER BY token) FROM lease_runs}) }
 sub held { my ($self) = @_; return $self->sql(q{SELECT count(*) FROM leases WHERE state = 'held'}) }
 sub grants { my ($self, $name) = @_; return $self->sql(sprintf "SELECT grants FROM leases WHERE name = '%s'", $name // 'job') }
 
@@ -263,12 +283,15 @@ sub logged
 	return scalar grep { /$pattern/ } @{ $self->{log_lines} };
 }
 
-sub restart_server
+sub control_server
 {
-	my ($self) = @_;
-	system('pg_ctl', '-D', $self->{node}->data_dir, '-l', $self->{node}->logfile, '-w', '-s', '-m', 'fast', 'restart') == 0 or die "the server did not restart\n";
-	return $self->{look} = $self->session;
+	my ($self, @command) = @_;
+	return system('pg_ctl', '-D', $self->{node}->data_dir, '-l', $self->{node}->logfile, '-w', '-s', @command) == 0 || die "pg_ctl @command failed\n";
 }
+
+sub stop_server { my ($self, $mode) = @_; delete $self->{look}; return $self->control_server('stop', '-m', $mode // 'fast') }
+sub start_server { my ($self) = @_; $self->control_server('start'); return $self->{look} = $self->session }
+sub restart_server { my ($self) = @_; $self->stop_server; return $self->start_server }
 
 # Time between the last step of that work and the expiry of its leases
 sub left { my ($self, $probe) = @_; return min(@{ $self->{expiry} }{ split /,/, $probe->token }) - $probe->last_tick }
@@ -288,7 +311,8 @@ sub check_ticks
 	return;
 }
 
-sub story { my ($self) = @_; return join "\n", map { $_->story } @{ $self->{probes} } }
+# A scenario with a summary tells its own story.
+sub story { my ($self) = @_; return $self->{summary} ? '' : join "\n", map { $_->story } @{ $self->{probes} } }
 
 sub kill_probes { my ($self) = @_; $_->kill_it for @{ $self->{probes} }; return }
 
@@ -296,7 +320,8 @@ sub clean_up
 {
 	my ($self) = @_;
 	$self->kill_probes;
-	$_->stop for grep { defined } @$self{qw(relay pooler)};
+	$_->stop for @{ $self->{relays} }, $self->{pooler} // ();
+	$self->start_server if !$self->{look};
 	$self->{look}->quit;
 	Lease::Session->connect($self->{node})->must("DROP DATABASE $self->{database} WITH (FORCE)");
 	return;

@@ -153,6 +153,35 @@ my %scenarios = (
 			}
 		}
 	} ],
+	72 => [ 'a try answers true or false under REPEATABLE READ and SERIALIZABLE', 5, sub {
+		my ($s) = @_;
+		my @run = $s->has_function('lease_run_start') ? (once => 'key') : ();
+		for my $level ('repeatable read', 'serializable')
+		{
+			$s->configure(default_transaction_isolation => $level);
+			my @probes = map { $s->jobs(PROBE_POOL => 4) } 1, 2;
+			my $name = substr $level, 0, 4;
+
+			# The row changes after the snapshot of the try.
+			$probes[0]->runs('done', 'before', name => $name);
+			$s->wait_until(sub { $s->held == 0 }, 'it is released');
+			my $lock = $s->begin('LOCK TABLE dist_lock');
+			$probes[0]->run('late', name => $name);
+			$s->wait_until(sub { $s->sql(q{SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'}) }, 'the try waits');
+			$lock->must("SELECT lease_try('$name', 'harness', '1 min'); SELECT lease_release('$name', 'harness'); COMMIT");
+			$probes[0]->order(return => 'late');
+			$probes[0]->ends('done|busy', 'late');
+
+			for my $id (1 .. 40)
+			{
+				$_->run($id, $id % 4 ? (name => $name) : (name => "$name$id", @run)) for @probes;
+				$_->order(return => $id) for @probes;
+			}
+			$_->ends('done|busy', 1 .. 40) for @probes;
+			$s->wait_until(sub { $s->held == 0 }, 'all are released');
+			$s->kill_probes;
+		}
+	} ],
 );
 
 sub scenarios { return %scenarios }

@@ -37,6 +37,15 @@ sub grant_after_wait_is_lost
 	return $s->expect_is($s->grants, 2, 'tenures of the harness and the probe');
 }
 
+# pgbouncer 1.18 crashes if the sender of a cancel request disconnects while the request is forwarded.
+# A library may also close its connection without such a request.
+sub cancel_stays_open
+{
+	my ($s, $until) = @_;
+	$s->wait_until(sub { $s->relay->order('cancels') =~ /closed/ || time > $until }, 'time');
+	return $s->expect(time > $until, 'the sender of a cancel request does not disconnect');
+}
+
 my %scenarios = (
 	10 => [ 'the network freezes', 6, sub { work_on_silent_network($_[0], 'freeze') } ],
 	11 => [ 'the network is cut, and new connections are refused', 5, sub { work_on_silent_network($_[0], 'cut') } ],
@@ -137,6 +146,60 @@ my %scenarios = (
 		}
 		grant_after_wait_is_lost($s, 'job,second');
 	} ],
+	70 => [ 'slow answers cost leases with a short ttl, but not the leader beside them', 14, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		$jobs->hold('leader', ttl => 12);
+		$relay->order('slow 0.4');
+		for my $lock (1 .. 24)
+		{
+			$jobs->run($lock, ttl => 2);
+			$jobs->order(return => $lock - 4) if $lock > 4;
+			$s->pause(0.5);
+		}
+		$s->expect(scalar(grep { $jobs->clock(held => $_) } 1 .. 24), 'short leases are held');
+		$jobs->finish('leader');
+	}, load => 0.5 ],
+	71 => [ 'a call without a wait gets a new connection if the idle ones are silent', 12, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		my %options = (lock => [], $s->has_function('lease_run_start') ? (run => [ once => 'key' ]) : ());
+		for my $job (sort keys %options)
+		{
+			# Waits leave several connections behind.
+			my @names = map { "$job$_" } 1 .. 3;
+			$s->hold($_) for @names;
+			$jobs->run($_, wait => 150) for @names;
+			$s->wait_until(sub { 3 == grep { $s->waiting($_) } @names }, 'they queue');
+			$s->release($_) for @names;
+			$jobs->finish(@names);
+			$s->wait_until(sub { $s->held == 0 }, 'they are released');
+			$relay->order('stall');
+			$jobs->runs('done', $job, ttl => 5, @{ $options{$job} });
+		}
+	}, load => 0.25 ],
+	73 => [ 'a cancel request keeps its socket open while the server is silent', 8, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		$s->hold;
+		$jobs->run('main', name => 'job', wait => 150);
+		$s->wait_until(sub { $s->waiting }, 'it queues');
+		$relay->order($_) for qw(stall linger);
+		cancel_stays_open($s, $jobs->order(cancel => 'main') + 5);
+		$jobs->ends('busy', 'main');
+	}, load => 0.25, needs => 'cancels' ],
+	74 => [ 'a process gives its cancel request a second before it exits', 3, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		$s->hold;
+		my $probe = $s->queued(env => { TSAN_OPTIONS => 'atexit_sleep_ms=0' });    # the sanitizer would wait for the library
+		$relay->order('linger');
+		cancel_stays_open($s, $probe->end_input + 0.9);
+		$s->ends($probe, 'busy');
+	}, load => 0.5 ],
 );
 
 sub scenarios { return %scenarios }

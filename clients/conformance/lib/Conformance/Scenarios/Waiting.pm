@@ -109,6 +109,19 @@ my %scenarios = (
 		$jobs->ends('done|error.*', 1);
 		$s->wait_until(sub { $jobs->messages =~ /invoices/ }, 'the message');
 	} ],
+	75 => [ 'a waiter keeps its place if its login switches to another role', 14, sub {
+		my ($s) = @_;
+		my $user = $s->role('switching', 'IN ROLE visitor');
+		$s->sql("ALTER ROLE $user SET role = visitor");
+		my $jobs = $s->jobs(PGUSER => $user);
+		$s->hold;
+		$jobs->run('job', ttl => 6, wait => 150);
+		$s->wait_until(sub { $s->waiting }, 'it queues');
+		$s->pause(12);
+		$s->release;
+		$jobs->finish('job');
+		$s->expect_is($s->calls('lease_acquire'), 1, 'how often it has queued');
+	}, load => 0.1 ],
 );
 
 sub scenarios { return %scenarios }
