@@ -26,7 +26,7 @@ class Jobs:
 
     def read(self, loop: asyncio.AbstractEventLoop) -> None:
         for words in map(str.split, sys.stdin):
-            loop.call_soon_threadsafe(self.dispatch, *words)
+            loop.call_soon_threadsafe(partial(self.dispatch, *words))
         os._exit(0)
 
     def dispatch(self, order: str, job: str = "", *words: str) -> None:
