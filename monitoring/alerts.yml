@@ -26,6 +26,13 @@ groups:
           summary: "No process has done the job {{ $labels.name }} in the last {{ $value | humanizeDuration }}"
           description: "Check leasectl runs, the timer and the log of the job. If a purge deletes the row of the lease between two runs, purge later."
 
+      - alert: LeaseRunLong
+        expr: lease_run_overdue == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A run of the job {{ $labels.name }} has lasted for two periods"
+          description: "No other run starts until it ends. leasectl runs names its machine. End the process there, and give the job a --timeout."
+
       - alert: LeaseLost
         expr: increase(lease_lost_total[15m]) > 0
         labels: {severity: warning}

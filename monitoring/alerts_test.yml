@@ -90,6 +90,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="LeaseJobMissed", name="fails"}', value: 1}
 
+  - name: a run hangs
+    interval: 1m
+    input_series:
+      - {series: 'lease_run_overdue{name="job"}', values: '0x4 1x4 0x4'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: LeaseRunLong, exp_alerts: []}
+      - eval_time: 6m
+        alertname: LeaseRunLong
+        exp_alerts:
+          - exp_labels: {severity: critical, name: job}
+            exp_annotations:
+              summary: A run of the job job has lasted for two periods
+              description: No other run starts until it ends. leasectl runs names its machine. End the process there, and give the job a --timeout.
+      - {eval_time: 12m, alertname: LeaseRunLong, exp_alerts: []}
+
   - name: the holder dies, and another process takes the lease
     interval: 1m
     input_series:

@@ -56,17 +56,35 @@ lease_recovery:
   metrics:
     - seconds: {usage: GAUGE, description: "Time until the server grants leases again after a recovery, or 0"}
 
-# Needs version 1.2.
+# Needs version 1.3. The query skips from name to name in the index, and reads only the recent runs of each.
+# The runs of a name do not overlap. So of those that started over an hour ago, only the last can count.
 lease_run:
   query: |
-    SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN encode(convert_to(name, 'SQL_ASCII'), 'escape') ELSE name END AS name,
-           COALESCE(extract(epoch FROM max(finished_at) FILTER (WHERE state = 'succeeded')), 0) AS success_timestamp_seconds,
-           count(*) FILTER (WHERE state = 'succeeded' AND finished_at > hour_ago) AS succeeded,
-           count(*) FILTER (WHERE state = 'failed' AND finished_at > hour_ago) AS failed,
-           count(*) FILTER (WHERE state = 'lost' AND started_at > hour_ago - interval '23 h') AS lost,
-           count(*) FILTER (WHERE state = 'running') AS running
-      FROM lease_runs, (SELECT now() - interval '1 h') AS t (hour_ago)
-     GROUP BY lease_runs.name
+    WITH RECURSIVE names (name) AS (
+        (SELECT name FROM lease_runs ORDER BY name LIMIT 1)
+        UNION ALL
+        SELECT (SELECT r.name FROM lease_runs AS r WHERE r.name > n.name ORDER BY r.name LIMIT 1)
+          FROM names AS n WHERE n.name IS NOT NULL)
+    SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN encode(convert_to(n.name, 'SQL_ASCII'), 'escape') ELSE n.name END AS name,
+           COALESCE((SELECT extract(epoch FROM finished_at) FROM lease_runs
+                      WHERE name = n.name AND started_at > '-infinity' AND succeeded ORDER BY started_at DESC LIMIT 1), 0)
+               AS success_timestamp_seconds,
+           ended.*, unfinished.*
+      FROM names AS n,
+           LATERAL (SELECT count(*) FILTER (WHERE r.succeeded) AS succeeded, count(*) FILTER (WHERE NOT r.succeeded) AS failed
+                      FROM (SELECT succeeded, finished_at FROM lease_runs WHERE name = n.name AND started_at > now() - interval '1 h'
+                            UNION ALL
+                            (SELECT succeeded, finished_at FROM lease_runs WHERE name = n.name AND started_at <= now() - interval '1 h'
+                              ORDER BY started_at DESC LIMIT 1)) AS r
+                     WHERE finished_at > now() - interval '1 h') AS ended,
+           LATERAL (SELECT (SELECT count(*) FROM lease_runs
+                             WHERE name = n.name AND succeeded IS NULL AND started_at > now() - interval '24 h' AND state = 'lost') AS lost,
+                           count(*) AS running,
+                           count(*) FILTER (WHERE now() - started_at >= 2 * period AND now() - started_at >= interval '1 h') AS overdue
+                      FROM (SELECT state, started_at, period FROM lease_runs WHERE name = n.name AND succeeded IS NULL
+                             ORDER BY token DESC LIMIT 1) AS r
+                     WHERE state = 'running') AS unfinished
+     WHERE n.name IS NOT NULL
   metrics:
     - name: {usage: LABEL, description: "Name of the lease"}
     - success_timestamp_seconds: {usage: GAUGE, description: "End of the last successful run, in seconds since 1970, or 0"}
@@ -74,3 +92,4 @@ lease_run:
     - failed: {usage: GAUGE, description: "Runs that failed in the last hour"}
     - lost: {usage: GAUGE, description: "Runs that started in the last 24 hours, and whose tenure ended first"}
     - running: {usage: GAUGE, description: "1 during a run, else 0"}
+    - overdue: {usage: GAUGE, description: "1 if a run has lasted for two periods and at least an hour, else 0"}

@@ -3,7 +3,7 @@ CREATE TABLE IF NOT EXISTS report (made timestamptz);
 
 -- Take the lease for 30 s, unless today's report is done.
 SELECT gen_random_uuid() AS owner \gset
-SELECT lease_try_once('report', :'owner', '30 s', lease_period('1 day', 'Europe/Berlin'), attempts => 3) AS token \gset
+SELECT lease_try_once_per('report', :'owner', '30 s', '1 day', 'Europe/Berlin', attempts => 3) AS token \gset
 \if :{?token}
     SELECT lease_renew('report', :'owner', '30 s');   -- every 10 s of a long job. False: stop
     BEGIN;

@@ -1,1 +1,1 @@
-CALL lease_purge_batches('30 days');
+CALL lease_purge_all('30 days');

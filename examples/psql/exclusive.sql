@@ -4,16 +4,14 @@
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try('nightly-report', :'owner', '10 min') AS got \gset
 \if :got
-    -- report.sql begins with \set ON_ERROR_STOP on. An error ends report.sql, but not this script.
+    -- An error ends report.sql and its line, but not this script, because psql applies ON_ERROR_STOP from the next line on.
     \set ON_ERROR_STOP off
-    \ir report.sql
-    \set failed :ERROR
-    \if :failed
+    \set ON_ERROR_STOP on \ir report.sql \set reported true
+    \if :{?reported}
+        SELECT lease_release('nightly-report', :'owner');
+    \else
         ROLLBACK;
-    \endif
-    SELECT lease_release('nightly-report', :'owner');
-    \if :failed
-        \set ON_ERROR_STOP on
+        SELECT lease_release('nightly-report', :'owner');
         DO $$ BEGIN RAISE 'the report failed'; END $$;
     \endif
 \else

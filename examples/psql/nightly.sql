@@ -1,10 +1,21 @@
--- nightly.sql, run as: psql -X -v owner="$(hostname):$$" -f nightly.sql
+-- nightly.sql, run as: psql -X -f nightly.sql
 \set ON_ERROR_STOP on
-SELECT lease_try_once('nightly-report', :'owner', '10 min', lease_period('1 day', 'Europe/Berlin', start => '3 h'), attempts => 3) AS token \gset
+\set host `hostname`
+SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
+SELECT lease_try_once_per('nightly-report', :'owner', '10 min', '1 day', 'Europe/Berlin', start => '3 h', attempts => 3) AS token \gset
 \if :{?token}
     BEGIN;
-    \ir report.sql
-    SELECT lease_run_finish('nightly-report', :token);
-    COMMIT;
-    SELECT lease_release('nightly-report', :'owner');
+    -- An error ends report.sql and its line, but not this script, because psql applies ON_ERROR_STOP from the next line on.
+    \set ON_ERROR_STOP off
+    \set ON_ERROR_STOP on \ir report.sql \set reported true
+    \if :{?reported}
+        SELECT lease_run_finish('nightly-report', :token);
+        COMMIT;
+        SELECT lease_release('nightly-report', :'owner');
+    \else
+        ROLLBACK;
+        SELECT lease_run_finish('nightly-report', :token, false, :'LAST_ERROR_MESSAGE');
+        SELECT lease_release('nightly-report', :'owner');
+        DO $$ BEGIN RAISE 'the report failed'; END $$;
+    \endif
 \endif

@@ -78,6 +78,9 @@ my @sessions = map { Lease::Session->connect($node) } 1 .. 7;
 $look->must(q{SELECT 1/lease_try('steady', 'me', '10 min')::int, 1/lease_renew('steady', 'me', '10 min')::int});
 $look->must(q{SELECT 1/lease_try('again', 'me', '1 h')::int, 1/lease_release('again', 'me')::int}) for 1 .. 3;
 $look->must("SELECT lease_run_finish('retried', lease_try_once('retried', 'me', '1 h', 'key', 3), $_)") for qw(false false true);
+$look->must(q{SELECT lease_try_once_per('hung', 'me', '1 h', '1 h'), lease_run_finish('slow', lease_try_once('slow', 'me', '1 h', 'key')),
+	lease_try_once('dropped', 'me', '1 h', 'key'), lease_release('dropped', 'me');
+	UPDATE dist_lock_run SET started_at = started_at - interval '3 h' WHERE name <> 'retried'});
 $look->must(q{BEGIN});
 $look->must(q{SELECT lease_try('left behind', 'me', '1 h')});
 $look->must(q{PREPARE TRANSACTION 'left behind'});
@@ -123,6 +126,8 @@ my %exact = (
 	'lease_activity_sessions{acquire}' => 2, 'lease_activity_sessions{watch}' => 2,
 	'lease_activity_sessions{fence}' => 1, 'lease_activity_sessions{busy}' => 2,
 	'lease_run_succeeded{retried}' => 1, 'lease_run_failed{retried}' => 2, 'lease_run_lost{retried}' => 0,
+	'lease_run_succeeded{slow}' => 1, 'lease_run_lost{dropped}' => 1, 'lease_run_running{dropped}' => 0, 'lease_run_overdue{dropped}' => 0,
+	'lease_run_running{hung}' => 1, 'lease_run_overdue{hung}' => 1, 'lease_run_lost{hung}' => 0,
 	'lease_recovery_seconds{}' => 0,
 	'lease_renewal_ttl_seconds{steady}' => 600);
 is_deeply({ map { $_ => $metric{$_} } keys %exact }, \%exact, 'exact metrics');

@@ -110,7 +110,7 @@ is(runs(examples('operations/margins.sql')),
 # Old rows
 runs(q{SELECT lease_try('order 17', 'me', '1 s'), lease_release('order 17', 'me')});
 runs(q{UPDATE dist_lock SET expiry = now() - interval '31 days' WHERE name = 'order 17'});
-is(runs(examples('operations/purge.sql')), 1, 'monitoring: a row that is old is purged');
+is(runs(examples('operations/purge.sql')), '1|0', 'monitoring: a row that is old is purged');
 is(runs(q{SELECT count(*) FROM leases WHERE name IN ('calm', 'order 17')}), 1, 'and no other');
 
 # What to call instead of another tool's calls

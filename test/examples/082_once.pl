@@ -1,4 +1,4 @@
-# The psql scripts with runs do their work once in a period, and again after a failure.
+# The recipes with runs, for psql and pg_cron, do their work once in a period. They record a failure, and free the lease.
 use strict;
 use warnings;
 use FindBin;
@@ -12,21 +12,48 @@ use Test::More;
 my $node = Lease::Node::make('once');
 my $dir = $node->basedir;
 sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
+sub outcomes { return sql(q{SELECT string_agg(concat_ws(': ', state, detail), ', ' ORDER BY attempt) FROM lease_runs WHERE name = 'nightly-report'}) }
 
-# With a fixed time, the test may run over midnight.
-my ($first, $nightly) = map { s{'Europe/Berlin'}{$&, at => '2027-01-01 12:00Z'}r } examples('first/once.sql', 'psql/nightly.sql');
+# With a long period, the test may run over midnight.
+my ($first, $nightly, $cron) = map { s/'1 day'/'100 years'/r } examples('first/once.sql', 'psql/nightly.sql', 'nightly/pg_cron.sql');
+$first =~ s/^CREATE EXTENSION.*// if $ENV{HOSTED};
 like(sql($first), qr/^1\|[\w-]+\|succeeded$/m, 'once.sql records a success');
 sql($first);
 is(sql('SELECT count(*) FROM report'), 1, 'once.sql does nothing when it runs again');
 
-sql('CREATE TABLE done (owner text)');
+sql('CREATE TABLE done (n int); CREATE TABLE divisor AS SELECT 0 AS n');
 append_to_file("$dir/nightly.sql", $nightly);
-append_to_file("$dir/report.sql", "INSERT INTO done VALUES (:'owner');\nSELECT 1 / (:'owner' <> 'faulty')::int;\n");
-sub status_of { my ($owner) = @_; return scalar $node->psql('postgres', "\\set owner $owner\n\\i $dir/nightly.sql") }
-is(status_of('faulty'), 3, 'nightly.sql fails with its report');
-sql('UPDATE dist_lock SET expiry = now()');
-is(status_of($_), 0, "nightly.sql succeeds on the $_ machine") for qw(second third);
-is(sql('TABLE done'), 'second', 'after a failure and the expiry, exactly one machine commits the report');
+sub status { return scalar $node->psql('postgres', '', extra_params => [ '-f', "$dir/nightly.sql" ], on_error_stop => 0) }
+is(status(), 3, 'nightly.sql fails without its report');
+append_to_file("$dir/report.sql", "INSERT INTO done VALUES (1);\nSELECT 1 / n FROM divisor;\nINSERT INTO done VALUES (2);\n");
+is(status(), 3, 'nightly.sql fails with its report');
+is(sql(q{SELECT state FROM leases WHERE name = 'nightly-report'}), 'free', 'the lease is free at once');
+sql('UPDATE divisor SET n = 1');
+is(status(), 0, "nightly.sql succeeds on the $_ machine") for qw(next last);
+is(sql('TABLE done'), "1\n2", 'exactly one machine commits the report');
+is(outcomes(), 'failed: , failed: division by zero, succeeded', 'each start is on record');
+
+SKIP:
+{
+	skip '!!! pg_cron IS NOT INSTALLED for this server', 3 if !sql(q{SELECT 1 FROM pg_available_extensions WHERE name = 'pg_cron'});
+	$node->append_conf('postgresql.conf', "shared_preload_libraries = 'pg_cron'\ncron.host = '${\ $node->host}'");
+	$node->restart;
+	sql(q{CREATE EXTENSION pg_cron; DELETE FROM dist_lock_run; TRUNCATE done; UPDATE divisor SET n = 0;
+		CREATE PROCEDURE write_report() LANGUAGE sql AS 'INSERT INTO done VALUES (1); SELECT 1 / n FROM divisor'});
+	sql($cron =~ s{'\*/10 \* \* \* \*'}{'\@reboot'}r);    # no start has to wait for a full minute
+
+	# Lets pg_cron start the job, and returns the status that pg_cron has recorded.
+	my $start = sub {
+		sql('TRUNCATE cron.job_run_details');
+		$node->restart;
+		$node->poll_query_until('postgres', 'SELECT count(end_time) > 0 FROM cron.job_run_details') or BAIL_OUT('pg_cron starts no job');
+		return sql('SELECT status FROM cron.job_run_details ORDER BY runid DESC LIMIT 1');
+	};
+	is($start->(), 'failed', 'pg_cron learns of a failure');
+	sql('UPDATE divisor SET n = 1');
+	is($start->() . $start->(), 'succeededsucceeded', 'the next start tries again, and a later one finds the job done');
+	is(outcomes() . '; ' . sql('TABLE done'), 'failed: division by zero, succeeded; 1', 'both attempts are on record, and the report is there once');
+}
 
 $node->stop;
 done_testing();

@@ -105,6 +105,7 @@ missing_optional() {
     esac
     [ "$1" = test ] || return 0
     ! wanted tap server chaos || missing_repack
+    ! wanted examples || [ -e "$("$PG_CONFIG" --pkglibdir)/pg_cron.so" ] || echo "postgresql-$major-cron"
     ! wanted tap server leasectl hosted drivers conformance || programs pgbouncer
     ! wanted drivers || missing_drivers
     ! wanted conformance || missing_languages probe
