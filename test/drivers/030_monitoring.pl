@@ -206,7 +206,8 @@ ok(until_true(sub { alerts('pending') =~ /LeaseJobMissed\(nightly-report\) Lease
   or diag(alerts('pending'));
 $look->must(q{SELECT 1/lease_try('scheduler', 'me', '1 h')::int, 1/lease_try('nightly-report', 'me', '1 h')::int, 1/lease_release('nightly-report', 'me')::int});
 ok(until_true(sub { alerts('pending') !~ /Leader|Job/ }), 'a process leads, and the job has run') or diag(alerts('pending'));
-$look->must(q{SELECT 1/lease_try('died', 'heir', '1 h')::int});
+ok(until_true(sub { alerts('firing') eq 'LeaseRunLong(hung)' }), 'a run hangs: only LeaseRunLong fires') or diag(alerts('firing'));
+$look->must(q{SELECT lease_run_finish('hung', lease_token('hung', 'me')), 1/lease_try('died', 'heir', '1 h')::int});
 ok(until_true(sub { alerts('firing') eq 'LeaseLost(died)' }), 'a takeover: only LeaseLost fires') or diag(alerts('firing'));
 
 # Every query of rules and dashboard
