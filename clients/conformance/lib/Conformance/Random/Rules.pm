@@ -84,6 +84,7 @@ sub judge_outcome
 	return if $at->{cancel} || $ttl < $long_ttl;
 	if (!$at->{held})
 	{
+		return if $call->{wait} && $call->{wait} < $long_ttl;    # it may be over before a slow server has answered
 		return if $outcome eq 'busy' && !$call->{is_sure} || $self->{history}->outages($at->{run} - 2, $at->{end}, $ttl);
 		return $self->blame('no call fails without an outage', $call, "it ends with $outcome");
 	}
