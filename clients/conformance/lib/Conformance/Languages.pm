@@ -40,7 +40,7 @@ my %languages = (
 		pool => 1, borrows => 1, cancels => 'any' },
 	node => {
 		has => [ 'node', "$built/node/probe.mjs", 'numbers', '-', 30 ], run => [ 'node', "$built/node/probe.mjs" ],
-		blocks => 1, pool => 1, cancels => 'any' },
+		blocks => 1, pool => 1, cancels => 'any', combines => 1 },
 	python => {%python},
 	python_psycopg2 => { %python, variant => 1, has => [ $python, '-c', 'import psycopg2' ], env => { PROBE_DRIVER => 'psycopg2' } },
 	python_asyncio => {

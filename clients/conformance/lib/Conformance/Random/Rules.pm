@@ -71,9 +71,10 @@ sub judge_patience
 	my ($self, $call) = @_;
 	my $at = $call->{at};
 	my $since = $at->{held} ? $at->{return} // $at->{fail} // $at->{check} // return
-	  : min($at->{cancel} // (), $at->{run} + $call->{wait}, max($at->{run}, $self->{history}->last_held($call)));
+	  : min($at->{cancel} // (), $at->{run} + $call->{wait}, max($at->{run}, $self->{history}->last_held($call)), $self->{free_at} // ());
 	return if time < $since + $seconds{call} || sum($self->{history}->calm($since, time, $call->{ttl})) < $seconds{call};
 	$self->{history}->note($call, time, 'abandoned');
+	$call->{process}->order(return => $call);
 	return $self->blame('no hang', $call, "the call has not moved for $seconds{call} s");
 }
 
@@ -130,10 +131,11 @@ sub judge_lease
 	return $self->add_report('no lease is left without work', $what, $lease->{name}, $since - 10, $since + 1, $call);
 }
 
-# Returns whether all calls have ended, and each lease is free or judged.
+# Follows the last fault. Returns whether all calls have ended, and each lease is free or judged.
 sub are_settled
 {
 	my ($self) = @_;
+	$self->{free_at} //= time + $long_ttl;    # no call waits for a longer lease
 	return !$self->{history}->open_calls && !grep { !$_->{first_seen}{is_at_fault} && !$self->may_be_left($_) && $self->idle_since($_) } @{ $self->{held} };
 }
 
