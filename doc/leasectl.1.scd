@@ -12,13 +12,15 @@ leasectl - run commands under leases of a PostgreSQL database, and show leases
 *leasectl break*|*reopen* _NAME_++
 *leasectl hand-over* _NAME_ _OWNER_ [*--to* _successor_]++
 *leasectl release-all* _OWNER_++
+*leasectl forget* _NAME_ [_KEY_]++
+*leasectl purge* [_NAME_] *--older-than* _period_ [*--include-last*]++
 *leasectl doctor* [*--json*] [*--conformance* [*--seed* _number_]]++
 *leasectl help* [_subcommand_]
 
 # DESCRIPTION
 
 A lease is a named lock in a PostgreSQL database that has the extension *lease*, or its script for hosted databases.
-An owner holds the lease for a limited time, the time to live (TTL). If the owner dies, the lease expires after this time.
+An owner holds the lease for its time to live (TTL). If the owner dies, the lease expires after this time.
 
 *leasectl run* takes the lease _NAME_ and runs the command. It renews the lease while the command runs, and releases the lease at the
 end. If the lease is lost or cannot be renewed, *leasectl* ends the command *before* the lease expires. So if several machines start the
@@ -31,13 +33,12 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 
 *--ttl* _duration_
 	Time to live of the lease. The default is 30s, and the minimum is 1s. *leasectl* renews the lease after a third of this time. If a machine
-	dies, the next run has to wait until this time is over. If *leasectl* cannot reach the server for this time, it loses the lease.
+	dies, the next run waits for this time. The command survives an outage of half of this time.
 
 *--wait* _duration_
 	Waits up to this time for the lease. Runs get the lease in the order in which they began to wait. The default is 0, which does not wait.
 	Only if the database has just recovered, such a run waits until the server grants leases again.
-	With *forever*, the wait has no limit. Behind a pooler such as pgbouncer, *leasectl* asks the server every half minute, over a second
-	connection, whether it still knows the waiting session. If not, *leasectl* waits in a new session.
+	With *forever*, the wait has no limit. Behind a pooler, a second connection checks the waiting session every half minute.
 
 *--once-per* _period_, *--once* _key_
 	Does the job once in each period of the database clock, or once for a key of at most 255 bytes. See *RUNS*.
@@ -46,15 +47,25 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 	A period above an hour needs a time zone, such as Europe/Berlin. Days begin at midnight, and weeks on Monday. *--start* moves the
 	beginning, for example by *03:00* or *2d3h*.
 
+*--within* _duration_
+	Latest start after the beginning of the period. It also ends the wait. A later start is a conflict.
+
 *--attempts* _number_
 	Most runs for one period or key. The default is 1, because a retry can repeat effects outside the database.
+
+*--retry-after* _duration_
+	Pause of all machines after a failed attempt has ended, or a lost one has started. An earlier start is a conflict, unless
+	*--wait* covers the pause.
+
+*--timeout* _duration_
+	Ends the command after this time, by TERM and KILL. The run has failed.
 
 *--keep* _duration_
 	After the run, even a failed one, the lease is _cooling_: no owner gets it until this time has passed since it was acquired.
 
 *--owner* _text_
 	Name of the owner, at most 255 bytes. The default has the host name, the process ID and a random number. Runs with the same _text_ do not
-	share the lease, except on a server with version 1.0 of the library. If one was killed, the others must wait for its TTL.
+	share the lease. If one was killed, the others must wait for its TTL.
 
 *--also* _name_
 	Takes this lease together with _NAME_: all or none. During the wait, *leasectl* holds none. If one is lost, it ends the command and
@@ -68,30 +79,31 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 	Exit status in place of 75. Use 0 with a scheduler that would take 75 for a failure.
 
 *--grace* _duration_
-	Time between TERM and KILL if the lease is lost. The default is 2s, or a quarter of the TTL if that is less. This time is a part of the
+	Time between TERM and KILL. The default is 2s, or a quarter of the TTL if that is less. This time is a part of the
 	TTL, and at most half of it.
 
 *-v*, *--verbose*
 	Reports the grant, failures, the server's warnings at the start of a session, and why the command does not run. On a terminal, *leasectl*
-	always explains a conflict. At the end it reports the number and latency of renewals, and the shortest time that was left. These figures
-	always appear after a loss, or if less than a third of the TTL was left.
+	always tells why. Figures about the renewals follow at the end, and always after a loss or if less than a third of the TTL was left.
 
 # RUNS
 
-With *--once-per* or *--once*, the database records each attempt. The key of a period is fixed before the wait, and older periods are not
-caught up. The command gets *LEASE_RUN_KEY* and *LEASE_RUN_ATTEMPT*.
+With *--once-per* or *--once*, the database records each attempt. A period begins up to 30 seconds early, for machines whose clock is ahead.
+Its key is fixed before the wait. The command gets *LEASE_RUN_KEY* and *LEASE_RUN_ATTEMPT*.
 
-- Exit status 0 is a success. Later starts for the key print nothing and exit with 0.
-- Another status is a failure. So is TERM or INT to *leasectl*, as at a reboot, even if the command then exits with 0.
+- Exit status 0 is a success. Later starts for the key exit with 0.
+- Another status is a failure. So is TERM or INT to *leasectl*, as at a reboot. If the command then exits with 0, *leasectl* ends by that signal.
 - After a failure or a lost lease, a waiting machine or the next start tries again, if attempts are left.
 - A program that is missing uses no attempt.
-- The command may call *lease_run_finish()* itself, in the transaction of its writes. That record stays.
+- The command may call *lease_run_finish()* itself, in the transaction of its writes. That record stays. After a recorded failure, status 0 becomes 1.
 - During an outage, *leasectl* tries to record a success until the lease expires, and then exits with 76.
+- A start warns of a run that has lasted for two periods and at least an hour, and of a key that an unrelated role has used. Without *--within*, it
+  also names a success whose period overlaps its own.
+- A key that was recorded with another length of period is refused.
 
 # CONNECTION OPTIONS
 
-All commands connect like *psql*(1). They use the same environment variables, password file, service file and connection strings,
-including several hosts and *target_session_attrs*.
+All commands connect like *psql*(1), with its environment variables, files and connection strings, including several hosts.
 
 *-h*, *--host*=_host_; *-p*, *--port*=_port_; *-U*, *--username*=_user_
 	Server and user.
@@ -105,8 +117,8 @@ including several hosts and *target_session_attrs*.
 
 ## Versions
 
-*leasectl* finds the extension, or else the hosted script, in any schema. Runs need version 1.2. *--also*, *--note*, *reopen*, *hand-over* and
-*release-all* need 1.1. A command names a missing function, and exits with 69.
+*leasectl* finds the extension, or else the hosted script, in any schema. If an older version lacks a function, *leasectl* names the update
+and exits with 69.
 
 ## Outages
 
@@ -139,8 +151,8 @@ and TSTP on to this group.
 
 # END OF THE COMMAND
 
-When the command has ended, *leasectl* sends TERM to the other processes of the group, and KILL after the time of *--grace*. Then it
-releases the lease, within five seconds.
+When the command has ended, the other processes of its group get the time of *--grace* to end, for example *gzip* behind a pipe. Then
+come TERM and KILL, with a message. The outcome stays the command's. *leasectl* releases the lease within five seconds.
 
 If renewals fail, *leasectl* ends the whole group before the lease expires. It counts the TTL from the time when it *sent* the last
 successful renewal, on a clock that also runs while the machine is suspended. KILL comes a fiftieth of the TTL before its end, but at least 20
@@ -171,7 +183,7 @@ Use *lease_fence()* to refuse the writes of such processes.
 The first process of a container inherits processes whose parents have ended. *leasectl* reaps them, so *docker run* does not need *--init*.
 
 Without a */proc* of its own PID namespace, *leasectl* cannot distinguish zombies from running processes. If another process leaves
-zombies in the group, the release takes longer, by the time of *--grace* and one second.
+zombies in the group, the release takes longer, by twice the time of *--grace* and one second.
 
 # ROLLING DEPLOYMENTS
 
@@ -183,7 +195,8 @@ waited longest gets the lease at once.
 *ls*
 	Lists the leases, or only _NAME_. A lease without a holder shows its last owner. TAKEOVERS counts grants after an expiry, MIN MARGIN is the
 	shortest time left at a renewal, and AGE the time since the last grant. *--json* prints all columns of the view *leases*, with times in
-	ISO 8601 and intervals in seconds. *--watch* repeats the list.
+	ISO 8601 and intervals in seconds. *--watch* repeats the list. On a narrow terminal, *ls* and *runs* leave out columns and shorten values.
+	A pipe gets all.
 
 *runs*
 	Lists the newest 100 runs: running, succeeded, failed, or lost with their lease. *--limit* sets another number, and 0 lists all.
@@ -220,8 +233,15 @@ waited longest gets the lease at once.
 	Releases all leases of _OWNER_, for example after its machine has died, and prints their names. It does *not* stop the work of this owner.
 	Like *hand-over*, it needs the privileges of the role that holds the lease.
 
+*forget*
+	Deletes the runs of _KEY_, by default the newest, so that it runs again. It needs the privileges of the role that ran the key.
+
+*purge*
+	Deletes idle leases and runs that are older than *--older-than*, in batches. With _NAME_, it deletes only the runs of this name.
+	It keeps periods that have not ended, and the last success of each name. *--include-last* deletes that success, too, if the name has no younger run.
+
 *doctor*
-	Checks these points. *settings*, *waiters* and *rights* appear only with a warning.
+	Checks these points. *settings*, *waiters*, *rights*, *clock* and *purge* appear only with a warning.
 
 	- *settings*: the settings of *lease* are valid. With a preloaded library, this check needs a superuser.
 	- *durability*: *fsync* and *full_page_writes* are on.
@@ -233,7 +253,9 @@ waited longest gets the lease at once.
 	- *margins*: at least a third of the TTL was left at each renewal.
 	- *fences*: no transaction, prepared or not, has fenced or locked a lease for more than a minute.
 	- *expired*: no lease expired more than a minute ago without a new holder.
-	- *runs*: the last run of each job has neither failed nor been lost.
+	- *runs*: the last run of each job has not failed, been lost, or lasted for two periods and at least an hour.
+	- *clock*: no lease or run has a time in the future.
+	- *purge*: fewer than 100,000 leases or runs are older than 30 days.
 
 	The warnings of *margins*, *expired* and *runs* end after 7 days.
 
@@ -247,7 +269,7 @@ waited longest gets the lease at once.
 # EXIT STATUS
 
 *run* exits with the status of the command, or with 128 + _n_ if signal _n_ ended the command or the wait. INT ends *leasectl* itself, so
-that a shell ends its script, too. The shell shows this as 130. *leasectl* has these statuses of its own:
+that a shell ends its script, too. *leasectl* has these statuses of its own:
 
 *64*
 	The command line is not valid, or the server refuses a value, for example because of *lease.max_ttl*. The command was not started.
@@ -257,7 +279,7 @@ that a shell ends its script, too. The shell shows this as 130. *leasectl* has t
 	server does not answer within 10 seconds after the wait, or within a shorter TTL.
 
 *75*
-	The lease was not available within the time of *--wait*, or the attempts are used up.
+	The lease was not available within the time of *--wait*, or the key may not start.
 
 *76*
 	The lease was lost while the command ran. *leasectl* has ended the command, unless it had just ended itself.
@@ -265,13 +287,16 @@ that a shell ends its script, too. The shell shows this as 130. *leasectl* has t
 *77*
 	The role lacks a privilege. If a GRANT helps, *leasectl* prints the statement.
 
+*124*
+	The time of *--timeout* was over.
+
 *126*, *127*
 	The command cannot be run, or was not found. Pass a line for a shell as *sh -c* '_command_'.
 
 The other commands exit with these statuses:
 
 *0*, *1*
-	Success. The status is 1 if *break*, *reopen*, *hand-over* or *release-all* changed no lease. It is also 1 if *doctor* has a warning, or
+	Success. The status is 1 if *break*, *reopen*, *hand-over*, *release-all* or *forget* changed nothing. It is also 1 if *doctor* has a warning, or
 	if a promise is broken.
 
 *64*, *69*, *77*
@@ -288,7 +313,7 @@ On each of five machines, in *crontab*(5):
 */5 * * * * leasectl run report --once-per 5min -- /usr/local/bin/report
 ```
 
-Run a migration on one of several nodes that start at the same time. The other nodes wait for it:
+Run a migration on one node, while the others wait:
 
 ```
 leasectl run migrate --once v42 --wait 10min -- ./migrate

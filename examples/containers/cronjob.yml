@@ -15,7 +15,7 @@ spec:
           containers:
             - name: report
               image: nightly-report # your image, built FROM leasectl
-              command: [leasectl, run, nightly-report, --once-per, 1d, --zone, Europe/Berlin, --start, "03:00", --attempts, "3", --wait, 2h, --]
+              command: [leasectl, run, nightly-report, --once-per, 1d, --zone, Europe/Berlin, --start, "03:00", --attempts, "3", --wait, 2h, --timeout, 1h, --]
               args: [/usr/local/bin/nightly-report]
               envFrom:
                 - secretRef: {name: jobs-database} # PGHOST, PGDATABASE, PGUSER, PGPASSWORD

@@ -33,6 +33,8 @@ const std::map<std::string, int (*)(const CommandLine &)> actions = {
     {"reopen", reopen_lease},
     {"hand-over", hand_over_lease},
     {"release-all", release_all_leases},
+    {"forget", forget_key},
+    {"purge", purge_rows},
     {"doctor", doctor}};
 
 int run_subcommand(int argc, char **argv) {
@@ -79,8 +81,8 @@ int main(int argc, char **argv) {
     const int status = run_main(argc, argv);
     finish_canceling();
     finish_saying();
-    if (status == exit_interrupted)
-        end_by_interrupt();
+    if (status == exit_interrupted || status == exit_terminated)
+        end_by_signal(status == exit_interrupted ? SIGINT : SIGTERM);
     // An abandoned connection attempt may still run in a library, which exit() would disturb.
     if (anything_in_background())
         _exit(status);

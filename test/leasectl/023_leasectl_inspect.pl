@@ -221,7 +221,7 @@ $node->safe_psql('latin', q{REVOKE USAGE ON SCHEMA public FROM PUBLIC});
 doctor('warning', 'extension +version \S+ in database "latin", but a call of its functions failed: permission denied for schema public',
 	'no right to use it', '-d', 'latin', '-U', 'nobody');
 sql(q{INSERT INTO dist_lock (name, owner, expiry, token, granted_to, ttl, renewed_at, acquired_at, min_margin)
-	VALUES ('hasty', 'me', now() + '1 h 20 s', 1, current_user, '30 s', now() + '59 min 50 s', now(), '9 s')});
+	VALUES ('hasty', 'me', now() + '80 s', 1, current_user, '30 s', now() + '50 s', now(), '9 s')});
 doctor('warning', 'margins +"hasty": only 00:00:09 of a TTL of 00:00:30 were left', 'a margin under a third of the TTL');
 sql(q{GRANT pg_read_all_stats TO nobody});
 doctor('warning', 'margins +"hasty": only 00:00:09 of a TTL of 00:00:30', 'the same for a role that may not read the table', '-U', 'nobody');
@@ -232,6 +232,7 @@ sql(q{UPDATE dist_lock SET min_margin = '10 s'});
 doctor('ok', 'margins', 'a third is enough');
 sql(q{UPDATE dist_lock SET min_margin = '9 s', renewed_at = now() - interval '8 days'});
 doctor('ok', 'margins', 'a late renewal is reported for a week');
+sql(q{DELETE FROM dist_lock});
 sql(q{INSERT INTO dist_lock (name, owner, expiry, token) SELECT 'dead' || n, 'me', now() - interval '2 min', 1 FROM generate_series(1, 30) n});
 doctor('warning', 'expired +"dead1": expired at ', 'an expired lease without a new holder');
 doctor('warning', 'expired +and 10 more', 'many of them');

@@ -50,13 +50,11 @@ sub five
 	return join ' ', sort { $a <=> $b } map { waitpid $_, 0; $? >> 8 } @pids;
 }
 
-sub example { return slurp_file("$FindBin::Bin/../../examples/nightly/$_[0]") }
+# The recipes begin their day at three. Here it began an hour ago.
+my $start = sql(q{SELECT to_char((now() - interval '1 h') AT TIME ZONE 'Europe/Berlin', 'HH24:MI')});
+sub example { my ($file) = @_; return slurp_file("$FindBin::Bin/../../examples/nightly/$file") =~ s/--start 03:00/--start $start/r }
 my %keys;
 sub forget { unlink "$dir/reports"; return $keys{ sql('SELECT key, lease_run_forget(name, key) FROM lease_runs') }++ }
-
-# No period of the examples may end during the test.
-$node->poll_query_until('postgres', q{SELECT bool_and(lease_period('1 day', 'Europe/Berlin', s) = lease_period('1 day', 'Europe/Berlin', s, now() + '1 min'))
-	FROM unnest('{0, 3 h}'::interval[]) AS s});
 
 # cron.
 for my $crontab (qw(nightly-report.cron catch-up.cron))
@@ -72,7 +70,7 @@ for my $crontab (qw(nightly-report.cron catch-up.cron))
 	is(scalar @jobs, 1, "cron: one job in $crontab");
 	like($env{PGHOST}, qr/\w/, 'cron: with the address of the database');
 	$jobs[0] =~ s{/usr/local/bin/}{$dir/bin/}g;
-	is(five($jobs[0], PATH => "$dir/bin:$env{PATH}"), '0 0 0 0 0', 'cron: five machines end without an error');
+	like(five($jobs[0], PATH => "$dir/bin:$env{PATH}"), $jobs[0] =~ /--wait/ ? qr/^0 0 0 0 0$/ : qr/^0( 0| 75){4}$/, 'cron: five machines end without an error');
 	is(scalar reports(), 1, 'cron: of five machines one runs it');
 	is(five($jobs[0], PATH => "$dir/bin:$env{PATH}") . ' ' . reports(), '0 0 0 0 0 1', 'cron: late machines do not run the job again');
 	is(slurp_file("$dir/mail"), '', 'cron: no mail is sent');
@@ -118,7 +116,7 @@ sub complete
 			'bash', $file, $n, @words ], '>', \$out) or die;
 	return join ' ', split /\n/, $out;
 }
-is(complete('leasectl', ''), 'run runs ls waiters watch break reopen hand-over release-all doctor --help --version', 'completion: commands');
+is(complete('leasectl', ''), 'run runs ls waiters watch break reopen hand-over release-all forget purge doctor --help --version', 'completion: commands');
 is(complete('leasectl', 'wa'), 'waiters watch', 'completion: of a part');
 is(complete('leasectl', 'break', ''), 'nightly-report', 'completion: names of leases');
 is(complete('leasectl', 'run', 'x', '--also', 'n'), 'nightly-report', 'completion: names of other leases');
@@ -129,6 +127,44 @@ is(complete('leasectl', 'run', 'x', '--once-per', '=', '1w'), '1week', 'completi
 my (%shown) = map { $_ => 1 } qx(leasectl --help) =~ /(--[a-z][a-z-]*)/g;
 my $completion = join ' ', complete('leasectl', ''), map { complete('leasectl', $_, '--') } grep { !/^-/ } split ' ', complete('leasectl', '');
 is_deeply([ grep { $completion !~ /\Q$_\E\b/ } keys %shown ], [], 'completion: has every option of --help');
+is(complete('leasectl', 'forget', 'n') . ' ' . complete('leasectl', 'purge', '--ol'), 'nightly-report --older-than', 'completion: forget and purge');
+
+# Returns what a shell command prints on a terminal of this width.
+sub on_terminal
+{
+	my ($columns, $line) = @_;
+	IPC::Run::run([ 'sh', '-c', "stty cols $columns; LC_ALL=C.UTF-8 $line" ], '<pty<', \'', '>pty>', \my $out);
+	utf8::decode($out);
+	return $out =~ s/\r//gr;
+}
+
+SKIP:
+{
+	skip 'no IO::Pty', 13 if !eval { require IO::Pty; 1 };
+	my $job = q{leasectl run --once "it's" -- -job echo runs};
+	on_terminal(100, $job);
+	my ($advice) = on_terminal(100, $job) =~ /has already succeeded; .*: (leasectl forget .*)/;
+	like(on_terminal(100, "$advice; $job"), qr/was forgotten.*\nruns\n\z/, 'terminal: a job that is done names the command that lets it run again');
+	like(on_terminal(100, 'leasectl run failing --once k false;' x 2), qr/used up its attempts.*: leasectl forget "failing" "k"$/, 'terminal: so does a job that was given up');
+
+	on_terminal(100, 'leasectl run nightly-report --once-per 1h sh -c "exit 3"');
+	sql(q{UPDATE dist_lock_run SET owner = 'web-1:12345:0123456789abcdef'});
+	like(on_terminal(100, 'leasectl runs'), qr/^nightly-report +[\d-]+T[\d:]+ +(?:1 +)?failed +[\d-]+ [\d:]+ .* web-1 +exit 3$/m, 'terminal: runs keeps all that matters of a usual job');
+	my $long = 'a' . "\xe4\xb8\xad" x 80 . 'z';
+	on_terminal(100, "leasectl run $long --once $long --owner $long false");
+	sql("SELECT lease_try('$long', '$long', '1 h'), lease_set_note('$long', '$long', repeat('note ', 200)); UPDATE dist_lock_run SET detail = repeat('x', 1000)");
+	for my $list (qw(ls runs))
+	{
+		for my $columns (0, 100)
+		{
+			my $table = on_terminal($columns, "leasectl $list");
+			is_deeply([ grep { length s/\x{4e2d}/../gr > 100 } split /\n/, $table ], [], "terminal of $columns columns: $list has at most 100");
+		}
+		like(on_terminal(100, "leasectl $list"), qr/^a\x{4e2d}+\.\.\.\x{4e2d}+z /m, "terminal: $list cuts a long name between its characters");
+		like(on_terminal($_->[0], "leasectl $list $_->[1]"), qr/ (?:TOKEN|ATTEMPT) .*^a\x{4e2d}{80}z /ms, "$list is whole $_->[2]")
+		  for [ 100, '| cat', 'in a pipe' ], [ 2000, '', 'on a wide terminal' ];
+	}
+}
 
 # A terminal.
 SKIP:

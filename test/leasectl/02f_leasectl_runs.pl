@@ -66,15 +66,18 @@ for my $case ([ '15min', q{'15 min', NULL, '0'} ], [ '1d --zone Europe/Berlin --
 
 like(leasectl(qw(runs job --limit 2)), qr/\A0\|NAME +KEY +ATTEMPT +STATE +STARTED +DURATION +OWNER +DETAIL\njob +k +3 +succeeded .*\njob +k +2 +failed .*status 4\n\|\z/,
 	'runs lists the newest runs of a job');
-is_deeply(decode_json((Lease::Ctl::run($node, qw(runs --json --limit 0)))[1]), decode_json(sql('SELECT json_agg(r ORDER BY started_at DESC) FROM lease_runs AS r')),
+is_deeply(decode_json((Lease::Ctl::run($node, qw(runs --json --limit 0)))[1]), decode_json(sql('SELECT json_agg(r ORDER BY started_at DESC)
+	FROM (SELECT name, key, attempt, state, token, started_at, finished_at, owner, detail FROM lease_runs) AS r')),
 	'runs --json prints the view lease_runs');
 
 my %cause = (
 	'--once-per 1d' => 'zone', '--once-per 1d --zone Mars/Olympus' => 'Mars/Olympus', '--once-per 0' => 'period|every', '--once-per 1M' => 'invalid period',
 	'--once ' . 'k' x 256 => '255', '--once=' => 'key', '--once k --attempts 0' => 'invalid number', '--once k --once-per 1h' => 'together',
-	'--attempts 2' => 'needs --once', '--once k --zone UTC' => 'needs --once-per',
+	'--attempts 2' => 'needs --once', '--once k --zone UTC' => 'needs --once-per', '--once k --within 1h' => 'needs --once-per',
+	'--once-per 1h --within 0' => 'more than 0', '--timeout 0' => 'more than 0', '--retry-after 1h' => 'needs --once',
+	'--once k --retry-after 1h' => 'needs --attempts', '--once-per 1h --within 5min --attempts 2 --retry-after 5min' => 'less than --within',
 	map { ("--once-per 1h --start $_" => 'invalid time') } qw(soon 3 0300 3.30));
-like(leasectl('run', 'bad', split(' '), @tell), qr/^64\|\|.*(?:$cause{$_})/, substr($_, 0, 40) . ' is refused with its cause') for sort keys %cause;
+like(leasectl('run', 'bad', split(' '), @tell), qr/^64\|\|.*(?:$cause{$_})/, substr($_, 0, 70) . ' is refused with its cause') for sort keys %cause;
 like(leasectl(qw(run bad --once k), $_->[0]), qr/^$_->[1]\|\|.*could not run/, "a command that cannot run gives $_->[1]") for [ 'no-such-program', 127 ], [ $dir, 126 ];
 is(sql(q{SELECT count(*) FROM leases WHERE name = 'bad'}) . history('bad'), 0, 'bad input takes no lease and uses no attempt');
 
@@ -85,14 +88,43 @@ append_to_file("$dir/end", '');
 is($first->status . $next->status . $next->out . $next->err, '00', 'a waiting machine does not repeat a success');
 is(sql(q{SELECT state FROM leases WHERE name = 'slow'}), 'free', 'a machine that has waited in vain releases the lease');
 
-for my $status (143, 0)
+# Returns a command that handles TERM and INT by this action.
+sub handler { my ($action) = @_; return ('sh', '-c', "exec 2>&-; trap '$action' TERM INT; echo on; while :; do sleep 0.05; done") }
+
+for my $case ([ 'TERM', '-', 143, 143 ], [ 'TERM', 'exit 9', 9, 9 ], [ 'TERM', 'exit 0', 0, 'killed by 15' ], [ 'INT', 'exit 0', 0, 'killed by 2' ])
 {
-	$first = holder("reboot $status", @twice, 'sh', '-c', ($status ? '' : 'trap "exit 0" TERM; ') . 'echo on; while :; do sleep 0.1; done');
-	$next = waiter("reboot $status", @twice);
-	$first->signal('TERM');
-	is(join(' ', $first->status, $next->status, $next->out), "$status 0 k/2\n", "a waiting machine retries a job that TERM has ended with $status");
-	is(history("reboot $status"), "failed: interrupted, exit status $status; succeeded: exit status 0", "TERM with status $status is a failed run");
+	my ($signal, $action, $status, $end) = @$case;
+	$first = holder("$signal $status", @twice, handler($action));
+	$next = waiter("$signal $status", @twice);
+	$first->signal($signal);
+	is(join(' ', $first->status, $next->status, $next->out), "$end 0 k/2\n", "$signal with status $status: leasectl ends with '$end', and a waiting machine retries");
+	is(history("$signal $status"), "failed: interrupted, exit status $status; succeeded: exit status 0", "$signal with status $status is a failed run");
 }
+$first = holder('no run', handler('exit 0'));
+$first->signal('TERM');
+is($first->status . $first->err, 0, 'without a run, a command that handles TERM keeps its status 0');
+
+is(leasectl(qw(run hung --once k --timeout 300ms), handler('exit 0')) . history('hung'),
+	"124|on\n|leasectl: timed out after 300 ms, ending the command\nfailed: timed out, exit status 0", '--timeout is a failure, even with status 0');
+like(leasectl(qw(run hung --timeout 300ms --grace 100ms), handler('')), qr/^124\|/, '--timeout kills a deaf command, also without a run');
+is(leasectl(qw(run hung --timeout 1h true)), '0||', 'after a timeout the lease is free, and a quick command is not delayed');
+
+# The last process of the group begins its work when the command has ended.
+my @late_gzip = ('bash', '-c', 'seq 1000 > >(while kill -0 $$ 2>/dev/null; do sleep 0.02; done; sleep 0.1; gzip >"$0")', "$dir/archive.gz");
+for my $options ([], [qw(--once k)])
+{
+	unlink "$dir/archive.gz";
+	is(leasectl(qw(run archive --ttl 1h --grace 20min), @$options, @late_gzip) . (run_command([ 'zgrep', '-c', '', "$dir/archive.gz" ]))[0],
+		'0||1000', "run @$options: the group may end by itself within --grace");
+}
+my @leaves = ('sh', '-c', 'sleep 600 & while kill -0 $$ 2>/dev/null; do sleep 0.02; done && echo on && wait & exit 0');
+like(leasectl(qw(run left --once k --grace 100ms), @leaves) . history('left'),
+	qr/^0\|.*has left processes behind.*\nsucceeded: exit status 0, remaining processes were killed\z/s, 'stderr and the detail tell of killed processes');
+$first = holder(qw(impatience --once k --ttl 1h --grace 20min), @leaves);
+$first->signal('TERM');
+is($first->status . history('impatience'), '0succeeded: exit status 0, remaining processes were killed', 'TERM ends the time for remaining processes');
+like(leasectl(qw(run loss --ttl 6s --grace 3s sh -c), q{psql -Xc "SELECT lease_break('loss')"; sleep 1.5; sleep 600 &}),
+	qr/\A76(?!.*left processes).*lost the lease/s, 'a loss does not wait for remaining processes');
 
 $first = holder('broken', @twice, '--ttl', '1h', Lease::Ctl::until_file("$dir/end"));
 sql(q{SELECT lease_break('broken')});
@@ -108,11 +140,19 @@ ok($next->status eq '0' && $next->out =~ /^\d/ && $next->out lt $later, 'the key
 
 leasectl(qw(run own --once k sh -c), q{psql -Xc "SELECT lease_run_finish('own', $LEASE_TOKEN, true, 'mine')"; exit 1});
 is(history('own'), 'succeeded: mine', 'an end that the command has recorded itself stays');
+my $finish = q{psql -XAtc "SELECT lease_run_finish('$LEASE_NAME', $LEASE_TOKEN, $0)" >/dev/null};
+is(leasectl(qw(run own --once true sh -c), $finish, 'true'), '0||', 'a success that the command has recorded gives status 0');
+like(leasectl(qw(run own --once false sh -c), $finish, 'false'), qr/^1\|\|.*exited with 0, but .* is on record as failed$/, 'a failure on record never gives status 0');
+like(leasectl(qw(run own --once gone psql -Xqc), q{DELETE FROM dist_lock_run WHERE key = 'gone'}), qr/^69\|\|.*could not record the end/,
+	'a missing record never gives status 0');
+sql('CREATE ROLE before LOGIN');
+my $result = leasectl(qw(run renamed --once k -U before psql -Xqc), 'ALTER ROLE before RENAME TO after');
+is($result =~ /^0\|/ ? 'succeeded' : 'lost', history('renamed') =~ s/:.*//r, 'with a renamed role, the status tells what is on record');
 
 my $relay = Lease::Relay->new($node);
 for my $call (qw(lease_run_start lease_run_finish))
 {
-	$relay->order("swallow $call\\(");
+	$relay->order("swallow $call(_per)?\\(");
 	is(leasectl('run', $call, qw(--once k), @tell, { PGHOST => '127.0.0.1', PGPORT => $relay->{port} }) . history($call),
 		"0|k/1\n|succeeded: exit status 0", "a lost answer to $call costs neither the attempt nor the record");
 }

@@ -1,6 +1,7 @@
-// The commands that change leases by one call: break, reopen, hand-over and release-all.
+// The commands that make a change by one call: break, reopen, hand-over, release-all and forget.
 #include "leasectl/commands/inspect.hpp"
 #include "leasectl/db/client.hpp"
+#include "leasectl/db/explain.hpp"
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
@@ -13,11 +14,11 @@ namespace leasectl {
 namespace {
 
 struct Change {
-    std::string function;
-    std::string query; // calls the function, and returns the names of the changed leases
+    std::string objects; // that the role needs
+    std::string query;   // returns the names of the changed leases or keys
     std::vector<Value> parameters;
     std::string done;    // follows each of these names in the output
-    std::string nothing; // the output if no lease has changed
+    std::string nothing; // the output if nothing has changed
     bool is_hand_over = false;
 };
 
@@ -64,7 +65,7 @@ int make_change(const CommandLine &line, const Change &change) {
     // The function waits for transactions that have passed the fence. If the user interrupts the
     // wait, the server must not end the tenure later.
     client.cancel_by_signals();
-    return client.with_advice(change.function,
+    return client.with_advice(change.objects,
                               [&] { return report(change, ask_for(client, line, change)); });
 }
 
@@ -110,6 +111,21 @@ int release_all_leases(const CommandLine &line) {
                         {owner},
                         " was released",
                         "owner " + quoted(owner) + " has no lease that this role may release"});
+}
+
+int forget_key(const CommandLine &line) {
+    const std::string &name = line.operands[0];
+    const Value key = line.operands.size() > 1 ? line.operands[1] : Value();
+    return make_change(
+        line, {objects_of_runs + ",lease_run_forget,lease_run_due,lease_run_check,"
+                                 "dist_lock_check_run,dist_lock_own_run",
+               "SELECT key FROM (SELECT COALESCE($2, (SELECT key FROM @.lease_runs"
+               "  WHERE name OPERATOR(pg_catalog.=) $1 ORDER BY started_at DESC, token DESC"
+               "  LIMIT 1)) AS key OFFSET 0) AS k"
+               " WHERE CASE WHEN key IS NOT NULL THEN @.lease_run_forget($1, key) END",
+               {name, key},
+               " of " + quoted(name) + " was forgotten, and can run again",
+               quoted(name) + " has no run" + (key ? " for the key " + quoted(*key) : "")});
 }
 
 } // namespace leasectl

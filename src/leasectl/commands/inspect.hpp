@@ -1,5 +1,4 @@
-// The commands that show leases, and those that end a tenure or a cooling time. Each returns its
-// exit status.
+// The commands that show or change leases and runs. Each returns its exit status.
 #pragma once
 
 #include "leasectl/text/options.hpp"
@@ -13,6 +12,8 @@ int break_lease(const CommandLine &line);
 int reopen_lease(const CommandLine &line);
 int hand_over_lease(const CommandLine &line);
 int release_all_leases(const CommandLine &line);
+int forget_key(const CommandLine &line);
+int purge_rows(const CommandLine &line);
 int watch_lease(const CommandLine &line);
 
 } // namespace leasectl

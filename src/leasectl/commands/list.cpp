@@ -4,9 +4,7 @@
 #include "leasectl/db/explain.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
-#include "leasectl/text/output.hpp"
-
-#include <unistd.h>
+#include "leasectl/text/table.hpp"
 
 namespace leasectl {
 
@@ -17,8 +15,31 @@ constexpr Usec patience = 30 * second;
 
 constexpr int usual_runs = 100;
 
+// Leaves out the random number of a default owner.
+std::string brief_owner(const std::string &owner) {
+    const std::size_t end = owner.find_last_not_of("0123456789abcdef");
+    return end != std::string::npos && owner[end] == ':' && owner.size() - end == 17
+               ? owner.substr(0, end)
+               : owner;
+}
+
+// Leaves out its process ID, too.
+std::string host_of(const std::string &owner) {
+    const std::string brief = brief_owner(owner);
+    return brief == owner ? owner : brief.substr(0, brief.rfind(':'));
+}
+
+std::string without_seconds(const std::string &time) {
+    return time.substr(0, time.find(':') + 3);
+}
+
+std::string brief_detail(const std::string &detail) {
+    const std::size_t at = detail.find("exit status ");
+    return at == std::string::npos ? detail : std::string(detail).replace(at, 11, "exit");
+}
+
 struct View {
-    const char *objects; // that the role needs
+    std::string objects; // that the role needs
     std::string select;
     std::string order;
     std::vector<Column> columns;
@@ -38,25 +59,26 @@ const View leases = {
     "::pg_catalog.float8, pg_catalog.to_jsonb(l) OPERATOR(pg_catalog.->>) 'note'"
     " FROM @.leases AS l",
     "name",
-    {{"name", Kind::text},
+    {{"name", Kind::text, Shown::always, Fit::cut_last},
      {"state", Kind::text},
      {"owner", Kind::text, Shown::in_json},
-     {"owner", Kind::text, Shown::in_table}, // the last owner if no owner holds the lease
-     {"token", Kind::number},
-     {"role", Kind::text},
+     // the last owner if no owner holds the lease
+     {"owner", Kind::text, Shown::in_table, Fit::cut_first, brief_owner},
+     {"token", Kind::number, Shown::always, Fit::dropped},
+     {"role", Kind::text, Shown::always, Fit::dropped},
      {"acquired_at", Kind::text, Shown::in_json},
      {"renewed_at", Kind::text, Shown::in_json},
      {"expiry", Kind::text, Shown::in_json},
      {"remaining", Kind::seconds},
      {"session_pid", Kind::number, Shown::in_json},
      {"waiters", Kind::number},
-     {"grants", Kind::number},
-     {"takeovers", Kind::number},
-     {"min_margin", Kind::seconds},
+     {"grants", Kind::number, Shown::always, Fit::dropped},
+     {"takeovers", Kind::number, Shown::always, Fit::dropped},
+     {"min_margin", Kind::seconds, Shown::always, Fit::dropped},
      {"last_owner", Kind::text, Shown::in_json},
      {"last_end", Kind::text, Shown::in_json},
      {"age", Kind::seconds, Shown::in_table}, // time since the start of the last tenure
-     {"note", Kind::text, Shown::if_set}}};
+     {"note", Kind::text, Shown::if_set, Fit::cut_first}}};
 
 const View waiters = {
     "lease_waiters,lease_activity",
@@ -73,27 +95,30 @@ const View waiters = {
      {"since", Kind::text, Shown::in_json},
      {"seconds", Kind::seconds}}};
 
-const View runs = {
-    objects_of_runs,
-    "SELECT name, key, attempt, state, token,"
-    " pg_catalog.to_json(started_at) OPERATOR(pg_catalog.#>>) '{}',"
-    " pg_catalog.to_json(finished_at) OPERATOR(pg_catalog.#>>) '{}',"
-    " pg_catalog.to_char(started_at, 'YYYY-MM-DD HH24:MI:SSOF'),"
-    " EXTRACT(epoch FROM CASE WHEN state OPERATOR(pg_catalog.=) 'running'"
-    "  THEN pg_catalog.clock_timestamp() ELSE finished_at END OPERATOR(pg_catalog.-) started_at)"
-    "::pg_catalog.float8, owner, detail FROM @.lease_runs",
-    "started_at DESC, token DESC",
-    {{"name", Kind::text},
-     {"key", Kind::text},
-     {"attempt", Kind::number},
-     {"state", Kind::text},
-     {"token", Kind::number, Shown::in_json},
-     {"started_at", Kind::text, Shown::in_json},
-     {"finished_at", Kind::text, Shown::in_json},
-     {"started", Kind::text, Shown::in_table},
-     {"duration", Kind::seconds, Shown::in_table},
-     {"owner", Kind::text},
-     {"detail", Kind::text, Shown::if_set}}};
+// The view of version 1.2 can have an infinite end, and a detail of any length.
+const View runs = {objects_of_runs,
+                   "SELECT name, key, attempt, state, token,"
+                   " pg_catalog.to_json(started_at) OPERATOR(pg_catalog.#>>) '{}',"
+                   " pg_catalog.to_json(ended_at) OPERATOR(pg_catalog.#>>) '{}',"
+                   " pg_catalog.to_char(started_at, 'YYYY-MM-DD HH24:MI:SSOF'),"
+                   " (EXTRACT(epoch FROM CASE WHEN state OPERATOR(pg_catalog.=) 'running'"
+                   "  THEN pg_catalog.clock_timestamp() ELSE ended_at END)"
+                   "  OPERATOR(pg_catalog.-) EXTRACT(epoch FROM started_at))::pg_catalog.float8,"
+                   " owner, pg_catalog.left(detail, 1000) FROM @.lease_runs,"
+                   " LATERAL (SELECT CASE WHEN pg_catalog.isfinite(finished_at) THEN finished_at "
+                   "END) AS e (ended_at)",
+                   "started_at DESC, token DESC",
+                   {{"name", Kind::text, Shown::always, Fit::cut_last},
+                    {"key", Kind::text, Shown::always, Fit::cut_last},
+                    {"attempt", Kind::number, Shown::always, Fit::dropped},
+                    {"state", Kind::text},
+                    {"token", Kind::number, Shown::in_json},
+                    {"started_at", Kind::text, Shown::in_json},
+                    {"finished_at", Kind::text, Shown::in_json},
+                    {"started", Kind::text, Shown::in_table, Fit::whole, without_seconds},
+                    {"duration", Kind::seconds, Shown::in_table},
+                    {"owner", Kind::text, Shown::always, Fit::cut_first, host_of},
+                    {"detail", Kind::text, Shown::if_set, Fit::cut_first, brief_detail}}};
 
 // Prints the rows. With --watch on a terminal, they replace the previous ones.
 void show(const View &view, const std::vector<Row> &rows, bool json, bool again) {
@@ -101,8 +126,9 @@ void show(const View &view, const std::vector<Row> &rows, bool json, bool again)
         print(format_json(view.columns, rows));
         return;
     }
-    const bool screen = again && isatty(STDOUT_FILENO) == 1;
-    print((screen ? "\033[H\033[J" : "") + format_table(view.columns, rows) +
+    const std::optional<std::size_t> room = terminal_width();
+    const bool screen = again && room;
+    print((screen ? "\033[H\033[J" : "") + format_table(view.columns, rows, room) +
           (again && !screen ? "\n" : ""));
 }
 

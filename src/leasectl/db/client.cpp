@@ -45,7 +45,7 @@ void Client::connect() {
 Answer Client::ask(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by) {
     if (!is_connected())
         connect();
-    session_.send(sql, parameters, answer_by);
+    session_.send({sql, parameters}, answer_by);
     for (;;) {
         heed_signals();
         if (std::optional<Answer> answer = session_.advance()) {

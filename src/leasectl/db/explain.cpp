@@ -3,6 +3,7 @@
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/quoting.hpp"
 
+#include <algorithm>
 #include <cstdlib>
 
 namespace leasectl {
@@ -40,8 +41,10 @@ constexpr const char *grants_query =
     "SELECT pg_catalog.format('GRANT %s ON %I.%I TO %I', kind, n.nspname, v.relname, current_user)"
     " FROM pg_catalog.pg_namespace AS n"
     " JOIN pg_catalog.pg_class AS v ON v.relnamespace OPERATOR(pg_catalog.=) n.oid,"
-    " pg_catalog.unnest(CASE WHEN v.relname OPERATOR(pg_catalog.=) 'dist_lock_held_run'"
-    "  THEN ARRAY['SELECT', 'INSERT', 'UPDATE'] ELSE ARRAY['SELECT'] END) AS kind"
+    " pg_catalog.unnest(CASE v.relname::pg_catalog.text"
+    "  WHEN 'dist_lock_new_run' THEN ARRAY['INSERT']"
+    "  WHEN 'dist_lock_held_run' THEN $3::pg_catalog.text[]"
+    "  WHEN 'dist_lock_own_run' THEN ARRAY['SELECT', 'DELETE'] ELSE ARRAY['SELECT'] END) AS kind"
     " WHERE pg_catalog.quote_ident(n.nspname) OPERATOR(pg_catalog.=) $2"
     " AND v.relname OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.name[])"
     " AND NOT pg_catalog.has_table_privilege(v.oid, kind)";
@@ -57,7 +60,7 @@ std::vector<Row> ask(Session &session, const std::string &sql,
                      const std::vector<Value> &parameters) {
     if (session.state() != Session::State::idle)
         return {};
-    session.send(sql, parameters, boot_now() + patience);
+    session.send({sql, parameters}, boot_now() + patience);
     Poller poller;
     for (;;) {
         if (const std::optional<Answer> answer = session.advance())
@@ -84,11 +87,24 @@ bool explain_conflict(Session &session, const std::string &name) {
     } else if (state == "cooling") {
         say(quoted(name) + " is cooling until " + rows[0][4].value_or("infinity") +
             ", acquired at " + rows[0][3].value_or("an unknown time") + " by " + holder(rows[0]));
-        say("to make it available now, run: leasectl reopen " + shell_operand(name));
+        say("to make it available now, run: leasectl reopen " + shell_operands({name}));
     } else {
         return false;
     }
     return true;
+}
+
+// The hosted script has internal rights, too. admit() grants them with all others but those to
+// purge.
+void prefer_admit(Session &session, std::vector<Row> &grants) {
+    const auto usual = std::stable_partition(grants.begin(), grants.end(), [](const Row &grant) {
+        return grant[0]->find(".lease_purge") != std::string::npos;
+    });
+    const std::vector<Row> admit = ask(session, admit_query, {usual == grants.end() ? "f" : "t"});
+    if (admit.empty())
+        return;
+    grants.erase(usual, grants.end());
+    grants.push_back(admit[0]);
 }
 
 } // namespace
@@ -114,13 +130,14 @@ std::optional<RecoveryPeriod> find_recovery_period(Session &session) {
 }
 
 void suggest_grants(Session &session, const std::string &objects) {
-    std::vector<Row> commands = ask(session, grants_query, {"{" + objects + "}", session.schema()});
-    // The hosted script has internal rights, too, which admit() grants with the usual ones.
+    // Since version 1.3, runs start through another view, and INSERT would open those of other
+    // roles.
+    const char *held_run =
+        session.has("lease_run_check") ? "{SELECT,UPDATE}" : "{SELECT,INSERT,UPDATE}";
+    std::vector<Row> commands =
+        ask(session, grants_query, {"{" + objects + "}", session.schema(), held_run});
     if (!session.is_extension() && objects != "lease_break")
-        if (const std::vector<Row> admit =
-                ask(session, admit_query, {commands.empty() ? "f" : "t"});
-            !admit.empty())
-            commands = admit;
+        prefer_admit(session, commands);
     for (const Row &each : commands)
         say("to allow this, an administrator can run: " + printable(each[0].value_or("")));
 }

@@ -22,7 +22,7 @@ std::optional<RecoveryPeriod> find_recovery_period(Session &session);
 void suggest_grants(Session &session, const std::string &objects);
 
 // What a role needs to read a view.
-constexpr const char *objects_of_leases = "leases,lease_activity";
-constexpr const char *objects_of_runs = "lease_runs,leases,dist_lock_require";
+inline const std::string objects_of_leases = "leases,lease_activity";
+inline const std::string objects_of_runs = "lease_runs,leases,dist_lock_require";
 
 } // namespace leasectl

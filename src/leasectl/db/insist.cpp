@@ -51,7 +51,7 @@ Outcome insist(Session &session, const std::string &sql, const std::vector<Value
         }
         if (session.state() == Session::State::idle) {
             asked = true;
-            session.send(sql, parameters, now + std::min(limits.patience, limits.until - now));
+            session.send({sql, parameters}, now + std::min(limits.patience, limits.until - now));
         }
         const int signals = heed_signals(limits);
         const Usec next = session.state() == Session::State::closed ? open_at : session.due();

@@ -48,7 +48,7 @@ bool PoolerCheck::has_lost() {
     if (session_.state() == Session::State::closed && now >= check_at_)
         session_.open();
     if (session_.state() == Session::State::idle)
-        session_.send(query, {mark_}, now + patience);
+        session_.send({query, {mark_}}, now + patience);
     return false;
 }
 

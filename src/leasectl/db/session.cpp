@@ -4,6 +4,7 @@
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
+#include <sstream>
 #include <system_error>
 #include <utility>
 
@@ -16,9 +17,10 @@ namespace {
 constexpr const char *schema_columns =
     "SELECT pg_catalog.quote_ident(n.nspname), pg_catalog.pg_backend_pid(),"
     " e.extnamespace IS NOT NULL,"
-    " (SELECT pg_catalog.string_agg(f.proname::pg_catalog.text, ' ') FROM pg_catalog.pg_proc AS f"
+    " (SELECT pg_catalog.string_agg(pg_catalog.concat(f.proname, ' ',"
+    "  pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), ' ') FROM pg_catalog.pg_proc AS f"
     "  WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid"
-    "  AND f.proname OPERATOR(pg_catalog.~~) 'lease%')";
+    "  AND f.proname OPERATOR(pg_catalog.~) '^lease[a-z_]*$')";
 constexpr const char *schema_source =
     " FROM (SELECT 1) AS one LEFT JOIN pg_catalog.pg_extension AS e"
     "  ON e.extname OPERATOR(pg_catalog.=) 'lease'"
@@ -98,6 +100,15 @@ Answer read_result(const PGresult *result) {
     return answer;
 }
 
+// Reads names, each followed by t if the role may call this function.
+std::map<std::string, bool> read_functions(const std::string &text) {
+    std::map<std::string, bool> may_call;
+    std::istringstream words(text);
+    for (std::string name, right; words >> name >> right;)
+        may_call[name] = right == "t";
+    return may_call;
+}
+
 } // namespace
 
 Session::Session(ConnectionOptions &options, Usec patience, bool needs_functions)
@@ -112,11 +123,13 @@ void Session::hear(void *session, const PGresult *notice) {
     const char *sqlstate = PQresultErrorField(notice, PG_DIAG_SQLSTATE);
     self->notices_.push_back({sqlstate != nullptr ? sqlstate : "",
                               one_line(PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY))});
-    tell_notice(self->options_, notice);
+    if (!self->statement_.is_quiet)
+        tell_notice(self->options_, notice);
 }
 
 void Session::open() {
     close();
+    statement_ = {};
     wants_password_ = false;
     state_ = State::opening;
     try {
@@ -149,18 +162,13 @@ void Session::cancel_request() {
         cancel(connection_);
 }
 
-bool Session::has(const std::string &function) const {
-    return functions_.find(" " + function + " ") != std::string::npos;
-}
-
-void Session::send(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by,
-                   Commit commit) {
-    std::string qualified = sql;
+void Session::send(const Statement &statement, Usec answer_by) {
+    std::string qualified = statement.sql;
     for (std::size_t at = 0; (at = qualified.find("@.", at)) != std::string::npos;
          at += schema_.size())
         qualified.replace(at, 1, schema_);
-    statement_ = sql;
-    transmit(qualified, parameters, answer_by, commit);
+    statement_ = statement;
+    transmit(qualified, statement.parameters, answer_by, statement.commit);
     state_ = State::busy;
 }
 
@@ -250,7 +258,7 @@ std::optional<Answer> Session::looked_up(const Answer &schema) {
             // A pooler does not tell its clients the process ID of the server.
             is_pooled_ = *found[1] != std::to_string(PQbackendPID(connection_));
             is_extension_ = found[2] == "t";
-            functions_ = " " + found[3].value_or("") + " ";
+            may_call_ = read_functions(found[3].value_or(""));
         }
         state_ = State::idle;
         return std::nullopt;
@@ -273,11 +281,12 @@ void Session::explain_missing(Answer &answer) const {
     const bool is_function = answer.sqlstate == undefined_function;
     if (!is_function && answer.sqlstate != undefined_table)
         return;
-    for (std::size_t at = 0; (at = statement_.find("@.", at)) != std::string::npos;) {
+    const std::string &sql = statement_.sql;
+    for (std::size_t at = 0; (at = sql.find("@.", at)) != std::string::npos;) {
         at += 2;
-        const std::size_t end = statement_.find_first_not_of("abcdefghijklmnopqrstuvwxyz_", at);
-        const std::string name = statement_.substr(at, end - at);
-        const bool is_call = end != std::string::npos && statement_[end] == '(';
+        const std::size_t end = sql.find_first_not_of("abcdefghijklmnopqrstuvwxyz_", at);
+        const std::string name = sql.substr(at, end - at);
+        const bool is_call = end != std::string::npos && sql[end] == '(';
         if (is_call != is_function || has(name))
             continue;
         const std::string lack = (is_function ? " has no function " : " has no view ") + name;
@@ -343,12 +352,18 @@ bool Session::is_complete(bool) {
 }
 #endif
 
-Answer Session::unanswered() {
+Answer Session::give_up(const std::string &reason) {
     Answer answer;
     answer.disconnected = true;
-    answer.in_vain = boot_now() - asked_at_;
-    answer.error = "no answer for " + format_duration(answer.in_vain);
+    answer.error = reason;
     close();
+    return answer;
+}
+
+Answer Session::unanswered() {
+    const Usec in_vain = boot_now() - asked_at_;
+    Answer answer = give_up("no answer for " + format_duration(in_vain));
+    answer.in_vain = in_vain;
     return answer;
 }
 

@@ -6,6 +6,7 @@
 #include "leasectl/text/row.hpp"
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -36,6 +37,13 @@ enum class Commit {
     after_next, // together with the next statement. Needs libpq 14, otherwise the same as at_once.
 };
 
+struct Statement {
+    std::string sql; // "@." stands for the schema of the functions
+    std::vector<Value> parameters;
+    Commit commit = Commit::at_once;
+    bool is_quiet = false; // the session does not print the warnings of this statement
+};
+
 inline constexpr const char *how_to_install =
     "run CREATE EXTENSION lease, or lease-hosted.sql on a hosted server";
 
@@ -59,17 +67,17 @@ public:
     const std::string &schema() const { return schema_; }
     // Returns true if the schema had this function when the session was opened. Older versions of
     // the extension have fewer functions.
-    bool has(const std::string &function) const;
+    bool has(const std::string &function) const { return may_call_.count(function) > 0; }
+    bool may_call(const std::string &name) const { return has(name) && may_call_.at(name); }
     bool is_extension() const { return is_extension_; } // false for the hosted script
 
     void open();
     void close(); // at once, in any state; cancels the current statement
     void cancel_request();
+    Answer give_up(const std::string &reason); // closes the session, and returns that as a failure
 
-    // Sends a statement with parameters, and replaces the @ in "@." by the schema of the functions.
     // Without an answer by `answer_by`, the session counts as lost.
-    void send(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by,
-              Commit commit = Commit::at_once);
+    void send(const Statement &statement, Usec answer_by);
 
     // Returns the answer to the statement, or the reason why the session could not be opened or was
     // lost.
@@ -105,9 +113,9 @@ private:
     std::string dialing_failed_; // reason; empty: no failure
     PGconn *connection_ = nullptr;
     std::string schema_;
-    std::string functions_; // their names, each between blanks
+    std::map<std::string, bool> may_call_; // for each function of the schema
     bool is_extension_ = false;
-    std::string statement_; // the last one, with "@."
+    Statement statement_; // the last one
     Answer pending_;
     std::vector<Notice> notices_;
     bool has_pending_ = false;

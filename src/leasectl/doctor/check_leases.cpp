@@ -1,4 +1,4 @@
-// Finds leases and jobs that need attention.
+// Finds leases that need attention.
 
 #include "leasectl/doctor/examination.hpp"
 #include "leasectl/text/quoting.hpp"
@@ -49,12 +49,6 @@ constexpr const char *fences_query =
     "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
     " ORDER BY since, who LIMIT 20";
 
-// A job stays in the list only for a week, because it may have been retired.
-const std::string last_runs = R"(
-    SELECT DISTINCT ON (name) * FROM @.lease_runs
-    WHERE coalesce(finished_at, started_at))" +
-                              is_recent + " ORDER BY name, started_at DESC, token DESC";
-
 } // namespace
 
 // Reads the table if the role may do so, because the view does not show the TTL of released
@@ -77,9 +71,9 @@ void Examination::margins() {
         " (ttl OPERATOR(pg_catalog./) 3.0::pg_catalog.float8) AND renewed_at" +
         is_recent + " ORDER BY name LIMIT 20");
     warn_each("margins", rows, "at least a third of the TTL was left at each renewal",
-              [this](const std::string &name) {
+              [this](const Row &lease) {
                   return "UPDATE " + table("dist_lock") +
-                         " SET min_margin = NULL WHERE name = " + sql_literal(name);
+                         " SET min_margin = NULL WHERE name = " + sql_literal(*lease[0]);
               });
 }
 
@@ -91,31 +85,18 @@ void Examination::fences() {
 }
 
 void Examination::expired() {
-    warn_each(
-        "expired",
-        client_.query(
-            "SELECT name, pg_catalog.format('expired at %s, and no owner has taken it since:"
-            " the holder died or did not renew it', expiry), pg_catalog.count(*) OVER ()"
-            " FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'expired'"
-            " AND expiry OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
-            "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
-            " AND expiry" +
-            is_recent + " ORDER BY name LIMIT 20"),
-        "no lease expired in the last 7 days without a new holder",
-        [](const std::string &name) { return "leasectl run " + shell_operand(name) + " true"; });
-}
-
-void Examination::runs() {
-    if (!has_relation("lease_runs") || look("SELECT FROM @.lease_runs LIMIT 1").empty())
-        return;
-    warn_each("runs",
-              look(R"(
-        SELECT name, format('the last run %s%s: attempt %s for the key "%s", started at %s%s',
-                            replace(state, 'lost', 'was lost'), ' (' || detail || ')', attempt, key,
-                            date_trunc('second', started_at), ' by ' || owner), count(*) OVER ()
-        FROM ()" + last_runs +
-                   ") AS r WHERE state IN ('failed', 'lost') ORDER BY name LIMIT 20"),
-              "no job of the last 7 days has ended with a failed run");
+    warn_each("expired",
+              client_.query(
+                  "SELECT name, pg_catalog.format('expired at %s, and no owner has taken it since:"
+                  " the holder died or did not renew it', expiry), pg_catalog.count(*) OVER ()"
+                  " FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'expired'"
+                  " AND expiry OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
+                  "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
+                  " AND expiry" +
+                  is_recent + " ORDER BY name LIMIT 20"),
+              "no lease expired in the last 7 days without a new holder", [](const Row &lease) {
+                  return "leasectl run " + shell_operands({*lease[0]}) + " true";
+              });
 }
 
 } // namespace leasectl

@@ -53,6 +53,30 @@ const std::string detours_query = rights + R"(
                       WHEN 'lease_acquire' THEN 'lease_try' = ANY (allowed) ELSE true END
     ORDER BY 1)";
 
+// The update to version 1.2 gave these rights to PUBLIC, even where all others were revoked.
+constexpr const char *open_views_query = R"(
+    SELECT string_agg(format('%s.%s', $1::text, relname), ', ' ORDER BY relname) FROM pg_class
+    WHERE relnamespace = $1::text::regnamespace
+      AND relname IN ('dist_lock_held_run', 'dist_lock_new_run', 'dist_lock_own_run')
+      AND has_table_privilege('public', oid, 'INSERT, UPDATE, DELETE')
+      AND NOT has_table_privilege('public', to_regclass($1::text || '.leases'), 'SELECT')
+      AND NOT has_function_privilege('public', to_regproc($1::text || '.lease_try'), 'EXECUTE')
+    HAVING count(*) > 0)";
+
+// With both INSERT and UPDATE on one view, ON CONFLICT DO UPDATE reaches the runs of other roles. A
+// dump of version 1.2 can restore that.
+constexpr const char *upserts_query = R"(
+    SELECT DISTINCT format('%1$s has %2$s on %3$s, and so can change the runs of other roles; to close '
+                           'this: REVOKE %2$s ON %4$s.%3$s FROM %1$s',
+                           CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
+                           privilege_type, relname, $1::text)
+    FROM pg_class, aclexplode(relacl)
+    WHERE relnamespace = $1::text::regnamespace
+      AND (relname, privilege_type) IN (('dist_lock_held_run', 'INSERT'), ('dist_lock_new_run', 'UPDATE'))
+      AND NOT has_table_privilege(CASE grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(grantee) END,
+                                  to_regclass($1::text || '.dist_lock_run'), privilege_type)
+    ORDER BY 1)";
+
 // Password rotation alternates between a login and a member with a longer name, such as app_clone.
 constexpr const char *rotating_logins_query = R"(
     SELECT DISTINCT format('the login %1$I cannot renew the leases of its member %2$I; if they '
@@ -83,6 +107,21 @@ void Examination::web_roles() {
 void Examination::detours() {
     for (const Row &row : look(detours_query, {client_.session().schema()}))
         warn("rights", *row[0]);
+}
+
+void Examination::views_of_runs() {
+    const Session &session = client_.session();
+    const bool is_1_3 = session.has("lease_run_check");
+    const std::string update =
+        session.is_extension() && !is_1_3 ? "update the extension to 1.3, or " : "";
+    for (const Row &row : look(open_views_query, {session.schema()}))
+        warn("rights", "PUBLIC may neither call lease_try nor read leases, but may write " +
+                           *row[0] + "; to close this, " + update +
+                           "grant their rights to each application, and then: REVOKE ALL ON " +
+                           *row[0] + " FROM PUBLIC");
+    if (is_1_3)
+        for (const Row &row : look(upserts_query, {session.schema()}))
+            warn("rights", *row[0]);
 }
 
 void Examination::rotating_logins() {

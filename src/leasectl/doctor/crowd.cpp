@@ -89,7 +89,7 @@ void Crowd::send(std::size_t member, const std::string &sql, const std::vector<V
     if (members_[member].session.state() == Session::State::closed)
         return; // the last answer tells why the connection was lost
     members_[member].answer.reset();
-    members_[member].session.send(sql, parameters, never);
+    members_[member].session.send({sql, parameters}, never);
 }
 
 bool Crowd::answers_within(std::size_t member, Usec time) {

@@ -17,11 +17,15 @@ void Examination::examine() {
     dead_waiters();
     web_roles();
     detours();
+    views_of_runs();
     rotating_logins();
     margins();
     fences();
     expired();
+    has_runs_ = has_relation("lease_runs") && !look("SELECT FROM @.lease_runs LIMIT 1").empty();
     runs();
+    clock();
+    old_rows();
 }
 
 void Examination::fine(const char *check, const std::string &message) {
@@ -33,14 +37,15 @@ void Examination::warn(const char *check, const std::string &message) {
 }
 
 void Examination::warn_each(const char *check, const std::vector<Row> &rows, const char *none,
-                            const std::function<std::string(const std::string &)> &clear) {
+                            const std::function<std::string(const Row &)> &clear) {
     if (rows.empty()) {
-        fine(check, none);
+        if (none != nullptr)
+            fine(check, none);
         return;
     }
     for (const Row &row : rows)
         warn(check, (row[0] ? quoted(*row[0]) : std::string("a lease")) + ": " + *row[1] +
-                        (clear ? "; to clear this warning: " + clear(*row[0]) : ""));
+                        (clear ? "; to clear this warning: " + clear(row) : ""));
     const long more =
         std::strtol(rows[0][2]->c_str(), nullptr, 10) - static_cast<long>(rows.size());
     if (more > 0)
@@ -50,6 +55,7 @@ void Examination::warn_each(const char *check, const std::vector<Row> &rows, con
 std::vector<Row> Examination::look(const std::string &sql, const std::vector<Value> &parameters) {
     client_.query("BEGIN");
     client_.query("SET LOCAL search_path = pg_catalog, pg_temp");
+    client_.query("SET LOCAL jit = off"); // the size of a table would switch it on
     const Answer answer = client_.ask(sql, parameters, never);
     client_.query("ROLLBACK");
     if (!answer.fine && answer.sqlstate != insufficient_privilege)

@@ -26,21 +26,26 @@ private:
     // check_rights.cpp
     void web_roles();
     void detours();
+    void views_of_runs();
     void rotating_logins();
 
     // check_leases.cpp
     void margins();
     void fences();
     void expired();
+
+    // check_runs.cpp
     void runs();
+    void clock();
+    void old_rows();
 
     void fine(const char *check, const std::string &message);
     void warn(const char *check, const std::string &message);
 
     // Adds a warning for each row. A row has the name, the message, and the number of all rows.
-    // `clear` returns the command that clears the warning for a name.
+    // `clear` returns the command that clears the warning of a row. `none` may be null.
     void warn_each(const char *check, const std::vector<Row> &rows, const char *none,
-                   const std::function<std::string(const std::string &)> &clear = nullptr);
+                   const std::function<std::string(const Row &)> &clear = nullptr);
 
     // Runs a query that finds only the names of pg_catalog, so it need not qualify them. Returns no
     // rows if the role lacks a privilege.
@@ -58,6 +63,7 @@ private:
     Value script_version_;       // of the hosted script; the first one has none
     std::string settings_;       // those in force, as in messages
     std::string recovery_grace_; // empty if it is 0
+    bool has_runs_ = false;      // the role can see at least one
     std::vector<Row> findings_;
 };
 

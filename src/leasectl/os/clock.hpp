@@ -19,6 +19,11 @@ constexpr Usec never = std::numeric_limits<Usec>::max();
 
 Usec boot_now() noexcept;
 
+// Adds a duration to a time. Each of them may be `never`.
+constexpr Usec later(Usec time, Usec duration) {
+    return time == never || duration == never ? never : time + duration;
+}
+
 // Arms a timerfd of CLOCK_BOOTTIME, or disarms it if `at` is `never`.
 void arm_timer(int fd, Usec at) noexcept;
 

@@ -12,17 +12,19 @@ namespace leasectl {
 
 enum ExitStatus : int {
     exit_ok = 0,
-    exit_no = 1,             // no lease was changed; doctor: a warning or broken promise
+    exit_no = 1,             // nothing was changed, a warning of doctor, or a recorded failure
     exit_usage = 64,         // invalid command line, or an argument that the server refuses
     exit_unavailable = 69,   // no connection, no answer, or another error of the server
     exit_output = 74,        // could not write the output
     exit_not_acquired = 75,  // the lease is not available
     exit_lost = 76,          // the lease was lost while the command ran
     exit_no_permission = 77, // the role lacks a privilege
+    exit_timed_out = 124,    // as of timeout(1)
     exit_not_executable = 126,
     exit_not_found = 127,
     exit_signal = 128,      // plus the number of the signal
     exit_interrupted = 256, // not a status: leasectl ends itself by INT
+    exit_terminated = 257,  // likewise by TERM
 };
 
 // Returns the status after a signal has ended the command or the wait. After ^C, a shell ends its

@@ -89,14 +89,14 @@ bool stop_as_job(pid_t whom) {
     return sigismember(&pending, SIGCONT) == 1;
 }
 
-void end_by_interrupt() {
-    sigset_t interrupt;
-    sigemptyset(&interrupt);
-    sigaddset(&interrupt, SIGINT);
-    signal(SIGINT, SIG_DFL);
-    kill(getpid(), SIGINT);
-    pthread_sigmask(SIG_UNBLOCK, &interrupt, nullptr);
-    _exit(exit_signal + SIGINT); // INT does not end the first process of a container
+void end_by_signal(int number) {
+    sigset_t only;
+    sigemptyset(&only);
+    sigaddset(&only, number);
+    signal(number, SIG_DFL);
+    kill(getpid(), number);
+    pthread_sigmask(SIG_UNBLOCK, &only, nullptr);
+    _exit(exit_signal + number); // the signal does not end the first process of a container
 }
 
 } // namespace leasectl

@@ -48,7 +48,7 @@ private:
 // false at once.
 bool stop_as_job(pid_t whom);
 
-// Ends leasectl by INT, as if it did not handle the signal.
-[[noreturn]] void end_by_interrupt();
+// Ends leasectl by INT or TERM, as if it did not handle the signal.
+[[noreturn]] void end_by_signal(int number);
 
 } // namespace leasectl

@@ -2,13 +2,10 @@
 
 #include "leasectl/db/arguments.hpp"
 #include "leasectl/db/explain.hpp"
-#include "leasectl/db/password.hpp"
-#include "leasectl/os/exit_status.hpp"
+#include "leasectl/run/release.hpp"
 #include "leasectl/run/renewals.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
-
-#include <utility>
 
 #include <unistd.h>
 
@@ -35,12 +32,6 @@ constexpr const char *only_new_tenure = "-1";
 constexpr const char *keep_query = "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, 0)";
 constexpr const char *note_query = "SELECT @.lease_set_note($1, $2, $3, 0)";
 
-constexpr Usec reconnect_pause = 500 * millisecond;
-// Time for the server's answer after the end of the wait.
-constexpr Usec slack = 5 * second;
-// After a signal, time for the answer to the canceled statement.
-constexpr Usec farewell = 2 * second;
-
 // Reads one number, or an array of numbers.
 std::vector<std::string> read_tokens(const std::string &text) {
     std::vector<std::string> tokens;
@@ -56,302 +47,180 @@ std::vector<std::string> read_tokens(const std::string &text) {
 } // namespace
 
 Acquisition::Acquisition(RunOptions &options, Session &session, Signals &signals, Attempt &attempt)
-    : options_(options), explains_conflicts_(options.verbose || isatty(STDERR_FILENO) == 1),
-      session_(session), signals_(signals), attempt_(attempt), look_is_due_(attempt.needs_start()),
-      pooler_check_(options.connection), open_at_(boot_now()), outage_(options.verbose) {
-    if (options.keep.value_or(0) > 0)
-        checks_.push_back({"--keep: ", keep_query, interval_literal(*options.keep)});
-    if (options.note)
-        checks_.push_back({"--note: ", note_query, *options.note});
-    tenure_.names = options.names;
-    tenure_.owner = options.owner;
-    tenure_.ttl = options.ttl;
-    tenure_.grace = options.grace;
-    until_ = options.wait == never ? never : open_at_ + options.wait;
-}
+    : options_(options), explains_(options.verbose || isatty(STDERR_FILENO) == 1),
+      session_(session), attempt_(attempt), requests_(options, session, signals),
+      tenure_{options.names, {}, options.owner, options.ttl, options.grace} {}
 
-int Acquisition::run() {
-    Poller poller;
-    if (options_.connection.ask_first)
-        supply_password();
-    while (!status_) {
-        heed_signals();
-        if (const std::optional<Answer> answer = session_.advance())
-            heed(*answer);
-        else if (pooler_check_.has_lost())
-            lose_place();
-        if (!status_)
-            advance();
-        if (!status_)
-            poller.wait({session_.wanted(), pooler_check_.wanted(), {signals_.fd(), POLLIN, 0}},
-                        next());
+void Acquisition::run() {
+    if (options_.note)
+        check_option("--note: ", note_query, *options_.note);
+    if (options_.keep.value_or(0) > 0)
+        check_option("--keep: ", keep_query, interval_literal(*options_.keep));
+    for (;;) {
+        wait_until_due();
+        if (!take_leases())
+            wait_for_recovery();
+        else if (start_run())
+            break;
     }
-    return *status_;
+    requests_.end_after_signal();
 }
 
-void Acquisition::end(int status, const std::string &message) {
-    if (status_)
-        return;
-    status_ = status;
-    if (!message.empty())
-        say(message);
-}
-
-void Acquisition::advance() {
-    const Usec now = boot_now();
-    if (signal_ != 0 && (session_.state() != Session::State::busy || now >= signal_at_ + farewell))
-        end(ended_by(signal_), "");
-    else if (session_.state() == Session::State::closed)
-        reconnect(now);
-    else if (session_.state() == Session::State::idle)
-        ask(now);
-    else if (session_.state() == Session::State::opening && options_.wait > 0 && now >= until_)
-        end(exit_unavailable,
-            outage_.goes_on() ? outage_.reason() : "no connection within the time of --wait");
-}
-
-void Acquisition::reconnect(Usec now) {
-    // If an answer was lost, only another request of the same owner can show whether leasectl holds
-    // the lease.
-    const Usec last_chance =
-        may_be_held_ ? std::min(sent_at_, until_) + std::min(tenure_.ttl, slack) : until_;
-    if (outage_.goes_on() && now >= std::max(until_, last_chance)) {
-        end(exit_unavailable, outage_.reason());
-        return;
-    }
-    if (now < open_at_)
-        return;
-    session_.open();
-    open_at_ =
-        std::min(now + outage_.pause(reconnect_pause), std::max(until_, now + reconnect_pause));
-}
-
-void Acquisition::ask(Usec now) {
-    if (note_is_due_) {
-        set_note(now);
-        return;
-    }
-    sent_at_ = now;
-    const Usec answer_by = now + std::min(tenure_.ttl, longest_silence);
-    if (confirm_) {
-        asked_ = Asked::confirmation;
-        send_renewal(session_, tenure_, now + tenure_.ttl / 2);
-    } else if (start_is_due_) {
-        asked_ = Asked::start;
-        attempt_.send_start(answer_by);
-    } else if (!checks_.empty()) {
-        asked_ = Asked::check;
-        session_.send(checks_.back().query,
-                      {tenure_.names.front(), tenure_.owner, checks_.back().value}, answer_by);
-    } else if (look_is_due_) {
-        asked_ = Asked::look;
-        attempt_.send_look(answer_by);
-    } else {
-        ask_for_grant(now);
+void Acquisition::check_option(const char *option, const char *sql, const std::string &value) {
+    for (;;) {
+        connect();
+        const Answer answer = requests_.ask({sql, {tenure_.names.front(), tenure_.owner, value}});
+        if (answer.fine)
+            return;
+        requests_.tolerate(answer, option + answer.error);
     }
 }
 
-void Acquisition::ask_for_grant(Usec now) {
-    asked_ = Asked::grant;
-    const bool waits = until_ > now;
-    const bool joint = tenure_.is_joint();
-    std::vector<Value> parameters = {joint ? array_literal(tenure_.names) : tenure_.names.front(),
-                                     tenure_.owner, interval_literal(tenure_.ttl)};
-    Usec answer_by = now + std::min(tenure_.ttl, longest_silence);
-    // Sessions that watch the lease see the note together with the grant.
-    const Commit commit = options_.note ? Commit::after_next : Commit::at_once;
-    if (!waits && !options_.owner_is_shared) {
-        session_.send(joint ? try_all_query : try_query, parameters, answer_by, commit);
-        return;
-    }
-    std::string query = joint ? acquire_all_query : acquire_query;
-    if (waits) {
-        answer_by = until_ == never ? never : until_ + slack;
-        if (session_.is_pooled())
-            query += pooler_check_.start();
-    }
-    parameters.push_back(until_ == never ? Value()
-                                         : interval_literal(std::max<Usec>(until_ - now, 0)));
-    if (!joint)
-        parameters.push_back(options_.owner_is_shared ? Value(only_new_tenure) : Value());
-    session_.send(query, parameters, answer_by, commit);
-}
-
-void Acquisition::set_note(Usec now) {
-    note_is_due_ = false;
-    asked_ = Asked::note;
-    session_.send(for_each_lease("@.lease_set_note(l.name, $3, $4, l.token)"),
-                  lease_parameters(tenure_, options_.note),
-                  now + std::min(tenure_.ttl, longest_silence));
-}
-
-void Acquisition::heed(const Answer &answer) {
-    pooler_check_.stop();
-    if (!answer.fine) {
-        heed_failure(answer);
-    } else if (asked_ == Asked::check) {
-        checks_.pop_back();
-    } else if (asked_ == Asked::look) {
-        heed_look(answer);
-    } else if (asked_ == Asked::start) {
-        attempt_.heed_start(answer) ? proceed() : skip();
-    } else if (asked_ == Asked::grant) {
-        heed_grant(answer);
-    } else if (asked_ == Asked::note) {
-        may_be_held_ = true;
-        count_from_request();
-    } else if (answer.is_true()) {
-        count_from_request();
-    } else {
-        heed_expiry();
+// Sleeps for the pause of --retry-after, without the leases.
+void Acquisition::wait_until_due() {
+    for (KeyState key = look(); key.retry_at; key = look()) {
+        if (*key.retry_at > requests_.until())
+            throw conflict(key.reason);
+        if (options_.verbose)
+            say(key.reason);
+        requests_.pause_until(*key.retry_at);
     }
 }
 
-// Handles a tenure that has ended before the command could start.
-void Acquisition::heed_expiry() {
-    confirm_ = false;
-    start_is_due_ = false;
-    may_be_held_ = false;
-    attempt_.forget_start();
-    if (boot_now() >= until_)
-        end(exit_not_acquired,
-            explains_conflicts_ ? "the lease expired before its grant was confirmed" : "");
-}
-
-void Acquisition::heed_look(const Answer &answer) {
-    look_is_due_ = false;
-    if (!attempt_.heed_look(answer))
-        skip();
-    else if (std::exchange(was_refused_, false))
-        heed_conflict();
-}
-
-void Acquisition::skip() {
-    const bool tells = attempt_.key_has_succeeded() ? options_.verbose : explains_conflicts_;
-    end(exit_not_acquired, tells ? attempt_.why_not() : "");
-}
-
-void Acquisition::heed_grant(const Answer &answer) {
-    may_be_held_ = false;
-    if (answer.rows.empty() || !answer.rows[0][0]) {
-        // The key may have succeeded meanwhile, and then there is no conflict.
-        was_refused_ = look_is_due_ = attempt_.needs_start();
-        if (!look_is_due_)
-            heed_conflict();
-        return;
-    }
-    tenure_.tokens = read_tokens(*answer.rows[0][0]);
-    note_is_due_ = options_.note.has_value();
-    if (note_is_due_)
-        return;
-    may_be_held_ = true;
-    count_from_request();
-}
-
-// Without --wait, a recovery period would make all machines skip the job. So the run waits for its
-// end.
-void Acquisition::heed_conflict() {
-    const std::optional<RecoveryPeriod> recovery = find_recovery_period(session_);
-    if (recovery && options_.wait == 0) {
-        say(recovery->message);
-        until_ = boot_now() + recovery->left;
-        return;
-    }
-    if (!recovery && explains_conflicts_)
-        explain_conflict(session_, tenure_.names);
-    end(exit_not_acquired, recovery ? recovery->message : "");
-}
-
-// The server granted the lease between the request and the answer. If this took long, a renewal
-// determines the time more exactly.
-void Acquisition::count_from_request() {
-    tenure_.counted_from = sent_at_;
-    proceed();
-}
-
-void Acquisition::proceed() {
-    confirm_ = boot_now() > tenure_.renew_at();
-    start_is_due_ = attempt_.needs_start();
-    if (signal_ != 0)
-        end(ended_by(signal_), "");
-    else if (!confirm_ && !start_is_due_)
-        end(exit_ok, "");
-}
-
-// Starts a new outage, unless the server refused the request at once, as a standby does.
-void Acquisition::note_loss(Usec now) {
-    if (now - sent_at_ < reconnect_pause)
-        return;
-    outage_.end();
-    open_at_ = std::min(open_at_, now + reconnect_pause);
-}
-
-// Returns the message for an error of the last statement, with the option that has caused it.
-std::string Acquisition::describe(const Answer &failure) const {
-    if (asked_ == Asked::look && options_.once)
-        return (options_.once->period ? "--once-per: " : "--once: ") + failure.with_hint();
-    return (asked_ == Asked::check ? checks_.back().option : "") + failure.error;
-}
-
-void Acquisition::heed_failure(const Answer &answer) {
-    const bool was_asked = asked_ != Asked::nothing;
-    const bool may_be_granted =
-        (asked_ == Asked::grant || asked_ == Asked::note) && answer.disconnected;
-    const std::string message = describe(answer);
-    asked_ = Asked::nothing;
-    // If other runs may have the same owner, the tenure may belong to one of them.
-    may_be_held_ = may_be_held_ || (may_be_granted && !options_.owner_is_shared);
-    if (signal_ != 0) {
-        end(ended_by(signal_), "");
-    } else if (answer.sqlstate == stale_token) {
-        heed_expiry();
-    } else if (is_final_error(answer.sqlstate)) {
-        end(status_of_error(answer.sqlstate), message);
-    } else if (session_.wants_password() && supply_password()) {
-        session_.open();
-    } else {
-        const Usec now = boot_now();
-        if (was_asked)
-            note_loss(now);
-        if (outage_.add(answer.error) && now < until_)
-            say("retrying: " + answer.error);
-        session_.close();
-    }
-}
-
-void Acquisition::lose_place() {
-    session_.close();
-    Answer answer;
-    answer.disconnected = true;
-    answer.error = "the pooler has lost the connection to the server";
-    heed(answer);
-}
-
-bool Acquisition::supply_password() {
-    return ask_password(options_.connection, signals_, options_.wait > 0 ? until_ : never);
-}
-
-void Acquisition::heed_signals() {
-    for (const int each : signals_.take()) {
-        if (each == SIGTSTP)
-            stop_as_job(getpid());
-        if (!signals_.asks_to_end(each))
+// Throws if the key may not start any more. Without a key, the command is always due.
+KeyState Acquisition::look() {
+    while (options_.once) {
+        connect();
+        const Answer answer = requests_.ask(attempt_.look());
+        if (!answer.fine) {
+            requests_.tolerate(answer, attempt_.describe(answer));
             continue;
-        if (signal_ != 0)
-            end(ended_by(each), ""); // the second signal
-        signal_ = each;
-        signal_at_ = boot_now();
-        session_.cancel_request();
+        }
+        KeyState key = attempt_.heed_look(answer);
+        if (key.has_succeeded)
+            throw Failure(exit_ok, explains_ ? key.reason : "");
+        if (!key.is_open)
+            throw conflict(key.reason);
+        requests_.wait_until(std::min(requests_.until(), key.start_by));
+        return key;
+    }
+    return {};
+}
+
+// Returns false if the leases were not available within the wait.
+bool Acquisition::take_leases() {
+    for (;;) {
+        connect();
+        Answer answer = ask_for_grant();
+        const Usec asked_at = requests_.sent_at();
+        if (answer.fine && (answer.rows.empty() || !answer.rows[0][0])) {
+            forget_tenure();
+            return false;
+        }
+        if (answer.fine)
+            tenure_.tokens = read_tokens(*answer.rows[0][0]);
+        if (answer.fine && options_.note)
+            answer = requests_.ask({for_each_lease("@.lease_set_note(l.name, $3, $4, l.token)"),
+                                    lease_parameters(tenure_, options_.note)});
+        if (answer.fine) {
+            may_be_held_ = true;
+            tenure_.counted_from = asked_at;
+            return true;
+        }
+        // Only another request of the same owner can show whether a lost answer was a grant. If
+        // other runs may have the same owner, the tenure may belong to one of them.
+        if (answer.disconnected && !options_.owner_is_shared)
+            may_be_held_ = true;
+        requests_.tolerate(answer, answer.error);
     }
 }
 
-Usec Acquisition::next() const {
-    Usec next = std::min(session_.due(), pooler_check_.next());
-    if (session_.state() == Session::State::closed)
-        next = open_at_;
-    if (session_.state() == Session::State::opening && options_.wait > 0)
-        next = std::min(next, until_);
-    return signal_ != 0 ? std::min(next, signal_at_ + farewell) : next;
+Answer Acquisition::ask_for_grant() {
+    const bool joint = tenure_.is_joint();
+    const Usec until = requests_.until();
+    const Usec left = std::max<Usec>(until - boot_now(), 0);
+    Statement grant = {joint ? try_all_query : try_query,
+                       {joint ? array_literal(tenure_.names) : tenure_.names.front(), tenure_.owner,
+                        interval_literal(tenure_.ttl)},
+                       // Sessions that watch the lease see the note together with the grant.
+                       options_.note ? Commit::after_next : Commit::at_once};
+    if (left == 0 && !options_.owner_is_shared)
+        return requests_.ask(grant);
+    grant.sql = joint ? acquire_all_query : acquire_query;
+    grant.parameters.push_back(until == never ? Value() : interval_literal(left));
+    if (!joint)
+        grant.parameters.push_back(options_.owner_is_shared ? Value(only_new_tenure) : Value());
+    return left == 0 ? requests_.ask(grant) : requests_.ask_and_wait(grant);
+}
+
+// Throws after a refused grant, unless the run has no --wait and meets a recovery period. All
+// machines would skip such a job, so its wait lasts until the end of that period.
+void Acquisition::wait_for_recovery() {
+    look(); // the key may have succeeded meanwhile, and then there is no conflict
+    requests_.end_after_signal();
+    const std::optional<RecoveryPeriod> recovery = find_recovery_period(session_);
+    if (!recovery && explains_)
+        explain_conflict(session_, tenure_.names);
+    if (!recovery || options_.wait > 0)
+        throw Failure(exit_not_acquired, recovery ? recovery->message : "");
+    say(recovery->message);
+    requests_.wait_until(boot_now() + recovery->left);
+}
+
+// Returns false if leasectl holds the leases no more, and has to ask for them again.
+bool Acquisition::start_run() {
+    while (confirm_tenure()) {
+        if (!attempt_.needs_start())
+            return true;
+        if (look().retry_at) {
+            give_back();
+            return false;
+        }
+        connect();
+        const Answer answer = requests_.ask(attempt_.start());
+        if (answer.sqlstate == stale_token)
+            break;
+        if (!answer.fine)
+            requests_.tolerate(answer, attempt_.describe(answer));
+        else if (!attempt_.heed_start(answer))
+            throw conflict("the server has refused the start");
+    }
+    forget_tenure();
+    if (boot_now() >= requests_.until())
+        throw conflict("the lease expired before its grant was confirmed");
+    return false;
+}
+
+// The server granted the leases between the request and the answer. If this took long, a renewal
+// determines the time more exactly. Returns false if the tenure has ended.
+bool Acquisition::confirm_tenure() {
+    while (boot_now() > tenure_.renew_at()) {
+        connect();
+        const Answer answer = requests_.ask(renewal_of(tenure_), tenure_.ttl / 2);
+        if (answer.is_true())
+            tenure_.counted_from = requests_.sent_at();
+        else if (answer.fine)
+            return false;
+        else
+            requests_.tolerate(answer, answer.error);
+    }
+    return true;
+}
+
+void Acquisition::give_back() {
+    if (may_be_held_)
+        release(session_, tenure_, std::nullopt, boot_now() + release_time);
+    forget_tenure();
+}
+
+void Acquisition::forget_tenure() {
+    may_be_held_ = false;
+    tenure_.tokens.clear();
+    attempt_.forget_start();
+}
+
+Failure Acquisition::conflict(const std::string &reason) const {
+    return {exit_not_acquired, explains_ ? reason : ""};
 }
 
 } // namespace leasectl

@@ -2,17 +2,55 @@
 
 #include "leasectl/db/insist.hpp"
 #include "leasectl/run/release.hpp"
+#include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
+#include "leasectl/text/quoting.hpp"
 
 namespace leasectl {
 
 namespace {
 
-// Returns a statement with the result of the call, whether the key has succeeded, and the key. With
-// the largest number of attempts, only a success keeps a key from being due.
-std::string for_key(const std::string &call, const std::string &key = "$3::pg_catalog.text") {
-    return "SELECT " + call + ", NOT @.lease_run_due($1, k.key, 2147483647), k.key FROM (SELECT " +
-           key + " AS key OFFSET 0) AS k";
+// All statements for a key begin with the parameters name, period, zone, start, attempts and key.
+constexpr const char *check = "@.lease_run_check($1, $2::pg_catalog.interval, $3,"
+                              " $4::pg_catalog.interval, $5::pg_catalog.int4, $6)";
+constexpr const char *start_query =
+    "SELECT @.lease_run_start_per($1, $7, $2::pg_catalog.interval, $3, $4::pg_catalog.interval,"
+    " $5::pg_catalog.int4, $6)";
+
+// Has the same columns with the functions of version 1.2. With the largest number of attempts, only
+// a success keeps a key from being due. If the clocks are set back, a period begins at the first of
+// two equal times.
+constexpr const char *check_of_1_2 = R"((
+    SELECT key, @.lease_run_due($1, key, $5::pg_catalog.int4) AS due,
+           NOT @.lease_run_due($1, key, 2147483647) AS succeeded, NULL AS warning, NULL AS overlap,
+           (SELECT pg_catalog.min(t)
+              FROM pg_catalog.generate_series(
+                       pg_catalog.timezone(zone, key::timestamp OPERATOR(pg_catalog.-) interval '3 h'),
+                       pg_catalog.timezone(zone, key::timestamp), '1 min') AS t
+             WHERE pg_catalog.timezone(zone, t) OPERATOR(pg_catalog.>=) key::timestamp) AS period_start
+      FROM (SELECT COALESCE($6, @.lease_period($2::interval, $3, $4::interval)) AS key,
+                   CASE WHEN $2 OPERATOR(pg_catalog.>) '1 h' THEN $3 ELSE 'UTC' END AS zone
+            OFFSET 0) AS k))";
+constexpr const char *start_query_of_1_2 =
+    "SELECT @.lease_run_start($1, $2, $3, $4::pg_catalog.int4)";
+
+// The end of the key's last failed attempt, or the start of a lost one.
+constexpr const char *last_attempt = R"((
+    SELECT pg_catalog.max(CASE WHEN pg_catalog.isfinite(r.finished_at) THEN r.finished_at
+                               ELSE r.started_at END)
+      FROM @.lease_runs AS r
+     WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key
+       AND r.state OPERATOR(pg_catalog.<>) 'running'))";
+
+constexpr const char *state_query =
+    "SELECT state FROM @.lease_runs WHERE name OPERATOR(pg_catalog.=) $1"
+    " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3::pg_catalog.int8";
+
+// The columns of a look.
+enum : std::size_t { its_key, is_due, has_succeeded, warning, overlap, period_age, attempt_age };
+
+std::string seconds_since(const std::string &time) {
+    return "EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) " + time + ")";
 }
 
 } // namespace
@@ -20,40 +58,79 @@ std::string for_key(const std::string &call, const std::string &key = "$3::pg_ca
 Attempt::Attempt(const RunOptions &options, Session &session)
     : options_(options), session_(session), once_(options.once.value_or(OnceOptions())) {}
 
-void Attempt::send_look(Usec answer_by) {
-    const std::string due = "@.lease_run_due($1, k.key, $2::pg_catalog.int4)";
-    const std::string attempts = std::to_string(once_.attempts);
-    if (once_.key)
-        session_.send(for_key(due), {options_.name, attempts, once_.key}, answer_by);
-    else
-        session_.send(
-            for_key(due, "@.lease_period($3::pg_catalog.interval, $4, $5::pg_catalog.interval)"),
-            {options_.name, attempts, once_.period, once_.zone, once_.start}, answer_by);
+bool Attempt::records_periods() const {
+    return session_.may_call("lease_run_check") && session_.may_call("lease_run_start_per");
 }
 
-void Attempt::send_start(Usec answer_by) {
-    session_.send(for_key("@.lease_run_start($1, $4, k.key, $2::pg_catalog.int4)"),
-                  {options_.name, std::to_string(once_.attempts), once_.key, options_.owner},
-                  answer_by);
+std::vector<Value> Attempt::parameters() const {
+    return {options_.name, once_.period, once_.zone, once_.start, std::to_string(once_.attempts),
+            once_.key};
 }
 
-bool Attempt::heed_look(const Answer &answer) {
-    key_has_succeeded_ = answer.rows[0][1] == "t";
-    once_.key = answer.rows[0][2];
-    return answer.is_true() && !key_has_succeeded_;
+Statement Attempt::look() const {
+    return {"SELECT c.key, c.due, c.succeeded, c.warning, c.overlap, " +
+                (once_.within ? seconds_since("c.period_start") : "NULL") + ", " +
+                (once_.retry_after ? seconds_since(last_attempt) : "NULL") + " FROM " +
+                (records_periods() ? check : check_of_1_2) + " AS c",
+            parameters(), Commit::at_once, true};
 }
 
+Statement Attempt::start() const {
+    if (!records_periods())
+        return {start_query_of_1_2,
+                {options_.name, options_.owner, once_.key, std::to_string(once_.attempts)}};
+    Statement start = {start_query, parameters(), Commit::at_once, true};
+    start.parameters.emplace_back(options_.owner);
+    return start;
+}
+
+KeyState Attempt::heed_look(const Answer &answer) {
+    const Row &row = answer.rows[0];
+    once_.key = row[its_key];
+    overlap_ = row[overlap];
+    // Each look at a due key repeats the warning of a long run.
+    if (row[warning] && (!has_warned_ || row[is_due] != "t"))
+        say("warning: " + printable(*row[warning]));
+    has_warned_ = has_warned_ || row[warning];
+    return judge(row);
+}
+
+KeyState Attempt::judge(const Row &row) const {
+    const std::string key = "the key " + quoted(*once_.key) + " of " + quoted(options_.name);
+    const std::string advice =
+        "; to let it run again: leasectl forget " + shell_operands({options_.name, *once_.key});
+    const Usec time_left = row[period_age] ? *once_.within - read_seconds(*row[period_age]) : never;
+    const Usec pause = row[attempt_age] ? *once_.retry_after - read_seconds(*row[attempt_age]) : 0;
+    KeyState state;
+    state.has_succeeded = row[has_succeeded] == "t";
+    state.is_open = !state.has_succeeded && row[is_due] == "t" && time_left > 0;
+    state.start_by = later(boot_now(), time_left);
+    if (state.has_succeeded) {
+        state.reason = key + " has already succeeded" + advice;
+    } else if (row[is_due] != "t") {
+        state.reason = key + " has used up its attempts (--attempts " +
+                       std::to_string(once_.attempts) + ")" + advice;
+    } else if (time_left <= 0) {
+        state.reason = "it is too late for " + key + ": its period began " +
+                       format_duration(*once_.within - time_left) + " ago (--within)";
+    } else if (pause > 0) {
+        state.retry_at = boot_now() + pause;
+        state.reason =
+            key + " may be tried again in " + format_duration(pause) + " (--retry-after)";
+    }
+    return state;
+}
+
+// With --within, an overlap is the intended end of a changed start, or a second line for the job.
 bool Attempt::heed_start(const Answer &answer) {
     number_ = answer.rows[0][0];
-    key_has_succeeded_ = answer.rows[0][1] == "t";
+    if (number_ && overlap_ && !once_.within)
+        say("warning: " + printable(*overlap_));
     return has_started();
 }
 
-std::string Attempt::why_not() const {
-    return "the key " + quoted(once_.key.value_or("")) + " of " + quoted(options_.name) +
-           (key_has_succeeded_
-                ? " has already succeeded"
-                : " has used up its attempts (--attempts " + std::to_string(once_.attempts) + ")");
+std::string Attempt::describe(const Answer &failure) const {
+    return (once_.period ? "--once-per: " : "--once: ") + failure.with_hint();
 }
 
 std::vector<std::string> Attempt::environment() const {
@@ -71,16 +148,27 @@ int Attempt::finish(const Tenure &tenure, bool succeeded, const std::string &det
     if (!has_started())
         return exit_ok;
     // A failure without a record counts as a lost run, which has the same effect.
-    const Usec until = std::min(tenure.deadline(), succeeded ? never : boot_now() + release_time);
-    const Answer answer =
-        insist(
-            session_, "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)",
-            {options_.name, tenure.token_of(options_.name), succeeded ? "t" : "f", detail},
-            {until, std::clamp(tenure.patience(), second, longest_silence), &signals, release_time})
-            .answer;
+    const Insistence limits = {
+        std::min(tenure.deadline(), succeeded ? never : boot_now() + release_time),
+        std::clamp(tenure.patience(), second, longest_silence), &signals, release_time};
+    const std::string &token = tenure.token_of(options_.name);
+    Answer answer = insist(session_, "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)",
+                           {options_.name, token, succeeded ? "t" : "f", detail}, limits)
+                        .answer;
+    if (answer.fine)
+        return succeeded ? exit_ok : exit_no;
     // The command may have finished the run, or an earlier request whose answer was lost.
-    if (answer.fine || answer.sqlstate == not_in_prerequisite_state)
-        return exit_ok;
+    if (answer.sqlstate == not_in_prerequisite_state) {
+        const Answer record =
+            insist(session_, state_query, {options_.name, once_.key, token}, limits).answer;
+        const Value state = record.rows.empty() ? Value() : record.rows[0][0];
+        if (succeeded && state == "failed")
+            say("the command exited with 0, but " + label() + " is on record as failed");
+        if (state == "succeeded" || state == "failed")
+            return state == "succeeded" ? exit_ok : exit_no;
+        if (!record.fine)
+            answer = record;
+    }
     say("could not record the end of " + label() + " (" + detail + "): " + answer.error);
     return answer.sqlstate == stale_token || boot_now() >= tenure.deadline()
                ? exit_lost

@@ -1,5 +1,5 @@
-// The record in lease_runs of a run with --once or --once-per. Without these options, nothing is
-// due. Invariant: the key does not change after the server has first named it.
+// The record in lease_runs of a run with --once or --once-per.
+// Invariant: the key does not change after the server has first named it.
 #pragma once
 
 #include "leasectl/os/signals.hpp"
@@ -8,41 +8,54 @@
 
 namespace leasectl {
 
+struct KeyState {
+    bool has_succeeded = false;
+    bool is_open = true;          // an attempt may start, now or after the pause
+    std::optional<Usec> retry_at; // end of the pause of --retry-after; nothing: no pause
+    Usec start_by = never;        // end of the time of --within
+    std::string reason;           // why no attempt may start now
+};
+
 class Attempt {
 public:
     Attempt(const RunOptions &options, Session &session);
 
     bool needs_start() const { return options_.once && !number_; }
     bool has_started() const { return number_.has_value(); }
-    bool key_has_succeeded() const { return key_has_succeeded_; } // in another run
 
-    // Asks for the key, and whether it may run. Changes nothing.
-    void send_look(Usec answer_by);
-    // Starts the run. The holder may repeat the request.
-    void send_start(Usec answer_by);
+    // The statements depend on the server, so they need an open session. A look changes nothing.
+    // The holder may repeat a start.
+    Statement look() const;
+    Statement start() const;
 
-    // Both return false if the key may not run.
-    bool heed_look(const Answer &answer);
-    bool heed_start(const Answer &answer);
-    std::string why_not() const;
+    // Both print the server's warnings about the key.
+    KeyState heed_look(const Answer &answer);
+    bool heed_start(const Answer &answer); // returns false if the key may not run
+    std::string describe(const Answer &failure) const;
 
     void forget_start() { number_.reset(); } // the tenure has ended
 
     std::vector<std::string> environment() const;
     std::string label() const; // as in messages
 
-    // Records the end of a run that has started. Returns exit_ok, or reports the failure and
-    // returns its status. It tries to record a success until the lease expires, or a signal ends
-    // the wait.
+    // Records the end of a run that has started, unless the command has done that. Returns exit_ok
+    // only if a success is on record, and exit_no for a failure on record. Otherwise reports the
+    // error and returns its status. It tries to record a success until the lease expires, or a
+    // signal ends the wait.
     int finish(const Tenure &tenure, bool succeeded, const std::string &detail,
                const Signals &signals);
 
 private:
+    bool records_periods() const;
+    std::vector<Value> parameters() const;
+    KeyState judge(const Row &row) const;
+
     const RunOptions &options_;
     Session &session_;
     OnceOptions once_;
     Value number_;
-    bool key_has_succeeded_ = false;
+    Value overlap_;           // the warning for a start, from the last look
+    bool has_warned_ = false; // of a run that lasts too long
 };
 
 } // namespace leasectl

@@ -11,9 +11,9 @@ constexpr Usec shortest_pause = 200 * millisecond;
 
 } // namespace
 
-void send_renewal(Session &session, const Tenure &tenure, Usec answer_by) {
-    session.send(for_each_lease("@.lease_renew(l.name, $3, $4::pg_catalog.interval, l.token)"),
-                 lease_parameters(tenure, interval_literal(tenure.ttl)), answer_by);
+Statement renewal_of(const Tenure &tenure) {
+    return {for_each_lease("@.lease_renew(l.name, $3, $4::pg_catalog.interval, l.token)"),
+            lease_parameters(tenure, interval_literal(tenure.ttl))};
 }
 
 Renewals::Renewals(Session &session, Tenure &tenure, bool verbose)
@@ -31,7 +31,7 @@ Renewals::News Renewals::advance() {
     if (session_.state() == Session::State::idle && (at_once_ || now >= tenure_.renew_at())) {
         at_once_ = false;
         sent_at_ = boot_now();
-        send_renewal(session_, tenure_, sent_at_ + tenure_.patience());
+        session_.send(renewal_of(tenure_), sent_at_ + tenure_.patience());
     }
     return news;
 }

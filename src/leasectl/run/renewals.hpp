@@ -8,8 +8,7 @@
 
 namespace leasectl {
 
-// Sends a renewal. Without an answer by `answer_by`, the session counts as lost.
-void send_renewal(Session &session, const Tenure &tenure, Usec answer_by);
+Statement renewal_of(const Tenure &tenure);
 
 class Renewals {
 public:

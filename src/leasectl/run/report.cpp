@@ -7,10 +7,6 @@ namespace leasectl {
 
 namespace {
 
-std::string counted(std::uint64_t count, const std::string &noun) {
-    return std::to_string(count) + " " + noun + (count == 1 ? "" : "s");
-}
-
 // The latencies include renewals without an answer, with the time that leasectl waited for one.
 std::string figures(const Renewals &renewals, const Tenure &tenure, bool lost) {
     const Latency &latency = renewals.latency();

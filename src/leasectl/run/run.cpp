@@ -4,7 +4,6 @@
 #include "leasectl/os/program.hpp"
 #include "leasectl/run/acquire.hpp"
 #include "leasectl/run/bad_command.hpp"
-#include "leasectl/run/release.hpp"
 #include "leasectl/run/supervision.hpp"
 #include "leasectl/text/log.hpp"
 
@@ -27,9 +26,11 @@ std::string objects_for(const RunOptions &options) {
     if (options.note)
         objects += ",lease_set_note";
     if (options.once)
-        objects += ",lease_period,lease_run_due,lease_run_start,lease_run_finish,lease_fence,"
-                   "lease_token,dist_lock_add_run,dist_lock_prepare_write,dist_lock_held_run," +
-                   std::string(objects_of_runs);
+        objects += ",lease_period,lease_run_due,lease_run_check,lease_run_start,"
+                   "lease_run_start_per,lease_run_finish,lease_fence,lease_token,dist_lock_add_run,"
+                   "dist_lock_check_run,dist_lock_start_run,dist_lock_prepare_write,"
+                   "dist_lock_new_run,dist_lock_held_run," +
+                   objects_of_runs;
     return objects;
 }
 
@@ -46,20 +47,20 @@ int run_command(const CommandLine &line) {
     Session session(options.connection, std::min(options.ttl / 6, longest_silence));
     Attempt attempt(options, session);
     Acquisition acquisition(options, session, signals, attempt);
-    const int status = acquisition.run();
-    if (status == exit_ok) {
-        if (options.verbose)
-            tell_grant(acquisition.tenure(), attempt);
-        return supervise(options, session, signals, acquisition.tenure(), attempt);
+    try {
+        acquisition.run();
+    } catch (const Failure &failure) {
+        if (*failure.what() != '\0')
+            say(failure.what());
+        if (failure.status == exit_no_permission)
+            suggest_grants(session, objects_for(options));
+        attempt.finish(acquisition.tenure(), false, "the command was not started", signals);
+        acquisition.give_back();
+        return failure.status == exit_not_acquired ? options.conflict_status : failure.status;
     }
-    if (status == exit_no_permission)
-        suggest_grants(session, objects_for(options));
-    attempt.finish(acquisition.tenure(), false, "the command was not started", signals);
-    if (acquisition.may_be_held())
-        release(session, acquisition.tenure(), std::nullopt, boot_now() + release_time);
-    if (attempt.key_has_succeeded())
-        return exit_ok;
-    return status == exit_not_acquired ? options.conflict_status : status;
+    if (options.verbose)
+        tell_grant(acquisition.tenure(), attempt);
+    return supervise(options, session, signals, acquisition.tenure(), attempt);
 }
 
 } // namespace leasectl

@@ -16,6 +16,8 @@ struct OnceOptions {
     std::optional<std::string> zone;
     std::string start;
     int attempts = 1;
+    std::optional<Usec> within;      // latest start after the beginning of the period
+    std::optional<Usec> retry_after; // pause between two attempts
 };
 
 struct RunOptions {
@@ -30,6 +32,7 @@ struct RunOptions {
     std::optional<std::string> note;
     std::optional<OnceOptions> once;
     Usec grace = 2 * second;
+    Usec timeout = never;
     int conflict_status = exit_not_acquired;
     bool verbose = false;
     std::vector<char *> command;

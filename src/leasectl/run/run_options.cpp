@@ -20,28 +20,44 @@ std::string read_start(const CommandLine &line) {
     if (std::count(start.begin(), start.end(), ':') == 1) // a time of day
         start += ":00";
     const std::optional<std::string> literal = parse_period(start);
-    if (!literal || (start != "0" && start.find_first_not_of("0123456789. ") == std::string::npos))
+    if (!literal || line.lacks_unit("start"))
         throw line.invalid("time", "start", "for example 03:00, 15min or 2d3h");
     return *literal;
 }
 
+std::optional<Usec> read_limit(const CommandLine &line, const char *option) {
+    const std::optional<Usec> limit = line.duration(option);
+    if (limit == 0)
+        throw line.invalid("duration", option, "more than 0, or leave the option out");
+    return limit;
+}
+
 // The server checks the values that leasectl only passes on.
 std::optional<OnceOptions> read_once(const CommandLine &line) {
+    const bool has_key = line.has("once") || line.has("once-per");
     if (line.has("once") && line.has("once-per"))
         throw Failure(exit_usage, "--once and --once-per cannot be used together");
-    for (const char *option : {"zone", "start"})
+    for (const char *option : {"zone", "start", "within"})
         if (line.has(option) && !line.has("once-per"))
             throw Failure(exit_usage, std::string("--") + option + " needs --once-per");
-    if (!line.has("once") && !line.has("once-per")) {
-        if (line.has("attempts"))
-            throw Failure(exit_usage, "--attempts needs --once or --once-per");
+    for (const char *option : {"attempts", "retry-after"})
+        if (line.has(option) && !has_key)
+            throw Failure(exit_usage, std::string("--") + option + " needs --once or --once-per");
+    if (!has_key)
         return std::nullopt;
-    }
-    const std::optional<std::string> period = parse_period(line.text("once-per").value_or(""));
-    if (line.has("once-per") && !period)
-        throw line.invalid("period", "once-per", "for example 15min, 1d, 1week or 1month");
-    return OnceOptions{line.text("once"), period, line.text("zone"), read_start(line),
-                       line.number("attempts", 1).value_or(1)};
+    const OnceOptions once = {line.text("once"),
+                              line.period("once-per", "15min, 1d, 1week or 1month"),
+                              line.text("zone"),
+                              read_start(line),
+                              line.number("attempts", 1).value_or(1),
+                              read_limit(line, "within"),
+                              line.duration("retry-after")};
+    if (once.retry_after && once.attempts == 1)
+        throw Failure(exit_usage, "--retry-after needs --attempts 2 or more");
+    if (once.within && once.retry_after >= once.within)
+        throw Failure(exit_usage,
+                      "--retry-after must be less than --within, or no retry could start");
+    return once;
 }
 
 // Refuses "--ttl 30 s -- command". But a lease or a program may well be named "s".
@@ -88,6 +104,7 @@ RunOptions read_run_options(const CommandLine &line) {
                        ? never
                        : line.duration("wait", "30s, 5min or \"forever\"").value_or(0);
     options.keep = line.duration("keep");
+    options.timeout = read_limit(line, "timeout").value_or(never);
     options.note = line.text("note");
     options.once = read_once(line);
     options.conflict_status = line.number("conflict-exit-code", 0, 255).value_or(exit_not_acquired);

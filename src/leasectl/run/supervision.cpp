@@ -4,9 +4,11 @@
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/os/guard.hpp"
 #include "leasectl/run/bad_command.hpp"
+#include "leasectl/run/ending.hpp"
 #include "leasectl/run/release.hpp"
 #include "leasectl/run/renewals.hpp"
 #include "leasectl/run/report.hpp"
+#include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/output.hpp"
 
@@ -25,6 +27,14 @@ constexpr Usec group_pace = 20 * millisecond; // no signal reports that a group 
 // blocked in the kernel.
 constexpr Usec patience = second;
 
+// What leasectl knows of its tenure. It only moves down this list.
+enum class Hold {
+    held,
+    overdue,     // no renewal succeeded in time, but a release still may
+    ended,       // the server has reported the end of the tenure
+    handed_over, // perhaps: the hand-over got no answer
+};
+
 // One run, from the grant to the end of the command.
 class Supervision {
 public:
@@ -39,17 +49,21 @@ public:
 private:
     void heed_signals();
     void heed_renewals();
+    void heed_deadline();
     void heed_command();
     void reap_orphans() const;
-    void heed_time();
-    void lose(const std::string &why);
+    void lose(Hold hold, const std::string &why);
+    void end_overdue_processes();
     void end_group(Usec kill_at);
+    void kill_group();
     bool group_is_gone() const;
     void keep_guard();
-    void record_end();
+    int record_end();
     void release_lease();
-    int exit_status() const;
     Usec next() const;
+
+    bool is_lost() const { return hold_ != Hold::held; }
+    bool is_renewed() const { return hold_ <= Hold::overdue; }
 
     const RunOptions &options_;
     Session &session_;
@@ -60,13 +74,12 @@ private:
     Poller poller_;
     Command command_;
     std::unique_ptr<Guard> guard_;
-    Usec kill_at_ = never; // time of KILL for the rest of the group
+    Hold hold_ = Hold::held;
+    Ending ending_;
+    // The group ends in these steps. Each one sets the time of the next.
+    Usec term_at_;
+    Usec kill_at_ = never;
     Usec gone_by_ = never;
-    bool lost_ = false;
-    bool over_ = false; // the server has reported the end of the tenure
-    bool may_be_handed_over_ = false;
-    bool was_interrupted_ = false; // the command was told to end
-    int record_status_ = exit_ok;
 };
 
 // LEASE_NAME and LEASE_TOKEN are those of the first lease. LEASE_TOKENS has all of them.
@@ -87,7 +100,8 @@ Supervision::Supervision(const RunOptions &options, Session &session, Signals &s
                          Tenure tenure, Attempt &attempt)
     : options_(options), session_(session), signals_(signals), attempt_(attempt),
       tenure_(std::move(tenure)), renewals_(session, tenure_, options.verbose),
-      command_(options.command, environment_of(options, tenure_, attempt), signals) {
+      command_(options.command, environment_of(options, tenure_, attempt), signals),
+      term_at_(later(boot_now(), options.timeout)) {
     keep_guard();
 }
 
@@ -102,23 +116,33 @@ int Supervision::run() {
     for (;;) {
         heed_signals();
         heed_renewals();
-        heed_time();
+        heed_deadline();
         heed_command();
+        if (boot_now() >= term_at_)
+            end_overdue_processes();
+        if (boot_now() >= kill_at_)
+            kill_group();
         reap_orphans();
         if (group_is_gone())
             break;
         keep_guard();
         poller_.wait({{signals_.fd(), POLLIN, 0},
                       {guard_->fd(), POLLIN, 0},
-                      over_ ? pollfd{-1, 0, 0} : session_.wanted()},
+                      is_renewed() ? session_.wanted() : pollfd{-1, 0, 0}},
                      next());
     }
     guard_.reset();
-    record_end();
+    const int status = is_lost() ? exit_lost : record_end();
     release_lease();
-    report_renewals(renewals_, tenure_, lost_, options_.verbose);
+    report_renewals(renewals_, tenure_, is_lost(), options_.verbose);
     command_.share_interrupt();
-    return exit_status();
+    if (is_lost())
+        return exit_lost;
+    if (command_.was_run())
+        explain_line_ends(options_.command.front(), ending_.status);
+    else
+        explain_exec_error(options_, command_.exec_error());
+    return status;
 }
 
 bool Supervision::group_is_gone() const {
@@ -144,76 +168,84 @@ void Supervision::keep_guard() {
 
 void Supervision::heed_signals() {
     for (const int each : signals_.take()) {
-        if ((each == SIGTERM || each == SIGINT) && signals_.asks_to_end(each) &&
-            !command_.has_ended())
-            was_interrupted_ = true;
-        if (each == loss_signal) {
-            over_ = may_be_handed_over_ = true;
-            lose("a hand-over got no answer");
-        } else if (each == SIGCONT) {
+        const bool interrupts = (each == SIGTERM || each == SIGINT) && signals_.asks_to_end(each);
+        if (interrupts && !command_.has_ended())
+            ending_.interrupted_by = each;
+        if (interrupts && command_.has_ended() && term_at_ != never)
+            term_at_ = 0; // the other processes get no more time
+        else if (each == loss_signal)
+            lose(Hold::handed_over, "a hand-over got no answer");
+        else if (each == SIGCONT)
             command_.resume();
-        } else if (each != SIGCHLD && each != SIGTTOU) {
+        else if (each != SIGCHLD && each != SIGTTOU)
             kill(-command_.group(), each);
-        }
     }
 }
 
 void Supervision::heed_renewals() {
-    if (over_)
-        return;
-    switch (renewals_.advance()) {
-    case Renewals::News::none:
-        break;
-    case Renewals::News::renewed:
-        if (!lost_)
-            guard_->extend(tenure_.deadlines());
-        break;
-    case Renewals::News::lost:
-        over_ = true;
-        lose("the server reports that " +
-             std::string(tenure_.is_joint() ? "a tenure" : "the tenure") + " has ended");
-        break;
-    }
+    const Renewals::News news = is_renewed() ? renewals_.advance() : Renewals::News::none;
+    if (news == Renewals::News::renewed && !is_lost())
+        guard_->extend(tenure_.deadlines());
+    if (news == Renewals::News::lost)
+        lose(Hold::ended, std::string("the server reports that ") +
+                              (tenure_.is_joint() ? "a tenure" : "the tenure") + " has ended");
 }
 
-void Supervision::heed_time() {
-    const Usec now = boot_now();
-    const bool acted = guard_->has_acted();
-    if (!lost_ && (acted || now >= tenure_.deadlines().term_at))
-        lose(renewals_.trouble().empty() ? "no renewal succeeded in time" : renewals_.trouble());
-    if (now >= kill_at_) {
-        signal_group(command_.group(), SIGKILL);
-        gone_by_ = std::min(gone_by_, now + patience);
-        kill_at_ = now + patience;
-    }
+void Supervision::heed_deadline() {
+    if (guard_->has_acted() || boot_now() >= tenure_.deadlines().term_at)
+        lose(Hold::overdue,
+             renewals_.trouble().empty() ? "no renewal succeeded in time" : renewals_.trouble());
 }
 
-void Supervision::lose(const std::string &why) {
-    if (lost_)
+void Supervision::heed_command() {
+    if (command_.has_ended())
         return;
-    lost_ = true;
+    command_.look();
+    // Other processes of the group may still write its output, as in "> >(gzip >file)".
+    if (command_.has_ended() && kill_at_ == never)
+        term_at_ = boot_now() + tenure_.grace;
+    else if (command_.stopped_as_job())
+        command_.stop_with_it();
+}
+
+void Supervision::lose(Hold hold, const std::string &why) {
+    const bool is_news = !is_lost();
+    hold_ = std::max(hold_, hold);
+    if (!is_news)
+        return;
     end_group(std::min(boot_now() + tenure_.grace, tenure_.deadlines().kill_at));
     say("lost the lease " + tenure_.label() + ", ending the command: " + why);
 }
 
+// Ends a command after its timeout, or the processes that a command has left behind. They must not
+// continue without the lease.
+void Supervision::end_overdue_processes() {
+    if (group_is_gone())
+        return;
+    end_group(boot_now() + tenure_.grace);
+    if (command_.has_ended()) {
+        ending_.left_processes = true;
+        say("the command has left processes behind, ending them (see --grace)");
+    } else {
+        ending_.timed_out = true;
+        say("timed out after " + format_duration(options_.timeout) + ", ending the command");
+    }
+}
+
 void Supervision::end_group(Usec kill_at) {
     const Usec now = boot_now();
+    term_at_ = never;
     kill_at_ = std::min(kill_at_, kill_at);
-    if (lost_)
+    if (is_lost())
         guard_->only_kill({now, kill_at_});
     if (kill_at_ > now)
         signal_group(command_.group(), SIGTERM);
 }
 
-void Supervision::heed_command() {
-    command_.look();
-    if (command_.has_ended()) {
-        // Other processes of its group must not continue without the lease.
-        if (kill_at_ == never && command_.has_group())
-            end_group(boot_now() + tenure_.grace);
-    } else if (command_.stopped_as_job()) {
-        command_.stop_with_it();
-    }
+void Supervision::kill_group() {
+    signal_group(command_.group(), SIGKILL);
+    kill_at_ = boot_now() + patience;
+    gone_by_ = std::min(gone_by_, kill_at_);
 }
 
 // Reaps orphans. leasectl becomes their parent if it is the first process of a container or a
@@ -229,26 +261,18 @@ void Supervision::reap_orphans() const {
 }
 
 Usec Supervision::next() const {
-    Usec next = kill_at_;
-    if (command_.has_ended())
-        next = std::min(next, boot_now() + group_pace);
-    if (!lost_)
-        next = std::min(next, tenure_.deadlines().term_at);
-    return over_ ? next : std::min(next, renewals_.next());
+    return std::min({term_at_, kill_at_, command_.has_ended() ? boot_now() + group_pace : never,
+                     is_lost() ? never : tenure_.deadlines().term_at,
+                     is_renewed() ? renewals_.next() : never});
 }
 
-// Many programs exit with 0 after TERM, with their work half done. That is no success.
-void Supervision::record_end() {
-    if (lost_ || !attempt_.has_started())
-        return;
-    const int status = command_.exit_status();
-    const std::string detail =
-        (was_interrupted_ ? "interrupted, exit status " : "exit status ") +
-        std::to_string(status == exit_interrupted ? exit_signal + SIGINT : status);
-    if (was_interrupted_ && status == exit_ok)
+// Returns the exit status.
+int Supervision::record_end() {
+    ending_.status = command_.exit_status();
+    const int record = attempt_.finish(tenure_, ending_.is_success(), ending_.detail(), signals_);
+    if (ending_.interrupted_by != 0 && ending_.status == exit_ok && record != exit_ok)
         say("the command was interrupted, so its exit status 0 does not count as a success");
-    record_status_ =
-        attempt_.finish(tenure_, status == exit_ok && !was_interrupted_, detail, signals_);
+    return ending_.exit_status(record);
 }
 
 void Supervision::release_lease() {
@@ -256,27 +280,16 @@ void Supervision::release_lease() {
         return;
     // If a failover has undone a hand-over, a release would admit a third owner beside the
     // successor.
-    if (may_be_handed_over_ || (over_ && !tenure_.is_joint()))
+    if (hold_ == Hold::handed_over || (hold_ == Hold::ended && !tenure_.is_joint()))
         return;
     // If the command did not run, the next run need not wait for the time of --keep.
     const std::optional<Usec> keep = command_.was_run() ? options_.keep : std::nullopt;
     const Usec until = std::min(tenure_.deadline(), boot_now() + release_time);
     const std::optional<bool> was_ours = release(session_, tenure_, keep, until);
-    if (was_ours && !*was_ours && !lost_) {
-        lost_ = true;
+    if (was_ours == false && !is_lost()) {
+        hold_ = Hold::ended;
         say("the lease " + tenure_.label() + " was lost before the command ended");
     }
-}
-
-int Supervision::exit_status() const {
-    if (lost_)
-        return exit_lost;
-    const int status = command_.exit_status();
-    if (command_.was_run())
-        explain_line_ends(options_.command.front(), status);
-    else
-        explain_exec_error(options_, command_.exec_error());
-    return status == exit_ok ? record_status_ : status;
 }
 
 } // namespace

@@ -148,6 +148,11 @@ std::optional<std::string> parse_period(const std::string &text) {
            " days " + interval_literal(time % day);
 }
 
+Usec read_seconds(const std::string &number) {
+    const double seconds = std::strtod(number.c_str(), nullptr);
+    return static_cast<Usec>(std::clamp(seconds, -1000 * longest, 1000 * longest) * second);
+}
+
 std::string format_duration(Usec duration) {
     char text[64];
     const Usec seconds = duration / second;

@@ -14,6 +14,9 @@ std::optional<Usec> parse_duration(const std::string &text);
 // Also reads months and years, whose length varies. Returns an interval literal.
 std::optional<std::string> parse_period(const std::string &text);
 
+// Reads a number of seconds that the server has sent. Limits it to a hundred millennia.
+Usec read_seconds(const std::string &number);
+
 // Returns the duration as in messages: 250 ms, 2.5 s, 3 min 20 s, 2 d 4 h.
 std::string format_duration(Usec duration);
 

@@ -165,4 +165,8 @@ std::string quoted(const std::string &text) {
     return "\"" + printable(text) + "\"";
 }
 
+std::string counted(std::uint64_t count, const std::string &noun) {
+    return std::to_string(count) + " " + noun + (count == 1 ? "" : "s");
+}
+
 } // namespace leasectl

@@ -3,6 +3,7 @@
 // caller for long. Otherwise a lease could expire.
 #pragma once
 
+#include <cstdint>
 #include <string>
 
 namespace leasectl {
@@ -33,5 +34,7 @@ std::string one_line(const char *message);
 std::string printable(const std::string &text, const char *escape = "\\x");
 
 std::string quoted(const std::string &text);
+
+std::string counted(std::uint64_t count, const std::string &noun); // "1 run", "2 runs"
 
 } // namespace leasectl

@@ -16,7 +16,8 @@ constexpr int operand_code = 1;
 constexpr int first_long_only = 256;
 
 // Abbreviations that were unique before later options came. Scripts may use them.
-const std::map<std::string, const char *> abbreviations = {{"also", "a"}, {"owner", "o"}};
+const std::map<std::string, const char *> abbreviations = {
+    {"also", "a"}, {"owner", "o"}, {"ttl", "t"}, {"wait", "w"}};
 
 struct GetoptTables {
     std::string letters = "-:"; // returns operands in order, and ':' for a missing value
@@ -157,6 +158,11 @@ CommandLine read_command_line(int argc, char **argv) {
     return line;
 }
 
+bool CommandLine::lacks_unit(const char *option) const {
+    const std::string value = text(option).value_or("0");
+    return value != "0" && value.find_first_not_of("0123456789. ") == std::string::npos;
+}
+
 std::vector<std::string> CommandLine::all(const char *option) const {
     return has(option) ? values.at(option) : std::vector<std::string>();
 }
@@ -169,6 +175,13 @@ std::optional<Usec> CommandLine::duration(const char *option, const char *exampl
     const std::optional<Usec> parsed = parse_duration(text(option).value_or(""));
     if (has(option) && !parsed)
         throw invalid("duration", option, std::string("for example ") + examples);
+    return parsed;
+}
+
+std::optional<std::string> CommandLine::period(const char *option, const char *examples) const {
+    std::optional<std::string> parsed = parse_period(text(option).value_or(""));
+    if (has(option) && !parsed)
+        throw invalid("period", option, std::string("for example ") + examples);
     return parsed;
 }
 

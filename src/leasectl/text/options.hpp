@@ -24,12 +24,14 @@ struct CommandLine {
     std::string doubt;           // a message if a word may have been meant for the option before it
 
     bool has(const char *option) const { return values.count(option) > 0; }
+    bool lacks_unit(const char *option) const; // its value is a bare number other than 0
     std::vector<std::string> all(const char *option) const;
 
     // These return the last value of an option, and throw Failure if it is not valid.
     std::optional<std::string> text(const char *option) const;
     std::optional<Usec> duration(const char *option,
                                  const char *examples = "30s, 5min or 1h") const;
+    std::optional<std::string> period(const char *option, const char *examples) const; // a literal
     std::optional<int> number(const char *option, int least, int most = 999'999'999) const;
 
     // Returns the usage error for the last value of an option.

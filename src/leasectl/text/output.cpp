@@ -1,16 +1,11 @@
 #include "leasectl/text/output.hpp"
 
 #include "leasectl/os/exit_status.hpp"
-#include "leasectl/text/duration.hpp"
-#include "leasectl/text/log.hpp"
 
 #include <algorithm>
-#include <cctype>
 #include <cerrno>
 #include <cstdio>
-#include <cstdlib>
 #include <cstring>
-#include <cwchar>
 
 namespace leasectl {
 
@@ -36,84 +31,7 @@ std::size_t sequence_length(const std::string &text, std::size_t at) {
     return overlong || too_far ? 0 : length;
 }
 
-// Returns the number of columns that the text has on a terminal. The locale knows which characters
-// are wide or combining.
-std::size_t width(const std::string &text) {
-    std::mbstate_t state = {};
-    std::size_t total = 0;
-    for (std::size_t at = 0; at < text.size();) {
-        wchar_t wide = 0;
-        const std::size_t length = std::mbrtowc(&wide, &text[at], text.size() - at, &state);
-        if (length == 0 || length > text.size() - at) {
-            // The locale does not know the character. Count the first bytes of UTF-8 sequences.
-            total += (static_cast<unsigned char>(text[at]) & 0xc0U) != 0x80 ? 1 : 0;
-            state = {};
-            at++;
-            continue;
-        }
-        total += static_cast<std::size_t>(std::max(wcwidth(wide), 0));
-        at += length;
-    }
-    return total;
-}
-
-std::string heading(const char *name) {
-    std::string text = name;
-    for (char &each : text)
-        each =
-            each == '_' ? ' ' : static_cast<char>(std::toupper(static_cast<unsigned char>(each)));
-    return text;
-}
-
-bool is_in_table(const std::vector<Column> &columns, const std::vector<Row> &rows, std::size_t c) {
-    const auto is_set = [c](const Row &row) { return row[c].has_value(); };
-    return columns[c].shown != Shown::in_json &&
-           (columns[c].shown != Shown::if_set || std::any_of(rows.begin(), rows.end(), is_set));
-}
-
-std::string cell(const Column &column, const Value &value) {
-    if (!value)
-        return "-";
-    if (column.kind == Kind::seconds)
-        return format_duration(static_cast<Usec>(std::strtod(value->c_str(), nullptr) * second));
-    return printable(*value);
-}
-
-std::string format_line(const std::vector<std::string> &cells,
-                        const std::vector<std::size_t> &widths, const std::vector<bool> &right) {
-    std::string line;
-    for (std::size_t i = 0; i < cells.size(); i++) {
-        const std::string blanks(widths[i] - std::min(width(cells[i]), widths[i]), ' ');
-        line += right[i] ? blanks + cells[i] : cells[i] + blanks;
-        line += "  ";
-    }
-    line.erase(line.find_last_not_of(' ') + 1);
-    return line + "\n";
-}
-
 } // namespace
-
-std::string format_table(const std::vector<Column> &columns, const std::vector<Row> &rows) {
-    std::vector<std::vector<std::string>> lines(rows.size() + 1);
-    std::vector<std::size_t> widths;
-    std::vector<bool> right;
-    for (std::size_t c = 0; c < columns.size(); c++) {
-        if (!is_in_table(columns, rows, c))
-            continue;
-        lines[0].push_back(heading(columns[c].name));
-        for (std::size_t r = 0; r < rows.size(); r++)
-            lines[r + 1].push_back(cell(columns[c], rows[r][c]));
-        std::size_t widest = 0;
-        for (const auto &line : lines)
-            widest = std::max(widest, width(line.back()));
-        widths.push_back(widest);
-        right.push_back(columns[c].kind != Kind::text);
-    }
-    std::string table;
-    for (const auto &line : lines)
-        table += format_line(line, widths, right);
-    return table;
-}
 
 std::string json_string(const std::string &text) {
     std::string out = "\"";

@@ -1,4 +1,4 @@
-// Prints rows as a table for people, or as JSON for programs.
+// Describes the columns of rows, formats rows as JSON, and prints.
 #pragma once
 
 #include "leasectl/text/row.hpp"
@@ -21,13 +21,16 @@ enum class Shown {
     if_set, // always in JSON, but in a table only if a row has a value
 };
 
+// What happens to a column of a table that is too wide for the terminal.
+enum class Fit { whole, dropped, cut_first, cut_last };
+
 struct Column {
     const char *name = ""; // in JSON; in capitals above a table
     Kind kind = Kind::text;
     Shown shown = Shown::always;
+    Fit fit = Fit::whole;
+    std::string (*brief)(const std::string &) = nullptr; // shortens a value for such a table
 };
-
-std::string format_table(const std::vector<Column> &columns, const std::vector<Row> &rows);
 
 // Returns an array with one object on each line.
 std::string format_json(const std::vector<Column> &columns, const std::vector<Row> &rows);

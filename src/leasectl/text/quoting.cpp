@@ -29,15 +29,24 @@ std::string in_octal(const std::string &text) {
     return out;
 }
 
+std::string shell_word(const std::string &text) {
+    if (printable(text) != text)
+        return "$'" + in_octal(text) + "'";
+    if (text.find_first_of("\"$`\\!") != std::string::npos)
+        return "'" + replaced(text, '\'', "'\\''") + "'";
+    return quoted(text);
+}
+
 } // namespace
 
-std::string shell_operand(const std::string &text) {
-    const std::string separator = text.compare(0, 1, "-") == 0 ? "-- " : "";
-    if (printable(text) != text)
-        return separator + "$'" + in_octal(text) + "'";
-    if (text.find_first_of("\"$`\\!") != std::string::npos)
-        return separator + "'" + replaced(text, '\'', "'\\''") + "'";
-    return separator + quoted(text);
+std::string shell_operands(const std::vector<std::string> &operands) {
+    std::string words;
+    bool has_dash = false;
+    for (const std::string &operand : operands) {
+        words += (words.empty() ? "" : " ") + shell_word(operand);
+        has_dash = has_dash || operand.compare(0, 1, "-") == 0;
+    }
+    return has_dash ? "-- " + words : words;
 }
 
 std::string sql_literal(const std::string &text) {

@@ -3,11 +3,12 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 namespace leasectl {
 
-// Returns an operand of leasectl for a shell, after "--" if it looks like an option.
-std::string shell_operand(const std::string &text);
+// Returns operands of leasectl for a shell, after "--" if one looks like an option.
+std::string shell_operands(const std::vector<std::string> &operands);
 
 std::string sql_literal(const std::string &text);
 

@@ -17,13 +17,16 @@ const std::vector<Option> run_options = {
     {"once-per", 0, "PERIOD", "does the job once in each period, such as 1d or 1month"},
     {"zone", 0, "ZONE", "time zone of a period above 1h, such as Europe/Berlin"},
     {"start", 0, "TIME", "moves the beginning of the period, such as 03:00"},
+    {"within", 0, "DURATION", "latest start after the beginning of the period"},
     {"once", 0, "KEY", "does the job once for this key, such as a release"},
     {"attempts", 0, "NUMBER", "most runs for one period or key (default: 1)"},
+    {"retry-after", 0, "DURATION", "pause of all machines between two attempts"},
+    {"timeout", 0, "DURATION", "ends the command after this time, as a failure"},
     {"keep", 0, "DURATION", "shortest time between two starts (default: 0)"},
     {"owner", 0, "TEXT", "owner of the lease (default: host:process:random)"},
     {"note", 0, "TEXT", "note that ls and watch show while the command runs"},
     {"also", 0, "NAME", "takes this lease, too: all or none (can be repeated)"},
-    {"grace", 0, "DURATION", "time between TERM and KILL after a loss (default: 2s)"},
+    {"grace", 0, "DURATION", "time for processes to end before KILL (default: 2s)"},
     {"conflict-exit-code", 'E', "NUMBER", "exit status in place of 75"},
     {"verbose", 'v', nullptr, "reports the grant, all failures, and figures"}};
 
@@ -34,9 +37,10 @@ run exits with the status of the command, or 128+n if signal n ended it, or:
    0  the period or key has succeeded before
   64  usage error
   69  no connection, or an error of the server
-  75  the lease was not acquired, or the attempts are used up
+  75  the lease was not acquired, or the period or key may not start
   76  the lease was lost
   77  a privilege is missing
+ 124  the time of --timeout was over
  126  the command cannot be run (127: it was not found)
 )";
 
@@ -71,6 +75,18 @@ const std::vector<Syntax> subcommands = {
      "leader node-a --to node-b",
      "OWNER may continue its work only if hand-over exits with 1.\n"},
     {"release-all", {owner}, "releases the leases of an owner", {}, "node-a"},
+    {"forget",
+     {lease, {"[KEY]", nullptr}},
+     "lets a key run again (default: the newest)",
+     {},
+     "report 2026-05-01T03:00:00"},
+    {"purge",
+     {any_lease},
+     "deletes idle leases and old runs",
+     {{"older-than", 0, "PERIOD", "age of the rows to delete, such as 30d (required)"},
+      {"include-last", 0, nullptr, "also deletes the last success of a name that is so old"}},
+     "--older-than 30d",
+     "With NAME, purge deletes only runs of this name.\n"},
     {"doctor",
      {},
      "finds problems of settings, rights and jobs",

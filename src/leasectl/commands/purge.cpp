@@ -1,0 +1,72 @@
+// leasectl purge: deletes the rows of idle leases and of old runs.
+#include "leasectl/commands/inspect.hpp"
+#include "leasectl/db/client.hpp"
+#include "leasectl/db/explain.hpp"
+#include "leasectl/text/log.hpp"
+#include "leasectl/text/output.hpp"
+
+namespace leasectl {
+
+namespace {
+
+struct Purge {
+    std::string older_than; // an interval literal
+    Value name;
+    bool keeps_last = true;
+};
+
+// Both return the numbers of leases and of runs.
+Row purge_all(Client &client, const Purge &purge) {
+    return client.query("CALL @.lease_purge_all($1::pg_catalog.interval, $2, $3, NULL, NULL)",
+                        {purge.older_than, purge.name, purge.keeps_last ? "t" : "f"})[0];
+}
+
+Row purge_before_1_3(Client &client, const Purge &purge) {
+    Row deleted = {"0", "0"};
+    if (!purge.name)
+        deleted[0] = client.query(client.session().has("lease_purge_batches")
+                                      ? "CALL @.lease_purge_batches($1::pg_catalog.interval, NULL)"
+                                      : "SELECT @.lease_purge($1::pg_catalog.interval)",
+                                  {purge.older_than})[0][0];
+    if (purge.name || client.session().has("lease_run_purge"))
+        deleted[1] = client.query("SELECT @.lease_run_purge($1::pg_catalog.interval, $2)",
+                                  {purge.older_than, purge.name})[0][0];
+    return deleted;
+}
+
+int delete_rows(Client &client, const Purge &purge) {
+    const Row deleted = client.session().has("lease_purge_all") || !purge.keeps_last
+                            ? purge_all(client, purge)
+                            : purge_before_1_3(client, purge);
+    const std::string runs = counted(std::stoull(*deleted[1]), "run");
+    print("deleted " +
+          (purge.name ? runs + " of " + quoted(*purge.name)
+                      : counted(std::stoull(*deleted[0]), "lease") + " and " + runs) +
+          "\n");
+    return exit_ok;
+}
+
+} // namespace
+
+int purge_rows(const CommandLine &line) {
+    const std::optional<std::string> older_than = line.period("older-than", "30d or 1year");
+    if (!older_than)
+        throw Failure(exit_usage, "--older-than is missing, for example --older-than 30d");
+    // The user of "--older-than 30" does not mean seconds.
+    if (line.lacks_unit("older-than"))
+        throw line.invalid("period", "older-than", "a unit, for example 30d");
+    const Purge purge = {*older_than, line.operands.empty() ? Value() : line.operands.front(),
+                         !line.has("include-last")};
+    ConnectionOptions connection = connection_options(line);
+    Client client(connection);
+    client.connect();
+    client.cancel_by_signals();
+    std::string objects = objects_of_runs + ",lease_purge_all,lease_run_purge,"
+                                            "dist_lock_purge_runs,dist_lock_own_run";
+    if (!purge.name)
+        objects +=
+            client.session().has("lease_purge_batches") ? ",lease_purge_batches" : ",lease_purge";
+    return client.with_advice(objects, [&] { return delete_rows(client, purge); });
+}
+
+} // namespace leasectl

@@ -1,0 +1,107 @@
+// Finds jobs that need attention, times in the future, and old rows.
+// Invariant: with the indexes of version 1.3, no query takes longer because old runs accumulate.
+
+#include "leasectl/doctor/examination.hpp"
+#include "leasectl/text/quoting.hpp"
+
+namespace leasectl {
+
+namespace {
+
+// Finds the last run of each job. It steps from name to name, because a week may have millions of
+// runs. Among more than 1,000 names, it looks only at those with recent trouble.
+const std::string last_runs = R"(
+    WITH RECURSIVE step (name, number) AS (
+        SELECT '' COLLATE "C", 0
+        UNION ALL
+        SELECT (SELECT name FROM @.lease_runs WHERE name > step.name ORDER BY name LIMIT 1), number + 1
+        FROM step WHERE name IS NOT NULL AND number <= 1000
+    ), job AS (
+        SELECT name FROM step
+        UNION
+        SELECT name FROM @.lease_runs
+        WHERE (SELECT max(number) FROM step WHERE name IS NOT NULL) > 1000
+          AND started_at > now() - interval '7 days' AND state <> 'succeeded'
+    ), last_run AS (
+        SELECT r.* FROM job, LATERAL (
+            SELECT name, key, attempt, state, owner, started_at, finished_at, left(detail, 1000) AS detail
+            FROM @.lease_runs WHERE name = job.name ORDER BY started_at DESC, token DESC LIMIT 1) AS r
+    ))";
+
+// A job stays in the list only for a week, because it may have been retired.
+const std::string failed_runs = last_runs + R"(
+    SELECT name, format('the last run %s%s: attempt %s for the key "%s", started at %s%s',
+                        replace(state, 'lost', 'was lost'), ' (' || detail || ')', attempt, key,
+                        date_trunc('second', started_at), ' by ' || owner), count(*) OVER ()
+    FROM last_run
+    WHERE state IN ('failed', 'lost') AND coalesce(finished_at, started_at) > now() - interval '7 days'
+    ORDER BY name LIMIT 20)";
+
+constexpr const char *long_runs = R"(
+    SELECT l.name, format('the run for the key "%s" has lasted for %s, which is two periods or more: '
+                          'stop its command%s, and limit it by --timeout',
+                          key, date_trunc('second', now() - started_at), ' (owner ' || l.owner || ')'),
+           count(*) OVER ()
+    FROM @.leases AS l, LATERAL (SELECT key, started_at, period FROM @.lease_runs
+                                 WHERE (name, token) = (l.name, l.token) AND succeeded IS NULL LIMIT 1) AS r
+    WHERE l.state = 'held' AND now() - started_at >= period * 2 AND now() - started_at >= '1 h'
+    ORDER BY l.name LIMIT 20)";
+
+// A time that is less than a minute ahead does little harm, and passes soon.
+constexpr const char *future_leases = R"(
+    SELECT name, format('the lease is %s until %s, because the server''s clock showed %s', state,
+                        date_trunc('second', expiry), date_trunc('second', shown)),
+           count(*) OVER (), state
+    FROM @.leases, LATERAL (SELECT greatest(acquired_at, renewed_at)) AS t (shown)
+    WHERE shown > now() + interval '1 min' AND expiry >= shown
+    ORDER BY name LIMIT 20)";
+
+const std::string future_runs = last_runs + R"(
+    SELECT name, format('the key "%s" has a run at %s, which is in the future', key,
+                        date_trunc('second', max(greatest(started_at, finished_at)))),
+           count(*) OVER (), key
+    FROM (SELECT name, key, started_at, finished_at FROM @.lease_runs WHERE started_at > now() + interval '1 min'
+          UNION ALL
+          SELECT name, key, started_at, finished_at FROM last_run WHERE finished_at > now() + interval '1 min') AS r
+    GROUP BY name, key ORDER BY name, key LIMIT 20)";
+
+// Both return a row if there are at least 100,000.
+constexpr const char *many_old_leases = R"(
+    SELECT FROM @.leases WHERE expiry < now() - interval '30 days' OFFSET 99999 LIMIT 1)";
+constexpr const char *many_old_runs = R"(
+    SELECT FROM @.lease_runs WHERE started_at < now() - interval '30 days' OFFSET 99999 LIMIT 1)";
+
+} // namespace
+
+void Examination::runs() {
+    if (!has_runs_)
+        return;
+    const std::vector<Row> lasting =
+        client_.session().has("lease_run_check") ? look(long_runs) : std::vector<Row>();
+    warn_each("runs", lasting, nullptr);
+    warn_each("runs", look(failed_runs),
+              lasting.empty() ? "no job of the last 7 days has ended with a failed run" : nullptr);
+}
+
+void Examination::clock() {
+    warn_each("clock", look(future_leases), nullptr, [](const Row &lease) {
+        return (lease[3] == "held" ? "stop its job, and run: leasectl break "
+                                   : "leasectl reopen ") +
+               shell_operands({*lease[0]});
+    });
+    if (has_runs_)
+        warn_each("clock", look(future_runs), nullptr, [](const Row &run) {
+            return "let the key run again: leasectl forget " + shell_operands({*run[0], *run[3]});
+        });
+}
+
+void Examination::old_rows() {
+    const std::string cure = " are older than 30 days; to delete them, run daily: leasectl purge "
+                             "--older-than 30d";
+    if (!look(many_old_leases).empty())
+        warn("purge", "at least 100,000 idle leases" + cure);
+    if (has_runs_ && !look(many_old_runs).empty())
+        warn("purge", "at least 100,000 runs" + cure + " (for retired names, add --include-last)");
+}
+
+} // namespace leasectl
