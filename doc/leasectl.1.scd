@@ -33,7 +33,7 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 
 *--ttl* _duration_
 	Time to live of the lease. The default is 30s, and the minimum is 1s. *leasectl* renews the lease after a third of this time. If a machine
-	dies, the next run waits for this time. The command survives an outage of half of this time.
+	dies, the next run waits for this time. The command survives an outage of half of it, or a third below 20s.
 
 *--wait* _duration_
 	Waits up to this time for the lease. Runs get the lease in the order in which they began to wait. The default is 0, which does not wait.

@@ -146,8 +146,8 @@ like(leasectl(qw(run own --once false sh -c), $finish, 'false'), qr/^1\|\|.*exit
 like(leasectl(qw(run own --once gone psql -Xqc), q{DELETE FROM dist_lock_run WHERE key = 'gone'}), qr/^69\|\|.*could not record the end/,
 	'a missing record never gives status 0');
 sql('CREATE ROLE before LOGIN');
-my $result = leasectl(qw(run renamed --once k -U before psql -Xqc), 'ALTER ROLE before RENAME TO after');
-is($result =~ /^0\|/ ? 'succeeded' : 'lost', history('renamed') =~ s/:.*//r, 'with a renamed role, the status tells what is on record');
+like(leasectl(qw(run renamed --once k -U before psql -Xqc), 'ALTER ROLE before RENAME TO after') . history('renamed'),
+	$ENV{HOSTED} ? qr/^(?:0\|.*succeeded|[1-9].*could not record)/s : qr/^0\|\|succeeded/, 'with a renamed role, the status tells what is on record');
 
 my $relay = Lease::Relay->new($node);
 for my $call (qw(lease_run_start lease_run_finish))

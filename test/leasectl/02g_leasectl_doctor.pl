@@ -52,6 +52,14 @@ like(warned('rights'), qr/^$_;/m, "doctor tells that $_")
 sql($_) for warned('rights') =~ /(REVOKE .*)/g;
 is(warned('rights'), '', 'the suggested REVOKE closes what was open');
 
+sql('GRANT INSERT ON dist_lock_held_run TO PUBLIC; GRANT UPDATE ON dist_lock_new_run TO app');
+like(warned('rights'), qr/^$_, and so can change the runs of other roles/m, "doctor tells that $_")
+  for 'PUBLIC has INSERT on dist_lock_held_run', 'app has UPDATE on dist_lock_new_run';
+sql('GRANT UPDATE ON dist_lock_run TO app');
+unlike(warned('rights'), qr/^app/m, 'doctor accepts a right that the role has on the table, too');
+sql($_) for 'REVOKE UPDATE ON dist_lock_run FROM app', warned('rights') =~ /(REVOKE .*)/g, 'REVOKE UPDATE ON dist_lock_new_run FROM app';
+is(warned('rights'), '', 'the suggested REVOKE closes the view');
+
 sql('CREATE ROLE anon; CREATE ROLE authenticated');
 like(warned('rights'), qr/^visitors of a web API can read or block leases as anon, authenticated;/, 'doctor names the roles of a web API');
 
@@ -72,8 +80,11 @@ if ($ENV{HOSTED})
 {
 	sql(warned('rights') =~ /and then (CALL .*)/);
 	is(warned('rights'), '', 'the suggested call shuts out the roles of a web API');
-	sql(leasectl(qw(run job -U app true)) =~ /can run: (CALL .*)/);
-	is(leasectl(qw(run job -U app --once k true)), '0||', 'the suggested call admits an application');
+	sql($_) for leasectl(qw(purge --older-than 1d -U app)) =~ /can run: (.*)/g;
+	like(leasectl(qw(purge --older-than 1d -U app)), qr/^0\|/, 'the suggested statements allow a purge');
+	sql('CREATE ROLE other LOGIN');
+	sql(leasectl(qw(run job -U other true)) =~ /can run: (CALL .*)/);
+	is(leasectl(qw(run job -U other --once k true)), '0||', 'the suggested call admits an application');
 
 	sql('ALTER DATABASE postgres RESET client_connection_check_interval');
 	like(warned('waiters'), qr/^a waiting client that has gone/, 'doctor warns if the server does not notice dead waiters');
@@ -84,16 +95,31 @@ if ($ENV{HOSTED})
 else
 {
 	sql($_) for 'DROP ROLE anon, authenticated; GRANT SELECT ON leases TO app', 'CREATE DATABASE closed';
-	for my $command ('run j --once-per 1h --wait 1 --note n true', 'run j --also k --once k true', qw(runs ls waiters), 'watch j')
+	my $close = join '', map { "REVOKE ALL ON ALL $_ IN SCHEMA public FROM PUBLIC;" } qw(ROUTINES TABLES);
+	my @on_runs = ('run j --once-per 1h --wait 1 --note n true', 'forget j k', 'purge --older-than 1d');
+	for my $case ((map { [ '1.2', $_ ] } @on_runs), map { [ '', $_ ] } @on_runs, 'run j --also k --once k true', qw(runs ls waiters), 'watch j')
 	{
+		my ($version, $command) = @$case;
 		my @arguments = (qw(-d closed -U app), split ' ', $command);
-		$node->safe_psql('closed', 'DROP EXTENSION IF EXISTS lease; CREATE EXTENSION lease; '
-			  . join '', map { "REVOKE ALL ON ALL $_ IN SCHEMA public FROM PUBLIC;" } qw(ROUTINES TABLES));
+		$node->safe_psql('closed', 'DROP EXTENSION IF EXISTS lease; CREATE EXTENSION lease' . ($version && " VERSION '$version'") . "; $close");
 		$node->safe_psql('closed', join ';', leasectl(@arguments) =~ /can run: (GRANT .*)/g);
 		my $run = Lease::Ctl::start($node, @arguments);
 		$run->signal('TERM') if $command =~ /^watch/ && $run->prints(qr/free$/);
-		is($run->status . $run->err, $command =~ /^watch/ ? 'killed by 15' : 0, "the suggested grants allow '$command'");
+		is($run->status . $run->err, { watch => 'killed by 15', forget => 1 }->{ $arguments[4] } // 0, "the suggested grants allow '$command' $version");
+		is(warned('rights', qw(-d closed)), '', 'doctor accepts the suggested grants') if $command =~ /--once-per/;
 	}
+
+	$node->safe_psql('closed', "DROP EXTENSION lease; CREATE EXTENSION lease VERSION '1.1'; $close ALTER EXTENSION lease UPDATE TO '1.2'");
+	like(warned('rights', qw(-d closed)), qr/^PUBLIC may neither .* public.dist_lock_held_run, public.dist_lock_own_run; .* update the extension/,
+		'doctor names what the update to 1.2 has opened');
+	$node->safe_psql('closed', 'ALTER EXTENSION lease UPDATE');
+	is(warned('rights', qw(-d closed)), '', 'the next update closes it');
+	$node->safe_psql('closed', 'DROP EXTENSION lease; CREATE EXTENSION lease; ALTER DATABASE closed OWNER TO app');
+	is(warned('rights', qw(-d closed)), '', 'the owner of the database may read dist_lock');
+	$node->safe_psql('closed', 'REVOKE SELECT ON leases, lease_runs, dist_lock_note FROM PUBLIC');
+	$node->safe_psql('closed', warned('rights', qw(-d closed)) =~ /^the owner of the database .*(REVOKE .*)/m ? $1 : 'no such advice');
+	is(warned('rights', qw(-d closed)), '', 'doctor tells how to close dist_lock for an owner that may not read leases');
+
 	for my $name ('lease.recovery_grace', 'lease.max_ttl')
 	{
 		for my $case ([ 'a loaded', '', '-U', 'app' ], [ 'a preloaded', $ENV{LEASE_DEST} . $node->config_data('--pkglibdir') . '/lease' ])

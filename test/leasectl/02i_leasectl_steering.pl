@@ -106,7 +106,7 @@ sub purge
 	sql(q{UPDATE dist_lock_run SET finished_at = 'infinity', detail = repeat('x', 20000000) WHERE name = 'c'});
 	like(leasectl(qw(runs c)), qr/^c +1 +1 +succeeded .* - .* x{1000}\n\|\z/m, "$database: runs lists an infinite end and a huge detail");
 	like(leasectl('doctor'), qr/^ok +runs .*\|\z/ms, "$database: doctor reads them, too");
-	sql(q{DELETE FROM dist_lock_run WHERE name = 'c'}) if !sql(q{SELECT to_regproc('lease_purge_all')});    # the purge of 1.2 fails on them
+	sql(q{DELETE FROM dist_lock_run WHERE name = 'c'}) if $database eq '1.2';    # the purge of 1.2 fails on them
 	$clock->set_to('2041-12-15 00:00');
 	leasectl(qw(run b --once 3 true));
 	is(leasectl(qw(purge --older-than 2months)), "0|deleted 0 leases and 0 runs\n|", "$database: purge keeps younger rows");
@@ -129,6 +129,9 @@ for ($ENV{HOSTED} ? 'current' : qw(1.2 current))
 	purge();
 }
 
+is(leasectl(qw(purge a --older-than 30d --include-last)) . keys_of('a') . keys_of('c'), qq{0|deleted 1 run of "a"\n|1}, '--include-last removes a retired name');
+is(leasectl(qw(purge --older-than 30d --include-last)) . keys_of('c') . keys_of('b'), "0|deleted 0 leases and 1 run\n|3", '--include-last keeps a job that still runs');
+like(leasectl(qw(purge b --older-than 0 --include-last -U stranger)) . keys_of('b'), qr/^0\|deleted 0 runs.*warning: .*other roles.*3\z/s, 'purge tells that it left runs of other roles');
 like(leasectl('purge', @$_), qr/^64\|\|.*--older-than/, "purge @$_ is refused") for [], ['--include-last'], [qw(--older-than 30)], [qw(--older-than 1M)];
 $database = '1.2';
 like(leasectl(qw(purge --older-than 30d --include-last)), qr/^69\|\|.*ALTER EXTENSION lease UPDATE$/, '1.2: --include-last names the update');

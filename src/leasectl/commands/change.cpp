@@ -116,13 +116,12 @@ int release_all_leases(const CommandLine &line) {
 int forget_key(const CommandLine &line) {
     const std::string &name = line.operands[0];
     const Value key = line.operands.size() > 1 ? line.operands[1] : Value();
+    const std::string newest = std::string("SELECT key FROM @.lease_runs WHERE ") + runs_of_name +
+                               " ORDER BY started_at DESC, token DESC LIMIT 1";
     return make_change(
-        line, {objects_of_runs + ",lease_run_forget,lease_run_due,lease_run_check,"
-                                 "dist_lock_check_run,dist_lock_own_run",
-               "SELECT key FROM (SELECT COALESCE($2, (SELECT key FROM @.lease_runs"
-               "  WHERE name OPERATOR(pg_catalog.=) $1 ORDER BY started_at DESC, token DESC"
-               "  LIMIT 1)) AS key OFFSET 0) AS k"
-               " WHERE CASE WHEN key IS NOT NULL THEN @.lease_run_forget($1, key) END",
+        line, {objects_of_runs + ",lease_run_forget,lease_run_due,dist_lock_own_run",
+               "SELECT key FROM (SELECT COALESCE($2, (" + newest + ")) AS key OFFSET 0) AS k" +
+                   " WHERE CASE WHEN key IS NOT NULL THEN @.lease_run_forget($1, key) END",
                {name, key},
                " of " + quoted(name) + " was forgotten, and can run again",
                quoted(name) + " has no run" + (key ? " for the key " + quoted(*key) : "")});

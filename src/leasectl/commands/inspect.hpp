@@ -5,6 +5,10 @@
 
 namespace leasectl {
 
+// Selects the runs of the name $1. Only a query with a condition on started_at can use their index.
+constexpr const char *runs_of_name =
+    "name OPERATOR(pg_catalog.=) $1 AND started_at OPERATOR(pg_catalog.>) '-infinity'";
+
 int list_leases(const CommandLine &line);
 int list_runs(const CommandLine &line);
 int list_waiters(const CommandLine &line);

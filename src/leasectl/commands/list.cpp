@@ -15,6 +15,8 @@ constexpr Usec patience = 30 * second;
 
 constexpr int usual_runs = 100;
 
+constexpr const char *is_named = "name OPERATOR(pg_catalog.=) $1";
+
 // Leaves out the random number of a default owner.
 std::string brief_owner(const std::string &owner) {
     const std::size_t end = owner.find_last_not_of("0123456789abcdef");
@@ -41,6 +43,7 @@ std::string brief_detail(const std::string &detail) {
 struct View {
     std::string objects; // that the role needs
     std::string select;
+    std::string of_name; // the condition for the name $1
     std::string order;
     std::vector<Column> columns;
 };
@@ -58,6 +61,7 @@ const View leases = {
     " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) acquired_at)"
     "::pg_catalog.float8, pg_catalog.to_jsonb(l) OPERATOR(pg_catalog.->>) 'note'"
     " FROM @.leases AS l",
+    is_named,
     "name",
     {{"name", Kind::text, Shown::always, Fit::cut_last},
      {"state", Kind::text},
@@ -87,6 +91,7 @@ const View waiters = {
     " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) since)"
     "::pg_catalog.float8"
     " FROM @.lease_waiters",
+    is_named,
     "name, kind, position, since, pid",
     {{"name", Kind::text},
      {"kind", Kind::text},
@@ -107,6 +112,7 @@ const View runs = {objects_of_runs,
                    " owner, pg_catalog.left(detail, 1000) FROM @.lease_runs,"
                    " LATERAL (SELECT CASE WHEN pg_catalog.isfinite(finished_at) THEN finished_at "
                    "END) AS e (ended_at)",
+                   runs_of_name,
                    "started_at DESC, token DESC",
                    {{"name", Kind::text, Shown::always, Fit::cut_last},
                     {"key", Kind::text, Shown::always, Fit::cut_last},
@@ -137,9 +143,9 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     ConnectionOptions connection = connection_options(line);
     const std::optional<Usec> period = line.duration("watch");
     const std::vector<Value> name(line.operands.begin(), line.operands.end());
-    const std::string sql =
-        view.select + (name.empty() ? "" : " WHERE name OPERATOR(pg_catalog.=) $1") + " ORDER BY " +
-        view.order + (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
+    const std::string sql = view.select + (name.empty() ? "" : " WHERE " + view.of_name) +
+                            " ORDER BY " + view.order +
+                            (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
     Client client(connection);
     client.connect();
     return client.with_advice(view.objects, [&] {

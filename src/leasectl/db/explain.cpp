@@ -132,8 +132,7 @@ std::optional<RecoveryPeriod> find_recovery_period(Session &session) {
 void suggest_grants(Session &session, const std::string &objects) {
     // Since version 1.3, runs start through another view, and INSERT would open those of other
     // roles.
-    const char *held_run =
-        session.has("lease_run_check") ? "{SELECT,UPDATE}" : "{SELECT,INSERT,UPDATE}";
+    const char *held_run = session.has_periods() ? "{SELECT,UPDATE}" : "{SELECT,INSERT,UPDATE}";
     std::vector<Row> commands =
         ask(session, grants_query, {"{" + objects + "}", session.schema(), held_run});
     if (!session.is_extension() && objects != "lease_break")

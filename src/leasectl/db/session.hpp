@@ -69,7 +69,8 @@ public:
     // the extension have fewer functions.
     bool has(const std::string &function) const { return may_call_.count(function) > 0; }
     bool may_call(const std::string &name) const { return has(name) && may_call_.at(name); }
-    bool is_extension() const { return is_extension_; } // false for the hosted script
+    bool has_periods() const { return has("lease_run_check"); } // the runs of version 1.3
+    bool is_extension() const { return is_extension_; }         // false for the hosted script
 
     void open();
     void close(); // at once, in any state; cancels the current statement

@@ -53,6 +53,15 @@ const std::string detours_query = rights + R"(
                       WHEN 'lease_acquire' THEN 'lease_try' = ANY (allowed) ELSE true END
     ORDER BY 1)";
 
+// A dump of version 1.2 can close the view, and leave the table to the owner of the new database.
+constexpr const char *database_owner_query = R"(
+    SELECT format('the owner of the database may not use leases, but may use dist_lock; to close this, '
+                  'if it makes no dumps: REVOKE SELECT ON %s.dist_lock FROM pg_database_owner', $1::text)
+    FROM pg_database
+    WHERE datname = current_database()
+      AND has_table_privilege('pg_database_owner', to_regclass($1::text || '.dist_lock'), 'SELECT')
+      AND NOT has_table_privilege(datdba, to_regclass($1::text || '.leases'), 'SELECT'))";
+
 // The update to version 1.2 gave these rights to PUBLIC, even where all others were revoked.
 constexpr const char *open_views_query = R"(
     SELECT string_agg(format('%s.%s', $1::text, relname), ', ' ORDER BY relname) FROM pg_class
@@ -105,21 +114,21 @@ void Examination::web_roles() {
 }
 
 void Examination::detours() {
-    for (const Row &row : look(detours_query, {client_.session().schema()}))
-        warn("rights", *row[0]);
+    for (const std::string &query : {detours_query, std::string(database_owner_query)})
+        for (const Row &row : look(query, {client_.session().schema()}))
+            warn("rights", *row[0]);
 }
 
 void Examination::views_of_runs() {
     const Session &session = client_.session();
-    const bool is_1_3 = session.has("lease_run_check");
     const std::string update =
-        session.is_extension() && !is_1_3 ? "update the extension to 1.3, or " : "";
+        session.is_extension() && !session.has_periods() ? "update the extension to 1.3, or " : "";
     for (const Row &row : look(open_views_query, {session.schema()}))
         warn("rights", "PUBLIC may neither call lease_try nor read leases, but may write " +
                            *row[0] + "; to close this, " + update +
                            "grant their rights to each application, and then: REVOKE ALL ON " +
                            *row[0] + " FROM PUBLIC");
-    if (is_1_3)
+    if (session.has_periods())
         for (const Row &row : look(upserts_query, {session.schema()}))
             warn("rights", *row[0]);
 }

@@ -9,8 +9,9 @@ namespace leasectl {
 namespace {
 
 // Finds the last run of each job. It steps from name to name, because a week may have millions of
-// runs. Among more than 1,000 names, it looks only at those with recent trouble.
-const std::string last_runs = R"(
+// runs. Among more than 1,000 names, it looks only at those with recent trouble. The last query can
+// use no other index than that on (name, started_at).
+constexpr const char *last_runs_by_index = R"(
     WITH RECURSIVE step (name, number) AS (
         SELECT '' COLLATE "C", 0
         UNION ALL
@@ -21,18 +22,29 @@ const std::string last_runs = R"(
         UNION
         SELECT name FROM @.lease_runs
         WHERE (SELECT max(number) FROM step WHERE name IS NOT NULL) > 1000
-          AND started_at > now() - interval '7 days' AND state <> 'succeeded'
+          AND started_at > now() - interval '7 days' AND succeeded IS NOT TRUE
     ), last_run AS (
         SELECT r.* FROM job, LATERAL (
-            SELECT name, key, attempt, state, owner, started_at, finished_at, left(detail, 1000) AS detail
-            FROM @.lease_runs WHERE name = job.name ORDER BY started_at DESC, token DESC LIMIT 1) AS r
+            SELECT * FROM @.lease_runs WHERE name BETWEEN job.name AND job.name AND started_at > '-infinity'
+            ORDER BY name DESC, started_at DESC, token DESC LIMIT 1) AS r
     ))";
 
+constexpr const char *last_runs_of_1_2 = R"(
+    WITH last_run AS (
+        SELECT DISTINCT ON (name) * FROM @.lease_runs
+        WHERE coalesce(finished_at, started_at) > now() - interval '7 days'
+        ORDER BY name, started_at DESC, token DESC
+    ))";
+
+std::string last_runs(const Session &session) {
+    return session.has_periods() ? last_runs_by_index : last_runs_of_1_2;
+}
+
 // A job stays in the list only for a week, because it may have been retired.
-const std::string failed_runs = last_runs + R"(
+constexpr const char *failed_runs = R"(
     SELECT name, format('the last run %s%s: attempt %s for the key "%s", started at %s%s',
-                        replace(state, 'lost', 'was lost'), ' (' || detail || ')', attempt, key,
-                        date_trunc('second', started_at), ' by ' || owner), count(*) OVER ()
+                        replace(state, 'lost', 'was lost'), ' (' || left(detail, 1000) || ')', attempt,
+                        key, date_trunc('second', started_at), ' by ' || owner), count(*) OVER ()
     FROM last_run
     WHERE state IN ('failed', 'lost') AND coalesce(finished_at, started_at) > now() - interval '7 days'
     ORDER BY name LIMIT 20)";
@@ -56,7 +68,7 @@ constexpr const char *future_leases = R"(
     WHERE shown > now() + interval '1 min' AND expiry >= shown
     ORDER BY name LIMIT 20)";
 
-const std::string future_runs = last_runs + R"(
+constexpr const char *future_runs = R"(
     SELECT name, format('the key "%s" has a run at %s, which is in the future', key,
                         date_trunc('second', max(greatest(started_at, finished_at)))),
            count(*) OVER (), key
@@ -77,9 +89,9 @@ void Examination::runs() {
     if (!has_runs_)
         return;
     const std::vector<Row> lasting =
-        client_.session().has("lease_run_check") ? look(long_runs) : std::vector<Row>();
+        client_.session().has_periods() ? look(long_runs) : std::vector<Row>();
     warn_each("runs", lasting, nullptr);
-    warn_each("runs", look(failed_runs),
+    warn_each("runs", look(last_runs(client_.session()) + failed_runs),
               lasting.empty() ? "no job of the last 7 days has ended with a failed run" : nullptr);
 }
 
@@ -90,9 +102,11 @@ void Examination::clock() {
                shell_operands({*lease[0]});
     });
     if (has_runs_)
-        warn_each("clock", look(future_runs), nullptr, [](const Row &run) {
-            return "let the key run again: leasectl forget " + shell_operands({*run[0], *run[3]});
-        });
+        warn_each("clock", look(last_runs(client_.session()) + future_runs), nullptr,
+                  [](const Row &run) {
+                      return "let the key run again: leasectl forget " +
+                             shell_operands({*run[0], *run[3]});
+                  });
 }
 
 void Examination::old_rows() {
