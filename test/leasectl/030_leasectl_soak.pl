@@ -1,0 +1,116 @@
+# Machines with leasectl 1.2 and with the current one do the same job once in each second, and a second job has only
+# current ones. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the duration,
+# and SEED repeats the choice of the faults.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Ctl;
+use Lease::Node;
+use PostgreSQL::Test::Utils;
+use Test::More;
+use Time::HiRes qw(sleep time);
+
+my $seed = $ENV{SEED} // 1;
+srand $seed;
+my $released = "$FindBin::Bin/../../build/1.2";
+plan skip_all => '!!! THE SOURCES OF RELEASE 1.2 ARE MISSING' if !-e "$released/Makefile";
+my $node = Lease::Node::make('soak', restart_after_crash => 'on');
+my $dir = $node->basedir;
+
+# Most of the compiler's time would go into the standard library.
+append_to_file("$dir/std.hpp", join '', map { "#include <$_>\n" } qw(algorithm functional map memory optional stdexcept string vector));
+system_or_bail($ENV{CXX} // 'g++', '-std=c++17', '-pthread', "$dir/std.hpp", '-o', "$dir/std.hpp.gch");
+system_or_bail('make', '-s', '-j2', '-C', $released, "PG_CONFIG=$ENV{PG_CONFIG}", "CXXFLAGS=-include $dir/std.hpp", 'SCDOC=', 'leasectl');
+
+sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
+
+sql(q{CREATE TABLE purged AS SELECT *, now() AS purged_at FROM dist_lock_run;
+      CREATE FUNCTION keep_purged() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.purged SELECT OLD.*, clock_timestamp(); RETURN NULL; END';
+      CREATE TRIGGER keep_purged AFTER DELETE ON dist_lock_run FOR EACH ROW EXECUTE FUNCTION keep_purged();
+      CREATE VIEW run AS SELECT *, timestamptz 'infinity' AS purged_at FROM dist_lock_run UNION ALL TABLE purged});
+
+my @job = qw(--once-per 1s --attempts 3 --ttl 1s --wait 1s);
+my @steered = (@job, qw(--retry-after 100ms --timeout 500ms));
+my %old = (PATH => "$released/build/leasectl:$ENV{PATH}");
+my @machines = (
+	(map { { name => 'mixed', version => 'old', options => \@job, environment => \%old } } 1 .. 2),
+	(map { { name => 'mixed', version => 'new', options => \@steered } } 1 .. 2),
+	(map { { name => 'new', version => 'new', options => [ @steered, qw(--within 900ms) ] } } 1 .. 2));
+my ($purge, @exits);
+
+# The command notes its start outside the database, where a crash cannot undo it.
+sub start_machine
+{
+	my ($machine) = @_;
+	my $work = rand() < 0.1 ? 0.7 : rand 0.1;
+	return $machine->{run} = Lease::Ctl::start($node, 'run', $machine->{name}, @{ $machine->{options} }, 'sh', '-c',
+		qq{echo \$LEASE_TOKEN; echo "\$LEASE_TOKEN\t$machine->{version}" >>$dir/starts; sleep $work; exit } . (rand() < 0.4 ? 1 : 0),
+		$machine->{environment} // {});
+}
+
+sub note_exit
+{
+	my ($run) = @_;
+	push @exits, $1 if $run->status eq '0' && $run->out =~ /(\d+)/;
+	return unlink map { "$run->{base}.$_" } qw(out err);
+}
+
+sub keep_busy
+{
+	my ($seconds) = @_;
+	for (my $until = time + $seconds; time < $until; sleep 0.1)
+	{
+		for my $machine (grep { $_->{run}->ends(0) && rand() < 0.5 } @machines)
+		{
+			note_exit($machine->{run});
+			start_machine($machine);
+		}
+	}
+	return;
+}
+
+sub disturb
+{
+	my ($round) = @_;
+	$purge->status if $purge;
+	$purge = Lease::Ctl::start($node, qw(purge --older-than 0), rand() < 0.3 ? qw(new --include-last) : ());
+	my $victim = $machines[ rand @machines ]{run};
+	my $signal = (qw(STOP STOP TERM KILL))[ rand 4 ];
+	$victim->signal($signal) if !$victim->ends(0);
+	keep_busy(rand 1.5);
+	$victim->signal('CONT') if !$victim->ends(0);
+	Lease::Node::crash_backend($node, sql(q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'})) if $round % 20 == 4;
+	return;
+}
+
+start_machine($_) for @machines;
+my $end = time + 60 * ($ENV{MINUTES} // 0);
+my $has_seen_all = q{SELECT count(DISTINCT (name, period)) FILTER (WHERE succeeded) = 3 AND bool_or(attempt > 1 AND period IS NOT NULL)
+                            AND bool_or(isfinite(purged_at)) FROM run};
+for (my $round = 1; $round <= 5 || time < $end || sql($has_seen_all) ne 't'; $round++) { disturb($round) }
+note_exit($_->{run}) for @machines;
+$purge->status;
+
+sql("CREATE TABLE start (token bigint, version text); COPY start FROM '$dir/starts'; CREATE INDEX ON purged (name, key); ANALYZE");
+diag("seed $seed: " . sql(q{SELECT format('%s runs, %s of them by 1.2, %s retries, %s succeeded, %s lost, %s purged', count(*), count(*) - count(period),
+                                          sum((attempt > 1)::int), sum(succeeded::int), count(*) - count(succeeded), sum(isfinite(purged_at)::int)) FROM run}));
+
+# A purge may forget periods that have ended, and runs of 1.2. Only then may a key start anew.
+my $pairs = 'run AS r JOIN run AS earlier USING (name, key) WHERE earlier.token < r.token AND earlier.purged_at > r.started_at';
+is(sql('SELECT * FROM purged WHERE purged_at < period_end'), '', 'no purge forgets a period that has not ended');
+is(sql("SELECT * FROM $pairs AND earlier.succeeded"), '', 'no key starts after a success');
+is(sql("SELECT r.token FROM $pairs GROUP BY r.token HAVING count(*) >= 3"), '', 'no key starts more often than its attempts allow');
+is(sql(q{SELECT key FROM run WHERE name = 'new' GROUP BY key HAVING sum(succeeded::int) > 1 OR count(*) > 3}), '',
+	'with --within, that holds across purges, too');
+is(sql("SELECT * FROM $pairs AND r.period IS NOT NULL AND r.started_at < COALESCE(earlier.finished_at, earlier.started_at) + '100 ms'"), '',
+	'no retry comes before the end of its pause');
+is(sql(q{SELECT token FROM start LEFT JOIN run USING (token) GROUP BY token HAVING count(*) > 1 OR bool_or(name IS NULL OR (version = 'old') <> (period IS NULL))}),
+	'', 'each command that started has one run, with a period unless its leasectl is 1.2');
+is(sql("SELECT unnest('{@{[ join ',', @exits ]}}'::bigint[]) EXCEPT SELECT token FROM run WHERE succeeded EXCEPT SELECT token FROM start WHERE version = 'old'"),
+	'', 'status 0 after a command means a success on record');
+
+Lease::Node::unhurt($node, killed => 1);
+$node->stop;
+done_testing();
