@@ -1724,30 +1724,32 @@ END $$;
 -- case alone. The answer NULL means that the call has left this lease as it was.
 -- Invariant: no call waits for a gate or a row, so the names need no order. lock_timeout ends the waits that SQL cannot
 -- skip, such as that of an INSERT for an uncommitted row.
+--
+-- A session keeps plans that it made while the tables were small. So the functions for sets allow only index lookups.
+-- Their joins use ANY, because a join with "=" could read a whole index.
 
-CREATE OR REPLACE FUNCTION lease_internal.check_batch(names text[], owners text[], times interval[], what text)
-RETURNS void LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    nested text := CASE WHEN array_ndims(names) > 1 THEN 'names' WHEN array_ndims(owners) > 1 THEN 'owners'
-                        WHEN array_ndims(times) > 1 THEN what END;
+-- Checks a call for a batch, which needs the right to call the function `single`. Returns false if all answers are NULL.
+-- With a fixed snapshot, a call would have to wait for a row to see whether that row is current.
+CREATE OR REPLACE FUNCTION lease_internal.begin_batch(single name, names text[], owners text[], times interval[], what text)
+RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    PERFORM required(names, 'names'), required(owners, 'owners'), required(times, what);
-    IF nested IS NOT NULL THEN
-        RAISE invalid_parameter_value USING MESSAGE = nested || ' must have one dimension';
-    END IF;
-    PERFORM require_room_for_gates(GREATEST(cardinality(names), cardinality(owners), cardinality(times)));
-    IF cardinality(owners) <> cardinality(names) OR cardinality(times) <> cardinality(names) THEN
+    IF names IS NULL OR owners IS NULL OR times IS NULL THEN
+        PERFORM required(names, 'names'), required(owners, 'owners'), required(times, what);
+    ELSIF GREATEST(array_ndims(names), array_ndims(owners), array_ndims(times)) > 1 THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('%s must have one dimension',
+            CASE WHEN array_ndims(names) > 1 THEN 'names' WHEN array_ndims(owners) > 1 THEN 'owners' ELSE what END);
+    ELSIF cardinality(owners) <> cardinality(names) OR cardinality(times) <> cardinality(names) THEN
         RAISE invalid_parameter_value USING MESSAGE = format('names, owners and %s must have the same length', what);
+    ELSIF current_setting('transaction_read_only') = 'on' THEN
+        PERFORM require_read_write(single || '_each');
+    ELSIF cardinality(names) = 0 THEN
+        RETURN false;
+    ELSIF cardinality(names) > current_setting('max_locks_per_transaction')::integer THEN
+        PERFORM require_room_for_gates(cardinality(names));
     END IF;
+    PERFORM require_execute('function', single);
+    RETURN NOT has_fixed_snapshot();
 END $$;
-
--- Returns true only if that function would not fail. The planner puts this one inline.
-CREATE OR REPLACE FUNCTION lease_internal.is_plain_batch(names text[], owners text[], times interval[]) RETURNS boolean
-LANGUAGE sql STABLE AS $$
-    SELECT array_dims(owners) = array_dims(names) AND array_dims(times) = array_dims(names) AND array_ndims(names) = 1
-       AND cardinality(names) <= current_setting('max_locks_per_transaction')::integer
-       AND current_setting('transaction_read_only') = 'off'
-$$;
 
 -- Takes the gate, and locks the row if there is one. Errors: LUNDO if another transaction has either.
 CREATE OR REPLACE FUNCTION lease_internal.lock_at_once(lease_name text) RETURNS void
@@ -1762,69 +1764,76 @@ END $$;
 
 -- Grants the leases that are released or have no row, and have no queue. Returns their tokens, and 0 for the leases
 -- that another owner holds. Returns NULL for all others, and for a repeated name.
--- EXISTS on a large table could become a hashed scan, in a plan that was made while the table was small.
 CREATE OR REPLACE FUNCTION lease_internal.grant_usual(names text[], owners text[], ttls interval[], OUT answers bigint[])
-LANGUAGE plpgsql SET lock_timeout = '10ms' SET enable_seqscan = off SET jit = off
-SET plan_cache_mode = force_generic_plan AS $$
+LANGUAGE plpgsql SET lock_timeout = '10ms' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
-    before bigint := microseconds(clock_timestamp()) - 1;
-    released text[] COLLATE "C";
-    missing text[] COLLATE "C";
+    before bigint := microseconds(clock_timestamp()) - 1; -- a token is this value plus the position of its name
+    role text := caller();
+    outlooks text[];
+    released integer[]; -- positions
+    missing integer[];
     written bigint;
 BEGIN
-    SELECT array_agg(CASE WHEN outlook = 'held' THEN 0 WHEN outlook IS NOT NULL THEN before + i END),
-           array_agg(n) FILTER (WHERE outlook = 'released'), array_agg(n) FILTER (WHERE outlook = 'missing')
-      INTO answers, released, missing
-      FROM (SELECT n, i,
-                   CASE WHEN is_plain_call(n, o, d) IS NOT TRUE OR array_position(names, n) <> i THEN NULL
-                        WHEN l.expiry > clock_timestamp() THEN CASE WHEN l.owner IS DISTINCT FROM o THEN 'held' END
-                        WHEN l.owner IS NOT NULL OR (SELECT true FROM queue WHERE name = n LIMIT 1) THEN NULL
-                        WHEN try_gate(n) THEN CASE WHEN l.name IS NULL THEN 'missing' ELSE 'released' END
-                   END AS outlook
-              FROM unnest(names, owners, ttls) WITH ORDINALITY AS given (n, o, d, i)
-                   LEFT JOIN LATERAL (SELECT name, owner, expiry FROM lease_row WHERE name = n OFFSET 0) AS l ON true
-            OFFSET 0) AS looked;
+    outlooks := ARRAY(
+        SELECT CASE WHEN is_plain_call(names[i], owners[i], ttls[i]) IS NOT TRUE OR array_position(names, names[i]) <> i
+                    THEN NULL
+                    WHEN (SELECT true FROM queue WHERE name = names[i] LIMIT 1) THEN NULL
+                    WHEN (SELECT true FROM lease_row
+                           WHERE name = names[i]
+                             AND CASE WHEN owner IS NULL AND expiry <= clock_timestamp() THEN try_gate(name) END
+                             FOR NO KEY UPDATE SKIP LOCKED) THEN 'released'
+                    ELSE COALESCE((SELECT CASE WHEN expiry > clock_timestamp() AND owner IS DISTINCT FROM owners[i] THEN 'held'
+                                               WHEN owner IS NOT NULL THEN 'other'
+                                               WHEN try_gate(name) THEN 'locked' ELSE 'other' END
+                                     FROM lease_row WHERE name = names[i]),
+                                  CASE WHEN try_gate(names[i]) THEN 'missing' END) END
+          FROM generate_series(1, cardinality(names)) AS i);
+    released := array_positions(outlooks, 'released');
+    missing := array_positions(outlooks, 'missing');
+    IF 'locked' = ANY (outlooks) THEN -- the call has a gate without its row
+        RAISE SQLSTATE 'LUNDO';
+    END IF;
 
-    IF released IS NOT NULL THEN
+    IF released <> '{}' THEN
         WITH leases AS (
             UPDATE lease_row
-               SET (owner, token, ttl, acquired_at, renewed_at, expiry) = (
-                       SELECT owners[i], before + i, ttls[i], t, t, t + ttls[i]
-                         FROM (SELECT array_position(names, name), clock_timestamp() OFFSET 0) AS c (i, t)),
-                   granted_to = caller(), session_pid = NULL, session_start = NULL, grants = grants + 1, min_margin = NULL
-             WHERE name = ANY (ARRAY(SELECT name FROM lease_row
-                                      WHERE name = ANY (released) AND owner IS NULL AND expiry <= clock_timestamp()
-                                        AND token < before FOR NO KEY UPDATE SKIP LOCKED))
-            RETURNING name, owner = owners[token - before] AND expiry = acquired_at + ttls[token - before] AS is_intact
-        ), gates AS (
-            UPDATE gate SET last_token = before + array_position(names, name), handed_to = NULL
-             WHERE name = ANY (ARRAY(SELECT name FROM leases WHERE is_intact)) AND last_token < before RETURNING true)
-        SELECT count(*) INTO written FROM gates;
+               SET owner = owners[i], token = before + i, ttl = ttls[i], acquired_at = t, renewed_at = t,
+                   expiry = t + ttls[i], granted_to = role, session_pid = NULL, session_start = NULL,
+                   grants = grants + 1, min_margin = NULL
+              FROM (SELECT unnest(released), clock_timestamp()) AS given (i, t)
+             WHERE name = ANY (ARRAY[names[i]]) AND token <= before
+            RETURNING i, owner = owners[i] AND expiry = t + ttls[i] AND token = before + i AS is_intact)
+        UPDATE gate SET last_token = before + i, handed_to = NULL
+          FROM leases WHERE name = ANY (ARRAY[names[i]]) AND is_intact AND last_token <= before;
+        GET DIAGNOSTICS written = ROW_COUNT;
         IF written <> cardinality(released) THEN
             RAISE SQLSTATE 'LUNDO';
         END IF;
     END IF;
-    IF missing IS NOT NULL THEN -- this snapshot is newer than the gates
+    IF missing <> '{}' THEN -- this snapshot is newer than the gates
         WITH gates AS (
-            INSERT INTO gate SELECT n, before + array_position(names, n) FROM unnest(missing) AS n
-             WHERE before > COALESCE((SELECT max(token) FROM purged), 0)
+            INSERT INTO gate SELECT names[i], before + i FROM unnest(missing) AS i
+             WHERE before >= COALESCE((SELECT max(token) FROM purged), 0)
                 ON CONFLICT DO NOTHING RETURNING name, last_token - before AS i, clock_timestamp() AS t
         ), leases AS (
             INSERT INTO lease_row (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, grants)
-            SELECT name, owners[i], t + ttls[i], before + i, caller(), t, t, ttls[i], 1 FROM gates ON CONFLICT DO NOTHING
+            SELECT name, owners[i], t + ttls[i], before + i, role, t, t, ttls[i], 1 FROM gates ON CONFLICT DO NOTHING
             RETURNING owner = owners[token - before] AND expiry = acquired_at + ttls[token - before] AS is_intact)
         SELECT count(*) INTO written FROM leases WHERE is_intact;
         IF written <> cardinality(missing) THEN
             RAISE SQLSTATE 'LUNDO';
         END IF;
     END IF;
-    IF written IS NOT NULL THEN
+    IF written > 0 THEN
         PERFORM commit_durably();
     END IF;
+    answers := ARRAY(SELECT CASE WHEN outlooks[i] = 'held' THEN 0 WHEN outlooks[i] <> 'other' THEN before + i END
+                       FROM generate_series(1, cardinality(names)) AS i);
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR data_exception OR lock_not_available THEN
-    answers := NULL;
 END $$;
 
+-- Returns the answer for one try.
 CREATE OR REPLACE FUNCTION lease_internal.try_unless_locked(lease_name text, claimant text, ttl interval) RETURNS bigint
 LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 DECLARE
@@ -1851,24 +1860,20 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_try_each(names text[], owners text[], ttls interval[]) RETURNS bigint[]
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
-    lease_names text[] COLLATE "C" := names[:];
-    claimants text[] COLLATE "C" := owners[:];
     answers bigint[] := array_fill(NULL::bigint, ARRAY[COALESCE(cardinality(names), 0)]);
-    place integer;
+    i integer;
 BEGIN
-    PERFORM require_execute('function', 'lease_try');
-    IF is_plain_batch(names, owners, ttls) IS NOT TRUE THEN
-        PERFORM check_batch(names, owners, ttls, 'ttls'), require_read_write('lease_try_each');
-    END IF;
-    IF has_fixed_snapshot() OR cardinality(names) = 0 THEN
+    IF NOT begin_batch('lease_try', names, owners, ttls, 'ttls') THEN
         RETURN answers;
     END IF;
+    names := names[:]; -- a slice begins at index 1
+    owners := owners[:];
     ttls := ttls[:];
     IF may_grant() THEN
-        answers := COALESCE(grant_usual(lease_names, claimants, ttls), answers);
+        answers := COALESCE(grant_usual(names COLLATE "C", owners COLLATE "C", ttls), answers);
     END IF;
-    FOREACH place IN ARRAY array_positions(answers, NULL) LOOP
-        answers[place] := try_unless_locked(lease_names[place], claimants[place], ttls[place]);
+    FOREACH i IN ARRAY array_positions(answers, NULL) LOOP
+        answers[i] := try_unless_locked(names[i] COLLATE "C", owners[i] COLLATE "C", ttls[i]);
     END LOOP;
     RETURN answers;
 END $$;
@@ -1876,41 +1881,42 @@ END $$;
 -- Releases the leases that the caller's role holds, if they have no `keep`. Returns 1 for these, and NULL for all
 -- others and for a repeated name.
 CREATE OR REPLACE FUNCTION lease_internal.release_usual(names text[], owners text[], keeps interval[], OUT answers bigint[])
-LANGUAGE plpgsql SET lock_timeout = '10ms' SET enable_seqscan = off SET jit = off
-SET plan_cache_mode = force_generic_plan AS $$
+LANGUAGE plpgsql SET lock_timeout = '10ms' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
-    held text[] COLLATE "C";
+    role text := caller();
+    gates integer[]; -- for each row that this call has locked: 1 if it got the gate, too
+    released integer[];
     written bigint;
 BEGIN
-    SELECT array_agg(answer), array_agg(n) FILTER (WHERE answer = 1) INTO answers, held
-      FROM (SELECT n, CASE WHEN k IS NOT NULL OR array_position(names, n) <> i THEN NULL
-                           WHEN (SELECT owner = o AND granted_to = caller() AND expiry > clock_timestamp()
-                                   FROM lease_row WHERE name = n)
-                           THEN CASE WHEN try_gate(n) THEN 1 END
-                      END AS answer
-              FROM unnest(names, owners, keeps) WITH ORDINALITY AS given (n, o, k, i) OFFSET 0) AS looked;
-    IF held IS NOT NULL THEN
+    gates := ARRAY(
+        SELECT (SELECT try_gate(name)::integer
+                  FROM (SELECT name FROM lease_row
+                         WHERE name = names[i] AND owner = owners[i] AND granted_to = role AND expiry > clock_timestamp()
+                           AND keeps[i] IS NULL AND array_position(names, name) = i
+                           FOR NO KEY UPDATE SKIP LOCKED) AS locked)
+          FROM generate_series(1, cardinality(names)) AS i);
+    released := array_positions(gates, 1);
+    IF 0 = ANY (gates) THEN
+        RAISE SQLSTATE 'LUNDO';
+    ELSIF released <> '{}' THEN
         WITH leases AS (
             UPDATE lease_row SET owner = NULL, expiry = clock_timestamp(), last_owner = owner, last_end = 'released',
                                  session_pid = NULL, session_start = NULL
-             WHERE name = ANY (ARRAY(SELECT name FROM lease_row
-                                      WHERE name = ANY (held) AND owner = owners[array_position(names, name)]
-                                        AND granted_to = caller() AND expiry > clock_timestamp()
-                                        FOR NO KEY UPDATE SKIP LOCKED))
-            RETURNING name, owner IS NULL AS is_intact
-        ), gates AS (
-            UPDATE gate SET last_token = last_token
-             WHERE name = ANY (ARRAY(SELECT name FROM leases WHERE is_intact)) RETURNING true)
-        SELECT count(*) INTO written FROM gates;
-        IF written <> cardinality(held) THEN
+              FROM unnest(released) AS i WHERE name = ANY (ARRAY[names[i]])
+            RETURNING i, owner IS NULL AS is_intact)
+        UPDATE gate SET last_token = last_token FROM leases WHERE name = ANY (ARRAY[names[i]]) AND is_intact;
+        GET DIAGNOSTICS written = ROW_COUNT;
+        IF written <> cardinality(released) THEN
             RAISE SQLSTATE 'LUNDO';
         END IF;
         PERFORM commit_durably();
     END IF;
+    answers := gates;
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
-    answers := NULL;
 END $$;
 
+-- Returns the answer for one release.
 CREATE OR REPLACE FUNCTION lease_internal.release_unless_locked(lease_name text, claimant text, keep interval)
 RETURNS bigint LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 BEGIN
@@ -1927,22 +1933,18 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_release_each(names text[], owners text[], keeps interval[]) RETURNS bigint[]
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
-    lease_names text[] COLLATE "C" := names[:];
-    claimants text[] COLLATE "C" := owners[:];
     answers bigint[] := array_fill(NULL::bigint, ARRAY[COALESCE(cardinality(names), 0)]);
-    place integer;
+    i integer;
 BEGIN
-    PERFORM require_execute('function', 'lease_release');
-    IF is_plain_batch(names, owners, keeps) IS NOT TRUE THEN
-        PERFORM check_batch(names, owners, keeps, 'keeps'), require_read_write('lease_release_each');
-    END IF;
-    IF has_fixed_snapshot() OR cardinality(names) = 0 THEN
+    IF NOT begin_batch('lease_release', names, owners, keeps, 'keeps') THEN
         RETURN answers;
     END IF;
+    names := names[:];
+    owners := owners[:];
     keeps := keeps[:];
-    answers := COALESCE(release_usual(lease_names, claimants, keeps), answers);
-    FOREACH place IN ARRAY array_positions(answers, NULL) LOOP
-        answers[place] := release_unless_locked(lease_names[place], claimants[place], keeps[place]);
+    answers := COALESCE(release_usual(names COLLATE "C", owners COLLATE "C", keeps), answers);
+    FOREACH i IN ARRAY array_positions(answers, NULL) LOOP
+        answers[i] := release_unless_locked(names[i] COLLATE "C", owners[i] COLLATE "C", keeps[i]);
     END LOOP;
     RETURN answers;
 END $$;

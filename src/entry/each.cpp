@@ -5,7 +5,7 @@
 #include "entry/arguments.hpp"
 #include "entry/writing.hpp"
 #include "lease/caller.hpp"
-#include "lease/grant.hpp"
+#include "lease/grant_each.hpp"
 #include "lease/release.hpp"
 #include "lease/renew.hpp"
 
@@ -64,19 +64,24 @@ Batch batch_arguments(FunctionCallInfo fcinfo, const char *times) {
     return batch;
 }
 
-Answers try_each(Table &table, const Batch &batch) {
-    const Answers answers(batch.names.count);
-    for_each_name({answers.count, nullptr}, [&](int place) {
+// Returns the entries whose arguments lease_try() would accept.
+Tries tries_of(const Batch &batch) {
+    Tries tries{0, (Try *)palloc(batch.names.count * sizeof(Try))};
+    for (int place = 0; place < batch.names.count; place++) {
         const std::optional<std::string_view> name = acceptable_text(batch.names, place);
         const std::optional<std::string_view> owner = acceptable_text(batch.owners, place);
         const std::optional<Usec> ttl = acceptable_ttl(batch.times, place);
-        if (!name || !owner || !ttl)
-            return true;
-        const Attempt attempt = attempt_grant(table, {*name, {*owner, {}}, *ttl}, QueuePlace::none);
-        if (attempt.outcome == Outcome::granted || attempt.outcome == Outcome::unavailable)
-            answers.set(place, Int64GetDatum(attempt.token));
-        return true;
-    });
+        if (name && owner && ttl)
+            tries.entries[tries.count++] = {place, {*name, {*owner, {}}, *ttl}};
+    }
+    return tries;
+}
+
+Answers answers_of(const Tries &tries, int places) {
+    const Answers answers(places);
+    for (int i = 0; i < tries.count; i++)
+        if (const Try &entry = tries.entries[i]; entry.token)
+            answers.set(entry.place, Int64GetDatum(*entry.token));
     return answers;
 }
 
@@ -144,11 +149,12 @@ using namespace lease;
 Datum lease_try_each(PG_FUNCTION_ARGS) {
     require_right_to_try(fcinfo->flinfo->fn_oid);
     const Batch batch = batch_arguments(fcinfo, "ttls");
+    const Tries tries = tries_of(batch);
 
-    Table table = open_for_writing(fcinfo, "lease_try_each()", AccessShareLock);
-    Answers answers = try_each(table, batch);
+    Table table = open_for_writing(fcinfo, "lease_try_each()");
+    try_each(table, tries);
     close_table(table);
-    PG_RETURN_DATUM(answers.as_array_of(INT8OID));
+    PG_RETURN_DATUM(answers_of(tries, batch.names.count).as_array_of(INT8OID));
 }
 
 Datum lease_renew_each(PG_FUNCTION_ARGS) {

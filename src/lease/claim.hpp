@@ -5,6 +5,7 @@
 #define LEASE_LEASE_CLAIM_HPP
 
 #include "storage/row_lock.hpp"
+#include "storage/row_write.hpp"
 
 namespace lease {
 
@@ -13,8 +14,9 @@ struct Request {
     std::string_view name;
     Claim claim;
     Usec ttl;
-    bool only_new_tenure = false; // a current tenure of the owner counts as one of another owner
-    bool is_candidate = false;    // a holder can hand the lease over to this call
+    bool only_new_tenure = false;   // a current tenure of the owner counts as one of another owner
+    bool is_candidate = false;      // a holder can hand the lease over to this call
+    NewRow *later_insert = nullptr; // receives a missing row, which the caller must then insert
 };
 
 // Returns the status of the claim, including the role of the caller.

@@ -161,13 +161,17 @@ Attempt insert_tenure(const LeaseTuple &lease, const Request &request) {
     const Usec now = read_clock();
     choose_commit(*lease.table, nullptr, request.ttl, now);
     begin_asynchronous_write();
-    const Row next =
-        start_tenure(lease, nullptr, request.claim.owner, current_role(), request.ttl, now);
+    NewRow next{lease.name, start_tenure(lease, nullptr, request.claim.owner, current_role(),
+                                         request.ttl, now)};
+    end_asynchronous_write(); // of the sequence
+    if (request.later_insert != nullptr) {
+        *request.later_insert = next;
+        return {Outcome::granted, next.row.token};
+    }
     for (int attempts = 0; attempts < 10; attempts++) {
-        if (insert_row(lease, next)) {
-            end_asynchronous_write();
-            return {Outcome::granted, next.token};
-        }
+        insert_rows(*lease.table, &next, 1);
+        if (next.is_inserted)
+            return {Outcome::granted, next.row.token};
         LeaseTuple other = find_tuple(*lease.table, lease.name);
         const bool exists = other.row_or_null() != nullptr;
         release_tuple(other);

@@ -1,5 +1,6 @@
 #include "storage/row_write.hpp"
 
+#include <algorithm>
 #include <utility>
 
 #include "locks/as_transaction.hpp"
@@ -85,42 +86,49 @@ void insert_entries(Table &table, HeapTuple fresh, server::IndexEntries entries)
 }
 
 const char *insert_text(Relation heap) {
-    StringInfoData text;
-    initStringInfo(&text);
-    appendStringInfo(&text, "INSERT INTO %s (", qualified_name(heap));
-    for (int i = 0; i < column_count; i++)
-        appendStringInfo(&text, "%s%s", i == 0 ? "" : ", ", column_shapes[i].name);
-    appendStringInfoString(&text, ") VALUES (");
-    for (int i = 0; i < column_count; i++)
-        appendStringInfo(&text, "%s$%d", i == 0 ? "" : ", ", i + 1);
-    appendStringInfoString(&text, ") ON CONFLICT (name) DO NOTHING");
-    return text.data;
-}
-
-// Runs a statement with the values of `table`. $1 is the first column, and so on.
-std::uint64_t write_by_statement(Table &table, Statement &statement, const char *text,
-                                 Oid first_type) {
-    Oid types[column_count];
-    char nulls[column_count];
+    StringInfoData columns;
+    initStringInfo(&columns);
     for (int i = 0; i < column_count; i++) {
-        types[i] = i == 0 ? first_type : column_shapes[i].type;
-        nulls[i] = table.nulls[i] ? 'n' : ' ';
+        appendStringInfoString(&columns, i == 0 ? "" : ", ");
+        appendStringInfoString(&columns, column_shapes[i].name);
     }
-    return run_as_owner(statement, table.heap, text,
-                        {column_count, types, table.values, nulls, false});
+    return psprintf(
+        "INSERT INTO %s (%s) SELECT %s FROM pg_catalog.unnest($1) ON CONFLICT (name) DO NOTHING",
+        qualified_name(heap), columns.data, columns.data);
 }
 
-// Raises an error if triggers or rules of an administrator have changed the new row.
-void check_written(Table &table, std::string_view name, const Row &row) {
+// Returns the rows as an array of the table's row type. The columns of an administrator are NULL.
+Datum row_array(Table &table, const NewRow *rows, int count) {
+    const TupleDesc desc = RelationGetDescr(table.heap);
+    auto *elements = (Datum *)palloc(count * sizeof(Datum));
+    for (int i = 0; i < count; i++) {
+        put_row(table, rows[i].row);
+        table.values[col_name] = text_datum(rows[i].name);
+        table.nulls[col_name] = false;
+        std::fill(table.nulls + column_count, table.nulls + desc->natts, true);
+        elements[i] = HeapTupleGetDatum(heap_form_tuple(desc, table.values, table.nulls));
+    }
+    return PointerGetDatum(
+        construct_array(elements, count, desc->tdtypeid, -1, false, TYPALIGN_DOUBLE));
+}
+
+// Returns true if the lease has this row. A trigger or rule of an administrator may have changed
+// it.
+bool has_row(Table &table, std::string_view name, const Row &row) {
     LeaseTuple written = find_tuple(table, name);
     const Row *found = written.row_or_null();
-    if (found == nullptr || found->owner != row.owner || found->expiry != row.expiry ||
-        found->token != row.token || found->granted_to != row.granted_to ||
-        found->session_pid != row.session_pid || found->session_start != row.session_start)
-        ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
-                        errmsg("new row in \"dist_lock\" was changed by a trigger or rule"),
-                        errhint("Check the triggers and rules on \"dist_lock\".")));
+    const bool is_same =
+        found != nullptr && found->owner == row.owner && found->expiry == row.expiry &&
+        found->token == row.token && found->granted_to == row.granted_to &&
+        found->session_pid == row.session_pid && found->session_start == row.session_start;
     release_tuple(written);
+    return is_same;
+}
+
+void refuse_changed_row() {
+    ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
+                    errmsg("new row in \"dist_lock\" was changed by a trigger or rule"),
+                    errhint("Check the triggers and rules on \"dist_lock\".")));
 }
 
 const char *update_text(Relation heap, Step step) {
@@ -137,10 +145,22 @@ const char *update_text(Relation heap, Step step) {
     return text.data;
 }
 
+// Runs the UPDATE with the values of `table`. $1 is the ctid, $2 the second column, and so on.
+std::uint64_t run_update(Table &table, Step step) {
+    static Statement statements[(int)Step::removal];
+    Oid types[column_count];
+    char nulls[column_count];
+    for (int i = 0; i < column_count; i++) {
+        types[i] = i == col_name ? TIDOID : column_shapes[i].type;
+        nulls[i] = table.nulls[i] ? 'n' : ' ';
+    }
+    return run_as_owner(statements[(int)step], table.heap, update_text(table.heap, step),
+                        {column_count, types, table.values, nulls, false});
+}
+
 // Changes the locked row by UPDATE, so that triggers fire. Finds the row by ctid: a search by name
 // would leave predicate locks that other leases share.
 void change_by_statement(LeaseTuple &lease, const Row &next) {
-    static Statement statements[(int)Step::removal];
     Table &table = *lease.table;
     ItemPointerData place = lease.tuple.t_self;
     put_row(table, next);
@@ -156,13 +176,13 @@ void change_by_statement(LeaseTuple &lease, const Row &next) {
     release_tuple(lease); // no pin while triggers run
     close_index(table);
     keep_commit_level(); // triggers may write something that must be durable
-    if (write_by_statement(table, statements[(int)lease.step], update_text(table.heap, lease.step),
-                           TIDOID) != 1)
+    if (run_update(table, lease.step) != 1)
         ereport(ERROR,
                 (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
                  errmsg("change of a row in \"dist_lock\" was suppressed by a trigger or rule"),
                  errhint("Check the triggers and rules on \"dist_lock\".")));
-    check_written(table, lease.name, written);
+    if (!has_row(table, lease.name, written))
+        refuse_changed_row();
 }
 
 } // namespace
@@ -201,23 +221,30 @@ bool change_row(LeaseTuple &lease, const Row &next) {
     return true;
 }
 
-bool insert_row(const LeaseTuple &lease, const Row &row) {
+void insert_rows(Table &table, NewRow *rows, int count) {
     static Statement statement;
-    Table &table = *lease.table;
-    put_row(table, row);
-    table.values[col_name] = text_datum(lease.name);
-    table.nulls[col_name] = false;
+    Datum array = row_array(table, rows, count);
+    const Oid type = get_array_type(RelationGetDescr(table.heap)->tdtypeid);
     close_index(table);
+    begin_asynchronous_write();
     if (fires_on_insert(table.heap))
         keep_commit_level();
-    if (write_by_statement(table, statement, insert_text(table.heap), TEXTOID) != 1)
-        return false;
+    const std::uint64_t inserted = run_as_owner(statement, table.heap, insert_text(table.heap),
+                                                {1, &type, &array, nullptr, false});
+    if (inserted == 0)
+        return;
     // PostgreSQL may release the lock of the statement with a cursor. VACUUM FULL could then run
-    // before the commit, and would lose the row.
+    // before the commit, and would lose the rows.
     lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
     table.has_changes = true;
-    check_written(table, lease.name, row);
-    return true;
+    std::uint64_t found = 0;
+    for (int i = 0; i < count; i++) {
+        rows[i].is_inserted = has_row(table, rows[i].name, rows[i].row);
+        found += rows[i].is_inserted ? 1 : 0;
+    }
+    if (found != inserted)
+        refuse_changed_row();
+    end_asynchronous_write();
 }
 
 } // namespace lease

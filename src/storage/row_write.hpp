@@ -12,10 +12,18 @@ namespace lease {
 // constraints and indexes; 27000 if a trigger or rule changes or suppresses the new row.
 bool change_row(LeaseTuple &lease, const Row &next);
 
-// Inserts the row of a lease that has none. Returns false if another session was faster, or if a
-// trigger suppressed the row. Errors: those of an administrator's triggers and constraints; 27000
-// if a trigger or rule changes the new row.
-bool insert_row(const LeaseTuple &lease, const Row &row);
+// The row of a lease that has none.
+struct NewRow {
+    std::string_view name;
+    Row row;
+    bool is_inserted = false;
+};
+
+// Inserts the rows with one statement, because PostgreSQL parses the table's CHECK constraints for
+// each statement. Leaves `is_inserted` false if another session was faster, or if a trigger
+// suppressed the row. Errors: those of an administrator's triggers and constraints; 27000 if a
+// trigger or rule changes a new row.
+void insert_rows(Table &table, NewRow *rows, int count);
 
 } // namespace lease
 

@@ -18,6 +18,7 @@ my @long = map { "$_('long', 'a', '2 h')" } 'SELECT lease_try', 'SELECT lease_re
 $app->must($_) for @long;
 $owner->must(q{CALL lease_internal.configure('max_ttl', '1 h')});
 is($app->query($_), '22023', "max_ttl binds an open session: $_") for @long, "SET lease.max_ttl = '3 h'; $long[0]";
+is($app->must("SELECT lease_${_}_each('{long}', '{a}', '{2 h}')"), '{NULL}', "max_ttl binds lease_${_}_each") for qw(try release);
 is($app->query(q{CALL lease_internal.configure('max_ttl', '0')}), '42501', 'only the owner changes a setting');
 is($owner->query("CALL lease_internal.configure($_)"), '22023', "configure refuses $_") for q{'other', '1 s'}, q{'max_ttl', '-1 s'}, q{'recovery_grace', '2 days'};
 $owner->must(q{CALL lease_internal.configure('recovery_grace', '1 h')});
@@ -38,6 +39,7 @@ $standby->promote;
 ($owner, $app) = map { Lease::Session->connect($standby, user => $_) } qw(tenant app);
 is($app->must(q{SELECT lease_try('lost', 'b', '1 h'), lease_try('released', 'b', '1 h'), lease_try_any('{lost}', 'b', '1 h'),
 	lease_try_all('{lost}', 'b', '1 h'), lease_try('kept', 'a', '1 h'), lease_hand_over('kept', 'a', 'b')}), 'f|f|||f|f', 'no call grants a lease after a failover');
+is($app->must(q{SELECT lease_try_each('{lost,released,kept}', '{b,b,a}', '{1 h,1 h,1 h}')}), '{0,0,0}', 'nor does a batch');
 is(acquire($app, 'released', 'b', '1 h', '100 ms')->got, '', 'the first in a queue gets no lease in the recovery period');
 is($app->must(q{SELECT remaining BETWEEN '50 min' AND '1 h' FROM lease_recovery}), 't', 'lease_recovery shows the period');
 is($app->must(q{SELECT lease_renew('kept', 'a', '1 h')}), 't', 'a holder renews in the recovery period');

@@ -88,6 +88,24 @@ SELECT lease_try_each('{first}', '{b}', '{1 h}');
 SELECT lease_release_each('{}', '{}', '{}');
 RESET default_transaction_read_only;
 
+-- The columns, constraints and triggers of an administrator apply to each new row.
+ALTER TABLE dist_lock ADD team text DEFAULT 'default', ADD remark text, ADD CONSTRAINT allowed CHECK (name <> 'forbidden');
+CREATE FUNCTION meddle() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    NEW.remark := 'by the trigger';
+    NEW.owner := CASE NEW.name WHEN 'changed' THEN 'thief' ELSE NEW.owner END;
+    RETURN CASE WHEN NEW.name <> 'suppressed' THEN NEW END;
+END $$;
+CREATE TRIGGER meddle BEFORE INSERT ON dist_lock FOR EACH ROW EXECUTE FUNCTION meddle();
+SELECT tries('{row 1,first,row 2}', '{a,a,a}', '{1 h,1 h,1 h}');
+SELECT tries('{row 3,forbidden}', '{a,a}', '{1 h,1 h}');
+SELECT tries('{row 4,changed}', '{a,a}', '{1 h,1 h}');
+SELECT tries('{row 5,suppressed,row 6}', '{a,a,a}', '{1 h,1 h,1 h}'); -- extension only
+DELETE FROM dist_lock WHERE name IN ('row 5', 'row 6'); -- extension only
+SELECT name, team, remark FROM dist_lock WHERE name LIKE 'row %' ORDER BY name;
+DROP TRIGGER meddle ON dist_lock;
+DROP FUNCTION meddle;
+
 -- Extension only: the setting
 SET lease.max_ttl = '5 h';
 SELECT tries('{long,short}', '{a,a}', '{6 h,5 h}'), lease_release_each('{first,short}', '{a,a}', '{6 h,5 h}');

@@ -23,6 +23,7 @@ SELECT lease_try('new', 'me', '1 h'), lease_try('held', 'me', '1 h'), lease_try(
 CALL lease_acquire('new', 'me', '1 h', '0');
 CALL lease_acquire('held', 'me', '1 h', '10 ms');
 SELECT lease_try_all('{new,held}', 'me', '1 h'), lease_hand_over('held', 'me', 'you'), lease_hand_over('held', 'me');
+SELECT lease_try_each('{new,held}', '{me,me}', '{1 h,1 h}');
 CALL lease_acquire_all('{new,held}', 'me', '1 h', '10 ms');
 SELECT lease_renew('held', 'me', '1 h'), lease_renew_all('{held,mine}', 'me', '1 h'), lease_token('held', 'me') = :token AS same_token, lease_fence('held', :token);
 SELECT lease_release('mine', 'me'), lease_break('broken'), lease_try('mine', 'me', '1 h'), lease_try('broken', 'you', '1 h');

@@ -8,7 +8,8 @@ use Lease::Node;
 use Test::More;
 
 my $node = Lease::Node::make('catalogs', allow_system_table_mods => 'on');
-my @calls = (q{SELECT lease_try('job', 'me', '1 h')}, q{CALL lease_acquire('job', 'me', '1 h')}, q{SELECT lease_fence('job', 1)});
+my @calls = (q{SELECT lease_try('job', 'me', '1 h')}, q{CALL lease_acquire('job', 'me', '1 h')}, q{SELECT lease_fence('job', 1)},
+	map { "SELECT lease_${_}_each('{job}', '{me}', '{1 h}')" } qw(try release));
 sub state_of { my ($sql) = @_; return (Lease::Node::answer($node, $sql))[1] }
 
 $node->safe_psql('postgres', q{CREATE TABLE pg_catalog.pg_dist_local_group AS SELECT 0 AS groupid;
