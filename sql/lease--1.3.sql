@@ -324,6 +324,7 @@ COMMENT ON COLUMN lease_waiters.position IS 'Place in the queue, from 1; NULL fo
 COMMENT ON COLUMN lease_waiters.since IS 'Start of the wait or, if the session does not wait, of its transaction. Only the session''s role and pg_read_all_stats see the start of a transaction.';
 
 -- The view counts the waiters in pg_locks, because lease_waiters reads the whole table.
+-- 27650 is lock_kind_queue in src/locks/gate.cpp.
 CREATE VIEW leases AS
 SELECT d.name,
        CASE WHEN r.may_see THEN d.owner END AS owner,

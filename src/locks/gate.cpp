@@ -10,16 +10,16 @@ namespace lease {
 
 namespace {
 
-// Advisory locks of users have 1 or 2 in this field.
+// The column objsubid of pg_locks, in which advisory locks of users have 1 or 2.
 enum TagKind : uint16 {
-    kind_gate = 0x6c01,
-    kind_queue = 0x6c02,
-    kind_watch = 0x6c03,
-    kind_sequence = 0x6c04,
-    kind_keeper = 0x6c05,
-    kind_attach = 0x6c06,
-    kind_session = 0x6c07,
-    kind_purge = 0x6c08,
+    lock_kind_gate = 27649,
+    lock_kind_queue = 27650, // the view `leases` has this number, too
+    lock_kind_watch = 27651,
+    lock_kind_sequence = 27652,
+    lock_kind_keeper = 27653,
+    lock_kind_attach = 27654,
+    lock_kind_session = 27655,
+    lock_kind_purge = 27656,
 };
 
 LOCKTAG tag_of(uint32 high, uint32 low, TagKind kind) {
@@ -72,52 +72,52 @@ LOCKTAG gate_tag(std::string_view name) {
     if (std::string_view(last_name.name, last_name.length) != name) {
         const Digest digest = digest_of(name);
         if (name.size() > longest_name) // inserted manually
-            return tag_of(digest.high, digest.low, kind_gate);
+            return tag_of(digest.high, digest.low, lock_kind_gate);
         last_name.digest = digest;
         last_name.length = name.size();
         memcpy(last_name.name, name.data(), name.size());
     }
-    return tag_of(last_name.digest.high, last_name.digest.low, kind_gate);
+    return tag_of(last_name.digest.high, last_name.digest.low, lock_kind_gate);
 }
 
 LOCKTAG queue_tag(const LOCKTAG &gate) {
-    return tag_of(gate.locktag_field2, gate.locktag_field3, kind_queue);
+    return tag_of(gate.locktag_field2, gate.locktag_field3, lock_kind_queue);
 }
 
 LOCKTAG watch_tag(const LOCKTAG &gate) {
-    return tag_of(gate.locktag_field2, gate.locktag_field3, kind_watch);
+    return tag_of(gate.locktag_field2, gate.locktag_field3, lock_kind_watch);
 }
 
 LOCKTAG sequence_tag() {
-    return tag_of(0, 0, kind_sequence);
+    return tag_of(0, 0, lock_kind_sequence);
 }
 
 LOCKTAG keeper_tag(Oid table) {
-    return tag_of(table, 0, kind_keeper);
+    return tag_of(table, 0, lock_kind_keeper);
 }
 
 LOCKTAG attach_tag(Oid table) {
-    return tag_of(table, 0, kind_attach);
+    return tag_of(table, 0, lock_kind_attach);
 }
 
 LOCKTAG session_tag(int pid, TimestampTz start) {
     // Sessions with the same process ID start minutes apart, so 32 bits distinguish them.
-    return tag_of((uint32)pid, (uint32)(start ^ (start >> 32)), kind_session);
+    return tag_of((uint32)pid, (uint32)(start ^ (start >> 32)), lock_kind_session);
 }
 
 LOCKTAG purge_tag(TransactionId xid) {
-    return tag_of(xid, 0, kind_purge);
+    return tag_of(xid, 0, lock_kind_purge);
 }
 
 LeaseLock lease_lock_of(const LOCKTAG &tag) {
     if (tag.locktag_type != LOCKTAG_ADVISORY || tag.locktag_field1 != MyDatabaseId)
         return LeaseLock::none;
     switch (tag.locktag_field4) {
-    case kind_gate:
+    case lock_kind_gate:
         return LeaseLock::gate;
-    case kind_queue:
+    case lock_kind_queue:
         return LeaseLock::queue;
-    case kind_watch:
+    case lock_kind_watch:
         return LeaseLock::watch;
     default:
         return LeaseLock::none;
