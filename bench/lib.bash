@@ -67,12 +67,13 @@ run_pgbench() {
 # buffers. So sessions that write more stay slow for longer.
 warm_up() { echo $((1 + $1 / 32)); }
 
-# bench CLIENTS SCRIPT [DATABASE]: prints the transactions per second of warm sessions. The clock of the
-# progress reports also runs while clients connect, unlike that of "tps".
+# bench CLIENTS SCRIPT [DATABASE [ROWS]]: prints the transactions per second of warm sessions. A script that chooses
+# among ROWS has to meet their pages first. The clock of the progress reports also runs while clients connect, unlike
+# that of "tps".
 bench() {
-    local warm
-    warm=$(warm_up "$1")
-    run_pgbench "$1" "$2" -P 1 -T $((warm + seconds)) "${3:-postgres}"
+    local warm rows=${4:-1}
+    warm=$(($(warm_up "$1") + rows / 100000))
+    run_pgbench "$1" "$2" -P 1 -T $((warm + seconds)) -D "rows=$rows" "${3:-postgres}"
     awk -v warm="$warm" '/^progress: / && until < warm - 0.5 { before += ($2 - until) * $4; until = $2 }
          /actually processed/ { count = $NF }
          /^initial connection time/ { connecting = $5 / 1000 }
