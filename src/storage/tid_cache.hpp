@@ -14,6 +14,7 @@ namespace lease {
 const ItemPointerData *cached_tid(std::string_view name);
 
 // Pins the page of a cached TID. Returns InvalidBuffer if the table no longer has this page.
+// Avoids ReadRecentBuffer(), with which all tries of a lease would queue for one buffer header.
 Buffer pin_cached_page(Relation heap, const ItemPointerData &tid);
 
 void cache_tid(std::string_view name, const ItemPointerData &tid);
