@@ -1,7 +1,5 @@
 #include "tenure.hpp"
 
-#include "faults.hpp"
-
 #include <limits>
 #include <type_traits>
 
@@ -25,7 +23,7 @@ bool is_last_tenure_of(const Row &row, const Claim &claim) noexcept {
 } // namespace
 
 State state_at(const Row *row, Usec now) noexcept {
-    if (row == nullptr || !row->expiry || (*row->expiry <= now) != planted("expiry-wrong-side"))
+    if (row == nullptr || !row->expiry || *row->expiry <= now)
         return State::available;
     return row->owner ? State::held : State::cooling;
 }
@@ -33,7 +31,7 @@ State state_at(const Row *row, Usec now) noexcept {
 ClaimStatus claim_status_at(const Row *row, const Claim &claim, Usec now) noexcept {
     if (state_at(row, now) != State::held)
         return row != nullptr && row->expiry && is_last_tenure_of(*row, claim)
-                   ? (planted("expiry-not-tested") ? ClaimStatus::holder : ClaimStatus::expired)
+                   ? ClaimStatus::expired
                    : ClaimStatus::not_held;
     if (*row->owner != claim.owner)
         return ClaimStatus::held_by_other;

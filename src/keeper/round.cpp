@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "core/faults.hpp"
 #include "keeper/retries.hpp"
 #include "lease/recovery.hpp"
 #include "lease/renew.hpp"
@@ -103,11 +102,9 @@ void close_opened_table(Table &table) {
 // So the release must be durable before the next grant returns, whose session may have another
 // lease.recovery_grace. A keeper whose renewals wait for no standby leaves this wait to that grant.
 Row released_row(const Row &row, Usec now) {
-    if (!planted("unasked-end-lost")) {
-        if (recovery_grace_seconds > 0)
-            return taken_from_session(row, now);
-        require_durable_commit();
-    }
+    if (recovery_grace_seconds > 0)
+        return taken_from_session(row, now);
+    require_durable_commit();
     return ended(row, TenureEnd::released, now);
 }
 

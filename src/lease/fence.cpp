@@ -1,6 +1,5 @@
 #include "lease/fence.hpp"
 
-#include "core/faults.hpp"
 #include "lease/caller.hpp"
 #include "lease/claim.hpp"
 #include "lease/snapshot.hpp"
@@ -131,8 +130,6 @@ void pass_fence(Table &table, Oid function, std::string_view name, std::int64_t 
     take_gate_of_current(table, name, token);
     check_snapshot(table, name, token);
     remember_passed(name, function);
-    if (planted("fence-not-to-end"))
-        release_lock(gate_tag(name), gate_shared);
 }
 
 bool has_passed_fence(std::string_view name) {

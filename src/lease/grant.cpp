@@ -1,6 +1,5 @@
 #include "lease/grant.hpp"
 
-#include "core/faults.hpp"
 #include "lease/recovery.hpp"
 #include "lease/renew.hpp"
 #include "lease/role.hpp"
@@ -100,15 +99,15 @@ Attempt grant_available(LeaseTuple &lease, const Request &request, QueuePlace pl
     const LOCKTAG gate = gate_tag(lease.name);
     if (place == QueuePlace::none && has_queue(gate))
         return {Outcome::unavailable};
-    if (!planted("gate-left-out") && !try_lock(gate, gate_exclusive))
+    if (!try_lock(gate, gate_exclusive))
         return attempt_behind_fences(lease);
     const Attempt attempt = grant_behind_gate(lease, request);
     if (attempt.outcome == Outcome::granted) {
         wake_watchers_at_commit(gate);
         warn_of_old_snapshot(lease.name, attempt.token);
-    }
-    if (attempt.outcome != Outcome::granted || planted("gate-back-early"))
+    } else {
         release_lock(gate, gate_exclusive);
+    }
     return attempt;
 }
 
@@ -130,8 +129,7 @@ Attempt grant_behind_gate(LeaseTuple &lease, const Request &request) {
     }
     choose_commit(*lease.table, &lease.row, request.ttl, now);
     const Row next =
-        start_tenure(lease, &lease.row, request.claim.owner, current_role(), request.ttl,
-                     planted("clock-before-wait") ? GetCurrentStatementStartTimestamp() : now);
+        start_tenure(lease, &lease.row, request.claim.owner, current_role(), request.ttl, now);
     if (!write_tenure(lease, next, now))
         return {Outcome::changed};
     return {Outcome::granted, next.token};
@@ -220,9 +218,7 @@ Row start_tenure(const LeaseTuple &lease, const Row *last, std::string_view owne
                            last->token),
                  errhint("If the token was inserted manually, set it to 0 in \"dist_lock\".")));
     const Usec expiry = expiry_after(now, ttl);
-    const std::int64_t token = planted("token-not-bumped") && last != nullptr
-                                   ? last->token
-                                   : draw_token(*lease.table, last);
+    const std::int64_t token = draw_token(*lease.table, last);
     note_own_grant(lease, token);
     return granted(last, {owner, role, ttl, expiry, token, now});
 }

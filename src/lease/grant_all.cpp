@@ -1,6 +1,5 @@
 #include "lease/grant_all.hpp"
 
-#include "core/faults.hpp"
 #include "locks/gate.hpp"
 #include "locks/subtransaction.hpp"
 
@@ -60,10 +59,10 @@ JointAttempt attempt_grants(Table &table, const JointRequest &request, int await
         return foresee_attempt(table, request.at(place), queue);
     });
     close_index(table);
-    if (joint.is_granted() || planted("some-of-all"))
+    if (joint.is_granted())
         in_subtransaction([&] {
             joint = grant_each(request, awaited, tokens);
-            return joint.is_granted() || planted("some-of-all");
+            return joint.is_granted();
         });
     return joint;
 }

@@ -1,6 +1,5 @@
 #include "lease/purge_wait.hpp"
 
-#include "core/faults.hpp"
 #include "locks/gate.hpp"
 
 namespace lease {
@@ -40,7 +39,7 @@ void mark_as_purge() {
 bool wait_for_purge(const Lockers &lockers, PurgeWait &wait) {
     for (;;) {
         const LockerKind kind = kind_of(lockers);
-        if (kind == LockerKind::other || planted("purge-not-awaited"))
+        if (kind == LockerKind::other)
             return false;
         wait.met_purge = true;
         if (wait.left <= 0)

@@ -2,7 +2,6 @@
 
 #include "lease/recovery.hpp"
 
-#include "core/faults.hpp"
 #include "lease/tokens.hpp"
 #include "locks/gate.hpp"
 #include "locks/wait.hpp"
@@ -60,7 +59,7 @@ Usec accepts_writes_since() {
 // Returns the end of the period that the register describes, or 0. If the clock was set back, the
 // period begins again, so that it does not last longer than `grace`.
 Usec period_end(const std::optional<std::int64_t> &recovery, Usec grace, Usec now) {
-    if (planted("no-grace-period") || (recovery && *recovery >= 0))
+    if (recovery && *recovery >= 0)
         return 0;
     return Min(recovery ? -*recovery : accepts_writes_since() + grace, now + grace);
 }

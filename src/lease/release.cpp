@@ -1,6 +1,5 @@
 #include "lease/release.hpp"
 
-#include "core/faults.hpp"
 #include "lease/client.hpp"
 #include "lease/hand_over.hpp"
 #include "lease/recovery.hpp"
@@ -89,7 +88,7 @@ Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
     // If a crash could undo a break, the broken tenure would be current again. Its holder may not
     // know of the end, and neither may another session that has attached the lease.
     if (!release.has_claim() || (lease.row.session_pid && !is_attached_here(lease.row)) ||
-        (*available_from > *lease.row.expiry && !planted("keep-asynchronous")))
+        *available_from > *lease.row.expiry)
         require_durable_commit();
     return ended(lease.row,
                  release.kind == ReleaseKind::by_administrator ? TenureEnd::broken

@@ -1,6 +1,5 @@
 #include "lease/release_all.hpp"
 
-#include "core/faults.hpp"
 #include "lease/release.hpp"
 #include "locks/gate.hpp"
 #include "storage/durability.hpp"
@@ -44,7 +43,7 @@ Names release_all(Table &table, std::string_view owner) {
     const Names found = sort_names(leases_of(table, claim)).names;
     require_room_for_gates(found.count);
     // The caller is often not the holder, who would renew a tenure that a crash brings back.
-    if (found.count > 0 && !planted("unasked-end-lost"))
+    if (found.count > 0)
         require_durable_commit();
     Names released = {0, found.names};
     for_each_name(found, [&](int place) {

@@ -1,6 +1,5 @@
 #include "lease/tokens.hpp"
 
-#include "core/faults.hpp"
 #include "locks/gate.hpp"
 #include "locks/wait.hpp"
 #include "storage/sequence.hpp"
@@ -55,7 +54,7 @@ void advance_tokens(const Table &table) {
     constexpr Usec since_1970 =
         (Usec)(POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * SECS_PER_DAY * USECS_PER_SEC;
     const std::int64_t last = last_value(table.token_sequence).value_or(0);
-    if (last <= last_to_follow && !planted("tokens-not-moved"))
+    if (last <= last_to_follow)
         set_last_value(table.token_sequence, Max(last + longest_loss, read_clock() + since_1970));
 }
 

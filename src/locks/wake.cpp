@@ -1,7 +1,5 @@
 #include "locks/wake.hpp"
 
-#include "core/faults.hpp"
-
 namespace lease {
 
 namespace {
@@ -87,8 +85,7 @@ void on_transaction_event(XactEvent event, void *) {
 void on_locks_released(ResourceReleasePhase phase, bool, bool is_top_level, void *) {
     if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !is_top_level)
         return;
-    if (!planted("wake-up-lost"))
-        wake_sleepers();
+    wake_sleepers();
     sleepers = nullptr;
 }
 

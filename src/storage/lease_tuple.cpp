@@ -1,6 +1,5 @@
 #include "storage/lease_tuple.hpp"
 
-#include "core/faults.hpp"
 #include "storage/row_version.hpp"
 #include "storage/tid_cache.hpp"
 
@@ -20,8 +19,7 @@ bool find_by_cached_tid(LeaseTuple &lease) {
     LockBuffer(lease.buffer, BUFFER_LOCK_SHARE);
     const bool visible = visible_version(heap, lease.buffer, *tid, SnapshotSelf, &lease.tuple);
     LockBuffer(lease.buffer, BUFFER_LOCK_UNLOCK);
-    if (visible &&
-        (name_from_tuple(*lease.table, &lease.tuple) == lease.name || planted("hint-not-checked")))
+    if (visible && name_from_tuple(*lease.table, &lease.tuple) == lease.name)
         return true;
     release_tuple(lease);
     return false;
@@ -100,8 +98,6 @@ LeaseTuple locate_tuple(Table &table, std::string_view name) {
         cache_tid(name, lease.tuple.t_self);
         return lease;
     }
-    if (planted("missing-believed"))
-        return lease;
     // The scan may have passed the index entry of a new version before it existed, and reached the
     // old version when that was dead. An MVCC snapshot sees one of them in any case.
     const Snapshot snapshot = RegisterSnapshot(GetCatalogSnapshot(RelationGetRelid(table.heap)));

@@ -1,7 +1,5 @@
 #include "storage/step.hpp"
 
-#include "core/faults.hpp"
-
 namespace lease {
 
 namespace {
@@ -71,7 +69,7 @@ bool needs_statement(Relation heap) {
     const TupleConstr *constraints = RelationGetDescr(heap)->constr;
     if (constraints != nullptr && constraints->has_generated_stored)
         return true;
-    const TriggerDesc *triggers = planted("row-triggers-left-out") ? nullptr : heap->trigdesc;
+    const TriggerDesc *triggers = heap->trigdesc;
     for (int i = 0; triggers != nullptr && i < triggers->numtriggers; i++)
         if (fires_on_update(heap, triggers->triggers[i]))
             return true;

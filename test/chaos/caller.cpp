@@ -225,6 +225,12 @@ Outcome Caller::look(int lease) {
                 {name_of_lease(lease), owner_of(contender_)});
 }
 
+Outcome Caller::look_at_queue(int lease) {
+    return call(start(Kind::queued, lease),
+                "SELECT (SELECT '' FROM leases WHERE name = $1 AND waiters > 0)",
+                {name_of_lease(lease)}, Outcome::failed);
+}
+
 Outcome Caller::watch(int lease, Usec wait) {
     return call(start(Kind::watched, lease), "CALL lease_watch($1, $2::bigint, $3::interval, NULL)",
                 {name_of_lease(lease), text(token(lease)), interval(wait)});

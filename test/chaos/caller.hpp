@@ -41,6 +41,14 @@ public:
     Outcome release(int lease, bool by_token);
     Outcome release_and_keep(int lease, Usec keep);
     Outcome release_all();
+    // Releases leases, and then tries leases, in one statement. Yes: the last try got its lease.
+    struct Entry {
+        int lease;
+        Usec length; // ttl; of a release, keep, or -1
+    };
+    Outcome batch(const std::vector<Entry> &releases, const std::vector<Entry> &tries);
+    // Looks whether a session waits for the lease.
+    Outcome look_at_queue(int lease);
     // To another contender, as which this client goes on. `ttl` is the last one of the lease.
     Outcome hand_over(int lease, Usec ttl);
     // The note is the token.

@@ -157,6 +157,37 @@ void check_progress(const History &history, const Operations &operations, const 
         found.push_back({Promise::progress, text("lease ", lease, " was granted no more")});
 }
 
+// Returns the smallest token that the sessions got which may have been in the queue that `sight`
+// saw. Returns 0 if one of them got none, because it may have left the queue.
+Token first_token_of_queue(const Operation &sight, const Operations &operations) {
+    Token first = 0;
+    for (const Operation *call : operations) {
+        if (call->kind != Kind::acquired ||
+            !Span{call->asked, call->answered}.overlaps({sight.asked, sight.answered}))
+            continue;
+        if (!saw_live(*call))
+            return 0;
+        first = first == 0 ? call->token : std::min(first, call->token);
+    }
+    return first;
+}
+
+// A contender that has seen a queue starts no tenure by a try before a session of that queue has.
+void check_queue(const Operations &operations, Tenures &tenures, Violations &found) {
+    const Operation *sight = nullptr;
+    for (const Operation *operation : operations) {
+        if (operation->kind == Kind::queued && operation->outcome == Outcome::yes)
+            sight = operation;
+        if (operation->kind != Kind::tried || sight == nullptr)
+            continue;
+        if (operation->contender == sight->contender && saw_live(*operation) &&
+            tenures.of(operation->token).grant == operation &&
+            operation->token < first_token_of_queue(*sight, operations))
+            found.push_back({Promise::queue_first, text(told(*operation), ": a session waited")});
+        sight = nullptr;
+    }
+}
+
 void check_lease(const History &history, const Fates &fates, int lease, Violations &found) {
     const Operations operations = operations_on(history, lease);
     const ServerClock clock(history.shifts);
@@ -173,6 +204,7 @@ void check_lease(const History &history, const Fates &fates, int lease, Violatio
     }
     check_grants(clock, tenures, found);
     check_watchers(operations, clock, tenures, found);
+    check_queue(operations, tenures, found);
     check_progress(history, operations, fates, lease, found);
 }
 
@@ -209,10 +241,11 @@ void check_refusals(const History &history, Violations &found) {
 
 const char *name_of(Promise promise) {
     constexpr const char *names[] = {
-        "one holder",      "expired is lost", "all or none",  "holder is told so",
-        "kept free",       "tokens rise",     "fence holds",  "own token",
-        "writes in order", "no lost update",  "nothing lost", "losing is free",
-        "free is granted", "progress",        "prompt",       "nothing surprising"};
+        "one holder",        "expired is lost", "all or none",  "holder is told so",
+        "kept free",         "tokens rise",     "fence holds",  "own token",
+        "writes in order",   "no lost update",  "nothing lost", "losing is free",
+        "free is granted",   "progress",        "queue first",  "prompt",
+        "nothing surprising"};
     return names[static_cast<int>(promise)];
 }
 

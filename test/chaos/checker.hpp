@@ -25,6 +25,7 @@ enum class Promise {
     losing_is_free,     // a losing try leaves no lock and no transaction ID
     free_is_granted,    // a try gets a lease that no other contender uses
     progress,           // when nothing goes wrong any more, every lease is granted again
+    queue_first,        // no try overtakes a waiting session
     prompt,             // a released lease goes to a waiting session at once
     nothing_surprising, // no error that should not be
 };

@@ -458,6 +458,18 @@ BOOST_AUTO_TEST_CASE(finds_waits_that_nobody_ended) {
     story.expect({{Promise::prompt, 1}});
 }
 
+BOOST_AUTO_TEST_CASE(finds_a_try_that_overtakes_the_queue) {
+    Story story = two_tenures();
+    story.history.operations.back().asked = 110 * millisecond;
+    story.yes(1, Kind::queued, 120, 0);
+    story.yes(1, Kind::released, 130, 10);
+    story.yes(1, Kind::tried, 130, 15, 100);
+    story.expect({{Promise::queue_first, 1}});
+    // The session in the queue may have been another one, which then gave up.
+    story.add(3, Kind::acquired, 119, Outcome::no, 0, 100);
+    story.expect({});
+}
+
 BOOST_AUTO_TEST_CASE(finds_errors_and_leftovers) {
     Story story = two_tenures();
     story.history.surprises.emplace_back("XX000");

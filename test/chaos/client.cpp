@@ -45,7 +45,7 @@ private:
             if (caller_.acquire(which, 3 * second, 2 * second) == Outcome::yes) {
                 think(5 * millisecond);
                 write_block(which);
-                caller_.release(which, true);
+                release_calmly(which);
             }
             return;
         }
@@ -56,6 +56,20 @@ private:
         }
         if (dice_.one_in(10))
             losing_block(which);
+    }
+
+    // A holder may ask for its lease again in the statement that releases it.
+    void release_calmly(int which) {
+        const bool asks_again = dice_.one_in(3) && caller_.look_at_queue(which) == Outcome::yes;
+        if (!asks_again || caller_.batch({{which, -1}}, {{which, ttl()}}) == Outcome::yes)
+            caller_.release(which, true);
+    }
+
+    // Tries the lease alone, or as the last of a batch.
+    Outcome try_somehow(int which, Usec length) {
+        if (dice_.one_in(2))
+            return caller_.try_lease(which, length);
+        return caller_.batch({}, {{lease(), length}, {which, length}});
     }
 
     void live_dangerously() {
@@ -90,9 +104,7 @@ private:
 
     void careful_tenure(int which) {
         const std::vector<int> leases = {which, dice_.one_in(3) ? lease() : which};
-        const Usec wait = dice_.between(0, 200 * millisecond);
-        if ((leases[1] != which ? caller_.acquire_all(leases, plan_.grace, wait)
-                                : caller_.acquire(which, plan_.grace, wait)) != Outcome::yes)
+        if (take_carefully(leases) != Outcome::yes)
             return;
         think(40 * millisecond);
         if (dice_.one_in(25))
@@ -104,6 +116,14 @@ private:
         if (dice_.one_in(10))
             caller_.hand_over(which, plan_.grace);
         caller_.release(which, true);
+    }
+
+    Outcome take_carefully(const std::vector<int> &leases) {
+        const Usec wait = dice_.between(0, 200 * millisecond);
+        if (leases[0] != leases[1])
+            return caller_.acquire_all(leases, plan_.grace, wait);
+        return dice_.one_in(3) ? caller_.batch({}, {{leases[0], plan_.grace}})
+                               : caller_.acquire(leases[0], plan_.grace, wait);
     }
 
     // The keeper or a supervisor releases the lease, and the holder does not know it.
@@ -145,7 +165,7 @@ private:
     // As a holder does that does not look whether it still holds the lease.
     void whole_tenure(int which) {
         const bool taken =
-            (dice_.one_in(2) ? caller_.try_lease(which, ttl())
+            (dice_.one_in(2) ? try_somehow(which, ttl())
                              : caller_.acquire(which, ttl(), 200 * millisecond)) == Outcome::yes;
         if (!taken)
             return;
@@ -199,7 +219,7 @@ private:
     void open_grant(int which) {
         if (!caller_.begin())
             return;
-        const bool granted = caller_.try_lease(which, ttl()) == Outcome::yes;
+        const bool granted = try_somehow(which, ttl()) == Outcome::yes;
         if (granted)
             think(plan_.longest_ttl / 2);
         if (granted && (dice_.one_in(2) || write(which)))
@@ -251,7 +271,7 @@ private:
     // Any call; whether it came to an answer.
     bool call() {
         const int which = lease();
-        switch (dice_.between(1, 17)) {
+        switch (dice_.between(1, 20)) {
         case 1:
         case 2:
             return answered(caller_.try_lease(which, ttl()));
@@ -282,6 +302,11 @@ private:
             return answered(caller_.release_all());
         case 16:
             return caller_.check_note(which) && answered(caller_.set_note(which));
+        case 17:
+        case 18:
+        case 19:
+            return answered(caller_.batch({{which, -1}, {lease(), dice_.one_in(2) ? ttl() : -1}},
+                                          {{lease(), ttl()}, {lease(), ttl()}, {lease(), ttl()}}));
         default:
             return answered(caller_.look(which));
         }

@@ -16,16 +16,17 @@ namespace chaos {
 using Token = std::int64_t;
 
 enum class Kind : int {
-    tried,    // lease_try, lease_try_any, lease_try_all; for the successor, lease_hand_over
+    tried,    // lease_try and its variants; for the successor, lease_hand_over
     acquired, // lease_acquire, lease_acquire_all
     renewed,  // lease_renew, lease_renew_all
-    released, // lease_release, lease_release_all, lease_hand_over
+    released, // lease_release and its variants, lease_hand_over
     looked,   // lease_token, lease_set_note
     watched,  // lease_watch: the token of any owner
     fenced,
     attached,
     wrote,  // a fenced write
     broken, // lease_break
+    queued, // the view `leases`: a session waits for the lease
 };
 
 enum class Outcome : int { unknown, yes, no, failed };

@@ -1,5 +1,5 @@
-// The checker finds what is broken on purpose: the fault that LEASE_FAULT names, see
-// src/core/faults.hpp. test/chaos/faults runs this for each of them, on a build that has them.
+// The checker finds the fault that LEASE_FAULT names, and nothing without it. test/faults/run runs
+// the first case on a build with this patch, and then the second one on the product.
 #include "nemesis.hpp"
 #include "report.hpp"
 
@@ -61,6 +61,8 @@ const std::map<std::string, Planted> faults = {
     {"expiry-not-tested", {{}, {Promise::expired_is_lost}}},
     {"gate-left-out", {{"stop"}, {Promise::fence_holds}}},
     {"gate-back-early", {{"clock"}, {Promise::fence_holds}, at_one_gate}},
+    {"batch-ignores-fence", {{"stop"}, {Promise::fence_holds}}},
+    {"batch-ignores-queue", {{}, {Promise::queue_first}, in_peace}},
     {"token-not-bumped", {{}, {Promise::tokens_rise}}},
     {"some-of-all", {{}, {Promise::all_or_none}}},
     {"fence-not-to-end", {{"stop"}, {Promise::fence_holds}}},
@@ -86,7 +88,6 @@ Plan plan_for(const Planted &fault, std::uint64_t seed) {
     return plan;
 }
 
-// The server takes the fault, or none, from our environment when it is started.
 std::map<Promise, int> broken_in_run(const Plan &plan) {
     Report report;
     const Run run = chaos::run(plan);
@@ -99,9 +100,8 @@ std::map<Promise, int> broken_in_run(const Plan &plan) {
 
 } // namespace
 
-BOOST_AUTO_TEST_CASE(planted, *boost::unit_test::disabled()) {
-    const std::string name = std::getenv("LEASE_FAULT");
-    const Planted &fault = faults.at(name);
+BOOST_AUTO_TEST_CASE(with_fault, *boost::unit_test::disabled()) {
+    const Planted &fault = faults.at(std::getenv("LEASE_FAULT"));
     if (fault.nemeses.count("repack") != 0)
         BOOST_TEST_REQUIRE(can_repack(), "pg_repack is not installed for this server");
     const Usec began = now();
@@ -112,12 +112,13 @@ BOOST_AUTO_TEST_CASE(planted, *boost::unit_test::disabled()) {
         for (const Promise promise : fault.shows)
             found += counts.count(promise) != 0 ? counts.at(promise) : 0;
     }
-    std::cout << name << ": " << found << " violations of what it breaks, after "
-              << (now() - began) / second << " s\nThe same without it:" << std::endl;
+    std::cout << found << " violations of what the fault breaks\nRUNS=" << seed << std::endl;
     BOOST_TEST(found > 0);
+}
 
-    unsetenv("LEASE_FAULT");
-    for (std::uint64_t again = 1; again <= seed; again++)
-        for (const auto &[promise, count] : broken_in_run(plan_for(fault, again)))
-            BOOST_TEST(count == 0, name_of(promise));
+// Repeats as many runs as the first case has needed.
+BOOST_AUTO_TEST_CASE(without_fault, *boost::unit_test::disabled()) {
+    const Planted &fault = faults.at(std::getenv("LEASE_FAULT"));
+    for (std::uint64_t seed = 1; seed <= std::stoull(std::getenv("RUNS")); seed++)
+        BOOST_TEST(broken_in_run(plan_for(fault, seed)).empty());
 }

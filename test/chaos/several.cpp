@@ -8,10 +8,22 @@ namespace chaos {
 namespace {
 
 std::string names_of(const std::vector<int> &leases) {
-    std::string names;
+    std::vector<std::string> names;
     for (const int lease : leases)
-        names += (names.empty() ? "{" : ",") + name_of_lease(lease);
-    return names + "}";
+        names.push_back(name_of_lease(lease));
+    return array_of(names);
+}
+
+// Adds the arrays of names, owners and times.
+void add_arrays(Parameters &parameters, const std::vector<Caller::Entry> &entries, int contender) {
+    std::vector<int> leases;
+    std::vector<std::string> lengths;
+    for (const Caller::Entry &entry : entries) {
+        leases.push_back(entry.lease);
+        lengths.push_back(entry.length < 0 ? "NULL" : interval(entry.length));
+    }
+    const std::vector<std::string> owners(entries.size(), owner_of(contender));
+    parameters.insert(parameters.end(), {names_of(leases), array_of(owners), array_of(lengths)});
 }
 
 // Of "{1,2}".
@@ -90,6 +102,39 @@ Outcome Caller::release_all() {
     const Answer answer =
         ask("SELECT name, '' FROM unnest(lease_release_all($1)) AS name", {owner_of(contender_)});
     return finish_many(operations, answer, Outcome::no);
+}
+
+// The statement returns a row for each entry: the answer, and the token of its tenure.
+Outcome Caller::batch(const std::vector<Entry> &releases, const std::vector<Entry> &tries) {
+    std::vector<Operation> operations;
+    for (const Entry &entry : releases)
+        operations.push_back(start(Kind::released, entry.lease, entry.length));
+    for (const Entry &entry : tries)
+        operations.push_back(start(Kind::tried, entry.lease, entry.length));
+    Parameters parameters;
+    add_arrays(parameters, releases, contender_);
+    add_arrays(parameters, tries, contender_);
+    const Answer answer = ask(
+        "WITH batch AS MATERIALIZED (SELECT "
+        "ARRAY(SELECT lease_token(n, o) FROM unnest($1::text[], $2::text[]) AS t (n, o)) AS held, "
+        "lease_release_each($1, $2, $3) AS released, lease_try_each($4, $5, $6) AS granted) "
+        "SELECT t.* FROM batch, unnest(released || granted, held || granted) AS t",
+        parameters);
+    if (answer.lost)
+        return Outcome::unknown;
+    Outcome last = Outcome::failed;
+    for (std::size_t i = 0; i < operations.size(); i++) {
+        if (!answer.ok() || !answer.rows.at(i).at(0)) { // NULL: nothing has changed
+            last = finish(operations[i], Outcome::failed);
+            continue;
+        }
+        Answer one = answer;
+        one.rows.clear();
+        if (answer.rows[i][0] != "0")
+            one.rows.push_back({answer.rows[i].at(1)});
+        last = finish(operations[i], one, Outcome::unknown);
+    }
+    return !answer.ok() || last == Outcome::yes ? last : Outcome::no;
 }
 
 Outcome Caller::finish_many(std::vector<Operation> &operations, const Answer &answer,

@@ -15,9 +15,17 @@ template <typename... Parts> std::string text(const Parts &...parts) {
     return out.str();
 }
 
+// Returns the input text of an array. The elements need no quotes.
+inline std::string array_of(const std::vector<std::string> &elements) {
+    std::string array;
+    for (const std::string &element : elements)
+        array += (array.empty() ? "" : ",") + element;
+    return "{" + array + "}";
+}
+
 inline const char *name_of(Kind kind) {
-    constexpr const char *names[] = {"try",   "acquire", "renew",  "release", "token",
-                                     "watch", "fence",   "attach", "write",   "break"};
+    constexpr const char *names[] = {"try",   "acquire", "renew", "release", "token", "watch",
+                                     "fence", "attach",  "write", "break",   "queue"};
     return names[static_cast<int>(kind)];
 }
 

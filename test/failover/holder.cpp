@@ -7,8 +7,8 @@
 #include "../chaos/telling.hpp"
 #include "../chaos/text.hpp"
 
-#include <cstdlib>
 #include <iostream>
+#include <utility>
 
 #include <unistd.h>
 
@@ -28,12 +28,6 @@ Usec steady_now() {
     return time.tv_sec * second + time.tv_nsec / 1000;
 }
 
-// The planted fault of this program, for test/chaos/faults.
-bool planted(const std::string &fault) {
-    const char *chosen = std::getenv("LEASE_FAULT");
-    return chosen != nullptr && chosen == fault;
-}
-
 // A durable commit also saves all earlier ones. So calls with such a commit come in bursts, and a
 // crash in between has something to lose.
 bool may_commit_durably() {
@@ -42,13 +36,6 @@ bool may_commit_durably() {
 
 std::optional<std::string> value_of(const Answer &answer) {
     return answer.ok() && !answer.rows.empty() ? answer.rows[0][0] : std::nullopt;
-}
-
-std::string array_of(const std::vector<std::string> &elements) {
-    std::string array;
-    for (const std::string &element : elements)
-        array += (array.empty() ? "{" : ",") + element;
-    return array + "}";
 }
 
 class Holder {
@@ -68,6 +55,8 @@ private:
     // Takes one lease or two.
     bool take() {
         const std::int64_t first = dice_.between(1, leases);
+        if (!given_up_.empty() || dice_.one_in(6))
+            return take_in_batch(first);
         const bool waits = dice_.one_in(3);
         const char *sql = waits
                               ? "CALL lease_acquire($1, $2, $3::interval, '0.5 s', NULL)"
@@ -90,6 +79,29 @@ private:
         for (std::string token; std::getline(list, token, ',');)
             tokens_.push_back(token);
         return true;
+    }
+
+    // Releases the last leases and tries two others in one statement, as the libraries do.
+    bool take_in_batch(std::int64_t first) {
+        const Usec ttl = some_ttl();
+        deadline_ = steady_now() + ttl - margin;
+        const Answer answer =
+            ask("WITH batch AS MATERIALIZED (SELECT lease_release_each($1, "
+                "array_fill($3::text, ARRAY[cardinality($1::text[])]), "
+                "array_fill(NULL::interval, ARRAY[cardinality($1::text[])])), "
+                "lease_try_each($2, ARRAY[$3, $3], ARRAY[$4, $4]::interval[]) AS tokens) "
+                "SELECT name, token FROM batch, unnest($2::text[], tokens) AS t (name, token) "
+                "WHERE token > 0",
+                {array_of(std::exchange(given_up_, {})),
+                 array_of({text("lease ", first), text("lease ", first % leases + 1)}), owner_,
+                 text(ttl, " us")});
+        names_.clear();
+        tokens_.clear();
+        for (const auto &row : answer.rows) {
+            names_.push_back(row.at(0).value());
+            tokens_.push_back(row.at(1).value());
+        }
+        return answer.ok() && !names_.empty();
     }
 
     // Works until it gives the leases up, or until the deadline that the last answer allows.
@@ -118,8 +130,11 @@ private:
     }
 
     void release() {
-        ask("SELECT lease_release(name, $2) FROM unnest($1::text[]) AS name",
-            {array_of(names_), owner_});
+        if (dice_.one_in(4))
+            given_up_ = names_;
+        else
+            ask("SELECT lease_release(name, $2) FROM unnest($1::text[]) AS name",
+                {array_of(names_), owner_});
     }
 
     bool renew(Usec ttl) {
@@ -143,18 +158,11 @@ private:
         return renewed;
     }
 
-    // The holder takes its time, so that a standby can have the tenure but lack the hand-over. Half
-    // of the answers count as lost on their way.
+    // The holder takes its time, so that a standby can have the tenure but lack the hand-over.
     bool hand_over() {
         sleep_for(longest_ttl_ / 3);
         const char *sql = "SELECT lease_hand_over($1, $2, NULL, $3)";
-        const auto answer = value_of(ask(sql, {names_[0], owner_, tokens_[0]}));
-        if (answer == "f")
-            return true;
-        if ((answer && dice_.one_in(2)) || !planted("hand-over-repeated"))
-            return false;
-        pause();
-        return value_of(ask(sql, {names_[0], owner_, tokens_[0]})) == "f" && renew(some_ttl());
+        return value_of(ask(sql, {names_[0], owner_, tokens_[0]})) == "f";
     }
 
     // The keeper or a supervisor releases the lease of a holder that has lost its connection. Then
@@ -197,6 +205,7 @@ private:
     std::optional<Session> session_;
     std::vector<std::string> names_; // of the leases that it holds
     std::vector<std::string> tokens_;
+    std::vector<std::string> given_up_; // the next batch releases them
     Usec deadline_ = 0;
 };
 

@@ -64,11 +64,11 @@ missing() {
     esac
     case $1 in
         test) missing_for_suites ;;
-        test-faults) SUITES='server chaos' missing_for_suites ;;
-        lint) programs clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils ;;
+        test-faults) programs patch && SUITES='server chaos' missing_for_suites ;;
+        lint) programs patch clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils ;;
         test-memory) programs valgrind bzip2 ;;
         coverage) programs gcovr ;;
-        bench | bench-instructions) programs valgrind ;;
+        bench | bench-instructions) programs valgrind pgrep:procps ;;
         bench-clients) programs redis-server ;;
         bench-peers) missing_for_peers ;;
     esac

@@ -1,9 +1,9 @@
 # Holders take leases, and note outside the database when they work. Meanwhile sessions and servers are
 # killed, and an asynchronous standby, which lacks the last grants, takes over from a killed primary. No
 # lease has two holders at the same time, and no token comes back. The holders also take several
-# leases together, attach them and hand them over.
+# leases together, send batches, attach them and hand them over.
 #   MINUTES=60 SEED=1     for so long, with the same faults
-#   LEASE_FAULT=name      the judge has to find this planted fault (test/chaos/faults)
+#   LEASE_FAULT=name      the judge has to find this planted fault (test/faults/run)
 use strict;
 use warnings;
 use FindBin;
