@@ -768,8 +768,8 @@ END $$;
 -- Makes the commit wait for the disk and for synchronous standbys. Returns true.
 CREATE OR REPLACE FUNCTION lease_internal.commit_durably() RETURNS boolean
 LANGUAGE sql AS $$
-    SELECT current_setting('synchronous_commit') IN ('on', 'remote_apply')
-        OR set_config('synchronous_commit', 'on', true) IS NOT NULL
+    SELECT CASE WHEN current_setting('synchronous_commit') IN ('on', 'remote_apply') THEN true
+                ELSE set_config('synchronous_commit', 'on', true) IS NOT NULL END
 $$;
 
 -- Completes a change of rows. `checks` tells for each written row whether its owner, expiry and token are as intended.
@@ -777,7 +777,7 @@ $$;
 CREATE OR REPLACE FUNCTION lease_internal.confirm_writes(checks boolean[], expected integer) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF (cardinality(checks) = expected AND true = ALL (checks) AND commit_durably()) IS NOT TRUE THEN
+    IF (CASE WHEN cardinality(checks) = expected AND true = ALL (checks) THEN commit_durably() END) IS NOT TRUE THEN
         RAISE triggered_data_change_violation USING
             MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
                              CASE WHEN cardinality(checks) = expected THEN 'changed' ELSE 'suppressed' END),
@@ -1028,8 +1028,12 @@ BEGIN
     IF lease.owner = claimant AND lease.token = token AND is_held_by_other_login(lease) THEN
         RAISE WARNING 'lease "%" is held by role "%"', lease_name, lease.granted_to USING DETAIL = wrong_role(lease);
     ELSIF may_release('stale', lease, NULL, token, instant) THEN
-        IF NOT waits AND NOT (try_gate(lease_name) AND (try_row(lease_name)).name IS NOT NULL) THEN
-            RETURN false;
+        IF NOT waits THEN
+            IF NOT try_gate(lease_name) THEN
+                RETURN false;
+            ELSIF (try_row(lease_name)).name IS NULL THEN
+                RETURN false;
+            END IF;
         END IF;
         PERFORM end_tenure('stale', lease_name, NULL, token);
     END IF;
@@ -1065,15 +1069,17 @@ DECLARE
     duration interval := checked_ttl(ttl);
     lease_name text COLLATE "C";
     place integer;
+    tokens bigint[];
     renewed text[];
 BEGIN
     PERFORM require_read_write('lease_renew_all');
     -- Renews all at once, or none. So the loop below waits for the rows in the order of their names.
     BEGIN
-        IF cardinality(sorted(lease_names)) = cardinality(lease_names) AND array_position(
-            extend_all(lease_names, array_fill(claimant, ARRAY[cardinality(lease_names)]), NULL, duration), NULL) IS NULL
-        THEN
-            RETURN lease_names;
+        IF cardinality(sorted(lease_names)) = cardinality(lease_names) THEN
+            tokens := extend_all(lease_names, array_fill(claimant, ARRAY[cardinality(lease_names)]), NULL, duration);
+            IF array_position(tokens, NULL) IS NULL THEN
+                RETURN lease_names;
+            END IF;
         END IF;
         RAISE SQLSTATE 'LUNDO';
     EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
@@ -1286,8 +1292,8 @@ BEGIN
     IF is_intact THEN
         UPDATE gate SET last_token = granted, handed_to = NULL
          WHERE name = lease_name AND last_token < granted;
-        IF FOUND AND commit_durably() THEN
-            RETURN granted;
+        IF FOUND THEN
+            RETURN CASE WHEN commit_durably() THEN granted END;
         END IF;
     END IF;
     RAISE SQLSTATE 'LUNDO';

@@ -150,8 +150,8 @@ BEGIN
     IF is_intact THEN
         UPDATE gate SET last_token = granted, handed_to = NULL
          WHERE name = lease_name AND last_token < granted;
-        IF FOUND AND commit_durably() THEN
-            RETURN granted;
+        IF FOUND THEN
+            RETURN CASE WHEN commit_durably() THEN granted END;
         END IF;
     END IF;
     RAISE SQLSTATE 'LUNDO';

@@ -52,8 +52,12 @@ BEGIN
     IF lease.owner = claimant AND lease.token = token AND is_held_by_other_login(lease) THEN
         RAISE WARNING 'lease "%" is held by role "%"', lease_name, lease.granted_to USING DETAIL = wrong_role(lease);
     ELSIF may_release('stale', lease, NULL, token, instant) THEN
-        IF NOT waits AND NOT (try_gate(lease_name) AND (try_row(lease_name)).name IS NOT NULL) THEN
-            RETURN false;
+        IF NOT waits THEN
+            IF NOT try_gate(lease_name) THEN
+                RETURN false;
+            ELSIF (try_row(lease_name)).name IS NULL THEN
+                RETURN false;
+            END IF;
         END IF;
         PERFORM end_tenure('stale', lease_name, NULL, token);
     END IF;
@@ -89,15 +93,17 @@ DECLARE
     duration interval := checked_ttl(ttl);
     lease_name text COLLATE "C";
     place integer;
+    tokens bigint[];
     renewed text[];
 BEGIN
     PERFORM require_read_write('lease_renew_all');
     -- Renews all at once, or none. So the loop below waits for the rows in the order of their names.
     BEGIN
-        IF cardinality(sorted(lease_names)) = cardinality(lease_names) AND array_position(
-            extend_all(lease_names, array_fill(claimant, ARRAY[cardinality(lease_names)]), NULL, duration), NULL) IS NULL
-        THEN
-            RETURN lease_names;
+        IF cardinality(sorted(lease_names)) = cardinality(lease_names) THEN
+            tokens := extend_all(lease_names, array_fill(claimant, ARRAY[cardinality(lease_names)]), NULL, duration);
+            IF array_position(tokens, NULL) IS NULL THEN
+                RETURN lease_names;
+            END IF;
         END IF;
         RAISE SQLSTATE 'LUNDO';
     EXCEPTION WHEN SQLSTATE 'LUNDO' THEN

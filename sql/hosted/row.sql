@@ -61,8 +61,8 @@ END $$;
 -- Makes the commit wait for the disk and for synchronous standbys. Returns true.
 CREATE OR REPLACE FUNCTION lease_internal.commit_durably() RETURNS boolean
 LANGUAGE sql AS $$
-    SELECT current_setting('synchronous_commit') IN ('on', 'remote_apply')
-        OR set_config('synchronous_commit', 'on', true) IS NOT NULL
+    SELECT CASE WHEN current_setting('synchronous_commit') IN ('on', 'remote_apply') THEN true
+                ELSE set_config('synchronous_commit', 'on', true) IS NOT NULL END
 $$;
 
 -- Completes a change of rows. `checks` tells for each written row whether its owner, expiry and token are as intended.
@@ -70,7 +70,7 @@ $$;
 CREATE OR REPLACE FUNCTION lease_internal.confirm_writes(checks boolean[], expected integer) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF (cardinality(checks) = expected AND true = ALL (checks) AND commit_durably()) IS NOT TRUE THEN
+    IF (CASE WHEN cardinality(checks) = expected AND true = ALL (checks) THEN commit_durably() END) IS NOT TRUE THEN
         RAISE triggered_data_change_violation USING
             MESSAGE = format('new row in "dist_lock" was %s by a trigger or rule',
                              CASE WHEN cardinality(checks) = expected THEN 'changed' ELSE 'suppressed' END),

@@ -8,8 +8,8 @@
 namespace lease {
 
 struct Try {
-    int place; // in the arguments of the call
-    Request request;
+    int place = 0; // in the arguments of the call
+    Request request = {};
     // 0 if the lease is not available. Nothing if another open transaction uses the lease.
     std::optional<std::int64_t> token = {};
 };
