@@ -6,11 +6,10 @@ const { setImmediate } = require('#host').timers;
 
 const { now } = require('./clock.js');
 const { isRefusal, isRolledBack } = require('./errors.js');
-const { NO_SERVER } = require('./statements.js');
+const { array } = require('./statements.js');
 
-/** @import { Session } from './session.js' */
 /** @import { Tenure } from './tenure.js' */
-/** @typedef {{times: Tenure['times'], releases: Set<Call>, tries: Set<Call>}} Queue */
+/** @typedef {{times: Tenure['times'], releases: Call[], tries: Call[]}} Queue */
 
 const LARGEST = 64; // a transaction's usual share of the lock table
 
@@ -23,43 +22,17 @@ class Call {
   /** Whether a statement without an answer may have made the change. */
   isInDoubt = false;
   sent = Infinity;
-  sql = NO_SERVER;
-  end = () => {};
-  /** @type {Promise<void>} */
-  ended = new Promise((resolve) => (this.end = resolve));
 
   /**
    * @param {Tenure} tenure
    * @param {string | null} time the ttl, or how long to keep the lease
+   * @param {(call: Call) => void} end
    */
-  constructor(tenure, time) {
+  constructor(tenure, time, end) {
     this.tenure = tenure;
     this.time = time;
+    this.end = end;
   }
-}
-
-/** @param {Call[]} calls */
-const columnsOf = (calls) =>
-  calls.length === 0
-    ? []
-    : [
-        calls.map(({ tenure }) => tenure.subject),
-        calls.map(({ tenure }) => tenure.owner),
-        calls.map(({ time }) => time),
-      ];
-
-/**
- * @param {Set<Call>} calls
- * @param {number} count
- */
-function takeFirst(calls, count) {
-  const taken = [];
-  for (const call of calls) {
-    if (taken.length === count) break;
-    taken.push(call);
-    calls.delete(call);
-  }
-  return taken;
 }
 
 class Batches {
@@ -73,104 +46,100 @@ class Batches {
   }
 
   /**
-   * Returns nothing if the caller has to ask alone.
-   *
-   * @param {'tries' | 'releases'} kind
-   * @param {Tenure} tenure
-   * @param {string | null} time
-   */
-  add(kind, tenure, time) {
-    if (tenure.kind !== 'one' || !this.#connections.hasBatches) return undefined;
-    const { times } = tenure;
-    const queue = this.#queues.get(times.answer) ?? this.#newQueue(times);
-    if (times.connect > queue.times.connect) queue.times = times;
-    const call = new Call(tenure, time);
-    queue[kind].add(call);
-    return call;
-  }
-
-  /**
-   * Ends a try that is not sent yet, and returns whether it was one.
-   *
-   * @param {Call} call
-   */
-  withdraw(call) {
-    if (!this.#queues.get(call.tenure.times.answer)?.tries.delete(call)) return false;
-    call.end();
-    return true;
-  }
-
-  /**
    * The calls of this turn of the event loop join, and then those that come until a connection is free.
    *
-   * @param {Tenure['times']} times
+   * @param {'tries' | 'releases'} kind
+   * @param {Call} call
    */
+  add(kind, call) {
+    const { times, names } = call.tenure;
+    if (names.length > 1 || !this.#connections.hasBatches) return call.end(call);
+    const queue = this.#queues.get(times.answer) ?? this.#newQueue(times);
+    if (times.connect > queue.times.connect) queue.times = times;
+    queue[kind].push(call);
+  }
+
+  /** @param {Tenure['times']} times */
   #newQueue(times) {
     /** @type {Queue} */
-    const queue = { times, releases: new Set(), tries: new Set() };
+    const queue = { times, releases: [], tries: [] };
     this.#queues.set(times.answer, queue);
     setImmediate(() => {
-      const count = queue.releases.size + queue.tries.size;
-      if (count > (this.#connections.hasFree ? 1 : 0)) return void this.#send(queue);
-      for (const call of this.#take(queue, Infinity).flat()) call.end();
+      if (sizeOf(queue) > 1 || !this.#connections.hasFree) void this.#send(queue);
+      else end(this.#take(queue, 1));
     });
     return queue;
   }
 
   /**
-   * Returns the releases and the tries of the next statement. Further calls ask for another connection.
+   * Returns the calls of the next statement. The others ask for a further connection.
    *
    * @param {Queue} queue
    * @param {number} count
+   * @returns {Queue}
    */
   #take(queue, count) {
-    const releases = takeFirst(queue.releases, count); // first, because their leases are no longer renewed
-    const tries = takeFirst(queue.tries, count - releases.length);
-    if (queue.releases.size + queue.tries.size === 0) this.#queues.delete(queue.times.answer);
+    const releases = queue.releases.splice(0, count); // first, because their leases are no longer renewed
+    const tries = queue.tries.splice(0, count - releases.length).filter(({ tenure }) => !tenure.stop.isSet);
+    if (sizeOf(queue) === 0) this.#queues.delete(queue.times.answer);
     else setImmediate(() => void this.#send(queue));
-    return [releases, tries];
+    return { times: queue.times, releases, tries };
   }
 
   /** @param {Queue} queue */
   async #send(queue) {
-    /** @type {Call[][] | undefined} */
+    /** @type {Queue | undefined} */
     let batch;
     try {
-      await this.#connections.use(queue, (session, until) => {
-        batch ??= this.#take(queue, session.sql.hasBatches ? LARGEST : Infinity);
-        return ask(session, batch[0], batch[1], until);
-      });
+      await this.#connections.use(queue, (session, until) =>
+        ask(session, (batch ??= this.#take(queue, LARGEST)), until),
+      );
     } catch (error) {
-      // A refusal of the statement may concern only one of the calls.
-      if (!batch || !isRefusal(error))
-        for (const call of (batch ??= this.#take(queue, Infinity)).flat()) call.error = error;
+      const mayConcernOne = batch && isRefusal(error);
+      batch ??= this.#take(queue, Infinity);
+      if (!mayConcernOne) for (const call of callsOf(batch)) call.error = error;
     }
-    for (const calls of batch ?? []) for (const call of calls) call.end();
+    if (batch) end(batch);
   }
 }
+
+/** @param {Queue} queue */
+const sizeOf = ({ releases, tries }) => releases.length + tries.length;
+
+/** @param {Queue} batch */
+const callsOf = ({ releases, tries }) => releases.concat(tries);
+
+/** @param {Queue} batch */
+const end = (batch) => callsOf(batch).forEach((call) => call.end(call));
+
+/** @param {Call[]} calls */
+const columnsOf = (calls) => [
+  array(calls.map(({ tenure }) => tenure.names[0])),
+  array(calls.map(({ tenure }) => tenure.owner)),
+  array(calls.map(({ time }) => time)),
+];
 
 /**
  * Releases first, so that a try can get a lease that the same statement releases.
  *
- * @param {Session} session
- * @param {Call[]} releases
- * @param {Call[]} tries
+ * @param {import('./session.js').Session} session
+ * @param {Queue} batch
  * @param {number} until
  */
-async function ask(session, releases, tries, until) {
+async function ask(session, batch, until) {
   const { sql } = session;
-  const calls = releases.concat(tries);
+  const { releases, tries } = batch;
+  const calls = callsOf(batch);
   if (calls.length === 0 || !sql.hasBatches) return;
   const text = tries.length === 0 ? sql.releaseEach : releases.length === 0 ? sql.tryEach : sql.releaseAndTryEach;
+  const values = text === sql.releaseAndTryEach ? [...columnsOf(releases), ...columnsOf(tries)] : columnsOf(calls);
   const sent = now();
+  for (const call of calls) call.sent = sent;
   try {
-    const [[array]] = await session.ask(text, [...columnsOf(releases), ...columnsOf(tries)], until);
-    const answers = String(array).slice(1, -1).split(',');
-    calls.forEach((call, i) => {
-      if (answers[i] !== 'NULL') call.answer = answers[i];
-      call.sent = sent;
-      call.sql = sql;
-    });
+    const [[result]] = await session.ask(text, values, until);
+    const answers = String(result).slice(1, -1).split(',');
+    calls.forEach((call, i) => (call.answer = answers[i] === 'NULL' ? undefined : answers[i]));
+    for (const { tenure } of tries) tenure.sql = sql;
   } catch (error) {
     if (!isRolledBack(error)) for (const call of calls) call.isInDoubt = true;
     throw error;

@@ -18,6 +18,14 @@ const isOwnClient = (client) => Boolean(client?.connection?.stream) && !client.r
 /** @param {any} client */
 const isNew = (client) => client.readyForQuery === undefined;
 
+/**
+ * Returns whether the client keeps this server process. A pooler, which may change it, makes up another ID.
+ *
+ * @param {any} client
+ * @param {unknown} pid of the process that has run a statement
+ */
+const isDirect = (client, pid) => String(client.processID) === pid;
+
 /** @param {any} client */
 const destroy = (client) => client.connection.stream.destroy();
 
@@ -72,6 +80,7 @@ async function cancel({ host, port, processID, secretKey }, settings) {
 exports.cancel = cancel;
 exports.destroy = destroy;
 exports.isCancelling = () => cancels > 0;
+exports.isDirect = isDirect;
 exports.isNew = isNew;
 exports.isOwnClient = isOwnClient;
 exports.prepare = prepare;

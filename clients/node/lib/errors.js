@@ -15,8 +15,12 @@ class Lost extends Error {
     return 'Lost';
   }
 
-  /** @param {any} error */
+  /**
+   * @param {any} error
+   * @returns {boolean}
+   */
   static [Symbol.hasInstance](error) {
+    if (error?.name === 'SuppressedError') return error.error instanceof this; // `await using` joins two errors
     return Object.prototype.isPrototypeOf.call(this.prototype, error) || (this === Lost && symptoms.has(error));
   }
 }

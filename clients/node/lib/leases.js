@@ -3,7 +3,6 @@
 'use strict';
 const { AsyncLocalStorage } = require('#host').asyncHooks;
 const { setMaxListeners } = require('#host').events;
-const { isGeneratorObject } = require('#host').util.types;
 
 const { Acquisition } = require('./acquisition.js');
 const { Batches } = require('./batches.js');
@@ -13,7 +12,7 @@ const { isCancelling } = require('./driver.js');
 const { afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
-const { checkOptions, checkSettings, checkWork, namesOf } = require('./options.js');
+const { checkOptions, checkResult, checkSettings, checkWork, namesOf } = require('./options.js');
 const { Releases } = require('./releases.js');
 const { Renewer } = require('./renewer.js');
 const { Run, asksForRun } = require('./runs.js');
@@ -89,8 +88,9 @@ class Leases {
         if (run && !(await run.start())) return false;
         if (tenure.isLost) throw tenure.loss;
         hasBegun = true;
-        const begin = () => perform(work, tenure, new Lease(tenure, run, release));
-        await (run ? run.perform(begin) : begin());
+        const lease = new Lease(tenure, run, release);
+        if (run) await run.perform(async () => checkResult(await begin(work, tenure, lease)));
+        else checkResult(await begin(work, tenure, lease));
       } finally {
         await release();
       }
@@ -218,13 +218,11 @@ class Leases {
    * @param {Tenure} tenure
    * @param {number | undefined} keep
    */
-  async #release(tenure, keep) {
+  #release(tenure, keep) {
     tenure.end('released');
     const renewal = this.#renewer.remove(tenure);
-    if (!tenure.mayHold) return;
-    if (renewal) await renewal;
-    const wasHeld = await this.#releases.release(tenure, keep);
-    if (!wasHeld && tenure.state === 'released') tenure.lose('it had ended before the work');
+    if (!tenure.mayHold) return Promise.resolve();
+    return renewal ? renewal.then(() => this.#releases.release(tenure, keep)) : this.#releases.release(tenure, keep);
   }
 }
 
@@ -233,11 +231,9 @@ class Leases {
  * @param {Tenure} tenure
  * @param {Lease} lease
  */
-async function perform(work, tenure, lease) {
+function begin(work, tenure, lease) {
   const outer = enclosing.getStore()?.filter(({ state }) => state === 'held') ?? [];
-  const result = await enclosing.run([...outer, tenure], work, lease);
-  if (result && isGeneratorObject(result))
-    throw new TypeError('the work has returned a generator, which would run without the lease');
+  return enclosing.run([...outer, tenure], work, lease);
 }
 
 exports.Leases = Leases;

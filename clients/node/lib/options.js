@@ -1,6 +1,6 @@
 // Checks what the application passes, before anything is sent. times.js checks the times, and runs.js its options.
 'use strict';
-const { isGeneratorFunction } = require('#host').util.types;
+const { isGeneratorFunction, isGeneratorObject } = require('#host').util.types;
 
 /** @param {string} text */
 const words = (text) => new Set(text.split(/\s+/));
@@ -71,6 +71,12 @@ function checkWork(work) {
     throw new TypeError('the work must be a plain or async function');
 }
 
+/** @param {unknown} result of the work */
+function checkResult(result) {
+  if (result && isGeneratorObject(result))
+    throw new TypeError('the work has returned a generator, which would run without the lease');
+}
+
 /**
  * Returns the names in the order in which all processes lock several leases.
  *
@@ -88,6 +94,7 @@ function namesOf(given) {
 }
 
 exports.checkOptions = checkOptions;
+exports.checkResult = checkResult;
 exports.checkSettings = checkSettings;
 exports.checkWork = checkWork;
 exports.namesOf = namesOf;

@@ -1,23 +1,13 @@
 // Releases leases.
 // Invariant: a release keeps no connection while it waits for a fence, and its caller waits only for a limited time.
 'use strict';
+const { Call } = require('./batches.js');
 const { Alarm, doze, now, sleep } = require('./clock.js');
 const { Outage, isFinal, isRolledBack } = require('./errors.js');
 const { interval } = require('./statements.js');
 const { RELEASE_TIME } = require('./times.js');
 
 /** @import { Tenure } from './tenure.js' */
-
-/**
- * @typedef {object} Release
- * @property {Tenure} tenure
- * @property {string} owner
- * @property {string | null} keep
- * @property {number} patience with a server that fails
- * @property {number} expiry
- * @property {number} sent when its last statement was sent
- * @property {boolean} isInDoubt whether a statement without an answer may have succeeded
- */
 
 const RELEASE_TIME_AFTER_LOSS = 1000;
 const FENCE_TIME = 200; // then a release goes on in the background, because the fence may be the caller's own
@@ -41,40 +31,49 @@ class Releases {
   }
 
   /**
-   * Returns false if the lease had ended before. A release that takes long goes on in the background.
+   * Tells the tenure if it had ended before. A release that takes long goes on in the background, until the expiry.
    *
    * @param {Tenure} tenure
    * @param {number} [keep]
-   * @returns {Promise<boolean>}
+   * @returns {Promise<void>}
    */
   release(tenure, keep) {
     return new Promise((resolve) => void this.#persist(tenure, interval(keep), resolve));
   }
 
   /**
-   * Tries until the expiry.
-   *
    * @param {Tenure} tenure
    * @param {string | null} keep
-   * @param {(wasHeld: boolean) => void} tell the caller
+   * @param {() => void} letReturn
    */
-  async #persist(tenure, keep, tell) {
+  async #persist(tenure, keep, letReturn) {
     const began = now();
     const { owner, events } = tenure;
     const patience = tenure.loss ? RELEASE_TIME_AFTER_LOSS : RELEASE_TIME;
     const expiry = Math.min(tenure.expiry, began + tenure.times.ttl);
-    const release = { tenure, owner, keep, patience, expiry, sent: began, isInDoubt: false };
-    const alarm = new Alarm(() => tell(true));
+    let hasReturned = false;
+    const alarm = new Alarm(() => {
+      hasReturned = true;
+      letReturn();
+    });
     alarm.set(began + patience);
     this.count++;
+    const call = new Call(tenure, keep, letReturn);
     let pause = FENCE_PAUSES.first;
     let outage;
-    let wasHeld = true;
-    for (let isOver = began >= expiry; !isOver; isOver ||= now() >= expiry) {
+    for (let time = began; time < expiry; time = now()) {
       try {
-        wasHeld = (await this.#ask(release)) || release.isInDoubt;
-        if (wasHeld && tenure.state === 'released' && !tenure.loss) events.emit('release', tenure, release.sent);
-        isOver = true;
+        call.error = undefined;
+        await new Promise((end) => {
+          call.end = end;
+          this.#batches.add('releases', call);
+        });
+        if (call.error) throw call.error;
+        if (!call.answer) await this.#askAlone(call, owner, patience, expiry);
+        if (tenure.state !== 'released' || tenure.loss) break;
+        if (call.answer === '1' || call.isInDoubt) events.emit('release', tenure, call.sent);
+        else if (!hasReturned) tenure.lose('it had ended before the work');
+        break;
       } catch (/** @type {any} */ error) {
         if (error?.code === '55P03' && !this.isClosed && now() + pause < expiry) {
           alarm.set(began + FENCE_TIME);
@@ -83,37 +82,34 @@ class Releases {
           continue;
         }
         const next = (outage ??= new Outage(events)).retryAt('release', tenure.title, error, expiry);
-        const isPatient = next < began + patience;
-        isOver = isFinal(error) || error?.code === '55P03' || (this.isClosed && !isPatient);
-        if (!isOver) await (isPatient ? sleep : doze)(Math.min(next, expiry));
+        const isPatient = next < began + patience; // later tries do not keep the process alive
+        if (isFinal(error) || error?.code === '55P03' || (this.isClosed && !isPatient)) break;
+        await (isPatient ? sleep : doze)(Math.min(next, expiry));
       }
     }
     this.count--;
     alarm.clear();
-    tell(wasHeld);
+    letReturn();
   }
 
-  /** @param {Release} release */
-  async #ask(release) {
-    const { tenure, owner, keep, patience, expiry } = release;
-    const call = this.#batches.add('releases', tenure, keep);
-    if (call) {
-      await call.ended;
-      release.isInDoubt ||= call.isInDoubt;
-      release.sent = call.sent;
-      if (call.error) throw call.error;
-      if (call.answer) return call.answer === '1';
-    }
-    const times = { connect: Math.min(tenure.times.connect, patience), answer: patience };
-    return this.#connections.use({ times, mayHold: true, until: expiry }, async (session, until) => {
-      release.sent = now();
+  /**
+   * @param {Call} call gets the answer as from a batch
+   * @param {string} owner
+   * @param {number} patience
+   * @param {number} expiry
+   */
+  #askAlone(call, owner, patience, expiry) {
+    const { kind, subject, times } = call.tenure;
+    const limits = { connect: Math.min(times.connect, patience), answer: patience };
+    return this.#connections.use({ times: limits, mayHold: true, until: expiry }, async (session, until) => {
+      call.sent = now();
       // Just before the expiry, a shorter limit would cost a sound connection.
-      const limit = Math.max(until, release.sent + RELEASE_TIME_AFTER_LOSS);
+      const limit = Math.max(until, call.sent + RELEASE_TIME_AFTER_LOSS);
       try {
-        const rows = await session.ask(session.sql[tenure.kind].release, [tenure.subject, owner, keep], limit);
-        return rows[0][0] === 't';
+        const rows = await session.ask(session.sql[kind].release, [subject, owner, call.time], limit);
+        call.answer = rows[0][0] === 't' ? '1' : '0';
       } catch (error) {
-        release.isInDoubt ||= !isRolledBack(error);
+        call.isInDoubt ||= !isRolledBack(error);
         throw error;
       }
     });

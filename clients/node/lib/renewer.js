@@ -30,6 +30,7 @@ class Renewer {
   #singlyUntil = 0;
   /** Twice the time that the last renewal has taken, or has waited in vain. */
   #slowness = 0;
+  #askedAt = 0;
 
   /**
    * @param {import('./connections.js').Connections} connections
@@ -67,6 +68,7 @@ class Renewer {
     if (this.#isBusy) return this.#session?.hurry(now() + LAST_BATCH_TIME);
     this.#alarm.clear();
     this.#outage.end();
+    this.#slowness = 0;
     this.#giveBack();
   }
 
@@ -123,7 +125,7 @@ class Renewer {
     if (this.#least(({ dueAt }) => dueAt) > time) return [];
     return [...this.#entries.values()]
       .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.times.ttl * EARLY))
-      .sort((a, b) => Number(a.isLocked) - Number(b.isLocked) || urgency(a) - urgency(b));
+      .sort((a, b) => rank(a) - rank(b) || urgency(a) - urgency(b));
   }
 
   /** @param {Entry[]} due */
@@ -133,40 +135,24 @@ class Renewer {
     const patience = this.#patience;
     const end = now() + ROUND_TIME;
     do {
-      const sent = now();
+      const sent = (this.#askedAt = now());
       const isSingly = !session.sql.hasNowait || sent < this.#singlyUntil;
       const entries = due.splice(0, isSingly ? 1 : BATCH_SIZE).filter(({ tenure }) => this.#entries.has(tenure));
       if (entries.length === 0) continue;
-      const batch = this.#timed(this.#ask(session, entries, isSingly, sent + patience));
+      const batch = this.#ask(session, entries, isSingly, sent + patience);
       for (const entry of entries) entry.batch = batch;
       const answers = await batch;
+      this.#slowness = 2 * (now() - sent);
       for (const entry of entries) this.#record(entry, answers.splice(0, entry.tenure.names.length), sent);
     } while (due.length > 0 && now() < end);
   }
 
   #connect() {
+    this.#askedAt = now();
     const answer = this.#patience;
-    const connect = Math.max(
-      this.#least(({ tenure }) => tenure.times.connect),
-      Math.min(answer, this.#slowness),
-    );
-    return this.#timed(this.#connections.open({ connect, answer: Math.min(connect, answer) }));
-  }
-
-  /**
-   * @template T
-   * @param {Promise<T>} step that has just begun
-   */
-  async #timed(step) {
-    const began = now();
-    try {
-      const result = await step;
-      this.#slowness = 2 * (now() - began);
-      return result;
-    } catch (error) {
-      if (error instanceof NoAnswer) this.#slowness = 2 * (now() - began);
-      throw error;
-    }
+    const connect = this.#least(({ tenure }) => tenure.times.connect);
+    const limit = Math.max(connect, Math.min(answer, this.#slowness));
+    return this.#connections.open({ connect: limit, answer: Math.min(limit, answer) });
   }
 
   /**
@@ -216,21 +202,31 @@ class Renewer {
 
   /** @param {unknown} error */
   #retryAt(error) {
+    if (error instanceof NoAnswer) this.#slowness = 2 * (now() - this.#askedAt);
     this.#giveBack(error);
     const tenures = [...this.#entries.keys()];
     if (tenures.length === 0) return Infinity;
     const trouble = summary(error);
     for (const tenure of tenures) tenure.trouble = trouble;
     const title = tenures.length === 1 ? tenures[0].title : `${tenures.length} leases`;
-    return this.#outage.retryAt('renew', title, error, this.#least(urgency));
+    const limit = this.#least(({ tenure }) => tenure.deadline);
+    return this.#outage.retryAt('renew', title, error, limit);
   }
 }
 
 /**
- * Returns when the work would be told to stop. Locked rows take turns instead.
+ * Returns the middle of the time that a renewal has. So a short ttl goes first, but a stream of them cannot keep a long
+ * one waiting until its deadline. Locked rows take turns instead.
  *
  * @param {Entry} entry
  */
-const urgency = ({ tenure, dueAt, isLocked }) => (isLocked ? dueAt : tenure.deadline);
+const urgency = ({ tenure, dueAt, isLocked }) => (isLocked ? dueAt : (dueAt + tenure.deadline) / 2);
+
+/**
+ * A lease that is lost, or whose row is locked, must not take the time of the others.
+ *
+ * @param {Entry} entry
+ */
+const rank = ({ tenure, isLocked }) => (isLocked ? 2 : Number(tenure.loss !== undefined));
 
 exports.Renewer = Renewer;

@@ -27,6 +27,8 @@ class Session {
   #source;
   /** @type {any} */
   #client;
+  /** @type {Map<string, string>} of the statements that stay prepared. Behind a pooler there are none. */
+  #names = new Map();
   #isDropped = false;
   #loginSteps = LOGIN_STEPS;
   /** @type {((error: unknown) => void) | undefined} fails the current call */
@@ -69,10 +71,14 @@ class Session {
    * @param {Stop} [stop]
    */
   async findSchema(until, stop) {
-    const [[schema, functions] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
+    const [[schema, functions, pid] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
     const why = 'the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql';
     if (!schema) throw Object.assign(new Error(why), { code: '42704' });
     this.sql = statementsOf(schema, functions?.match(/\w+/g) ?? []);
+    if (!driver.isDirect(this.#client, pid)) return;
+    const { one, tryEach, releaseEach, releaseAndTryEach } = this.sql;
+    for (const text of [one.try, one.release, tryEach, releaseEach, releaseAndTryEach])
+      this.#names.set(text, `pg_lease_${this.#names.size}`);
   }
 
   /**
@@ -83,7 +89,7 @@ class Session {
    */
   ask(text, values, until, stop) {
     return this.#call(until, stop, (done) =>
-      this.#client.query({ text, values, rowMode: 'array', types: AS_TEXT }, done),
+      this.#client.query({ name: this.#names.get(text), text, values, rowMode: 'array', types: AS_TEXT }, done),
     );
   }
 

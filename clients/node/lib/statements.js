@@ -15,10 +15,10 @@ const FEATURES = {
   hasPeriods: ['lease_run_check', 'lease_run_start_per'],
 };
 
-/** Returns the schema of the extension or of the hosted script, and those of these functions that the role can use. */
+/** Returns the schema of the extension or of the hosted script, those functions that the role can use, and the process. */
 const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS f
     WHERE f.pronamespace ${IS} n.oid AND f.proname ${IS} ANY ('{${Object.values(FEATURES).flat()}}')
-      AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))
+      AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), pg_catalog.pg_backend_pid()
   FROM pg_catalog.pg_namespace AS n WHERE n.oid ${IS} COALESCE(
     (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname ${IS} 'lease'),
     (SELECT pronamespace FROM pg_catalog.pg_proc JOIN pg_catalog.pg_namespace AS i ON i.nspowner ${IS} proowner
@@ -35,7 +35,19 @@ const IN_TRANSACTION =
   'SELECT 1 WHERE pg_catalog.transaction_timestamp() OPERATOR(pg_catalog.<>) pg_catalog.statement_timestamp()';
 
 /** @param {number | undefined} time in milliseconds */
-const interval = (time) => (time === undefined || time === Infinity ? null : `${(time / 1000).toFixed(6)} s`);
+function interval(time) {
+  if (time === undefined || time === Infinity) return null;
+  const seconds = time / 1000;
+  return `${Number.isInteger(seconds) ? seconds : seconds.toFixed(6)} s`; // toFixed() is slow
+}
+
+const SPECIAL = /["\\]/g;
+
+/** @param {string | null} text */
+const element = (text) => (text === null ? 'NULL' : `"${String(text).replace(SPECIAL, '\\$&')}"`);
+
+/** @param {(string | null)[]} texts pg would need much longer for them */
+const array = (texts) => `{${texts.map(element)}}`;
 
 /**
  * Returns a table whose columns are the arrays $1, $2 and so on.
@@ -129,5 +141,6 @@ function statementsOf(schema, functions) {
 exports.FIND_SCHEMA = FIND_SCHEMA;
 exports.IN_TRANSACTION = IN_TRANSACTION;
 exports.NO_SERVER = statementsOf('public', []);
+exports.array = array;
 exports.interval = interval;
 exports.statementsOf = statementsOf;

@@ -2,7 +2,7 @@
 // Invariant: `isLost` is true before the lease expires, on clocks that run at the same rate. The time counts from when
 // the last renewal that succeeded was sent. A lease that is lost stays lost.
 'use strict';
-const { randomUUID } = require('#host').crypto;
+const { randomBytes } = require('#host').crypto;
 const { setMaxListeners } = require('#host').events;
 const { hostname } = require('#host').os;
 
@@ -14,10 +14,12 @@ const { NO_SERVER } = require('./statements.js');
 
 const PROCESS = `${hostname()}:${process.pid}`;
 
-/** Has 64 random bits. Unlike randomBytes(), randomUUID() draws them in advance. */
+let digits = '';
+
+/** Has 64 random bits. They are drawn in advance, because each draw is slow. */
 function newOwner() {
-  const random = randomUUID();
-  return `${PROCESS}:${random.slice(0, 8)}${random.slice(-8)}`;
+  digits = digits.slice(16) || randomBytes(512).toString('hex');
+  return `${PROCESS}:${digits.slice(0, 16)}`;
 }
 
 class Tenure {
@@ -111,12 +113,13 @@ class Tenure {
    */
   async claim(session, until, wait) {
     const sent = now();
+    this.sql = session.sql;
     const { try: withoutWait, acquire } = session.sql[this.kind];
     const values = [this.subject, this.owner, this.times.interval];
     if (wait !== undefined) values.push(wait);
     try {
       const rows = await session.ask(wait === undefined ? withoutWait : acquire, values, until, this.stop);
-      return this.noteAnswer(rows[0]?.[0]?.match(/\d+/g) ?? [], sent, session.sql);
+      return this.noteAnswer(rows[0]?.[0]?.match(/\d+/g) ?? [], sent);
     } catch (error) {
       if (!isRolledBack(error)) this.mayHold = true;
       throw error;
@@ -128,14 +131,12 @@ class Tenure {
    *
    * @param {string[]} tokens none for a refusal
    * @param {number} sent
-   * @param {import('./statements.js').Statements} sql
    */
-  noteAnswer(tokens, sent, sql) {
+  noteAnswer(tokens, sent) {
     const isGrant = tokens.length > 0;
     if (isGrant || this.kind === 'one') this.mayHold = isGrant; // of several, some may be left
     this.tokens = tokens;
     this.sent = isGrant ? sent : Infinity;
-    this.sql = sql;
     return isGrant;
   }
 

@@ -30,23 +30,20 @@ class Waits {
   }
 
   /**
-   * Calls `take` after the earlier waiters of this process.
+   * Waits for the earlier waiters of this process, and returns a function that ends the turn.
    *
    * @param {Tenure} tenure
    * @param {number} until
-   * @param {() => Promise<boolean>} take
    */
-  async inTurn({ names, stop }, until, take) {
+  async awaitTurn({ names, stop }, until) {
     const key = names.join('\0');
     const queue = this.#queues.get(key) ?? new Slots(1);
     this.#queues.set(key, queue);
     const isFirst = queue.take() || (await queue.wait(until, stop));
-    try {
-      return await take(); // if the time is over, one try: an outage must not look like a lease that is held
-    } finally {
+    return () => {
       if (isFirst) queue.giveBack();
       if (isFirst && queue.hasFree) this.#queues.delete(key);
-    }
+    };
   }
 
   /**

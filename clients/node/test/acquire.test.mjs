@@ -44,17 +44,20 @@ test('close() tells the holder of an acquired lease, and waits for its release',
 
 for (const format of ['esm', 'cjs'])
   test(`a bundle of esbuild in format ${format} releases a lease at the end of "await using"`, async () => {
-    const contents = `import { Leases } from 'pg-lease';
+    const contents = `import { Leases, Lost } from 'pg-lease';
+      import { lose } from 'pg-lease/testing';
+      const leases = new Leases({ log() {} });
       async function main() {
-        await using lease = await new Leases().acquire('${format}');
-        console.log(lease.name);
+        await using lease = await leases.acquire('${format}');
+        lose(leases, lease.name);
+        lease.check();
       }
-      main();`;
+      main().catch((error) => console.log(error instanceof Lost));`;
     const cwd = fileURLToPath(new URL('..', import.meta.url));
     const options = { bundle: true, platform: 'node', target: 'node20', format, external: ['pg'], write: false };
     const [{ text }] = buildSync({ stdin: { contents, resolveDir: cwd }, ...options }).outputFiles;
     const type = `--input-type=${format === 'esm' ? 'module' : 'commonjs'}`;
-    assert.equal(execFileSync(process.execPath, [type], { cwd, input: text, encoding: 'utf8' }), `${format}\n`);
+    assert.equal(execFileSync(process.execPath, [type], { cwd, input: text, encoding: 'utf8' }), 'true\n');
     assert.equal(await state(format), 'free, released');
   });
 

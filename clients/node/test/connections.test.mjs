@@ -119,6 +119,24 @@ test('a renewal that hangs for a long ttl does not cost a later lease with a sho
   assert.match(lines[0], /^could not renew .*: no answer in time$/);
 });
 
+test('a renewal without an answer gets more time at each try, although logins are quick', async (t) => {
+  class SlowRenewals extends Socket {
+    emit(event, data, ...rest) {
+      // The description of the answer names its column.
+      if (event !== 'data' || !data.includes('unnest')) return super.emit(event, data, ...rest);
+      this.pause();
+      void setTimeout(800).then(() => super.emit(event, data) && this.resume());
+    }
+  }
+  let onEvent;
+  const isRenewed = new Promise((resolve) => (onEvent = ({ kind }) => kind === 'renewal' && resolve()));
+  const [own] = open(t, { database, stream: () => new SlowRenewals() }, { onEvent });
+  const ran = await own.run('slow leader', { ttl: 9000 }, (lease) =>
+    own.run('beside it', { ttl: 1000 }, () => Promise.race([isRenewed, once(lease.signal, 'abort')])).catch(() => {}),
+  );
+  assert.equal(ran, true);
+});
+
 test('releases that fail together have one line in the log', async (t) => {
   const clients = [];
   const [own, lines] = open(t, () => clients[clients.push(new pg.Client({ database })) - 1], { connections: 1 });

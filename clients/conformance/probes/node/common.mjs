@@ -19,6 +19,6 @@ export async function connect() {
 export function outcomeOf(error) {
   if (error instanceof Lost) return 'lost';
   if (error instanceof OwnError) return 'own';
-  log([error.stack, error.hint].join(' '));
+  log(error.stack);
   return `error ${error.code}`;
 }
