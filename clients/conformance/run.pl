@@ -63,10 +63,11 @@ sub released_extension
 my @release = $ENV{SERVER} && !$ENV{HOSTED} ? released_extension($ENV{SERVER}) : ();
 local $Lease::Hosted::top = $ENV{SERVER} ? "$top/build/$ENV{SERVER}" : $top;
 
+# With wal_level=minimal, a crash of PostgreSQL 15 damages the unlogged sequences of a database that was just created.
 sub make_node
 {
 	my ($name) = @_;
-	my $node = Lease::Node::make($name, @release, listen_addresses => '127.0.0.1', max_connections => 300,
+	my $node = Lease::Node::make($name, @release, listen_addresses => '127.0.0.1', max_connections => 300, wal_level => 'replica',
 		log_statement => 'all', log_connections => 'on', shared_buffers => '128MB', log_line_prefix => '%m [%p] %d ');
 	Lease::Node::install($node, 'template1');
 	$node->safe_psql('postgres', 'CREATE ROLE visitor LOGIN');
