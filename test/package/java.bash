@@ -13,15 +13,38 @@ trap 'rm -rf "$dir" "$repository/pg-lease"' EXIT
 git clone -q "file://$top" "$dir/lease"
 cd "$dir/lease"
 
+# prints_pages OPTION... PROGRAM
+prints_pages() {
+    java -XX:TieredStopAtLevel=1 "$@" "jdbc:postgresql://$PGHOST:$PGPORT/jobs" | diff - <(printf 'page %s\n' 1 2 3)
+}
 # runs_example CLASS_PATH
-runs_example() {
-    java -XX:TieredStopAtLevel=1 -cp "$1" clients/java/examples/Report.java "jdbc:postgresql://$PGHOST:$PGPORT/jobs" |
-        diff - <(printf 'page %s\n' 1 2 3)
-}
+runs_example() { prints_pages -cp "$1" clients/java/examples/Report.java; }
+# class_path PROJECT
+class_path() { mvn -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath -Dmdep.outputFile="$dir/path"; }
 resolves_dependency() {
-    mvn -B -f clients/java/examples org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath -Dmdep.outputFile="$dir/path" &&
-        runs_example "$(<"$dir/path")" && ! grep -i 'shedlock\|spring' "$dir/path"
+    class_path clients/java/examples && runs_example "$(<"$dir/path")" && ! grep -i 'shedlock\|spring' "$dir/path"
 }
+# The real compiler builds the first example.
+runs_in_kotlin() {
+    mkdir "$dir/kotlin"
+    sed 's|<groupId>pg-lease<|<groupId>org.jetbrains.kotlin<|; s|>pg-lease<|>kotlin-compiler-embeddable<|; s|>'"$version"'<|>2.4.21<|' \
+        clients/java/examples/pom.xml >"$dir/kotlin/pom.xml"
+    class_path "$dir/kotlin" &&
+        java -XX:TieredStopAtLevel=1 -cp "$(<"$dir/path")" org.jetbrains.kotlin.cli.jvm.K2JVMCompiler -no-stdlib \
+            -cp "$jar:$(<"$dir/path")" -d "$dir/kotlin" clients/java/examples/Report.kt &&
+        prints_pages -cp "$dir/kotlin:$jar:$(<"$dir/path")" ReportKt
+}
+# as_module DIRECTIVE: runs the first example in a module, and keeps its messages
+as_module() {
+    mkdir -p "$dir/module"
+    echo "module report { requires pg_lease; requires java.sql; $1 }" >"$dir/module/module-info.java"
+    sed '1i package report;
+        s/^    if (!ran)/leases.close();&/' clients/java/examples/Report.java >"$dir/module/Report.java"
+    javac -p "$jar" -d "$dir/module" "$dir/module"/*.java &&
+        prints_pages -p "$dir/module:$jar:/usr/share/java/postgresql.jar" -m report/report.Report 2>"$dir/messages"
+}
+module_has_keepalive() { as_module 'requires jdk.net;' && ! grep . "$dir/messages"; }
+module_gets_advice() { as_module '' && grep 'requires jdk.net' "$dir/messages"; }
 # has JAR FILE
 has() { jar --list --file "$1" | grep -x "$2"; }
 # providers JAR: prints their instructions, without the numbers of constants
@@ -40,4 +63,7 @@ ok 'Java: the dependency runs the first example, and brings no framework' resolv
 ok 'Java: make builds the jar without a download' make -C clients/java
 ok "Java: that jar runs the first example with Debian's driver" runs_example "$jar:/usr/share/java/postgresql.jar"
 ok 'Java: the providers in that jar have the code that the real ShedLock gives' same_providers "$jar" "$installed.jar"
+ok 'Java: the first example runs in Kotlin' runs_in_kotlin
+ok 'Java: in a module that requires jdk.net, it runs without a message' module_has_keepalive
+ok 'Java: without that, a message names the cure' module_gets_advice
 totals

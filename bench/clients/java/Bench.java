@@ -3,11 +3,9 @@ import java.io.InputStreamReader;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
-import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -22,26 +20,41 @@ import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 import pg_lease.Leases;
 
-/** The library beside plain JDBC and Redisson's lock, as bench/clients/README.md describes. */
+/** The program of bench/clients/README.md for Java. The Redis lock is that of Redisson. */
 final class Bench {
   private static final Duration TTL = Duration.ofSeconds(30);
   private static final Map<String, String> ENV = System.getenv();
   private static final String URL = String.format("jdbc:postgresql://%s:%s/%s",
       ENV.get("PGHOST"), ENV.get("PGPORT"), ENV.get("PGDATABASE"));
+  private static final String ORDER = "order " + ProcessHandle.current().pid() + " ";
   private static final Callable<?> NOTHING = () -> null;
 
   private final Leases leases = new Leases(URL, ENV.get("PGUSER"), ENV.get("PGPASSWORD"));
-  private final Map<Integer, Connection> connections = new HashMap<>();
-  private RedissonClient redis;
+  private final AtomicLong orders = new AtomicLong();
+  private final AtomicLong longest = new AtomicLong();
+  private final int workers;
+  private final ExecutorService threads;
+  private final Contender contender;
+
+  private Bench(String kind, int workers) throws SQLException {
+    this.workers = workers;
+    threads = Executors.newFixedThreadPool(workers);
+    contender = switch (kind) {
+      case "library" -> library();
+      case "redis" -> redis();
+      case "shedlock" -> shedlock();
+      default -> throw new IllegalArgumentException(kind);
+    };
+  }
 
   public static void main(String[] arguments) {
     try {
-      Bench bench = new Bench();
-      System.gc();
-      System.out.println(ProcessHandle.current().pid() + " library sql redis");
+      Bench bench = new Bench(arguments[0], Integer.parseInt(arguments[1]));
       BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
       for (String line; (line = input.readLine()) != null;) {
-        System.out.println(bench.answer(line.split(" ")));
+        String[] words = line.split(" ");
+        System.out.println(words[0].equals("hold") ? bench.hold(Integer.parseInt(words[1]))
+            : bench.measure(words[0], Double.parseDouble(words[1])));
       }
       System.exit(0);
     } catch (Exception error) {
@@ -50,95 +63,69 @@ final class Bench {
     }
   }
 
-  private String answer(String[] words) throws Exception {
-    if (words[0].equals("hold")) {
-      for (int i = 0; i < Integer.parseInt(words[1]); i++) {
-        Objects.requireNonNull(leases.tryAcquire("held" + i, TTL));
-      }
-      System.gc();
-      return "held";
+  private String hold(int count) throws Exception {
+    for (int i = 0; i < count; i++) {
+      Objects.requireNonNull(leases.tryAcquire("held" + i, TTL));
     }
-    if (!words[0].equals("failed")) {
-      return measure(words);
-    }
-    List<String> result = new ArrayList<>();
-    contender(words[1], -1).locked("a0", () -> result.add(measure(words)));
-    return result.get(0);
+    System.gc();
+    return "held";
   }
 
-  private String measure(String[] words) throws Exception {
-    AtomicLong calls = new AtomicLong();
-    AtomicLong granted = new AtomicLong();
-    long duration = (long) (Double.parseDouble(words[3]) * 1e9);
-    List<Callable<Void>> workers = new ArrayList<>();
-    for (int i = 0; i < Integer.parseInt(words[2]); i++) {
-      Contender lock = contender(words[1], i);
-      String outer = "a" + i;
-      String inner = "b" + i;
-      Callable<?> body = words[0].equals("nested") ? () -> lock.locked(inner, NOTHING) : NOTHING;
-      workers.add(() -> {
-        for (long start = System.nanoTime(); System.nanoTime() - start < duration;) {
-          granted.addAndGet(lock.locked(outer, body) ? 1 : 0);
-          calls.incrementAndGet();
+  private String measure(String order, double seconds) throws Exception {
+    List<Callable<Long>> tasks = new ArrayList<>();
+    longest.set(0);
+    long began = System.nanoTime();
+    for (int i = 0; i < workers; i++) {
+      int worker = i;
+      tasks.add(() -> {
+        long calls = 0;
+        for (; System.nanoTime() - began < seconds * 1e9; calls++) {
+          if (!call(order, worker)) {
+            throw new IllegalStateException("a call got no lock");
+          }
         }
-        return null;
+        return calls;
       });
     }
-    ExecutorService threads = Executors.newFixedThreadPool(workers.size());
-    long began = System.nanoTime();
-    for (Future<Void> worker : threads.invokeAll(workers)) {
-      worker.get();
+    long calls = 0;
+    for (Future<Long> task : threads.invokeAll(tasks)) {
+      calls += task.get();
     }
-    double seconds = (System.nanoTime() - began) / 1e9;
-    threads.shutdown();
-    return calls + " " + granted + " " + seconds;
+    return calls + " " + (System.nanoTime() - began) / 1e9 + " " + longest.get() / 1e9;
   }
 
-  private Contender contender(String kind, int worker) throws SQLException {
-    return switch (kind) {
-      case "library" -> (name, body) -> leases.run(name, TTL, lease -> body.call());
-      case "sql" -> sql(worker);
-      case "redis" -> redis();
-      default -> throw new IllegalArgumentException(kind);
+  private boolean call(String order, int worker) throws Exception {
+    long called = System.nanoTime();
+    return switch (order) {
+      case "known" -> contender.locked(worker, "job " + worker, false, NOTHING);
+      case "new" -> contender.locked(worker, ORDER + orders.getAndIncrement(), false, NOTHING);
+      case "queue" -> contender.locked(worker, "turn", true, () -> {
+        longest.accumulateAndGet(System.nanoTime() - called, Math::max);
+        Thread.sleep(1);
+        return null;
+      });
+      default -> throw new IllegalArgumentException(order);
     };
   }
 
-  private Contender sql(int worker) throws SQLException {
-    if (!connections.containsKey(worker)) {
-      connections.put(worker,
-          DriverManager.getConnection(URL, ENV.get("PGUSER"), ENV.get("PGPASSWORD")));
-    }
-    Connection db = connections.get(worker);
-    String owner = "worker " + worker;
-    return (name, body) -> {
-      if (!ask(db, "SELECT lease_try(?, ?, '30 s')", name, owner)) {
-        return false;
-      }
-      body.call();
-      return ask(db, "SELECT lease_release(?, ?)", name, owner);
-    };
-  }
-
-  private static boolean ask(Connection db, String sql, String name, String owner)
-      throws SQLException {
-    try (PreparedStatement statement = db.prepareStatement(sql)) {
-      statement.setString(1, name);
-      statement.setString(2, owner);
-      ResultSet rows = statement.executeQuery();
-      return rows.next() && rows.getBoolean(1);
-    }
+  private Contender library() {
+    Leases.Options trying = new Leases.Options(TTL);
+    Leases.Options waiting = trying.waitFor(Leases.Options.FOREVER);
+    return (worker, name, waits, body) ->
+        leases.run(name, waits ? waiting : trying, lease -> body.call());
   }
 
   /** Redisson's default is a ttl of 30 s, with renewals. */
   private Contender redis() {
-    if (redis == null) {
-      Config config = new Config();
-      config.useSingleServer().setAddress(ENV.get("REDIS_URL"));
-      redis = Redisson.create(config);
-    }
-    return (name, body) -> {
+    Config config = new Config();
+    config.useSingleServer().setAddress(ENV.get("REDIS_URL"))
+        .setConnectionPoolSize(workers).setConnectionMinimumIdleSize(workers);
+    RedissonClient redis = Redisson.create(config);
+    return (worker, name, waits, body) -> {
       Lock lock = redis.getLock(name);
-      if (!lock.tryLock()) {
+      if (waits) {
+        lock.lock();
+      } else if (!lock.tryLock()) {
         return false;
       }
       body.call();
@@ -147,7 +134,35 @@ final class Bench {
     };
   }
 
+  private Contender shedlock() throws SQLException {
+    List<Connection> connections = new ArrayList<>();
+    for (int i = 0; i < workers; i++) {
+      connections.add(DriverManager.getConnection(URL, ENV.get("PGUSER"), ENV.get("PGPASSWORD")));
+    }
+    String take = "UPDATE shedlock SET lock_until = clock_timestamp() + '30 s',"
+        + " locked_at = clock_timestamp(), locked_by = ?"
+        + " WHERE name = ? AND lock_until <= clock_timestamp()";
+    String release =
+        "UPDATE shedlock SET lock_until = clock_timestamp() WHERE locked_by = ? AND name = ?";
+    return (worker, name, waits, body) -> {
+      if (!update(connections.get(worker), take, "worker " + worker, name)) {
+        return false;
+      }
+      body.call();
+      return update(connections.get(worker), release, "worker " + worker, name);
+    };
+  }
+
+  private static boolean update(Connection db, String sql, String owner, String name)
+      throws SQLException {
+    try (PreparedStatement statement = db.prepareStatement(sql)) {
+      statement.setString(1, owner);
+      statement.setString(2, name);
+      return statement.executeUpdate() == 1;
+    }
+  }
+
   private interface Contender {
-    boolean locked(String name, Callable<?> body) throws Exception;
+    boolean locked(int worker, String name, boolean waits, Callable<?> body) throws Exception;
   }
 }

@@ -37,7 +37,7 @@ my %languages = (
 	go_pq => { %go, variant => 1, env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },
 	java => {
 		has => [ 'test', '-e', "$built/java/probe.jar" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp), $jars, 'pg_lease.Probe' ],
-		pool => 1, borrows => 1, cancels => 'any' },
+		pool => 1, borrows => 1, cancels => 'any', combines => 1 },
 	node => {
 		has => [ 'node', "$built/node/probe.mjs", 'numbers', '-', 30 ], run => [ 'node', "$built/node/probe.mjs" ],
 		blocks => 1, pool => 1, cancels => 'any', combines => 1 },

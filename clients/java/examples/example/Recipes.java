@@ -5,6 +5,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.locks.Lock;
 import javax.sql.DataSource;
 import pg_lease.Lease;
 import pg_lease.Leases;
@@ -13,6 +14,17 @@ import pg_lease.Lost;
 /** Common uses of the library, to copy. */
 public final class Recipes {
   private Recipes() {
+  }
+
+  /** Does some work for an order, in one thread of one process at a time. */
+  public static void lockOrder(Leases leases, long id, Runnable work) {
+    Lock lock = leases.lock("order-" + id, Duration.ofSeconds(30));
+    lock.lock();
+    try {
+      work.run();
+    } finally {
+      lock.unlock();
+    }
   }
 
   /** Writes in a transaction that commits before another process gets the lease, or fails. */

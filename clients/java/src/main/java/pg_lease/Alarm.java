@@ -6,11 +6,12 @@ import java.util.concurrent.locks.LockSupport;
 /**
  * Runs an action at a time of the {@link Clock}. One thread serves all alarms, while there are any.
  *
- * <p>Invariant: no action blocks or calls the driver, so each work learns of its loss in time.
+ * <p>Invariant: an action only sets flags and hands tasks to the {@link Background}. So each work
+ * learns of its loss in time.
  */
 final class Alarm implements Comparable<Alarm> {
   private static final TreeSet<Alarm> PENDING = new TreeSet<>();
-  private static Thread thread;
+  private static volatile Thread thread;
   private static long wakesAt;
   private static long count;
   private static long countWhenIdle;
@@ -41,6 +42,10 @@ final class Alarm implements Comparable<Alarm> {
   /** Returns false if it is too late, or if the alarm is null. */
   static synchronized boolean cancel(Alarm alarm) {
     return alarm != null && PENDING.remove(alarm);
+  }
+
+  static boolean isCurrentThread() {
+    return Thread.currentThread() == thread;
   }
 
   private static void serve() {

@@ -1,17 +1,25 @@
 package pg_lease;
 
+import java.util.ArrayDeque;
+import java.util.Queue;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 
-/** Runs calls that may block in other threads. These threads end when they are idle. */
+/** Runs tasks that may block in other threads. These threads end when they are idle. */
 final class Background {
   private static final int IDLE_SECONDS = 15;
-  private static final Executor THREADS = new ThreadPoolExecutor(0, Integer.MAX_VALUE,
+  private static final ThreadPoolExecutor THREADS = new ThreadPoolExecutor(0, Integer.MAX_VALUE,
       IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Background::thread);
+  // Starts the tasks of the alarms, whose own thread must not wait for a new thread.
+  private static final ThreadPoolExecutor STARTER = new ThreadPoolExecutor(0, 1,
+      IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), Background::thread);
 
   private Background() {
   }
@@ -25,7 +33,11 @@ final class Background {
   /** Runs a task in a separate thread. If the system has no thread left, it starts later. */
   static void run(Runnable task) {
     try {
-      THREADS.execute(task);
+      if (Alarm.isCurrentThread()) {
+        STARTER.execute(() -> run(task));
+      } else {
+        THREADS.execute(task);
+      }
     } catch (OutOfMemoryError error) {
       Alarm.at(Clock.now() + 100 * Times.MILLISECOND, () -> run(task));
     }
@@ -44,17 +56,62 @@ final class Background {
   }
 
   /** Returns whether a call has ended by that time. An interrupt stays pending. */
-  static boolean endsBy(CompletableFuture<?> call, long time) {
-    return call.isDone() || call.handle((value, error) -> true)
-        .completeOnTimeout(false, time - Clock.now(), TimeUnit.NANOSECONDS).join();
+  static boolean endsBy(Future<?> call, long time) {
+    return call.isDone() || Interruption.defer(() -> await(call, time));
+  }
+
+  /** Returns whether a call has ended by that time. */
+  static boolean await(Future<?> call, long time) throws InterruptedException {
+    try {
+      call.get(time - Clock.now(), TimeUnit.NANOSECONDS);
+      return true;
+    } catch (ExecutionException | TimeoutException error) {
+      return call.isDone();
+    }
   }
 
   /** Runs tasks one after the other, so that their number does not add threads. */
   static final class Serial {
-    private CompletableFuture<?> last = CompletableFuture.completedFuture(null);
+    private final Queue<Runnable> tasks = new ArrayDeque<>(); // the first one runs
+    private final int capacity;
 
-    synchronized void run(Runnable task) {
-      last = last.whenCompleteAsync((none, error) -> task.run(), Background::run);
+    Serial(int capacity) {
+      this.capacity = capacity;
+    }
+
+    /** Returns false if the queue is full. */
+    synchronized boolean run(Runnable task) {
+      if (tasks.size() >= capacity) {
+        return false;
+      }
+      tasks.add(task);
+      if (tasks.size() == 1) {
+        Background.run(() -> serve(task));
+      }
+      return true;
+    }
+
+    /** Waits for the tasks that are in the queue now, at most until that time. */
+    void finish(long until) {
+      CompletableFuture<Void> reached = new CompletableFuture<>();
+      if (run(() -> reached.complete(null))) {
+        endsBy(reached, until);
+      }
+    }
+
+    private void serve(Runnable first) {
+      for (Runnable task = first; task != null; task = next()) {
+        try {
+          task.run();
+        } catch (Throwable error) { // The next tasks must run. The log may be what has failed.
+          error.printStackTrace();
+        }
+      }
+    }
+
+    private synchronized Runnable next() {
+      tasks.remove();
+      return tasks.peek();
     }
   }
 }

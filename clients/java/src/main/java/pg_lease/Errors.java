@@ -1,11 +1,11 @@
 package pg_lease;
 
 import java.sql.SQLException;
+import java.util.Objects;
 import java.util.stream.Stream;
 import org.postgresql.util.PSQLException;
-import pg_lease.Session.Unconnected;
 
-/** Tells what an error of the driver means. */
+/** Tells what an error of the driver means, and has the errors that stay inside the library. */
 final class Errors {
   static final String LOCKED = "55P03";
 
@@ -33,6 +33,24 @@ final class Errors {
     return has(error.getCause(), "28", "3D", "08004"); // 08004: no password
   }
 
+  /** Returns whether a connection has failed although the server or the pool is there. */
+  static boolean isRefusal(Throwable error) {
+    return has(error, "53", "28", "08004", "08P01") || isOfPool(error); // 08P01: pgbouncer
+  }
+
+  /** A pool that is full or closed has no SQLSTATE to tell. */
+  private static boolean isOfPool(Throwable error) {
+    return error instanceof SQLException && Stream.iterate(error, Objects::nonNull,
+        Throwable::getCause).limit(10).noneMatch(cause -> cause instanceof SQLException refusal
+            && refusal.getSQLState() != null);
+  }
+
+  /** Returns the error for a connection that has failed. */
+  static Unconnected unconnected(Throwable error) {
+    return isOfPool(error)
+        ? new Crowded(error.getMessage(), error) : new Unconnected(error.getMessage(), error);
+  }
+
   /** Returns the message of an error and the server's detail, without hints and context. */
   static String oneLine(Throwable error) {
     String line = String.valueOf(error.getMessage()).strip().lines().findFirst().orElse("");
@@ -50,5 +68,36 @@ final class Errors {
     }
     origin.fillInStackTrace();
     return origin;
+  }
+
+  /** There is no connection, so the server was not asked. */
+  static class Unconnected extends SQLException {
+    private static final long serialVersionUID = 1L;
+
+    Unconnected(String message, Throwable cause) {
+      super(message, cause);
+    }
+  }
+
+  /** No connection came in time, or the pool has none. */
+  static final class Crowded extends Unconnected {
+    private static final long serialVersionUID = 1L;
+
+    Crowded(String message, Throwable cause) {
+      super(message, cause);
+    }
+  }
+
+  /** The connection was lost before the answer. The server may have done what it was asked. */
+  static final class Unanswered extends Unconnected {
+    private static final long serialVersionUID = 1L;
+
+    Unanswered(long sent) {
+      super("no answer for " + (Clock.now() - sent) / Times.MILLISECOND + " ms", null);
+    }
+
+    Unanswered(Throwable error) {
+      super(error.getMessage(), error);
+    }
   }
 }

@@ -1,6 +1,8 @@
 package pg_lease;
 
 import java.nio.channels.ClosedByInterruptException;
+import java.sql.SQLException;
+import java.util.concurrent.CompletionException;
 
 /**
  * Interrupts the thread that works, if the lease is lost.
@@ -59,6 +61,28 @@ final class Interruption {
         Thread.currentThread().interrupt();
       }
     }
+  }
+
+  /** Returns whether an interrupt would close a socket that this thread uses: it is virtual. */
+  static boolean closesSockets() {
+    return Thread.currentThread().getClass().getName().equals("java.lang.VirtualThread");
+  }
+
+  /** Makes a call of the driver so that no interrupt ends it. An interrupt stays pending. */
+  static <T> T shield(DriverCall<T> call) throws SQLException {
+    try {
+      return closesSockets() ? Background.start(call::run).join() : call.run();
+    } catch (CompletionException failure) {
+      if (failure.getCause() instanceof SQLException error) {
+        throw error;
+      }
+      throw failure;
+    }
+  }
+
+  /** A call that may read from a socket. */
+  interface DriverCall<T> {
+    T run() throws SQLException;
   }
 
   /** A call that an interrupt can end. */

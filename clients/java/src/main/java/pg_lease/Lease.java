@@ -18,46 +18,48 @@ public final class Lease implements AutoCloseable {
   private static final String[] ROLLED_BACK =
       {"0A", "22", "25006", "40001", "40P01", "42", Errors.LOCKED};
 
-  private final Parts parts;
-  private final Holding holding;
+  private final Calls calls;
+  private final Tenures tenures;
+  private final Tenure tenure;
   private final Runs run; // null without the option once or oncePer
   private final Object handingOver = new Object();
   private final AtomicBoolean isEnding = new AtomicBoolean();
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  Lease(Parts parts, Holding holding, Runs run) {
-    this.parts = parts;
-    this.holding = holding;
+  Lease(Calls calls, Tenures tenures, Tenure tenure, Runs run) {
+    this.calls = calls;
+    this.tenures = tenures;
+    this.tenure = tenure;
     this.run = run;
   }
 
   /** Returns the name of the lease. Several leases have names(). */
   public String name() {
-    if (!holding.isSingle()) {
+    if (!tenure.isSingle()) {
       throw new IllegalStateException(
           "several leases have no single name and token: use names() and tokens()");
     }
-    return holding.names.get(0);
+    return tenure.names.get(0);
   }
 
   /** Returns the names of all leases, sorted. */
   public List<String> names() {
-    return holding.names;
+    return tenure.names;
   }
 
   /** Returns the owner in the view leases. Each lease that is taken has its own. */
   public String owner() {
-    return holding.owner;
+    return tenure.owner;
   }
 
   /** Returns the fencing token, which is larger than all earlier ones of this lease. */
   public long token() {
-    return holding.tokens.get(name());
+    return tenure.tokens.get(name());
   }
 
   /** Returns the fencing tokens of all leases, by name. */
   public Map<String, Long> tokens() {
-    return holding.tokens;
+    return tenure.tokens;
   }
 
   /** Returns the key of the run, or null without the option once or oncePer. */
@@ -72,7 +74,7 @@ public final class Lease implements AutoCloseable {
 
   /** Returns whether the work has to stop. Reads the clock, and does not wait. */
   public boolean lost() {
-    return holding.isLost() || holding.isStopped;
+    return tenure.isLost() || tenure.isStopped;
   }
 
   /**
@@ -97,7 +99,7 @@ public final class Lease implements AutoCloseable {
     for (long left; (left = until - Clock.now()) > 0; check()) {
       try {
         // Timers stand still while the machine is suspended. So no wait is long.
-        holding.over.await(Math.min(left, Times.SECOND), TimeUnit.NANOSECONDS);
+        tenure.over.await(Math.min(left, Times.SECOND), TimeUnit.NANOSECONDS);
       } catch (InterruptedException error) {
         check(); // perhaps because of the loss
         throw error;
@@ -110,7 +112,7 @@ public final class Lease implements AutoCloseable {
    * end a long statement: {@code lease.onLost(statement::cancel)}.
    */
   public void onLost(Reaction reaction) {
-    holding.onLost(reaction);
+    tenure.onLost(reaction);
   }
 
   /**
@@ -121,7 +123,7 @@ public final class Lease implements AutoCloseable {
    */
   public void fence(Connection db) throws SQLException {
     passFence("fence()", db, Statements.FENCE,
-        holding.array(), Statements.array(tokens().values()));
+        tenure.array(), Statements.array(tokens().values()));
   }
 
   /**
@@ -155,14 +157,14 @@ public final class Lease implements AutoCloseable {
   /** Throws Lost if the error is that of a fence. Otherwise returns the error. */
   private SQLException unlessLost(SQLException error) {
     if (Errors.has(error, "LEASE")) {
-      holding.lose(Errors.oneLine(error));
+      tenure.lose(Errors.oneLine(error));
       throw loss(error);
     }
     return error;
   }
 
   private Object ask(Connection db, String statement, Object... values) throws SQLException {
-    return Session.firstValue(db, holding.statements.text(statement), values);
+    return Session.firstValue(db, tenure.statements.text(statement), values);
   }
 
   /**
@@ -173,8 +175,8 @@ public final class Lease implements AutoCloseable {
    */
   public void setNote(Connection db, String note) throws SQLException {
     check();
-    if (ask(db, Statements.SET_NOTE, holding.array(), owner(), note) != null) {
-      holding.lose("it has ended, or belongs to another role");
+    if (ask(db, Statements.SET_NOTE, tenure.array(), owner(), note) != null) {
+      tenure.lose("it has ended, or belongs to another role");
       throw loss(null);
     }
   }
@@ -196,7 +198,7 @@ public final class Lease implements AutoCloseable {
    * @throws SQLException if the call has changed nothing
    */
   public boolean handOver(Connection db, String successor) throws SQLException {
-    if (!holding.isSingle()) {
+    if (!tenure.isSingle()) {
       throw new IllegalStateException("several leases cannot be handed over");
     }
     synchronized (handingOver) {
@@ -205,35 +207,36 @@ public final class Lease implements AutoCloseable {
         throw new SQLException("handOver() needs autocommit mode and no transaction", "25001");
       }
       Object outcome = null;
-      holding.beginHandOver();
+      long sent = Clock.now();
+      tenure.beginHandOver();
       try {
         outcome = askToHandOver(db, successor);
       } catch (SQLException | RuntimeException error) {
         if (Errors.has(error, ROLLED_BACK)) {
           throw error;
         }
-        holding.lose("it may have been handed over: " + Errors.oneLine(error));
+        tenure.lose("it may have been handed over: " + Errors.oneLine(error));
         throw loss(error);
       } finally {
-        holding.endHandOver("handed over".equals(outcome));
+        tenure.endHandOver("handed over".equals(outcome), sent);
       }
       if ("ended".equals(outcome)) {
-        holding.lose("it has ended, or belongs to another role");
+        tenure.lose("it has ended, or belongs to another role");
       }
-      if (holding.isLost()) {
+      if (tenure.isLost()) {
         throw loss(null);
       }
-      if (holding.isHandedOver) {
-        parts.forget(holding);
+      if (tenure.isHandedOver) {
+        tenures.remove(tenure);
       }
-      return holding.isHandedOver;
+      return tenure.isHandedOver;
     }
   }
 
   /** Returns the outcome. The driver closes the connection if there is no answer in time. */
   private Object askToHandOver(Connection db, String successor) throws SQLException {
     int timeout = db.getNetworkTimeout();
-    db.setNetworkTimeout(Runnable::run, (int) (holding.times.answer() / Times.MILLISECOND));
+    db.setNetworkTimeout(Runnable::run, (int) (tenure.times.answer() / Times.MILLISECOND));
     try {
       return ask(db, Statements.HAND_OVER,
           name(), owner(), successor, token(), name(), owner(), token());
@@ -256,7 +259,7 @@ public final class Lease implements AutoCloseable {
       throw new IllegalStateException("the lease of a run cannot be released before finish()");
     }
     end();
-    if (holding.isLost()) {
+    if (tenure.isLost()) {
       throw loss(null);
     }
   }
@@ -280,14 +283,16 @@ public final class Lease implements AutoCloseable {
       }
     } catch (Exception error) {
       end();
-      if (holding.isLost() && !(error instanceof Lost)) {
+      if (tenure.isLost() && !(error instanceof Lost)) {
         error.addSuppressed(loss(null));
       }
       throw error;
     } finally {
       end();
     }
-    release();
+    if (run == null || !run.hasSucceeded) {
+      release();
+    }
     return true;
   }
 
@@ -302,7 +307,7 @@ public final class Lease implements AutoCloseable {
       if (error instanceof Exception && interruption.explains(error)) {
         throw loss(error);
       }
-      if (!(holding.isHandedOver && error instanceof Lost lost && lost.lease == this)) {
+      if (!(tenure.isHandedOver && error instanceof Lost lost && lost.lease == this)) {
         throw error;
       }
     } finally {
@@ -319,10 +324,15 @@ public final class Lease implements AutoCloseable {
   }
 
   private void finishRun() throws SQLException {
-    if (holding.isLost()) {
+    if (tenure.isLost()) {
       run.fail(loss(null)); // the work may have stopped early
       return;
     }
+    if (run.isFinishedByWork || tenure.isHandedOver) {
+      tenure.gone.thenRun(run::warnUnlessOnRecord); // the release follows the work's transaction
+      return;
+    }
+    tenure.stop(); // the renewals go on
     try {
       run.succeed();
     } catch (SQLException error) {
@@ -331,16 +341,16 @@ public final class Lease implements AutoCloseable {
   }
 
   /** Releases the lease once, also after a loss, and waits for the reactions to the loss. */
-  private void end() {
+  void end() {
     if (isEnding.getAndSet(true)) {
       ended.join();
       return;
     }
     try {
       final long until = Clock.now() + Releases.TIME_AFTER_LOSS;
-      List<CompletableFuture<?>> reactions = holding.stop();
-      if (!holding.isHandedOver) {
-        parts.release(holding, run == null || run.attempt > 0);
+      List<CompletableFuture<?>> reactions = tenure.stop();
+      if (!tenure.isHandedOver) {
+        tenures.release(tenure, run == null || run.attempt > 0);
       }
       // What a reaction uses may be gone afterwards.
       reactions.forEach(reaction -> Background.endsBy(reaction, until));
@@ -351,17 +361,17 @@ public final class Lease implements AutoCloseable {
 
   /** Releases the lease. After that time, the release goes on in the background. */
   void endBy(long time) {
-    holding.stop();
+    tenure.stop();
     Background.run(this::end);
     Background.endsBy(ended, time);
   }
 
   void keep(Duration time) {
-    holding.keep = time;
+    tenure.keep = time;
   }
 
   void stopRenewing() {
-    parts.renewer.remove(holding);
+    tenures.renewer.remove(tenure);
   }
 
   /** Sets another ttl after stopRenewing(). An error is a loss, because the ttl may be shorter. */
@@ -369,23 +379,23 @@ public final class Lease implements AutoCloseable {
     Times times = new Times(ttl, Duration.ZERO, null);
     long sent = Clock.now();
     long until = sent + Math.min(times.answer(), times.useful());
-    holding.times = times;
+    tenure.times = times;
     try {
-      if ((Boolean) Interruption.defer(() -> parts.calls.insist(until, times, Statements.RENEW,
-          holding.array(), owner(), holding.ttl(), holding.array()))) {
-        holding.countFrom(sent);
+      if ((Boolean) Interruption.defer(() -> calls.insist(() -> until, times, Statements.RENEW,
+          tenure.array(), owner(), tenure.ttl(), tenure.array()))) {
+        tenure.noteRenewal(sent);
       } else {
-        holding.noteRefusedRenewal();
+        tenure.noteRefusedRenewal();
       }
     } catch (SQLException error) {
-      holding.lose(Errors.oneLine(error));
+      tenure.lose(Errors.oneLine(error));
     }
   }
 
   Lost loss(Throwable cause) {
-    String end = holding.isHandedOver ? "it was handed over" : "it was released";
-    String why = holding.isLost() ? holding.why() : end;
-    return new Lost(this, "lost " + holding.title() + ": " + why, cause);
+    String end = tenure.isHandedOver ? "it was handed over" : "it was released";
+    String why = tenure.isLost() ? tenure.why() : end;
+    return new Lost(this, "lost " + tenure.title() + ": " + why, cause);
   }
 
   /** What to do when the lease is lost. */

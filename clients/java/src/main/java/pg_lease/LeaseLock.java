@@ -14,8 +14,9 @@ import java.util.concurrent.locks.Lock;
  * Leases object with the same name are the same lock.
  *
  * <p>The lock can be lost while it is held. The thread is not interrupted then: use {@link #lease}
- * to check or to fence. After a loss, {@code tryLock} returns false and {@code lock} throws
- * {@link Lost}, until the thread has unlocked. An error of the server is an IllegalStateException.
+ * to check or to fence. After a loss, {@code lock} throws {@link Lost} until the thread has
+ * unlocked. The first {@code tryLock} returns false, and later ones ask for a new tenure, as a
+ * leader election expects. An error of the server is an IllegalStateException.
  */
 public final class LeaseLock implements Lock {
   private static final Map<List<Object>, Hold> HOLDS = new ConcurrentHashMap<>();
@@ -37,26 +38,48 @@ public final class LeaseLock implements Lock {
 
   @Override
   public void lock() {
-    if (!enterDespiteInterrupts(Leases.Options.FOREVER)) {
-      throw lease().loss(null);
-    }
+    Interruption.defer(() -> {
+      lockInterruptibly();
+      return null;
+    });
   }
 
   @Override
   public void lockInterruptibly() throws InterruptedException {
-    if (!enter(Leases.Options.FOREVER)) {
-      throw lease().loss(null);
+    Interruption.check();
+    Hold hold = HOLDS.get(key());
+    if (hold == null) {
+      take(Leases.Options.FOREVER, null);
+    } else {
+      hold.lease.check();
+      hold.count++;
     }
   }
 
   @Override
   public boolean tryLock() {
-    return enterDespiteInterrupts(Duration.ZERO);
+    return Interruption.defer(() -> tryLock(0, TimeUnit.SECONDS));
   }
 
   @Override
   public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
-    return enter(Duration.ofNanos(Math.max(unit.toNanos(time), 0)));
+    Interruption.check();
+    Duration wait = Duration.ofNanos(Math.max(unit.toNanos(time), 0));
+    Hold hold = HOLDS.get(key());
+    if (hold == null) {
+      return take(wait, null);
+    }
+    if (!hold.lease.lost()) {
+      hold.count++;
+      return true;
+    }
+    if (!hold.isTold) {
+      hold.isTold = true;
+      hold.lease.stopRenewing(); // the thread may never unlock
+      return false;
+    }
+    hold.lease.end();
+    return take(wait, hold.joinEarlier());
   }
 
   /** Undoes one lock. The last call releases the lease, and throws Lost after a loss. */
@@ -64,7 +87,7 @@ public final class LeaseLock implements Lock {
   public void unlock() {
     Hold hold = hold();
     if (--hold.count == 0) {
-      HOLDS.remove(key());
+      HOLDS.compute(key(), (key, last) -> last.earlier);
       hold.lease.close();
     }
   }
@@ -75,23 +98,12 @@ public final class LeaseLock implements Lock {
     throw new UnsupportedOperationException("a lease has no conditions");
   }
 
-  private boolean enter(Duration wait) throws InterruptedException {
-    Interruption.check();
-    Hold hold = HOLDS.get(key());
-    if (hold != null) {
-      boolean isHeld = !hold.lease.lost();
-      hold.count += isHeld ? 1 : 0;
-      return isHeld;
-    }
+  private boolean take(Duration wait, Hold earlier) throws InterruptedException {
     Lease lease = leases.tryUnchecked(name, options.waitFor(wait));
     if (lease != null) {
-      HOLDS.put(key(), new Hold(lease));
+      HOLDS.put(key(), new Hold(lease, earlier));
     }
     return lease != null;
-  }
-
-  private boolean enterDespiteInterrupts(Duration wait) {
-    return Interruption.defer(() -> enter(wait));
   }
 
   private List<Object> key() {
@@ -108,10 +120,20 @@ public final class LeaseLock implements Lock {
 
   private static final class Hold {
     final Lease lease;
+    Hold earlier; // was lost, but not unlocked
     long count = 1;
+    boolean isTold; // of the loss, by tryLock
 
-    Hold(Lease lease) {
+    Hold(Lease lease, Hold earlier) {
       this.lease = lease;
+      this.earlier = earlier;
+    }
+
+    /** Lets a lost hold stand for the earlier one too, so that repeated losses need no memory. */
+    Hold joinEarlier() {
+      count += earlier == null ? 0 : earlier.count;
+      earlier = null;
+      return this;
     }
   }
 }

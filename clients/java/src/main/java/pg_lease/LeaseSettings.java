@@ -1,19 +1,22 @@
 package pg_lease;
 
-/** How many connections a Leases object may use, beside the one that renews. */
+import java.util.function.Consumer;
+
+/** How many connections a Leases object may use beside the one that renews, and its events. */
 public final class LeaseSettings {
   final int connections;
   final Integer waits; // null: the source decides
+  final Consumer<LeaseEvent> listener;
 
   /**
-   * Allows four connections for tries and releases, and one for each awaited name. Waits leave two
-   * connections of a HikariCP pool to the work and the renewals, but may always use one.
+   * Allows four connections for tries and releases, and one for each awaited name. With
+   * HikariCP, waits use two connections less than the pool has, but at least one.
    */
   public LeaseSettings() {
-    this(4, null);
+    this(4, null, null);
   }
 
-  private LeaseSettings(int connections, Integer waits) {
+  private LeaseSettings(int connections, Integer waits, Consumer<LeaseEvent> listener) {
     if (connections < 1) {
       throw new IllegalArgumentException("connections must be at least 1");
     }
@@ -22,11 +25,12 @@ public final class LeaseSettings {
     }
     this.connections = connections;
     this.waits = waits;
+    this.listener = listener;
   }
 
   /** Returns a copy with at most that many connections for tries and releases. */
   public LeaseSettings connections(int count) {
-    return new LeaseSettings(count, waits);
+    return new LeaseSettings(count, waits, listener);
   }
 
   /**
@@ -34,6 +38,14 @@ public final class LeaseSettings {
    * 0.1 s. They have no place in the server's queue, so a hand-over does not see them.
    */
   public LeaseSettings waits(int count) {
-    return new LeaseSettings(connections, count);
+    return new LeaseSettings(connections, count, listener);
+  }
+
+  /**
+   * Returns a copy that reports each grant, renewal, release and loss to a function. One thread of
+   * the library calls it. A slow function delays no lease, but the library then drops events.
+   */
+  public LeaseSettings onEvent(Consumer<LeaseEvent> function) {
+    return new LeaseSettings(connections, waits, function);
   }
 }

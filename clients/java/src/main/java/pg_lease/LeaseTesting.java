@@ -28,14 +28,15 @@ public final class LeaseTesting {
    * runs. Work that still has a lease from this object is told of its loss.
    */
   public static void freeAll(Leases leases) throws SQLException, InterruptedException {
-    Parts parts = leases.parts;
-    parts.holdings.loseAll(REASON);
-    List<Object> names = List.of((Object[]) parts.ask(TAKEN));
-    for (List<Object> batch : Statements.batches(names)) {
-      parts.ask(FREE, Statements.array(batch));
+    leases.tenures.loseAll(REASON);
+    List<Object> names = List.of((Object[]) leases.ask(TAKEN));
+    // The lock table of the server has limited room.
+    for (int first = 0; first < names.size(); first += Statements.BATCH) {
+      int end = Math.min(first + Statements.BATCH, names.size());
+      leases.ask(FREE, Statements.array(names.subList(first, end)));
     }
     try {
-      parts.ask(FORGET);
+      leases.ask(FORGET);
     } catch (SQLException error) {
       if (!Errors.has(error, "42P01")) { // a server before 1.2 has no runs
         throw error;
@@ -49,11 +50,11 @@ public final class LeaseTesting {
    * @throws IllegalStateException if no work has the lease from this object
    */
   public static void lose(Leases leases, String name) {
-    Holding holding = leases.parts.holdings.find(name);
-    if (holding == null) {
+    Tenure tenure = leases.tenures.find(name);
+    if (tenure == null) {
       throw new IllegalStateException("this Leases object does not hold \"" + name + "\"");
     }
-    holding.lose(REASON);
-    leases.parts.release(holding, false);
+    tenure.lose(REASON);
+    leases.tenures.release(tenure, false);
   }
 }

@@ -18,7 +18,13 @@ import javax.sql.DataSource;
  * SQLException of the driver. Messages go to the System.Logger named {@code pg_lease}.
  */
 public final class Leases implements AutoCloseable {
-  final Parts parts;
+  final Tenures tenures;
+
+  private final Connections connections;
+  private final Calls calls;
+  private final Batches batches;
+  private final Waits waits;
+  private final Events events;
 
   /**
    * Opens separate connections for the leases.
@@ -33,12 +39,12 @@ public final class Leases implements AutoCloseable {
 
   /** Opens separate connections like the constructor above, within these limits. */
   public Leases(String url, String user, String password, LeaseSettings settings) {
-    parts = new Parts(Source.of(url, user, password), false, settings);
+    this(Source.of(url, user, password), settings);
   }
 
   /**
-   * Uses connections of a data source, such as the application's pool. A call borrows one for its
-   * statement, and a wait until it ends. One connection stays borrowed while any lease is held.
+   * Opens separate connections with the settings of a HikariDataSource. From any other data source,
+   * a call borrows a connection, and one stays borrowed while a lease is held or awaited.
    */
   public Leases(DataSource source) {
     this(source, new LeaseSettings());
@@ -46,7 +52,7 @@ public final class Leases implements AutoCloseable {
 
   /** Uses a data source like the constructor above, within these limits. */
   public Leases(DataSource source, LeaseSettings settings) {
-    parts = new Parts(new Source.Pool(source), true, settings);
+    this(new Pool(source), settings);
   }
 
   /** Calls a function for each new connection, for example to use a password that changes. */
@@ -56,7 +62,16 @@ public final class Leases implements AutoCloseable {
 
   /** Calls a function like the constructor above, within these limits. */
   public Leases(Connector connector, LeaseSettings settings) {
-    parts = new Parts(seconds -> connector.connect(), true, settings);
+    this(Source.of(connector), settings);
+  }
+
+  private Leases(Source source, LeaseSettings settings) {
+    connections = new Connections(source, settings.connections);
+    calls = new Calls(connections, settings.connections);
+    batches = new Batches(connections, calls, settings.connections);
+    waits = new Waits(settings.waits == null ? source::usualWaits : () -> settings.waits);
+    tenures = new Tenures(connections, new Renewer(connections), new Releases(batches));
+    events = new Events(settings.listener);
   }
 
   /** Runs the work like the method below, with this ttl and no other options. */
@@ -87,16 +102,8 @@ public final class Leases implements AutoCloseable {
   public <E extends Exception> boolean run(List<String> names, Options options, Work<E> work)
       throws E, SQLException, InterruptedException {
     Objects.requireNonNull(work);
-    Holding holding = options.holding(names, Duration.ZERO);
-    Claim claim = new Claim(parts, holding);
-    Runs run = null;
-    if (options.plan != Runs.Plan.NONE) {
-      run = Runs.ifDue(parts.calls, claim, holding, options.plan);
-      if (run == null) {
-        return false;
-      }
-    }
-    return claim.take() && new Lease(parts, holding, run).serve(work);
+    Lease lease = take(names, options, Duration.ZERO, false);
+    return lease != null && lease.serve(work);
   }
 
   /** Takes the lease if it is available now. Else returns null. */
@@ -118,7 +125,7 @@ public final class Leases implements AutoCloseable {
   /** Takes all leases if they are available now, or within the time to wait. Else returns null. */
   public Lease tryAcquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
-    return take(names, options, Duration.ZERO);
+    return take(names, options.withoutRun(), Duration.ZERO, false);
   }
 
   /** Waits for the lease without limit. */
@@ -154,7 +161,7 @@ public final class Leases implements AutoCloseable {
    */
   public Lease acquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
-    Lease lease = take(names, options, Options.FOREVER);
+    Lease lease = take(names, options.withoutRun(), Options.FOREVER, false);
     if (lease == null) {
       throw new NotAcquired("not available: " + String.join(", ", names));
     }
@@ -169,7 +176,7 @@ public final class Leases implements AutoCloseable {
    * @throws SQLException also after 10 seconds. The leases may then have been released.
    */
   public List<String> releaseAll(String owner) throws SQLException, InterruptedException {
-    return List.of((String[]) parts.ask(Statements.RELEASE_ALL, owner));
+    return List.of((String[]) ask(Statements.RELEASE_ALL, owner));
   }
 
   /** Returns the lease of that name as a reentrant lock. This call does not take it. */
@@ -178,32 +185,50 @@ public final class Leases implements AutoCloseable {
   }
 
   /**
-   * Ends the waits and refuses new work, both with an IllegalStateException. Waits up to 5 seconds
-   * for releases in the background, and closes the connections. A pool stays open.
+   * Ends the waits and refuses new work, both with an IllegalStateException. Work that still has a
+   * lease is told of its loss. Its lease stays held until the work ends.
    *
-   * <p>Work that still has a lease is told of its loss. Its lease stays held until the work ends.
+   * <p>Waits up to 5 seconds for the work of other threads and for the releases. Closes the
+   * library's connections. A pool stays open.
    */
   @Override
   public void close() {
-    parts.close();
+    final long until = Clock.now() + Releases.TIME;
+    waits.close();
+    tenures.loseAll("the Leases object was closed");
+    connections.close();
+    tenures.close(until);
+    Session.CANCELS.finish();
+    events.finish(until);
+    Log.endOutage();
+    Log.finish(until);
   }
 
-  /** Calls tryAcquire() for an interface that allows no SQLException. */
+  /** Sends a statement that belongs to no tenure, and may be repeated. It has 10 seconds. */
+  Object ask(String statement, Object... values) throws SQLException, InterruptedException {
+    waits.checkOpen();
+    long until = Clock.now() + Calls.USUAL.answer();
+    return calls.insist(() -> until, Calls.USUAL, statement, values);
+  }
+
+  /** Does as tryAcquire() for a lock, whose interface allows no SQLException. */
   Lease tryUnchecked(String name, Options options) throws InterruptedException {
     try {
-      return tryAcquire(name, options);
+      return take(List.of(name), options, Duration.ZERO, true);
     } catch (SQLException error) {
-      throw new IllegalStateException("could not take lease \"" + name + "\"", error);
+      throw new IllegalStateException(
+          "could not take lease \"" + name + "\": " + Errors.oneLine(error), error);
     }
   }
 
-  private Lease take(List<String> names, Options options, Duration wait)
+  private Lease take(List<String> names, Options options, Duration usualWait, boolean isLock)
       throws SQLException, InterruptedException {
-    if (options.plan != Runs.Plan.NONE) {
-      throw new IllegalArgumentException("only run() takes the options of a run, such as oncePer");
-    }
-    Holding holding = options.holding(names, wait);
-    return new Claim(parts, holding).take() ? new Lease(parts, holding, null) : null;
+    Duration wait = Objects.requireNonNullElse(options.wait, usualWait);
+    Times times = new Times(options.ttl, wait, options.grace);
+    Tenure tenure = new Tenure(names, times, options.keep, events);
+    Runs run = options.plan == Runs.Plan.NONE ? null : new Runs(calls, tenure, options.plan);
+    return new Acquisition(connections, calls, batches, waits, tenures, tenure, isLock).take(run)
+        ? new Lease(calls, tenures, tenure, run) : null;
   }
 
   /** Opens a connection. Several threads may call it at once. */
@@ -294,8 +319,11 @@ public final class Leases implements AutoCloseable {
       return new Options(ttl, wait, keep, grace, new Runs.Plan(every, zone, start, key, attempts));
     }
 
-    private Holding holding(List<String> names, Duration usualWait) {
-      return new Holding(names, new Times(ttl, wait == null ? usualWait : wait, grace), keep);
+    private Options withoutRun() {
+      if (plan != Runs.Plan.NONE) {
+        throw new IllegalArgumentException("only run() takes a run's options, such as oncePer");
+      }
+      return this;
     }
   }
 }

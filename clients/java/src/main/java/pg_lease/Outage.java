@@ -1,6 +1,6 @@
 package pg_lease;
 
-/** Paces the repetitions of a call that fails. An outage has one line in the log. */
+/** Paces the repetitions of a call that fails. Only its first error is logged. */
 final class Outage {
   private final long shortestPause;
   private int errors;
@@ -18,7 +18,7 @@ final class Outage {
     long now = Clock.now();
     if (errors++ == 0) {
       since = now;
-      Log.warn("could not " + what + ": " + Errors.oneLine(error), null);
+      Log.FAILED_CALLS.warn("could not " + what + ": " + Errors.oneLine(error), null);
       return now;
     }
     long pause = Math.min((now - since) / 4, (limit - now) / 10);

@@ -1,16 +1,17 @@
 package pg_lease;
 
 import java.sql.SQLException;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
-import pg_lease.Session.Unanswered;
+import java.util.function.LongUnaryOperator;
+import pg_lease.Errors.Crowded;
+import pg_lease.Errors.Unanswered;
+import pg_lease.Session.Answer;
 
 /**
  * Releases leases. A release that meets a fence pauses without a connection. It goes on in the
  * background, because the fence may belong to the caller's own transaction. So does a release
- * that gets no turn among other calls.
+ * without an answer, until the lease has expired.
  */
 final class Releases {
   static final long TIME = 5 * Times.SECOND; // without an answer of the server
@@ -18,110 +19,130 @@ final class Releases {
   private static final long CALLER_TIME = 200 * Times.MILLISECOND; // at a fence
   private static final long FIRST_PAUSE = 30 * Times.MILLISECOND;
   private static final long LONGEST_PAUSE = 500 * Times.MILLISECOND;
+  private static final Exit BLOCKED = new Exit(TIME); // a process may exit right after its commit
 
-  private final Calls calls;
-  private final Background.Serial background = new Background.Serial();
-  private final Set<Release> pending = ConcurrentHashMap.newKeySet();
-  private Thread atExit; // while releases are pending
+  private final Batches batches;
+  private final Background.Serial background = new Background.Serial(Integer.MAX_VALUE);
+  private volatile boolean isClosed;
 
-  Releases(Calls calls) {
-    this.calls = calls;
+  Releases(Batches batches) {
+    this.batches = batches;
   }
 
   /**
    * Releases whatever that owner holds. An interrupt stays pending.
    *
    * @param hasWorked keep applies, and a lease that has already ended is a loss
+   * @param then runs when the release has succeeded or is given up
    */
-  void release(Holding holding, boolean hasWorked) {
+  void release(Tenure tenure, boolean hasWorked, Runnable then) {
     long began = Clock.now();
-    Release release = new Release(holding, hasWorked);
-    if (release.isBlocked()) {
-      track(release, true);
-      release.repeatLater();
+    Release release = new Release(tenure, hasWorked, tenure.expiry, then);
+    long until = Math.min(began + (tenure.isLost() ? TIME_AFTER_LOSS : TIME), release.expiry);
+    while (!release.attempt(until) && !release.isFenced && release.again < until) {
+      Interruption.defer(release::pause);
+    }
+    release.repeatLater();
+    if (release.isFenced) {
       Background.endsBy(release.done, began + CALLER_TIME);
     }
   }
 
-  /** Waits for the releases in the background, for a limited time. */
-  void await() {
-    long until = Clock.now() + TIME;
-    pending.forEach(release -> Background.endsBy(release.done, until));
+  /** Releases in the background whatever that owner has got by now. */
+  void releaseLater(Tenure tenure) {
+    Release release = new Release(tenure, false, Times.NEVER, () -> { });
+    BLOCKED.waitFor(release.done);
+    release.repeatLater();
   }
 
-  /** Lets the process wait for pending releases, because it may exit right after its commit. */
-  private synchronized void track(Release release, boolean isPending) {
-    try {
-      if (isPending && pending.add(release) && pending.size() == 1) {
-        atExit = Background.thread(this::await);
-        Runtime.getRuntime().addShutdownHook(atExit);
-      } else if (!isPending && pending.remove(release) && pending.isEmpty()) {
-        Runtime.getRuntime().removeShutdownHook(atExit);
-      }
-    } catch (IllegalStateException expected) {
-      // The process already exits.
-    }
+  /** From now on, a release that finds no server is not repeated in the background. */
+  void close() {
+    isClosed = true;
   }
 
   private final class Release {
     private final CompletableFuture<Void> done = new CompletableFuture<>();
     private final Outage outage = new Outage(500);
-    private final Holding holding;
+    private final Tenure tenure;
     private final boolean hasWorked;
     private final long expiry;
+    private final Runnable then;
     private boolean isUnsure; // an earlier statement may have succeeded
-    private long pause = FIRST_PAUSE;
+    private boolean isFenced; // at the last attempt
+    private long again = Clock.now();
+    private long fencePause = FIRST_PAUSE;
 
-    Release(Holding holding, boolean hasWorked) {
-      this.holding = holding;
+    Release(Tenure tenure, boolean hasWorked, long expiry, Runnable then) {
+      this.tenure = tenure;
       this.hasWorked = hasWorked;
-      expiry = Math.min(holding.expiry, Clock.now() + holding.times.ttl);
+      this.expiry = Math.min(expiry, again + tenure.times.ttl);
+      this.then = then;
+    }
+
+    private Void pause() throws InterruptedException {
+      TimeUnit.NANOSECONDS.sleep(again - Clock.now());
+      return null;
     }
 
     void repeatLater() {
-      Alarm.at(Clock.now() + pause, () -> background.run(() -> {
-        if (isBlocked()) {
-          pause = Math.min(2 * pause, LONGEST_PAUSE);
-          repeatLater();
-        } else {
-          track(this, false);
-          done.complete(null);
+      if (done.isDone()) {
+        return;
+      }
+      Alarm.at(again, () -> background.run(() -> {
+        if (!attempt(Math.min(Clock.now() + TIME, expiry)) && isClosed && !isFenced) {
+          end();
         }
+        repeatLater();
       }));
     }
 
-    /** Asks until the server answers or the time is over. Returns true if it has to ask again. */
-    boolean isBlocked() {
-      long until = Math.min(Clock.now() + (holding.isLost() ? TIME_AFTER_LOSS : TIME), expiry);
-      return Interruption.defer(() -> isBlockedUntil(until));
-    }
-
-    private boolean isBlockedUntil(long until) throws InterruptedException {
-      for (long again = Clock.now(); again < until;) {
-        TimeUnit.NANOSECONDS.sleep(again - Clock.now());
-        try {
-          send(until);
-          break;
-        } catch (SQLException error) {
-          if (Errors.has(error, Errors.LOCKED) || error instanceof Calls.Crowded) {
-            return true;
-          }
-          isUnsure = isUnsure || error instanceof Unanswered;
-          long next = outage.next("release " + holding.title(), error, until);
-          again = Errors.isFinal(error) ? until : next;
+    /** Asks once. Returns false if the release has to be repeated. */
+    boolean attempt(long until) {
+      isFenced = false;
+      try {
+        if (Clock.now() < expiry) {
+          note(Interruption.defer(() -> send(until)));
+        }
+      } catch (SQLException error) {
+        isUnsure = isUnsure || error instanceof Unanswered;
+        isFenced = Errors.has(error, Errors.LOCKED);
+        if (isFenced || error instanceof Crowded) {
+          BLOCKED.waitFor(done);
+        }
+        if (isFenced) {
+          again = Clock.now() + fencePause;
+          fencePause = Math.min(2 * fencePause, LONGEST_PAUSE);
+          return false;
+        }
+        again = outage.next("release " + tenure.title(), error, expiry);
+        if (!Errors.isFinal(error)) {
+          return false;
         }
       }
-      return false;
+      end();
+      return true;
     }
 
-    private void send(long until) throws SQLException, InterruptedException {
-      Object wasHeld = calls.use(until, holding.times, true, session -> session.ask(
-          Math.max(until, Clock.now() + TIME_AFTER_LOSS), // also if its turn came late
-          holding.isSingle() ? Statements.RELEASE : Statements.RELEASE_SEVERAL,
-          holding.subject(), holding.owner, Statements.interval(hasWorked ? holding.keep : null)));
-      if (!(Boolean) wasHeld && hasWorked && !isUnsure) {
-        holding.lose("it had ended before the work");
+    private Answer send(long until) throws SQLException, InterruptedException {
+      String keep = Statements.interval(hasWorked ? tenure.keep : null);
+      LongUnaryOperator answerBy = sent -> Math.max(until, sent + TIME_AFTER_LOSS);
+      return batches.ask(new Batches.Call(Batches.Kind.RELEASE, tenure, keep, until, answerBy),
+          session -> session.ask(answerBy.applyAsLong(Clock.now()),
+              tenure.isSingle() ? Statements.RELEASE : Statements.RELEASE_SEVERAL,
+              tenure.subject(), tenure.owner, keep));
+    }
+
+    private void note(Answer answer) {
+      if ((Boolean) answer.value() || isUnsure) {
+        tenure.noteRelease(answer.sent());
+      } else if (hasWorked) {
+        tenure.lose("it had ended before the work");
       }
+    }
+
+    private void end() {
+      then.run();
+      done.complete(null);
     }
   }
 }

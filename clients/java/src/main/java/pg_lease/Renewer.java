@@ -8,6 +8,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import pg_lease.Connections.Purpose;
 
 /**
  * Renews all leases of a Leases object in batches. An alarm starts each round in the background.
@@ -19,48 +20,46 @@ final class Renewer {
   private static final long LOCKED_PAUSE = 200 * Times.MILLISECOND;
   private static final long BATCH_WAIT = 100 * Times.MILLISECOND;
 
-  private final Sessions sessions;
+  private final Connections connections;
   private final Outage outage = new Outage(200);
 
   // Guarded by this object
-  private final Map<Holding, Entry> entries = new HashMap<>();
+  private final Map<Tenure, Entry> entries = new HashMap<>();
   private Alarm next; // stays set during its round
   private Session busy;
   private Times shortest; // among all leases of this round
+  private long needed; // for an answer, as the last renewal has shown
 
-  Renewer(Sessions sessions) {
-    this.sessions = sessions;
+  Renewer(Connections connections) {
+    this.connections = connections;
   }
 
-  synchronized void add(Holding holding, long sent) {
-    Entry entry = new Entry(holding, sent + holding.times.renewal());
-    entries.put(holding, entry);
-    sessions.count(1, 0);
+  synchronized void add(Tenure tenure, long sent) {
+    Entry entry = new Entry(tenure, sent + tenure.times.renewal());
+    entries.put(tenure, entry);
+    connections.isRenewing = true;
     plan(entry.dueAt);
-    if (noteTtl(holding) && busy != null) {
-      busy.hurry(Clock.now() + shortest.silence());
+    if (noteTtl(tenure) && busy != null) {
+      busy.hurry(Clock.now() + patience());
     }
   }
 
   /** Ends the renewals. Waits briefly for a batch that has locked the row, but ignores it. */
-  void remove(Holding holding) {
-    Entry entry;
-    synchronized (this) {
-      entry = entries.remove(holding);
-    }
-    if (entry != null) {
-      if (entry.batch != null) {
-        Background.endsBy(entry.batch, Clock.now() + BATCH_WAIT);
-      }
-      sessions.count(-1, 0);
-      rest();
+  void remove(Tenure tenure) {
+    Entry entry = withdraw(tenure);
+    if (entry != null && entry.batch != null) {
+      Background.endsBy(entry.batch, Clock.now() + BATCH_WAIT);
     }
   }
 
-  private synchronized void rest() {
-    if (entries.isEmpty() && Alarm.cancel(next)) {
-      next = null;
+  private synchronized Entry withdraw(Tenure tenure) {
+    Entry entry = entries.remove(tenure);
+    if (entries.isEmpty()) {
+      connections.isRenewing = false;
+      needed = 0;
+      next = Alarm.cancel(next) ? null : next;
     }
+    return entry;
   }
 
   private void plan(long time) {
@@ -70,9 +69,9 @@ final class Renewer {
   }
 
   /** Returns whether that ttl is the shortest so far. */
-  private boolean noteTtl(Holding holding) {
-    boolean isShorter = shortest == null || holding.times.ttl < shortest.ttl;
-    shortest = isShorter ? holding.times : shortest;
+  private boolean noteTtl(Tenure tenure) {
+    boolean isShorter = shortest == null || tenure.times.ttl < shortest.ttl;
+    shortest = isShorter ? tenure.times : shortest;
     return isShorter;
   }
 
@@ -94,17 +93,17 @@ final class Renewer {
   }
 
   /** Lists the leases that are due soon, the most urgent first. Returns the expired leases. */
-  private synchronized List<Holding> collect(List<Entry> due) {
-    List<Holding> expired = new ArrayList<>();
+  private synchronized List<Tenure> collect(List<Entry> due) {
+    List<Tenure> expired = new ArrayList<>();
     long now = Clock.now();
     shortest = null;
     for (Entry entry : entries.values()) {
-      if (now >= entry.holding.expiry) {
-        expired.add(entry.holding);
+      if (now >= entry.tenure.expiry) {
+        expired.add(entry.tenure);
         continue;
       }
-      noteTtl(entry.holding);
-      if (entry.dueAt <= now + (entry.isLocked ? 0 : entry.holding.times.ttl / 12)) {
+      noteTtl(entry.tenure);
+      if (entry.dueAt <= now + (entry.isLocked ? 0 : entry.tenure.times.ttl / 12)) {
         due.add(entry);
       }
     }
@@ -117,7 +116,7 @@ final class Renewer {
     int names = 0;
     while (count < due.size() && names < Statements.BATCH
         && due.get(count).isLocked == due.get(0).isLocked) {
-      names += due.get(count++).holding.names.size();
+      names += due.get(count++).tenure.names.size();
     }
     return due.subList(0, count);
   }
@@ -128,34 +127,43 @@ final class Renewer {
   }
 
   private synchronized void postpone(List<Entry> due, Throwable error) {
-    long limit = due.stream().mapToLong(entry -> entry.holding.stopWorkAt).min().orElse(0);
-    String what = due.size() == 1 ? due.get(0).holding.title() : due.size() + " leases";
+    long limit = due.stream().mapToLong(entry -> entry.tenure.stopWorkAt).min().orElse(0);
+    String what = due.size() == 1 ? due.get(0).tenure.title() : due.size() + " leases";
     long again = outage.next("renew " + what, error, limit);
     String trouble = Errors.oneLine(error);
     for (Entry entry : due) {
       entry.dueAt = again;
-      entry.holding.trouble = trouble;
+      entry.tenure.trouble = trouble;
     }
   }
 
   private void renew(List<Entry> batch) throws SQLException, InterruptedException {
     CompletableFuture<Void> done = new CompletableFuture<>();
-    try (Session session = connect()) {
-      batch.forEach(entry -> entry.batch = done);
-      setBusy(session);
-      try {
-        send(session, batch);
-      } finally {
-        setBusy(null);
-      }
+    int seconds = shortest().connect();
+    try {
+      connections.use(Purpose.RENEWAL, Clock.now() + seconds * Times.SECOND, seconds, session -> {
+        batch.forEach(entry -> entry.batch = done);
+        setBusy(session);
+        try {
+          send(session, batch);
+          return null;
+        } finally {
+          setBusy(null);
+        }
+      });
     } finally {
       done.complete(null);
     }
   }
 
-  private Session connect() throws SQLException, InterruptedException {
-    Session session = sessions.takeReserve();
-    return session != null ? session : sessions.take(Times.NEVER, shortest().connect(), true);
+  /** Returns how long an answer may take. A short ttl must not fail the renewals of long ones. */
+  private synchronized long patience() {
+    return Math.max(shortest.silence(), needed);
+  }
+
+  /** Gives the next renewal twice the time of this one. Only an answer can lower that time. */
+  private synchronized void noteDuration(long sent, boolean isAnswered) {
+    needed = Math.max(2 * (Clock.now() - sent), isAnswered ? 0 : needed);
   }
 
   private synchronized Times shortest() {
@@ -167,21 +175,25 @@ final class Renewer {
   }
 
   private void send(Session session, List<Entry> batch) throws SQLException {
-    Object[] columns = Statements.columns(batch.stream().map(entry -> entry.holding).toList());
+    Object[] columns = Statements.columns(batch.stream().map(entry -> entry.tenure).toList());
     long sent = Clock.now();
+    long until = Math.min(sent + patience(),
+        batch.stream().mapToLong(entry -> entry.tenure.expiry).max().orElseThrow());
     try {
-      List<Object> answers = Arrays.asList(
-          (Object[]) session.ask(sent + shortest().silence(), Statements.RENEW_EACH, columns));
+      List<Object> answers =
+          Arrays.asList((Object[]) session.ask(until, Statements.RENEW_EACH, columns).value());
+      noteDuration(sent, true);
       int first = 0;
       for (Entry entry : batch) {
-        int end = first + entry.holding.names.size();
+        int end = first + entry.tenure.names.size();
         note(entry, answers.subList(first, end), sent);
         first = end;
       }
     } catch (SQLException error) {
+      noteDuration(sent, false);
       // Before version 1.2, one locked row or one refused ttl fails the whole statement.
-      if (!Errors.has(error, Errors.LOCKED, "22") || session.statements == null
-          || !session.statements.isOld) {
+      if (!Errors.has(error, Errors.LOCKED, "22")
+          || session.has(until, Statements.Feature.NO_WAIT)) {
         throw error;
       }
       if (batch.size() == 1) {
@@ -195,44 +207,44 @@ final class Renewer {
   }
 
   private synchronized void note(Entry entry, List<Object> answers, long sent) {
-    Holding holding = entry.holding;
-    if (!entries.containsKey(holding)) {
+    Tenure tenure = entry.tenure;
+    if (!entries.containsKey(tenure)) {
       return;
     }
     if (answers.contains(false)) {
-      holding.noteRefusedRenewal();
+      tenure.noteRefusedRenewal();
     }
     if (answers.contains(null)) {
       repeatSoon(entry, "its row is locked, or the server refuses its ttl");
     } else if (answers.contains(true)) {
-      holding.countFrom(sent);
+      tenure.noteRenewal(sent);
       entry.isLocked = false;
-      entry.dueAt = sent + holding.times.renewal();
+      entry.dueAt = sent + tenure.times.renewal();
     } else {
-      holding.expiry = sent; // nothing is left to renew or release
+      tenure.expiry = sent; // nothing is left to renew or release
     }
   }
 
   private synchronized void repeatSoon(Entry entry, String trouble) {
     entry.isLocked = true;
     entry.dueAt = Clock.now() + LOCKED_PAUSE;
-    entry.holding.trouble = trouble;
+    entry.tenure.trouble = trouble;
   }
 
   private static final class Entry implements Comparable<Entry> {
-    final Holding holding;
+    final Tenure tenure;
     long dueAt;
     boolean isLocked;
     volatile CompletableFuture<?> batch; // the end of the last batch with this lease
 
-    Entry(Holding holding, long dueAt) {
-      this.holding = holding;
+    Entry(Tenure tenure, long dueAt) {
+      this.tenure = tenure;
       this.dueAt = dueAt;
     }
 
     @Override
     public int compareTo(Entry other) {
-      return isLocked == other.isLocked ? Long.compare(holding.stopWorkAt, other.holding.stopWorkAt)
+      return isLocked == other.isLocked ? Long.compare(tenure.stopWorkAt, other.tenure.stopWorkAt)
           : Boolean.compare(isLocked, other.isLocked);
     }
   }

@@ -8,91 +8,145 @@ import java.util.Objects;
 
 /** The options that name a piece of work, and the record of an attempt at it. */
 final class Runs {
-  final String key;
+  String key; // fixed before the wait
   int attempt;
   volatile boolean isFinishedByWork;
+  boolean hasSucceeded; // as the library has recorded
 
   private final Calls calls;
-  private final Holding holding;
+  private final Tenure tenure;
+  private final Plan plan;
+  private final String start;
   private final int attempts;
+  private boolean hasPeriods;
+  private Object warning; // the last one that was logged
+  private Object overlap;
 
-  private Runs(Calls calls, Holding holding, String key, int attempts) {
+  Runs(Calls calls, Tenure tenure, Plan plan) {
+    plan.check(tenure);
     this.calls = calls;
-    this.holding = holding;
-    this.key = key;
-    this.attempts = attempts;
+    this.tenure = tenure;
+    this.plan = plan;
+    key = plan.key;
+    start = Objects.requireNonNullElse(plan.start, "0");
+    attempts = Objects.requireNonNullElse(plan.attempts, 1);
   }
 
-  /** Fixes the key. Returns null if the key has succeeded, or if its attempts are used up. */
-  static Runs ifDue(Calls calls, Claim claim, Holding holding, Plan plan)
-      throws SQLException, InterruptedException {
-    plan.check(holding);
-    int attempts = Objects.requireNonNullElse(plan.attempts, 1);
+  /** Fixes the key. Returns false if the key has succeeded, or if its attempts are used up. */
+  boolean isDue(Session session, long until) throws SQLException {
+    hasPeriods = session.has(until, Statements.Feature.PERIODS);
+    if (hasPeriods) {
+      return read(session.ask(until, Statements.RUN_CHECK, valuesOfCheck()).value());
+    }
     try {
-      String key = plan.key != null ? plan.key : (String) claim.ask(Statements.PERIOD,
-          plan.every, plan.zone, Objects.requireNonNullElse(plan.start, "0"));
-      boolean isDue = (Boolean) claim.ask(Statements.RUN_DUE, holding.subject(), key, attempts);
-      return isDue ? new Runs(calls, holding, key, attempts) : null;
+      if (key == null) {
+        key = (String) session.ask(until, Statements.PERIOD, plan.every, plan.zone, start).value();
+      }
+      return (Boolean) session.ask(until, Statements.RUN_DUE, tenure.subject(), key, attempts)
+          .value();
     } catch (SQLException error) {
       throw !Errors.has(error, "42883") ? error : new SQLException("once and oncePer need lease"
           + " 1.2: run ALTER EXTENSION lease UPDATE, or the new hosted script", "42883", error);
     }
   }
 
+  private Object[] valuesOfCheck() {
+    return new Object[] {tenure.subject(), plan.every, plan.zone, start, attempts, key};
+  }
+
+  /** Takes the answer to a check. Returns whether the key is due. */
+  private boolean read(Object check) {
+    Object[] columns = (Object[]) check;
+    key = (String) columns[0];
+    if (columns[2] != null && !columns[2].equals(warning)) {
+      warning = columns[2];
+      Log.warn(warning.toString(), null);
+    }
+    overlap = columns[3];
+    return "true".equals(columns[1]);
+  }
+
   /** Returns false if another process has finished the key, or used its last attempt. */
   boolean start() throws SQLException, InterruptedException {
-    Object number = calls.insist(answerBy(), holding.times, Statements.RUN_START,
-        holding.subject(), holding.owner, key, attempts);
+    long until = Math.max(tenure.stopWorkAt, Clock.now() + Releases.TIME_AFTER_LOSS);
+    Object number = hasPeriods
+        ? calls.insist(() -> until, tenure.times, Statements.RUN_START_PER,
+            tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
+        : calls.insist(() -> until, tenure.times, Statements.RUN_START,
+            tenure.subject(), tenure.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
+    if (number == null && hasPeriods) { // an unrelated role may have run it during the wait
+      read(calls.insist(() -> until, tenure.times, Statements.RUN_CHECK, valuesOfCheck()));
+    } else if (overlap != null) {
+      Log.warn(overlap.toString(), null);
+    }
     return number != null;
   }
 
-  /** Records a success, unless the work has left that to a transaction, which may roll back. */
+  /**
+   * Records a success, as long as the lease lasts. An interrupt stays pending, because it must not
+   * cost the record. Returns only if the success is on record.
+   */
   void succeed() throws SQLException {
-    if (!isFinishedByWork) {
-      finish(true, null);
+    try {
+      Interruption.defer(() -> calls.insist(() -> tenure.expiry, tenure.times,
+          Statements.RUN_FINISH, tenure.subject(), token(), true, null));
+    } catch (SQLException error) {
+      // Both also follow a first statement that has succeeded, but whose answer was lost.
+      if (!Errors.has(error, "55000", "LEASE")
+          || !isOnRecord(Math.max(tenure.expiry, Clock.now() + tenure.times.answer()))) {
+        throw error;
+      }
     }
+    hasSucceeded = true;
+  }
+
+  /** Logs it if the work has rolled back its finish(), or has handed over without one. */
+  void warnUnlessOnRecord() {
+    try {
+      if (!isOnRecord(Clock.now() + Releases.TIME_AFTER_LOSS)) {
+        Log.warn("the run of " + tenure.title() + " has not succeeded: no finish() was committed",
+            null);
+      }
+    } catch (SQLException error) {
+      Log.warn("could not read whether the run of " + tenure.title() + " has succeeded", error);
+    }
+  }
+
+  private boolean isOnRecord(long until) throws SQLException {
+    return "succeeded".equals(Interruption.defer(() -> calls.insist(() -> until, tenure.times,
+        Statements.RUN_STATE, tenure.subject(), key, token())));
+  }
+
+  private long token() {
+    return tenure.tokens.get(tenure.subject());
   }
 
   /** Records a failure if it can. Otherwise the run counts as lost. */
   void fail(Throwable cause) {
-    fail(cause.toString().replace('\0', ' '));
+    if (!tenure.isStopped) {
+      fail(cause.toString().replace('\0', ' '));
+    }
   }
 
   private void fail(String detail) {
-    try {
-      finish(false, detail);
-    } catch (SQLException error) {
-      String plain = detail.replaceAll("\\P{ASCII}", "?");
-      if (Errors.has(error, "22P05") && !plain.equals(detail)) { // not in the database's encoding
-        fail(plain);
-      } else if (!Errors.has(error, "LEASE")) {
-        Log.warn("could not record the failed run of " + holding.title(), error);
-      }
-    }
-  }
-
-  /** An interrupt stays pending, because it must not cost the record. */
-  private void finish(boolean isSuccess, String detail) throws SQLException {
-    if (holding.isStopped) {
-      return;
-    }
-    String name = holding.subject();
-    Object[] values = {name, holding.tokens.get(name), isSuccess, detail};
+    long until = Clock.now() + (tenure.isLost() ? Releases.TIME_AFTER_LOSS : tenure.times.answer());
+    Object[] values = {tenure.subject(), token(), false, detail};
     try {
       Interruption.defer(() -> isFinishedByWork
-          ? calls.ask(answerBy(), holding.times, Statements.RUN_FINISH + Statements.NO_WAIT, values)
-          : calls.insist(answerBy(), holding.times, Statements.RUN_FINISH, values));
+          ? calls.ask(until, tenure.times, Statements.RUN_FINISH + Statements.NO_WAIT, values)
+          : calls.insist(() -> until, tenure.times, Statements.RUN_FINISH, values));
     } catch (SQLException error) {
+      String plain = detail.replaceAll("\\P{ASCII}", "?");
       // The run is already finished, or the open transaction of the work decides.
-      if (!Errors.has(error, "55000") && !(isFinishedByWork && Errors.has(error, Errors.LOCKED))) {
-        throw error;
+      boolean isDecided =
+          Errors.has(error, "55000") || isFinishedByWork && Errors.has(error, Errors.LOCKED);
+      if (Errors.has(error, "22P05") && !plain.equals(detail)) { // not in the database's encoding
+        fail(plain);
+      } else if (!isDecided && !Errors.has(error, "LEASE")) {
+        Log.warn("could not record the failed run of " + tenure.title(), error);
       }
     }
-  }
-
-  private long answerBy() {
-    return Clock.now() + (holding.isLost() ? Releases.TIME_AFTER_LOSS : holding.times.answer());
   }
 
   /** Returns the server's name of a zone. It would read "+02:00" with the opposite sign. */
@@ -111,14 +165,14 @@ final class Runs {
   record Plan(String every, String zone, String start, String key, Integer attempts) {
     static final Plan NONE = new Plan(null, null, null, null, null);
 
-    private void check(Holding holding) {
+    private void check(Tenure tenure) {
       if ((every == null) == (key == null)) {
         throw new IllegalArgumentException("a run needs either oncePer or once");
       }
       if (key != null && (zone != null || start != null)) {
         throw new IllegalArgumentException("zone and start need oncePer");
       }
-      if (!holding.isSingle()) {
+      if (!tenure.isSingle()) {
         throw new IllegalArgumentException("oncePer and once need a single lease");
       }
     }

@@ -1,84 +1,136 @@
 package pg_lease;
 
-import java.io.IOException;
-import java.net.Socket;
 import java.sql.Array;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicReference;
+import org.postgresql.PGConnection;
 import org.postgresql.PGStatement;
-import org.postgresql.core.BaseConnection;
-import org.postgresql.core.TransactionState;
+import pg_lease.Errors.Unanswered;
 
 /**
  * One connection to the server, for one thread at a time.
  *
  * <p>Invariant: no call of the driver outlasts its time limit, because an alarm cuts the
- * connection. A connection that was cut or got a cancel request is not used again.
+ * connection. A connection that a cancel request may still reach is not used again.
  */
-final class Session implements AutoCloseable {
+final class Session {
+  static final long CANCEL_TIME = 2 * Times.SECOND; // for the answer to a call that is given up
+  // pgbouncer 1.18 crashes if the sender of a cancel request disconnects too early.
+  static final Exit CANCELS = new Exit(Times.SECOND);
+
   private static final int BUSY = 50; // after so many statements, it pays to prepare them
-  private static final long FRESH = 100 * Times.MILLISECOND; // after the last use
+  private static final long FRESH = Times.MILLISECOND; // after the last use
+  private static final long CUT_TIME = 50 * Times.MILLISECOND; // for the cancel request before it
 
   final boolean isBorrowed; // from a pool of the application
-  long idleSince = Clock.now();
-  Statements statements; // of the last call
+  AtomicReference<Statements> known; // to the Leases object that uses this session
+  long closeAt; // if it stays idle
+  long retireAt = Times.NEVER;
 
-  private final Sessions home;
   private final Connection db;
-  private final BaseConnection driver; // null if a wrapper hides it
+  private final PGConnection driver; // null if a wrapper hides it
   private final int networkTimeout; // of the pool
   private final boolean isAutoCommit;
   private volatile boolean isSpoiled;
-  private Socket socket; // null: unknown
+  private volatile boolean isBroken;
+  private Statements statements; // of the last call
+  private long lastUse = Clock.now();
   private long asked;
   private boolean isDirect; // known to have no pooler before the server
   private Alarm limit; // while a statement runs
 
-  Session(Sessions home, Connection db, boolean mayBePooled) throws SQLException {
-    this.home = home;
+  private Session(Connection db, boolean mayBePooled) throws SQLException {
     this.db = db;
-    isBorrowed = mayBePooled && !(db instanceof BaseConnection);
     driver = driverOf(db);
+    isBorrowed = mayBePooled && driver != db;
     isAutoCommit = db.getAutoCommit();
     networkTimeout = db.getNetworkTimeout();
     db.setAutoCommit(true);
     db.setNetworkTimeout(Runnable::run, 0); // a statement may wait for the lease
+    if (!isBorrowed) {
+      keepAlive(); // also keeps a firewall from forgetting an idle connection
+    }
   }
 
-  private static BaseConnection driverOf(Connection db) throws SQLException {
-    return db.isWrapperFor(BaseConnection.class) ? db.unwrap(BaseConnection.class) : null;
+  /** Takes over a new connection. Closes it after an error. */
+  static Session of(Connection db, boolean mayBePooled) throws SQLException {
+    try {
+      return new Session(db, mayBePooled);
+    } catch (SQLException | RuntimeException error) {
+      db.close();
+      throw error;
+    }
   }
 
+  private static PGConnection driverOf(Connection db) throws SQLException {
+    return db.isWrapperFor(PGConnection.class) ? db.unwrap(PGConnection.class) : null;
+  }
+
+  /** Returns whether a transaction is open, also if the statement BEGIN has started it. */
   static boolean isInTransaction(Connection db) throws SQLException {
-    BaseConnection driver = driverOf(db);
-    return driver != null && driver.getTransactionState() != TransactionState.IDLE;
+    try {
+      if (driverOf(db) instanceof Connection plain) {
+        plain.setReadOnly(plain.isReadOnly()); // JDBC forbids this in a transaction
+      }
+      return false;
+    } catch (SQLException error) {
+      if (Errors.has(error, "25001")) {
+        return true;
+      }
+      throw error;
+    }
+  }
+
+  /** Returns whether the database has a feature. Throws as ask() does. */
+  boolean has(long until, Statements.Feature feature) throws SQLException {
+    Statements found = known.get(); // any statement finds it
+    return (found == null ? ask(until, Statements.BACKEND).statements : found).has(feature);
   }
 
   /** Sends one of the Statements. Throws Unanswered if there is no answer by that time. */
-  Object ask(long until, String statement, Object... values) throws SQLException {
-    long sent = Clock.now();
-    setLimit(until);
-    try {
-      statements = home.statements;
-      if (statements == null) {
-        statements = Statements.of((Object[]) firstValue(db, Statements.FIND));
-        home.statements = statements;
+  Answer ask(long until, String statement, Object... values) throws SQLException {
+    return Interruption.shield(() -> {
+      long sent = Clock.now();
+      setLimit(until);
+      try {
+        Object value = send(statement, values);
+        Log.endOutage();
+        return new Answer(value, sent, statements);
+      } catch (SQLException | RuntimeException error) {
+        if (statements != null && Errors.has(error, "42", "3F")) {
+          known.set(statements.without(statement));
+        }
+        throw explain(error, sent);
+      } finally {
+        endLimit();
+        lastUse = Clock.now();
       }
-      if (++asked == BUSY && driver != null) {
-        // A pooler that shares sessions announces a process ID of its own, for cancel requests.
-        isDirect = firstValue(db, Statements.BACKEND).equals(driver.getBackendPID());
+    });
+  }
+
+  private Object send(String statement, Object[] values) throws SQLException {
+    statements = known.get();
+    if (statements == null) {
+      statements = Statements.of((Object[]) firstValue(db, Statements.FIND));
+      known.set(statements);
+    }
+    if (++asked == BUSY && driver != null) {
+      // A pooler that shares sessions announces a process ID of its own, for cancel requests.
+      isDirect = firstValue(db, Statements.BACKEND).equals(driver.getBackendPID());
+    }
+    while (true) {
+      try {
+        return query(db, isDirect, statements.text(statement), values);
+      } catch (SQLException error) {
+        // With REPEATABLE READ or SERIALIZABLE as the default, a new snapshot gives the answer.
+        if (!Errors.has(error, "40001") || isSpoiled || db.isClosed()) {
+          throw error;
+        }
       }
-      return query(db, isDirect, statements.text(statement), values);
-    } catch (SQLException | RuntimeException error) {
-      if (statements != null && Errors.has(error, "42", "3F")) {
-        home.statements = statements.without(statement);
-      }
-      throw explain(error, sent);
-    } finally {
-      endLimit();
     }
   }
 
@@ -88,19 +140,26 @@ final class Session implements AutoCloseable {
         || db.isClosed();
     if (isOver || Errors.has(error, "25006")) { // 25006: a standby
       isSpoiled = true;
-      home.closeIdle();
+      isBroken = true;
+    }
+    if (isLate) {
+      return new Unanswered(sent);
     }
     if (!isOver) {
       return (SQLException) error;
     }
-    cancel(); // the server may still run the statement
-    return isLate
-        ? new Unanswered("no answer for " + (Clock.now() - sent) / Times.MILLISECOND + " ms")
-        : new Unanswered(error);
+    requestCancel(); // the server may still run the statement
+    return new Unanswered(error);
   }
 
   private synchronized void setLimit(long until) {
-    limit = Alarm.at(until, () -> Background.run(this::abort));
+    limit = Alarm.at(until, () -> Background.run(this::cut));
+  }
+
+  private void cut() {
+    isSpoiled = true;
+    Background.endsBy(requestCancel(), Clock.now() + CUT_TIME);
+    abort();
   }
 
   /** Returns false if the time has run out. */
@@ -142,47 +201,63 @@ final class Session implements AutoCloseable {
     }
   }
 
-  /** Asks the server to end the current statement. The result comes after the request. */
-  CompletableFuture<Void> cancel() {
-    isSpoiled = true;
-    return Background.start(() -> {
-      if (driver != null) {
-        driver.getQueryExecutor().sendQueryCancel(); // also works after the connection has ended
+  /** Ends a statement that another thread has sent, and waits a short time for its answer. */
+  void cancel(CompletableFuture<?> answer) {
+    long until = Clock.now() + CANCEL_TIME;
+    boolean isFinished = true;
+    // The server ignores a request that comes before the statement.
+    while (!answer.isDone() && Clock.now() < until) {
+      isFinished = Background.endsBy(requestCancel(), until);
+      Background.endsBy(answer, Math.min(until, Clock.now() + 200 * Times.MILLISECOND));
+    }
+    if (!isFinished || !answer.handle((value, error) -> Errors.has(error, "57014")).getNow(false)) {
+      isSpoiled = true;
+    }
+  }
+
+  private CompletableFuture<Void> requestCancel() {
+    CompletableFuture<Void> request = Background.start(() -> {
+      try {
+        if (driver != null) {
+          driver.cancelQuery();
+        }
+      } catch (SQLException closed) {
+        Internals.cancelClosed(driver);
       }
       return null;
     });
+    CANCELS.waitFor(request);
+    return request;
   }
 
   void keepAlive() {
     if (driver != null) {
-      socket = Keepalive.enable(driver);
+      Internals.keepAlive(driver);
     }
   }
 
+  /** Returns whether this session must not be used again. */
   boolean isSpoiled() {
     return isSpoiled;
+  }
+
+  /** Returns whether the network or the server has spoiled this session. */
+  boolean isBroken() {
+    return isBroken;
   }
 
   /** Returns whether the server or the program has ended this idle connection. Sends nothing. */
   boolean hasEnded() {
     try {
-      boolean hasInput = socket != null && socket.getInputStream().available() > 0;
-      if (driver != null && (hasInput || Clock.now() - idleSince > FRESH)) {
-        // Reads the last message of the server. Without one, this waits for a millisecond.
-        driver.getNotifications();
+      if (driver != null && Clock.now() - lastUse > FRESH) {
+        // Reads the last message of the server. Once a second, this waits for a millisecond.
+        Interruption.shield(driver::getNotifications);
       }
       isSpoiled = db.isClosed();
-    } catch (IOException | SQLException error) {
+    } catch (SQLException error) {
       isSpoiled = true;
     }
     return isSpoiled;
-  }
-
-  /** Ends this use of the session. */
-  @Override
-  public void close() {
-    idleSince = Clock.now();
-    home.giveBack(this);
   }
 
   /** Ends the connection, or returns it to its pool. A pool also needs close() after abort(). */
@@ -202,35 +277,13 @@ final class Session implements AutoCloseable {
 
   private void abort() {
     try {
-      (driver == null ? db : driver).abort(Runnable::run);
+      (driver instanceof Connection plain ? plain : db).abort(Runnable::run);
     } catch (SQLException error) {
       Log.warn("could not end a connection", error);
     }
   }
 
-  /** There is no connection, so the server was not asked. */
-  static class Unconnected extends SQLException {
-    private static final long serialVersionUID = 1L;
-
-    Unconnected(String message) {
-      super(message);
-    }
-
-    Unconnected(Throwable error) {
-      super(error.getMessage(), error);
-    }
-  }
-
-  /** The connection was lost before the answer. The server may have done what it was asked. */
-  static final class Unanswered extends Unconnected {
-    private static final long serialVersionUID = 1L;
-
-    Unanswered(String message) {
-      super(message);
-    }
-
-    Unanswered(Throwable error) {
-      super(error);
-    }
+  /** The first value of a result, and when and to which installation its statement was sent. */
+  record Answer(Object value, long sent, Statements statements) {
   }
 }

@@ -4,20 +4,43 @@ import java.sql.Connection;
 import java.sql.Driver;
 import java.sql.DriverManager;
 import java.sql.SQLException;
+import java.util.Arrays;
 import java.util.Properties;
-import javax.sql.DataSource;
 
-/** Opens connections. */
-interface Source {
+/** What the application has passed to get connections from. */
+abstract class Source {
+  final Object identity; // equal for sources with the same connections
+  volatile boolean isBorrowing; // from a pool, for all that is known
+
+  Source(Object identity, boolean isBorrowing) {
+    this.identity = identity;
+    this.isBorrowing = isBorrowing;
+  }
+
   /** Connects, if possible within that time. */
-  Connection connect(int seconds) throws SQLException;
+  abstract Session connect(int seconds) throws SQLException;
 
   /** Returns how many connections may wait, unless the application sets a limit. */
-  default int usualWaits() {
+  int usualWaits() {
     return Integer.MAX_VALUE;
   }
 
-  /** Returns a source with the library's settings of the driver. Those in the URL win. */
+  /** Takes a connection of unknown origin. A wrapper around the driver's is taken for a pool's. */
+  final Session adopt(Connection db) throws SQLException {
+    Session session = Session.of(db, true);
+    isBorrowing = session.isBorrowed;
+    return session;
+  }
+
+  static Source of(Leases.Connector connector) {
+    return new Source(connector, true) {
+      @Override
+      Session connect(int seconds) throws SQLException {
+        return adopt(connector.connect());
+      }
+    };
+  }
+
   static Source of(String url, String user, String password) {
     Driver driver;
     try {
@@ -26,46 +49,31 @@ interface Source {
       throw new IllegalArgumentException("no driver for the URL: it must have the form"
           + " jdbc:postgresql://host/database, and pgjdbc must be on the class path", error);
     }
-    return seconds -> {
-      Properties settings = new Properties();
-      settings.setProperty("ApplicationName", "pg_lease");
-      settings.setProperty("assumeMinServerVersion", "9.0"); // sends no SET, for a pooler
-      settings.setProperty("connectTimeout", String.valueOf(seconds));
-      settings.setProperty("socketTimeout", String.valueOf(seconds)); // until it is connected
-      settings.setProperty("tcpKeepAlive", "true");
-      if (user != null) {
-        settings.setProperty("user", user);
+    return new Source(Arrays.asList(url, user, password), false) {
+      @Override
+      Session connect(int seconds) throws SQLException {
+        Properties settings = settings(new Properties(), user, password, seconds);
+        return Session.of(driver.connect(url, settings), false);
       }
-      if (password != null) {
-        settings.setProperty("password", password);
-      }
-      return driver.connect(url, settings);
     };
   }
 
-  /** A data source of the application. */
-  record Pool(DataSource source) implements Source {
-    @Override
-    public Connection connect(int seconds) throws SQLException {
-      return source.getConnection();
+  /** Returns the settings of the driver. Those of the application and of its URL win. */
+  static Properties settings(Properties given, String user, String password, int seconds) {
+    Properties settings = new Properties();
+    settings.setProperty("ApplicationName", "pg_lease");
+    settings.setProperty("assumeMinServerVersion", "9.0"); // sends no SET, for a pooler
+    settings.setProperty("cancelSignalTimeout", "30"); // pgbouncer must be the first to give up
+    settings.setProperty("connectTimeout", String.valueOf(seconds));
+    settings.setProperty("socketTimeout", String.valueOf(seconds)); // until it is connected
+    settings.setProperty("tcpKeepAlive", "true");
+    settings.putAll(given);
+    if (user != null) {
+      settings.setProperty("user", user);
     }
-
-    /** Waits that fill the pool would keep the holders of their leases from working. */
-    @Override
-    public int usualWaits() {
-      if (get("getMaximumPoolSize") instanceof Integer size && size > 0) { // HikariCP
-        return Math.max(size - 2, 1);
-      }
-      return get("getTargetDataSource") instanceof DataSource target // a proxy of Spring
-          ? new Pool(target).usualWaits() : Integer.MAX_VALUE;
+    if (password != null) {
+      settings.setProperty("password", password);
     }
-
-    private Object get(String method) {
-      try {
-        return source.getClass().getMethod(method).invoke(source);
-      } catch (ReflectiveOperationException absent) {
-        return null;
-      }
-    }
+    return settings;
   }
 }

@@ -1,14 +1,20 @@
 package pg_lease;
 
+import static java.util.stream.Collectors.joining;
+
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
+import java.util.EnumSet;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.stream.IntStream;
+import java.util.function.Function;
+import java.util.stream.Stream;
 
 /**
  * The statements for one installation of lease. In their texts, @ stands for its schema.
@@ -18,12 +24,13 @@ import java.util.stream.IntStream;
 final class Statements {
   static final int BATCH = 250; // leases in one statement
 
-  // Finds the extension or the hosted script, and counts the functions of 1.2 that may be called.
+  // Finds the extension or the hosted script. Its schema is followed by the functions of later
+  // versions that the role may call.
   static final String FIND = """
-      SELECT ARRAY[pg_catalog.quote_ident(n.nspname), (
-          SELECT pg_catalog.count(*)::pg_catalog.text FROM pg_catalog.pg_proc
-          WHERE proname = ANY ('{lease_renew_each,lease_release_nowait}') AND pronamespace = n.oid
-            AND pg_catalog.has_function_privilege(oid, 'EXECUTE'))]
+      SELECT pg_catalog.array_prepend(pg_catalog.quote_ident(n.nspname), ARRAY(
+          SELECT proname::pg_catalog.text FROM pg_catalog.pg_proc
+          WHERE proname = ANY ('{%s}') AND pronamespace = n.oid
+            AND pg_catalog.has_function_privilege(oid, 'EXECUTE')))
       FROM pg_catalog.pg_namespace AS n WHERE n.oid = COALESCE(
         (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname = 'lease'),
         (SELECT pronamespace FROM pg_catalog.pg_proc, pg_catalog.pg_namespace
@@ -31,15 +38,19 @@ final class Statements {
             AND 'search_path=lease_internal, pg_temp' = ANY (proconfig) LIMIT 1),
         (SELECT pronamespace FROM pg_catalog.pg_proc WHERE oid = pg_catalog.to_regprocedure(
           'lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))
-      """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
+      """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ').replace("%s", Stream
+      .of(Feature.values()).flatMap(each -> each.functions.stream()).collect(joining(",")));
 
   static final String BACKEND = "SELECT pg_catalog.pg_backend_pid()";
 
   // One lease needs only the functions of version 1.0.
   static final String TRY = "SELECT @.lease_token(?, ?) WHERE @.lease_try(?, ?, ?::interval)";
   static final String TRY_ALL = "SELECT @.lease_try_all(?::text[], ?, ?::interval)";
-  static final String TRY_EACH = "SELECT ARRAY(SELECT @.lease_try(name, owner, ttl) FROM ROWS FROM"
-      + " (unnest(?::text[]), unnest(?::text[]), unnest(?::interval[])) AS c (name, owner, ttl))";
+  static final String TRY_EACH = "SELECT @.lease_try_each(?::text[], ?::text[], ?::interval[])";
+  static final String RELEASE_EACH = TRY_EACH.replace("_try_", "_release_");
+  static final String RELEASE_AND_TRY_EACH = "SELECT pg_catalog.array_cat("
+      + "@.lease_release_each(?::text[], ?::text[], ?::interval[]),"
+      + " @.lease_try_each(?::text[], ?::text[], ?::interval[]))";
   static final String ACQUIRE = "CALL @.lease_acquire(?, ?, ?::interval, ?::interval, NULL)";
   static final String ACQUIRE_ALL =
       "CALL @.lease_acquire_all(?::text[], ?, ?::interval, ?::interval, NULL)";
@@ -60,10 +71,17 @@ final class Statements {
   static final String HAND_OVER =
       "SELECT CASE WHEN @.lease_hand_over(?, ?, ?, ?) THEN 'handed over'"
       + " WHEN @.lease_token(?, ?) OPERATOR(pg_catalog.=) ? THEN 'held' ELSE 'ended' END";
+  static final String RUN_CHECK = "SELECT ARRAY[key, due::text, warning, overlap]"
+      + " FROM @.lease_run_check(?, ?::interval, ?, ?::interval, ?, ?)";
+  static final String RUN_START_PER =
+      "SELECT @.lease_run_start_per(?, ?, ?::interval, ?, ?::interval, ?, ?)";
   static final String PERIOD = "SELECT @.lease_period(?::interval, ?, ?::interval)";
   static final String RUN_DUE = "SELECT @.lease_run_due(?, ?, ?)";
   static final String RUN_START = "SELECT @.lease_run_start(?, ?, ?, ?)";
   static final String RUN_FINISH = "SELECT @.lease_run_finish(?, ?, ?, ?)";
+  static final String RUN_STATE =
+      "SELECT state FROM @.lease_runs WHERE name = ? AND key = ? AND token = ?"
+      .replace(" = ", " OPERATOR(pg_catalog.=) ");
 
   // For servers before 1.2, and for rare statements: RDS Proxy pins a connection that calls it.
   static final String NO_WAIT =
@@ -76,14 +94,19 @@ final class Statements {
           + " (unnest(?::text[]), unnest(?::text[]), unnest(?::interval[]), unnest(?::int8[]))"
           + " AS c (name, owner, ttl, token)" + NO_WAIT + ")");
 
-  final boolean isOld;
+  // Only polls are combined for a server before 1.3, because one name can delay the statement.
+  private static final Map<String, String> BEFORE_1_3 = Map.of(
+      TRY_EACH, "SELECT ARRAY(SELECT CASE WHEN @.lease_try(name, owner, ttl)"
+          + " THEN @.lease_token(name, owner) ELSE 0 END FROM ROWS FROM (unnest(?::text[]),"
+          + " unnest(?::text[]), unnest(?::interval[])) AS c (name, owner, ttl))");
 
   private final String schema; // quoted
+  private final Set<Feature> features;
   private final Map<String, String> texts = new ConcurrentHashMap<>();
 
-  private Statements(String schema, boolean isOld) {
+  private Statements(String schema, Set<Feature> features) {
     this.schema = schema;
-    this.isOld = isOld;
+    this.features = features;
   }
 
   /** Takes the answer to FIND. */
@@ -92,20 +115,33 @@ final class Statements {
       throw new SQLException("the database has no leases:"
           + " run CREATE EXTENSION lease, or the script lease-hosted.sql", "42704");
     }
-    return new Statements((String) found[0], !"2".equals(found[1]));
+    Set<Feature> features = EnumSet.allOf(Feature.class);
+    List<Object> functions = List.of(found).subList(1, found.length);
+    features.removeIf(feature -> !functions.containsAll(feature.functions));
+    return new Statements((String) found[0], features);
+  }
+
+  boolean has(Feature feature) {
+    return features.contains(feature);
   }
 
   /** Returns what to use after the server has missed a function. Null: look for it again. */
   Statements without(String statement) {
     // After an update, a pooler may still have sessions with the old library.
-    return !isOld && statement.equals(RENEW_EACH) ? new Statements(schema, true) : null;
+    Set<Feature> others = new HashSet<>(features);
+    return statement.contains("_each(")
+        && others.remove(statement.equals(RENEW_EACH) ? Feature.NO_WAIT : Feature.BATCHES)
+        ? new Statements(schema, others) : null;
   }
 
   /** Returns the text to send for a statement. */
   String text(String statement) {
-    return texts.computeIfAbsent(statement, key -> (isOld ? BEFORE_1_2.getOrDefault(key, key) : key)
-        .replace("::", "::pg_catalog.").replace("unnest(", "pg_catalog.unnest(")
-        .replace("@.", schema + "."));
+    return texts.computeIfAbsent(statement, key -> {
+      String text = has(Feature.BATCHES) ? key : BEFORE_1_3.getOrDefault(key, key);
+      return (has(Feature.NO_WAIT) ? text : BEFORE_1_2.getOrDefault(key, text))
+          .replace("::", "::pg_catalog.").replace("unnest(", "pg_catalog.unnest(")
+          .replace("@.", schema + ".");
+    });
   }
 
   /**
@@ -113,25 +149,36 @@ final class Statements {
    * array. That takes long on a busy machine, where the first renewal has little time.
    */
   static String array(Collection<?> elements) {
+    return array(elements, element -> element);
+  }
+
+  /** Returns the array of one property of each element. A property may be null. */
+  static <T> String array(Collection<T> elements, Function<T, ?> property) {
     StringBuilder text = new StringBuilder("{");
-    for (Object element : elements) {
-      text.append(text.length() > 1 ? ",\"" : "\"")
-          .append(element.toString().replace("\\", "\\\\").replace("\"", "\\\"")).append('"');
+    for (T element : elements) {
+      Object value = property.apply(element);
+      text.append(text.length() > 1 ? "," : "");
+      if (value == null) {
+        text.append("NULL");
+      } else {
+        text.append('"').append(value.toString().replace("\\", "\\\\").replace("\"", "\\\""))
+            .append('"');
+      }
     }
     return text.append('}').toString();
   }
 
   /** Returns the arrays of names, owners, ttls and tokens, with one element for each lease. */
-  static Object[] columns(List<Holding> holdings) {
+  static Object[] columns(List<Tenure> tenures) {
     List<String> names = new ArrayList<>();
     List<String> owners = new ArrayList<>();
     List<String> ttls = new ArrayList<>();
     List<Long> tokens = new ArrayList<>();
-    for (Holding holding : holdings) {
-      names.addAll(holding.names);
-      owners.addAll(Collections.nCopies(holding.names.size(), holding.owner));
-      ttls.addAll(Collections.nCopies(holding.names.size(), holding.ttl()));
-      tokens.addAll(holding.tokens.values());
+    for (Tenure tenure : tenures) {
+      names.addAll(tenure.names);
+      owners.addAll(Collections.nCopies(tenure.names.size(), tenure.owner));
+      ttls.addAll(Collections.nCopies(tenure.names.size(), tenure.ttl()));
+      tokens.addAll(tenure.tokens.values());
     }
     return new Object[] {array(names), array(owners), array(ttls), array(tokens)};
   }
@@ -141,9 +188,16 @@ final class Statements {
     return time == null ? null : time.getSeconds() + " s " + time.getNano() / 1000 + " us";
   }
 
-  /** Divides leases among statements, because the lock table of the server has limited room. */
-  static <T> List<List<T>> batches(List<T> all) {
-    return IntStream.iterate(0, first -> first < all.size(), first -> first + BATCH)
-        .mapToObj(first -> all.subList(first, Math.min(first + BATCH, all.size()))).toList();
+  /** What later versions add. A feature is used if the role may call all of its functions. */
+  enum Feature {
+    NO_WAIT("lease_renew_each", "lease_release_nowait"),
+    BATCHES("lease_try_each", "lease_release_each"),
+    PERIODS("lease_run_check", "lease_run_start_per");
+
+    private final List<String> functions;
+
+    Feature(String... functions) {
+      this.functions = List.of(functions);
+    }
   }
 }

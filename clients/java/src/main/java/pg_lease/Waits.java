@@ -5,7 +5,6 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.function.IntSupplier;
@@ -15,12 +14,16 @@ import java.util.function.IntSupplier;
  * It needs a seat to wait in the server's queue. The oldest name gets the next free seat.
  */
 final class Waits {
+  private static final long REGAIN_TIME = 5 * Times.SECOND; // for each seat, after a shortage
+
   private final IntSupplier seats;
 
   // Guarded by this object
   private final Map<List<String>, Set<Place>> queues = new HashMap<>();
   private final Set<Place> standing = new LinkedHashSet<>();
   private int seated;
+  private int seatsAtShortage = Integer.MAX_VALUE;
+  private long shortageAt = Clock.now();
 
   private volatile boolean isClosed;
 
@@ -46,11 +49,21 @@ final class Waits {
   }
 
   private void giveSeat() {
-    if (!standing.isEmpty() && seated < seats.getAsInt()) {
+    if (!standing.isEmpty() && seated < seats.getAsInt()
+        && seated < seatsAtShortage + (Clock.now() - shortageAt) / REGAIN_TIME) {
       Place oldest = standing.iterator().next();
       standing.remove(oldest);
       oldest.isSeated = true;
       seated++;
+    }
+  }
+
+  /** Takes the thread's seat away for a while, because there is no connection for it. */
+  synchronized void unseat(Place place) {
+    if (place.isSeated) {
+      place.isSeated = false;
+      seatsAtShortage = --seated;
+      shortageAt = Clock.now();
     }
   }
 
@@ -67,9 +80,8 @@ final class Waits {
     } else if (place.isFirst) {
       Place next = queue.iterator().next();
       next.isFirst = true;
-      LockSupport.unpark(next.thread);
+      next.wake();
     }
-    place.left.complete(null);
   }
 
   /** Waits for a condition. Returns false at that time. Fails when the object is closed. */
@@ -86,13 +98,6 @@ final class Waits {
     }
   }
 
-  /** Waits for the end of a call that has its own time limit. */
-  void await(CompletableFuture<?> call) throws InterruptedException {
-    Thread thread = Thread.currentThread();
-    call.whenComplete((value, error) -> LockSupport.unpark(thread));
-    await(call::isDone, Times.NEVER);
-  }
-
   /** Fails if this thread is interrupted, or if the object is closed. */
   void checkOpen() throws InterruptedException {
     Interruption.check();
@@ -101,13 +106,10 @@ final class Waits {
     }
   }
 
-  /** Ends all waits. The result comes when their threads have left the server's queue. */
-  synchronized CompletableFuture<Void> close() {
+  /** Ends all waits. */
+  synchronized void close() {
     isClosed = true;
-    List<Place> places = queues.values().stream().flatMap(Set::stream).toList();
-    places.forEach(place -> LockSupport.unpark(place.thread));
-    return CompletableFuture.allOf(
-        places.stream().map(place -> place.left).toArray(CompletableFuture<?>[]::new));
+    queues.values().forEach(queue -> queue.forEach(Place::wake));
   }
 
   /** The place of a thread in a queue. */
@@ -115,12 +117,16 @@ final class Waits {
     volatile boolean isFirst;
 
     private final Thread thread = Thread.currentThread();
-    private final CompletableFuture<Void> left = new CompletableFuture<>();
     private final List<String> names;
     private boolean isSeated;
 
     private Place(List<String> names) {
       this.names = names;
+    }
+
+    /** Lets the thread look at the condition that it waits for. */
+    void wake() {
+      LockSupport.unpark(thread);
     }
   }
 }

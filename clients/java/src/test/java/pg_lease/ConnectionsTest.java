@@ -18,13 +18,13 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.postgresql.ds.PGSimpleDataSource;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 
 /** The sources of connections, and how many the library uses. */
 final class ConnectionsTest extends Fixture {
@@ -86,21 +86,6 @@ final class ConnectionsTest extends Fixture {
   }
 
   @Test
-  void thirtyLeasesAreRenewedAtOnce() throws Exception {
-    List<Future<Boolean>> runs = new ArrayList<>();
-    for (int i = 0; i < 30; i++) {
-      String name = "many " + i;
-      runs.add(Background.start(() -> leases.run(name, Duration.ofSeconds(9), lease -> {
-        lease.sleep(Duration.ofSeconds(10));
-        lease.check();
-      })));
-    }
-    for (Future<Boolean> run : runs) {
-      assertTrue(run.get());
-    }
-  }
-
-  @Test
   void urlWithoutDriverIsRefusedWithoutShowingItsPassword() {
     Throwable error = assertThrows(IllegalArgumentException.class,
         () -> new Leases("jdbc:unknown:jobs?password=sesame", null, null));
@@ -124,7 +109,8 @@ final class ConnectionsTest extends Fixture {
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
   void waitProbesTheServerByKeepaliveWithinTenSeconds(boolean isPooled) throws Exception {
-    Leases others = isPooled ? closing(new Leases(pool(1))) : named("probing");
+    Leases others =
+        isPooled ? closing(new Leases(new DelegatingDataSource(pool(1)))) : named("probing");
     leases.acquire("probing", TTL);
     Background.start(() -> others.acquire("probing", TTL));
     awaitWaiters(1);

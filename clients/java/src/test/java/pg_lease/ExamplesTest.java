@@ -1,5 +1,6 @@
 package pg_lease;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -20,6 +21,13 @@ final class ExamplesTest extends Fixture {
     assertEquals("page 1\npage 2\npage 3\n", output(java(CLASS_PATH, "Report", URL)));
     leases.acquire("nightly-report", TTL);
     assertEquals("another process does the job\n", output(java(CLASS_PATH, "Report", URL)));
+  }
+
+  @Test
+  void orderIsLockedDuringItsWork() throws Exception {
+    Recipes.lockOrder(leases, 17,
+        () -> assertEquals("held", assertDoesNotThrow(() -> state("order-17"))));
+    assertEquals("free", state("order-17"));
   }
 
   @Test

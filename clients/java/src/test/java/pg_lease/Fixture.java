@@ -87,10 +87,21 @@ abstract class Fixture {
     return db;
   }
 
+  /** Stops all statements about leases, until the transaction of the result ends. */
+  final Connection lockTable() throws SQLException {
+    Connection db = transaction(URL);
+    db.createStatement().execute("LOCK TABLE dist_lock");
+    return db;
+  }
+
   final boolean hasLogged(String text) throws Exception {
+    return logged(text) > 0;
+  }
+
+  final long logged(String text) throws Exception {
     Log.warn("end of the log", null);
     eventually(() -> messages.remove("end of the log"));
-    return messages.stream().anyMatch(message -> message.contains(text));
+    return messages.stream().filter(message -> message.contains(text)).count();
   }
 
   final Process java(String path, String... arguments) throws IOException {
@@ -150,6 +161,11 @@ abstract class Fixture {
 
   static void awaitWaiters(int count) throws Exception {
     await("SELECT count(*) = " + count + " FROM lease_waiters WHERE kind = 'acquire'");
+  }
+
+  /** Waits for statements that a lock on the table has stopped. */
+  static void awaitBlocked(int count) throws Exception {
+    await("SELECT count(*) >= " + count + " FROM pg_stat_activity WHERE wait_event = 'relation'");
   }
 
   static String url(String database, String user) {

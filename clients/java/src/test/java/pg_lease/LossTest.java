@@ -10,6 +10,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
 import org.postgresql.util.PSQLException;
 import org.springframework.dao.DataAccessException;
@@ -40,6 +41,17 @@ final class LossTest extends Fixture {
         throw new IllegalStateException(error);
       }
     }));
+  }
+
+  @Test
+  void outageHasOneLineForAllItsLosses() throws Exception {
+    CountDownLatch told = new CountDownLatch(100);
+    for (int i = 0; i < 100; i++) {
+      leases.acquire("outage " + i, Duration.ofSeconds(3)).onLost(told::countDown);
+    }
+    lockTable();
+    told.await();
+    assertEquals(1, logged("lost lease \"outage"));
   }
 
   @Test

@@ -49,6 +49,7 @@ final class RunsTest extends Fixture {
     db.commit();
     assertEquals("lost, succeeded", runs());
     awaitState("free", "job");
+    assertEquals(1, logged("has not succeeded"));
   }
 
   @Test
@@ -75,6 +76,15 @@ final class RunsTest extends Fixture {
     assertThrows(Lost.class, () -> leases.run("job", TWICE, lease -> leases.close()));
     assertTrue(runs().toString().startsWith("lost, failed"));
     assertFalse(named("next").run("job", TWICE, NEVER));
+  }
+
+  @Test
+  void runThatIsAlreadyFinishedSucceedsOnlyIfTheRecordSaysSo() throws Exception {
+    String finish = "SELECT lease_run_finish('job', %d, %b)";
+    assertEquals("55000", sqlState(
+        () -> leases.run("job", TWICE, lease -> sql(finish.formatted(lease.token(), false)))));
+    assertTrue(leases.run("job", TWICE, lease -> sql(finish.formatted(lease.token(), true))));
+    assertEquals("failed, succeeded", runs());
   }
 
   @Test

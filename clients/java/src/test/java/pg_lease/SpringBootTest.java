@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import example.LeaseBeans;
+import example.Recipes;
 import java.io.IOException;
 import java.sql.Connection;
 import java.time.Duration;
@@ -20,7 +21,7 @@ import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** Two processes of a Spring Boot application with a scheduled task. */
+/** Processes of Spring Boot applications: with a scheduled task, and with a leader. */
 final class SpringBootTest extends Fixture {
   @Test
   void secondProcessTakesOverTheTaskOnlyAfterTheFirstIsKilled() throws Exception {
@@ -40,6 +41,15 @@ final class SpringBootTest extends Fixture {
     assertEquals("expired", sql("SELECT last_end FROM leases WHERE name = 'boot'"));
   }
 
+  @Test
+  void leaderReleasesAtSigterm() throws Exception {
+    Process node = java(CLASS_PATH, Leader.class.getName(), "--spring.datasource.url=" + URL);
+    assertTrue(node.inputReader().lines().anyMatch("leading"::equals));
+    node.toHandle().destroy();
+    node.waitFor();
+    assertEquals("free", state("leader"));
+  }
+
   private Process start() throws IOException {
     return java(CLASS_PATH, Node.class.getName(), "--spring.datasource.url=" + URL);
   }
@@ -54,6 +64,17 @@ final class SpringBootTest extends Fixture {
       System.out.println("started");
       System.in.read(); // until the process of the tests ends
       System.exit(0);
+    }
+  }
+
+  @EnableAutoConfiguration
+  @Import(LeaseBeans.class)
+  static class Leader {
+    public static void main(String[] arguments) throws Exception {
+      Recipes.lead(SpringApplication.run(Leader.class, arguments).getBean(Leases.class), lease -> {
+        System.out.println("leading");
+        Thread.sleep(1000); // a step that is under way at the signal
+      });
     }
   }
 

@@ -4,9 +4,12 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
@@ -14,6 +17,8 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledForJreRange;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** Virtual threads, whose sockets an interrupt closes. */
 @EnabledForJreRange(minVersion = 21)
@@ -45,6 +50,42 @@ final class VirtualThreadsTest extends Fixture {
     await("SELECT true FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(19)'");
     LeaseTesting.lose(leases, "socket");
     assertTrue(Lost.behind(error.get()).isPresent());
+  }
+
+  /** One name goes in a batch, which its caller can leave. Two names have their own statement. */
+  @ParameterizedTest
+  @ValueSource(strings = {"one", "one,two"})
+  void grantAfterAnInterruptIsReleased(String names) throws Exception {
+    leases.acquire("one", TTL).release();
+    final Object grants = sql("SELECT grants FROM leases WHERE name = 'one'");
+    final Connection stall = lockTable();
+    CompletableFuture<Thread> thread = new CompletableFuture<>();
+    final Future<?> call = threads.submit(() -> {
+      thread.complete(Thread.currentThread());
+      return assertThrows(InterruptedException.class,
+          () -> leases.tryAcquire(List.of(names.split(",")), TTL));
+    });
+    awaitBlocked(1);
+    thread.get().interrupt();
+    if (names.equals("one")) {
+      call.get();
+    }
+    stall.rollback();
+    call.get();
+    await("SELECT state = 'free' AND grants > " + grants + " FROM leases WHERE name = 'one'");
+  }
+
+  @Test
+  void lateBatchHoldsBackNoCallAndEachHasItsTimeLimit() throws Exception {
+    final Connection stall = lockTable();
+    final Future<Lease> patient = threads.submit(() -> leases.tryAcquire("patient", TTL));
+    awaitBlocked(1);
+    Future<?> hasty = threads.submit(
+        () -> sqlState(() -> leases.tryAcquire("hasty", Duration.ofSeconds(1))));
+    awaitBlocked(2);
+    assertEquals("08006", hasty.get());
+    stall.rollback();
+    patient.get().release();
   }
 
   @Test

@@ -13,6 +13,7 @@ import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.function.BiConsumer;
 
 /**
  * The state of one lease, or of several that are taken together. It has no thread or connection.
@@ -21,7 +22,7 @@ import java.util.concurrent.CountDownLatch;
  * rate. The time counts from when the last renewal that succeeded was sent. A lease that is lost
  * stays lost.
  */
-final class Holding {
+final class Tenure {
   private static final String PROCESS = host() + ":" + ProcessHandle.current().pid() + ":";
   private static final SecureRandom RANDOM = new SecureRandom();
 
@@ -29,6 +30,7 @@ final class Holding {
   final String owner = PROCESS + Long.toHexString(RANDOM.nextLong());
   final Thread taker = Thread.currentThread();
   final CountDownLatch over = new CountDownLatch(1); // ends each sleep
+  final CompletableFuture<Void> gone = new CompletableFuture<>(); // after its release
   volatile Times times;
   volatile Duration keep;
   volatile Statements statements;
@@ -39,21 +41,26 @@ final class Holding {
   volatile boolean isStopped; // the work has ended
   volatile boolean isHandedOver;
 
+  private final Events events;
+
   // Guarded by this object
   private final List<Lease.Reaction> reactions = new ArrayList<>();
   private final List<CompletableFuture<?>> running = new ArrayList<>();
   private Alarm deadline;
+  private long confirmedAt; // by the answer to the grant or to the last renewal
+  private boolean isReleased;
   private String why; // the lease was lost
   private boolean isHandingOver;
   private boolean isRenewalRefused;
 
-  Holding(List<String> names, Times times, Duration keep) {
+  Tenure(List<String> names, Times times, Duration keep, Events events) {
     if (names.isEmpty()) {
       throw new IllegalArgumentException("a lease needs a name");
     }
     this.names = List.copyOf(names.size() == 1 ? names : new TreeSet<>(names));
     this.times = times;
     this.keep = keep;
+    this.events = events;
   }
 
   boolean isSingle() {
@@ -78,17 +85,44 @@ final class Holding {
     return Statements.interval(times.given);
   }
 
-  /** Reads the token of one lease, or an array of tokens in the order of the names. */
-  void setTokens(Object granted) {
+  /** Returns whether the lease was granted, and its work has not ended. */
+  boolean hasWork() {
+    return !tokens.isEmpty() && !isStopped;
+  }
+
+  /**
+   * Notes the grant for a call that began at that time.
+   *
+   * @param granted the token of one lease, or an array of tokens in the order of the names
+   */
+  synchronized void grant(Object granted, Statements installation, long began) {
     Object[] numbers = granted instanceof Object[] ? (Object[]) granted : new Object[] {granted};
     Map<String, Long> all = new TreeMap<>();
     for (int i = 0; i < numbers.length; i++) {
       all.put(names.get(i), (Long) numbers[i]);
     }
+    statements = installation;
     tokens = Collections.unmodifiableMap(all);
+    confirmedAt = Clock.now();
+    events.send("grant", tokens, began);
   }
 
-  /** Notes a grant or renewal that was sent at that time. */
+  /** Notes a renewal that was sent at that time. */
+  synchronized void noteRenewal(long sent) {
+    countFrom(sent);
+    confirmedAt = Clock.now();
+    events.send("renewal", tokens, sent);
+  }
+
+  /** Notes a release or hand-over that was sent at that time. A lost lease has had its event. */
+  synchronized void noteRelease(long sent) {
+    if (why == null && !isReleased) {
+      isReleased = true;
+      events.send("release", tokens, sent);
+    }
+  }
+
+  /** Lets the ttl count from that time. */
   synchronized void countFrom(long sent) {
     if (!isLost() && !isStopped) {
       stopWorkAt = sent + times.useful();
@@ -103,7 +137,7 @@ final class Holding {
   /** Reads the clock, and tells the work if its time is over. */
   synchronized boolean isLost() {
     if (why == null && !isStopped && Clock.now() >= stopWorkAt) {
-      lose(Objects.requireNonNullElse(trouble, "it was not renewed in time"));
+      lose(Objects.requireNonNullElse(trouble, "it was not renewed in time"), Log.LOSSES::warn);
     }
     return why != null;
   }
@@ -112,13 +146,18 @@ final class Holding {
     return why;
   }
 
-  synchronized void lose(String reason) {
-    if (why == null && !isHandedOver) {
+  void lose(String reason) {
+    lose(reason, Log::warn);
+  }
+
+  private synchronized void lose(String reason, BiConsumer<String, Throwable> log) {
+    if (why == null && !isReleased) {
       why = reason;
       Alarm.cancel(deadline);
       over.countDown();
       react();
-      Log.warn("lost " + title() + ": " + why, null);
+      events.send("loss", tokens, confirmedAt);
+      log.accept("lost " + title() + ": " + why, null);
     }
   }
 
@@ -156,10 +195,11 @@ final class Holding {
     isHandingOver = true;
   }
 
-  synchronized void endHandOver(boolean isDone) {
+  synchronized void endHandOver(boolean isDone, long sent) {
     isHandingOver = false;
     if (isDone && why == null) {
       isHandedOver = true;
+      noteRelease(sent);
       stop();
     } else if (isRenewalRefused) {
       noteRefusedRenewal();

@@ -1,0 +1,293 @@
+package pg_lease;
+
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import pg_lease.Batches.Kind;
+import pg_lease.Connections.Purpose;
+import pg_lease.Errors.Crowded;
+import pg_lease.Errors.Unanswered;
+import pg_lease.Session.Answer;
+
+/**
+ * Takes a lease in the caller's thread: tries, waits, and asks again after an error.
+ *
+ * <p>Invariant: an acquisition that fails releases what the server may have granted.
+ */
+final class Acquisition {
+  private static final long DOUBT_TIME = 5 * Times.SECOND; // to learn whether a try got the lease
+  private static final long SLACK = 5 * Times.SECOND; // for the answer to a wait, after its end
+  private static final long POLL_PAUSE = 100 * Times.MILLISECOND;
+  private static final long BORROW_TIME = 500 * Times.MILLISECOND; // for a wait, which can poll
+
+  private final Connections connections;
+  private final Calls calls;
+  private final Batches batches;
+  private final Waits waits;
+  private final Tenures tenures;
+  private final Tenure tenure;
+  private final Times times;
+  private final long began = Clock.now();
+  private final long until;
+  private final boolean isRequest;
+  private final Outage outage = new Outage(500);
+  private Waits.Place place;
+  private boolean shouldTry = true; // before a wait, which needs a connection of its own
+  private boolean mayHold; // one of the names, for all that the server has answered
+  private long doubtUntil;
+
+  /** A request, unlike a leader, may have a connection of the pool while it waits. */
+  Acquisition(Connections connections, Calls calls, Batches batches, Waits waits, Tenures tenures,
+      Tenure tenure, boolean isRequest) {
+    this.connections = connections;
+    this.calls = calls;
+    this.batches = batches;
+    this.waits = waits;
+    this.tenures = tenures;
+    this.tenure = tenure;
+    this.isRequest = isRequest;
+    times = tenure.times;
+    until = began + times.patience;
+  }
+
+  /**
+   * Returns false if the lease was not available within the wait, or if the run is not due.
+   *
+   * @param run null: the work is no run
+   */
+  boolean take(Runs run) throws SQLException, InterruptedException {
+    boolean isHeld = false;
+    tenures.add(tenure);
+    try {
+      if (run != null && !ask(run::isDue)) {
+        return false;
+      }
+      if (tenure.keep != null) {
+        ask((session, limit) -> session.ask(limit, Statements.CHECK_KEEP, tenure.names.get(0),
+            tenure.owner, Statements.interval(tenure.keep)));
+      }
+      if (times.patience > 0) {
+        awaitTurn();
+      }
+      boolean isGranted = persist(this::compete);
+      waits.checkOpen();
+      isHeld = isGranted;
+      return isHeld;
+    } finally {
+      if (!isHeld && mayHold) {
+        tenure.stop();
+        tenures.release(tenure, false);
+      } else if (!isHeld) {
+        tenures.remove(tenure);
+      }
+      if (place != null) {
+        waits.leave(place);
+      }
+    }
+  }
+
+  /** Sends statements that change nothing. They outlast the same errors as the wait does. */
+  private <T> T ask(Question<T> question) throws SQLException, InterruptedException {
+    return persist(() -> calls.use(connectBy(), times,
+        session -> question.on(session, answerBy(Clock.now()))));
+  }
+
+  /**
+   * Returns whether a request depends on a pool that has given no connection since the call. Such
+   * requests may have all connections themselves, so their waits must end.
+   */
+  private boolean isStarved() {
+    return connections.source.isBorrowing && connections.lastUse < began
+        && (isRequest || Pool.isInSpringTransaction());
+  }
+
+  private long connectBy() {
+    if (times.patience == 0) {
+      return Times.NEVER;
+    }
+    long now = Clock.now();
+    return Math.min(Math.max(until, now + times.connect() * Times.SECOND), !isStarved()
+        ? Times.NEVER : Math.max(began + Connections.CONNECT_TIME, now + Connections.AT_ONCE));
+  }
+
+  private long answerBy(long sent) {
+    return Math.min(sent + times.answer(),
+        times.patience == 0 ? Times.NEVER : Math.max(until, sent) + SLACK);
+  }
+
+  private void awaitTurn() throws InterruptedException {
+    for (String name : tenure.names) {
+      Tenure other = tenures.find(name);
+      if (other != null && other.taker == tenure.taker) {
+        Log.warn("this thread waits for " + other.title() + ", which it has taken itself:"
+            + " only Leases.lock() is reentrant", null);
+      }
+    }
+    place = waits.join(tenure.names);
+    shouldTry = place.isFirst;
+    waits.await(() -> place.isFirst, until);
+  }
+
+  /** Repeats a step after errors, during the wait and for a while after a lost answer. */
+  private <T> T persist(Interruption.Step<T, SQLException> step)
+      throws SQLException, InterruptedException {
+    while (true) {
+      waits.checkOpen();
+      long asked = Clock.now();
+      try {
+        return step.run();
+      } catch (SQLException error) {
+        waits.checkOpen();
+        long now = Clock.now();
+        if (error instanceof Unanswered && doubtUntil <= until) {
+          doubtUntil = now + Math.min(times.ttl, DOUBT_TIME);
+        }
+        long limit = Math.max(until, doubtUntil);
+        if (error instanceof Crowded && isStarved()) {
+          limit = Math.min(limit, began + Connections.CONNECT_TIME);
+        }
+        if (Errors.isFinal(error) || now >= limit
+            || !connections.hasConnected && Errors.isLoginRefusal(error)) {
+          throw Errors.forCaller(error);
+        }
+        if (error instanceof Unanswered && now - asked > Times.SECOND) {
+          outage.end(); // the server was there until now
+        }
+        waits.await(() -> false, outage.next("take " + tenure.title(), error, limit));
+      }
+    }
+  }
+
+  private boolean compete() throws SQLException, InterruptedException {
+    do {
+      boolean isTry = shouldTry || Clock.now() >= until;
+      shouldTry = false;
+      if (accept(isTry ? tryOnce(Kind.TRY) : waits.seat(place) ? waitOnServer() : poll())) {
+        return true;
+      }
+    } while (Clock.now() < until);
+    return false;
+  }
+
+  private Answer tryOnce(Kind kind) throws SQLException, InterruptedException {
+    Batches.Call call = new Batches.Call(kind, tenure, tenure.ttl(), connectBy(), this::answerBy);
+    try {
+      return batches.ask(call, this::askToTry);
+    } catch (Unanswered error) {
+      mayHold = true;
+      throw error;
+    } finally {
+      if (call.isAbandoned) {
+        call.ifGranted(() -> tenures.releaseLateGrant(tenure));
+      }
+    }
+  }
+
+  private Answer askToTry(Session session) throws SQLException {
+    String subject = tenure.subject();
+    String owner = tenure.owner;
+    long limit = answerBy(Clock.now());
+    try {
+      return tenure.isSingle()
+          ? session.ask(limit, Statements.TRY, subject, owner, subject, owner, tenure.ttl())
+          : session.ask(limit, Statements.TRY_ALL, subject, owner, tenure.ttl());
+    } catch (SQLException error) {
+      if (times.patience == 0 || !Errors.has(error, "42501")) {
+        throw error;
+      }
+      // A role may have the right to wait, but not to try.
+      return askToWait(session, limit, Duration.ZERO);
+    }
+  }
+
+  private Answer askToWait(Session session, long limit, Duration wait) throws SQLException {
+    return session.ask(limit, tenure.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL,
+        tenure.subject(), tenure.owner, tenure.ttl(), Statements.interval(wait));
+  }
+
+  /** All threads poll at the same moments, so that their tries share statements. */
+  private Answer poll() throws SQLException, InterruptedException {
+    waits.await(() -> false, Math.min(until, (Clock.now() / POLL_PAUSE + 1) * POLL_PAUSE));
+    return tryOnce(Kind.POLL);
+  }
+
+  /** Returns null if the wait has ended without an answer, and has to go on. */
+  private Answer waitOnServer() throws SQLException, InterruptedException {
+    long limit = Math.min(connectBy(),
+        Clock.now() + (connections.source.isBorrowing ? BORROW_TIME : Connections.CONNECT_TIME));
+    try {
+      return connections.use(Purpose.WAIT, limit, times.connect(), this::waitOn);
+    } catch (SQLException error) {
+      boolean isCancelled = Errors.has(error, "57014"); // statement_timeout is no outage
+      mayHold = mayHold || isCancelled || error instanceof Unanswered;
+      if (error instanceof Crowded || Errors.has(error.getCause(), "53300")) {
+        waits.unseat(place);
+      } else if (!isCancelled) {
+        throw error;
+      }
+      return null;
+    }
+  }
+
+  /** Another thread sends the statement, because the driver does not react to an interrupt. */
+  private Answer waitOn(Session session) throws SQLException, InterruptedException {
+    session.keepAlive();
+    long sent = Clock.now();
+    long left = Math.max(until - sent, 0);
+    CompletableFuture<Answer> answer = Background.start(() -> askToWait(session,
+        sent + left + SLACK, times.patience == Times.NEVER ? null : Duration.ofNanos(left)));
+    answer.whenComplete((value, error) -> place.wake());
+    boolean isAnswered = false;
+    try {
+      do {
+        isAnswered = waits.await(answer::isDone,
+            session.isBorrowed ? Clock.now() + Connections.AT_ONCE : Times.NEVER);
+      } while (!isAnswered && !connections.isPoolShort());
+    } finally {
+      if (!isAnswered) {
+        mayHold = true;
+        session.cancel(answer); // a release before its answer would miss a late grant
+      }
+    }
+    if (!isAnswered) {
+      waits.unseat(place);
+    }
+    try {
+      return answer.isDone() ? answer.get() : null;
+    } catch (ExecutionException failure) {
+      throw failure.getCause() instanceof SQLException error
+          ? error : new Unanswered(failure.getCause());
+    }
+  }
+
+  /** Begins the tenure if the answer is a grant. */
+  private boolean accept(Answer answer) throws SQLException, InterruptedException {
+    if (answer == null) {
+      return false;
+    }
+    boolean isGranted = answer.value() != null;
+    mayHold = mayHold || isGranted;
+    long sent = answer.sent();
+    if (isGranted && Clock.now() - sent > times.renewal()) {
+      // The grant came at an unknown time since then. A renewal has a better one.
+      sent = Clock.now();
+      isGranted = (Boolean) calls.ask(sent + times.ttl / 2, times, Statements.RENEW,
+          tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
+    }
+    if (isGranted) {
+      tenure.grant(answer.value(), answer.statements(), began);
+      tenures.hold(tenure, sent);
+    } else if (mayHold && !tenure.isSingle()) { // some may be left
+      calls.ask(answerBy(Clock.now()), times,
+          Statements.RELEASE_SEVERAL, tenure.array(), tenure.owner, null);
+    }
+    mayHold = isGranted;
+    return isGranted;
+  }
+
+  /** Statements whose answers must come by a time. */
+  private interface Question<T> {
+    T on(Session session, long until) throws SQLException;
+  }
+}

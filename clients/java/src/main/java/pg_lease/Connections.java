@@ -1,0 +1,291 @@
+package pg_lease;
+
+import java.sql.SQLException;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicReference;
+import pg_lease.Errors.Crowded;
+import pg_lease.Errors.Unconnected;
+
+/**
+ * Lends sessions to the renewer, the calls and the waits of a Leases object.
+ *
+ * <p>Invariant: while a lease is held or awaited, the last session is not given away. Renewals go
+ * first on that session, and calls use it if no other comes at once. So a full pool or server costs
+ * no lease. Other sessions go back to their pool, or are {@link Idle}.
+ */
+final class Connections {
+  static final long CONNECT_TIME = 9500 * Times.MILLISECOND; // so that a call fails within 10 s
+  static final long AT_ONCE = 200 * Times.MILLISECOND;
+  private static final long POOL_TIME = 30 * Times.SECOND; // after which a pool is asked again
+  private static final long SHORTEST_IDLE_TIME = 2 * Times.SECOND;
+  private static final long LONGEST_IDLE_TIME = 60 * Times.SECOND;
+
+  final Source source;
+  final AtomicReference<Statements> statements = new AtomicReference<>(); // null: unknown
+  volatile boolean isRenewing;
+  volatile boolean hasConnected; // at least once
+  volatile long lastUse = Long.MIN_VALUE; // of a session
+
+  private final long created = Clock.now();
+  private volatile long mostIdle;
+
+  // Guarded by this object
+  private final Deque<Request> requests = new ArrayDeque<>(); // that wait for a session
+  private final Deque<Long> openings = new ArrayDeque<>(); // since when the source is being asked
+  private final int[] lent = new int[Purpose.values().length];
+  private Session kept;
+  private int tenures; // from their call to their release
+  private long refusedUntil = Long.MIN_VALUE;
+  private long nextLook = Long.MIN_VALUE;
+
+  Connections(Source source, int connections) {
+    this.source = source;
+    mostIdle = 2L * connections; // as many again for waits
+  }
+
+  /**
+   * Lends a session to a call, if there is one by that time.
+   *
+   * @param seconds for a new connection
+   */
+  <T> T use(Purpose purpose, long until, int seconds, Use<T> call)
+      throws SQLException, InterruptedException {
+    while (true) {
+      Session session = take(new Request(purpose, seconds), until);
+      try {
+        if (!session.hasEnded()) {
+          hasConnected = true;
+          session.known = statements;
+          return call.on(session);
+        }
+      } finally {
+        lastUse = Clock.now();
+        giveBack(session, purpose);
+      }
+    }
+  }
+
+  private Session take(Request request, long until) throws Unconnected, InterruptedException {
+    try {
+      for (offer(request, true); !request.result.isDone(); offer(request, false)) {
+        long now = Clock.now();
+        if (now >= until) {
+          fail(request, shortage());
+        }
+        Background.await(request.result, Math.min(until, now + AT_ONCE));
+      }
+      return request.result.get();
+    } catch (ExecutionException failure) {
+      throw (Unconnected) failure.getCause();
+    } catch (InterruptedException error) {
+      fail(request, shortage());
+      request.result.thenAccept(session -> giveBack(session, request.purpose));
+      throw error;
+    }
+  }
+
+  /** Returns the error for a call that has waited for a session in vain. */
+  Crowded shortage() {
+    return new Crowded("no connection became available in time: " + (source.isBorrowing
+        ? "the application's pool has none free, or cannot connect. With a URL or a plain"
+            + " HikariDataSource, Leases needs no connection of the pool"
+        : "the server does not answer, or other calls occupy all connections"), null);
+  }
+
+  /** Serves a request if a session is free. Otherwise the request waits in the queue. */
+  private synchronized void offer(Request request, boolean isNew) {
+    if (request.result.isDone()) {
+      return;
+    }
+    boolean mayTakeKept = request.purpose == Purpose.RENEWAL || !isKeptNeeded();
+    Session session = mayTakeKept && kept != null ? takeKept() : Idle.take(source);
+    if (session == null && request.purpose == Purpose.CALL && isTight()) {
+      session = takeKept();
+    }
+    if (session != null) {
+      lend(request, session);
+    } else if (isNew && request.purpose == Purpose.RENEWAL) {
+      requests.addFirst(request);
+      openFor(request);
+    } else if (isNew) {
+      requests.addLast(request);
+      openFor(request);
+    }
+  }
+
+  private boolean isKeptNeeded() {
+    return isRenewing && lent(Purpose.RENEWAL) == 0;
+  }
+
+  /** Returns whether the source gives no connection at once. */
+  private boolean isTight() {
+    long now = Clock.now();
+    return now < refusedUntil || !openings.isEmpty() && now - openings.getFirst() >= AT_ONCE;
+  }
+
+  private Session takeKept() {
+    Session session = kept;
+    kept = null;
+    return session;
+  }
+
+  private void lend(Request request, Session session) {
+    requests.remove(request);
+    lent[request.purpose.ordinal()]++;
+    request.result.complete(session);
+  }
+
+  private int lent(Purpose purpose) {
+    return lent[purpose.ordinal()];
+  }
+
+  private synchronized void fail(Request request, Unconnected error) {
+    if (requests.remove(request)) {
+      request.result.completeExceptionally(request.refusal == null ? error : request.refusal);
+    }
+  }
+
+  /** Asks the source, unless enough recent openings are under way. */
+  private void openFor(Request request) {
+    long since = Clock.now() - (source.isBorrowing ? POOL_TIME : request.seconds * Times.SECOND);
+    if (openings.stream().filter(began -> began > since).count()
+        < requests.stream().filter(each -> each.refusal == null).count()) {
+      open(request);
+    }
+  }
+
+  /** Another thread connects, because Spring may answer this one with its open transaction. */
+  private void open(Request request) {
+    Long began = Clock.now();
+    openings.addLast(began);
+    Background.start(() -> source.connect(request.seconds)).whenComplete((session, error) -> {
+      synchronized (this) {
+        openings.remove(began);
+        refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Times.SECOND;
+        if (error != null) {
+          refuse(request, Errors.unconnected(error));
+        }
+      }
+      if (session != null) {
+        giveBack(session, null);
+      }
+    });
+  }
+
+  /** Fails a request whose connection has failed, unless another session can serve it. */
+  private void refuse(Request request, Unconnected error) {
+    offer(request, false);
+    if (Errors.isRefusal(error.getCause()) && lent(Purpose.CALL) + lent(Purpose.RENEWAL) > 0) {
+      request.refusal = error;
+    } else {
+      fail(request, error);
+    }
+    requests.stream().filter(each -> each.refusal == null).findFirst().ifPresent(this::openFor);
+  }
+
+  /** Takes back a session that was lent for that purpose. Null: it was not lent. */
+  private void giveBack(Session session, Purpose purpose) {
+    boolean isPlaced = place(session, purpose);
+    if (session.isBroken()) { // the others probably share its fault
+      Idle.close(source);
+      dropKept(true);
+    }
+    long now = Clock.now();
+    // A young object may be made for one request, so its connections close soon.
+    long idleTime = Math.max(Math.min(now - created, LONGEST_IDLE_TIME), SHORTEST_IDLE_TIME);
+    if (!isPlaced && (session.isSpoiled() || session.isBorrowed || now >= session.retireAt
+        || !Idle.put(source, session, mostIdle, now + idleTime))) {
+      session.disconnect();
+    }
+  }
+
+  /** Passes a session to the first request, or keeps it. Returns false if neither needs it. */
+  private synchronized boolean place(Session session, Purpose purpose) {
+    if (purpose != null) {
+      lent[purpose.ordinal()]--;
+    }
+    if (session.isSpoiled()) {
+      return false;
+    }
+    for (Request request : requests) {
+      if (request.purpose != Purpose.WAIT || kept != null || !isKeptNeeded()) {
+        lend(request, session);
+        return true;
+      }
+    }
+    boolean isKept = kept == null && tenures > lent(Purpose.WAIT);
+    kept = isKept ? session : kept;
+    return isKept;
+  }
+
+  /** Counts tenures that begin or end. No session is kept after the last of them. */
+  void count(int more) {
+    synchronized (this) {
+      tenures += more;
+    }
+    if (more < 0) {
+      dropKept(false);
+    }
+  }
+
+  private void dropKept(boolean isSuspect) {
+    Session session;
+    synchronized (this) {
+      boolean isNeeded = isSuspect ? isRenewing : tenures > lent(Purpose.WAIT);
+      session = isNeeded ? null : takeKept();
+    }
+    if (session != null && isSuspect) {
+      session.disconnect();
+    } else if (session != null) {
+      giveBack(session, null);
+    }
+  }
+
+  /**
+   * Returns whether a wait has to give up its borrowed session. Waiters ask from time to time. So
+   * the library ends up with one connection of a pool that has no other, and calls can use it.
+   */
+  synchronized boolean isPoolShort() {
+    if (Clock.now() < nextLook || !source.isBorrowing) {
+      return false;
+    }
+    nextLook = Clock.now() + AT_ONCE;
+    boolean hasSeveral = lent(Purpose.WAIT) > 1 || kept != null || isRenewing;
+    if (hasSeveral && openings.isEmpty()) {
+      Request sample = new Request(Purpose.WAIT, (int) (CONNECT_TIME / Times.SECOND));
+      sample.result.cancel(false); // only shows whether the pool has a connection
+      open(sample);
+    }
+    return isTight() && (hasSeveral || !requests.isEmpty());
+  }
+
+  /** Keeps no idle session from now on. Work that still runs can release its lease. */
+  void close() {
+    mostIdle = 0;
+    Idle.close(source);
+  }
+
+  enum Purpose {
+    RENEWAL, CALL, WAIT
+  }
+
+  /** What a caller does with a session. */
+  interface Use<T> {
+    T on(Session session) throws SQLException, InterruptedException;
+  }
+
+  private static final class Request {
+    final CompletableFuture<Session> result = new CompletableFuture<>();
+    final Purpose purpose;
+    final int seconds;
+    Unconnected refusal; // of its own connection
+
+    Request(Purpose purpose, int seconds) {
+      this.purpose = purpose;
+      this.seconds = seconds;
+    }
+  }
+}

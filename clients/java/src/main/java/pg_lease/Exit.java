@@ -1,0 +1,43 @@
+package pg_lease;
+
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** Lets the process wait for tasks in the background before it exits, for a limited time. */
+final class Exit {
+  private final Set<CompletableFuture<?>> pending = ConcurrentHashMap.newKeySet();
+  private final long patience;
+  private Thread hook; // while tasks are pending
+
+  Exit(long patience) {
+    this.patience = patience;
+  }
+
+  void waitFor(CompletableFuture<?> task) {
+    if (track(task, true)) {
+      task.whenComplete((value, error) -> track(task, false));
+    }
+  }
+
+  /** Waits for the pending tasks. */
+  void finish() {
+    long until = Clock.now() + patience;
+    pending.forEach(task -> Background.endsBy(task, until));
+  }
+
+  private synchronized boolean track(CompletableFuture<?> task, boolean isPending) {
+    boolean isChanged = isPending ? pending.add(task) : pending.remove(task);
+    try {
+      if (pending.isEmpty()) {
+        Runtime.getRuntime().removeShutdownHook(hook);
+      } else if (isPending && isChanged && pending.size() == 1) {
+        hook = Background.thread(this::finish);
+        Runtime.getRuntime().addShutdownHook(hook);
+      }
+    } catch (IllegalStateException expected) {
+      // The process already exits.
+    }
+    return isChanged;
+  }
+}

@@ -1,0 +1,62 @@
+package pg_lease;
+
+import java.io.IOException;
+import java.lang.reflect.Field;
+import java.net.Socket;
+import java.util.concurrent.atomic.AtomicBoolean;
+import jdk.net.ExtendedSocketOptions;
+import org.postgresql.PGConnection;
+
+/**
+ * Does the two things for which the driver has no public interface, by reflection.
+ *
+ * <p>Invariant: if the driver changes, only that feature is missing.
+ */
+final class Internals {
+  private static final int KEEPALIVE_SECONDS = 10;
+  private static final int KEEPALIVE_PROBES = 3;
+  private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
+
+  private Internals() {
+  }
+
+  /**
+   * Lets a silent connection notice within a minute that the machine of the server has vanished.
+   * The system's default is two hours. A socket factory would not reach the connections of a pool.
+   */
+  static void keepAlive(PGConnection driver) {
+    try {
+      Object executor = call(driver, "getQueryExecutor");
+      Field stream = executor.getClass().getSuperclass().getDeclaredField("pgStream");
+      stream.setAccessible(true);
+      Socket socket = (Socket) call(stream.get(executor), "getSocket");
+      socket.setKeepAlive(true);
+      if (socket.getOption(ExtendedSocketOptions.TCP_KEEPIDLE) > KEEPALIVE_SECONDS) {
+        socket.setOption(ExtendedSocketOptions.TCP_KEEPIDLE, KEEPALIVE_SECONDS);
+        socket.setOption(ExtendedSocketOptions.TCP_KEEPINTERVAL, KEEPALIVE_SECONDS);
+        socket.setOption(ExtendedSocketOptions.TCP_KEEPCOUNT, KEEPALIVE_PROBES);
+      }
+    } catch (IOException expected) {
+      // The connection is broken, as its next statement will show.
+    } catch (ReflectiveOperationException | RuntimeException | LinkageError error) {
+      if (!HAS_WARNED.getAndSet(true)) {
+        Log.warn("TCP keepalive has the system's times, so a wait notices a vanished server late: "
+            + (ModuleLayer.boot().findModule("jdk.net").isPresent() ? error
+                : "add \"requires jdk.net\" to module-info.java, or --add-modules jdk.net"), null);
+      }
+    }
+  }
+
+  /** Cancels the statement of a connection that the driver has closed after an error. */
+  static void cancelClosed(PGConnection driver) {
+    try {
+      call(call(driver, "getQueryExecutor"), "sendQueryCancel");
+    } catch (ReflectiveOperationException | RuntimeException expected) {
+      // The statement goes on until the server notices that its client is gone.
+    }
+  }
+
+  private static Object call(Object target, String method) throws ReflectiveOperationException {
+    return target.getClass().getMethod(method).invoke(target);
+  }
+}

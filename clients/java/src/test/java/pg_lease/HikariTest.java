@@ -1,0 +1,92 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.zaxxer.hikari.HikariDataSource;
+import com.zaxxer.hikari.util.Credentials;
+import example.LeaseBeans;
+import java.sql.SQLException;
+import java.util.concurrent.CyclicBarrier;
+import java.util.concurrent.locks.Lock;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.postgresql.ds.PGSimpleDataSource;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
+import org.springframework.transaction.TransactionStatus;
+
+/** The library takes the settings of HikariCP, and none of its connections. */
+final class HikariTest extends Fixture {
+  private final HikariDataSource pool = pool(3);
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void transactionsThatHaveAllConnectionsTakeLocks(boolean hasProxy) throws Exception {
+    DataSource source = hasProxy ? new TransactionAwareDataSourceProxy(pool) : pool;
+    LeaseBeans beans = new LeaseBeans();
+    var registry = beans.lockRegistry(closing(beans.leases(source)));
+    DataSourceTransactionManager manager = new DataSourceTransactionManager(pool);
+    CyclicBarrier all = new CyclicBarrier(3);
+    inThreads(3, thread -> {
+      final TransactionStatus transaction = manager.getTransaction(null);
+      all.await();
+      Lock lock = registry.obtain("order " + thread);
+      lock.lock();
+      all.await();
+      lock.unlock();
+      manager.commit(transaction);
+    });
+  }
+
+  @Test
+  void connectionHasTheCurrentPasswordAndTheSettingsOfThePool() throws Exception {
+    sql("GRANT app TO secret");
+    pool.setJdbcUrl(URL.replaceAll("\\?.*", ""));
+    pool.setUsername("secret");
+    pool.setPassword("expired");
+    pool.setConnectionInitSql("SET role = app; SET application_name = 'initialized'");
+    final Leases others = closing(new Leases(pool));
+    pool.getHikariConfigMXBean().setPassword("right");
+    assertTrue(others.run("settings", TTL, lease -> assertEquals("secret", sql(
+        "SELECT usename FROM pg_stat_activity WHERE application_name = 'initialized'"))));
+    sql("REVOKE app FROM secret");
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"provider", "source", "class"})
+  void eachWayToConnectNeedsNoConnectionOfThePool(String way) throws Exception {
+    String url = URL.replaceAll("\\?.*", "");
+    pool.setJdbcUrl(way.equals("provider") ? url : null);
+    pool.setMaximumPoolSize(1);
+    pool.setCredentialsProvider(() -> Credentials.of("secret", "right"));
+    pool.addDataSourceProperty("ApplicationName", way);
+    if (way.equals("source")) {
+      PGSimpleDataSource source = new PGSimpleDataSource();
+      source.setUrl(url + "?ApplicationName=source");
+      pool.setDataSource(source);
+    } else if (way.equals("class")) {
+      pool.setDataSourceClassName(PGSimpleDataSource.class.getName());
+      pool.addDataSourceProperty("url", url);
+    }
+    closing(pool.getConnection());
+    assertTrue(closing(new Leases(pool)).run("way", TTL, lease -> assertEquals(2L, sessions(way))));
+  }
+
+  @Test
+  void objectForEachRequestSharesOneConnectionWhichClosesSoon() throws Exception {
+    pool.addDataSourceProperty("ApplicationName", "requests");
+    for (int i = 0; i < 150; i++) {
+      assertTrue(new Leases(pool).run("request", TTL, Lease::check));
+    }
+    assertTrue(sessions("requests") <= 1);
+    eventually(() -> sessions("requests") == 0);
+  }
+
+  private static long sessions(String application) throws SQLException {
+    return (Long) sql(
+        "SELECT count(*) FROM pg_stat_activity WHERE application_name = '" + application + "'");
+  }
+}
