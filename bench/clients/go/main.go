@@ -1,13 +1,12 @@
-// The contenders for Go, as bench/clients/README.md describes: the library and plain SQL through pgx, and redsync.
+// The program of bench/clients/README.md for Go. The Redis lock is redsync over go-redis.
 package main
 
 import (
 	"bufio"
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"log"
+	"math"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -18,127 +17,133 @@ import (
 
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"github.com/jackc/pgx/v5"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"github.com/redis/go-redis/v9"
 
 	"lease"
 )
 
-const (
-	ttl        = 30 * time.Second
-	mainWorker = 4
-)
+const ttl = 30 * time.Second
 
-var (
-	ctx         = context.Background()
-	leases      = must(lease.Open("pgx", ""))
-	db          = must(sql.Open("pgx", ""))
-	connections [mainWorker + 1]*sql.Conn
-	mutexes     = redsync.New(goredis.NewPool(redis.NewClient(must(redis.ParseURL(os.Getenv("REDIS_URL"))))))
-)
+var ctx = context.Background()
 
-func must[T any](value T, err error) T {
+func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
 	return value
 }
 
-type contender func(worker int, name string, body func()) bool
+// A contender calls body under the lock, or ends the process.
+type contender func(worker int, name string, waits bool, body func())
 
-func byLibrary(_ int, name string, body func()) bool {
-	err := leases.Run(ctx, name, ttl, func(context.Context, *lease.Lease) error {
+func byLibrary(int) contender {
+	leases := must(lease.Open("pgx", ""))
+	return func(_ int, name string, waits bool, body func()) {
+		var options []lease.Option
+		if waits {
+			options = append(options, lease.Wait(lease.Forever))
+		}
+		check(leases.Run(ctx, name, ttl, func(context.Context, *lease.Lease) error {
+			body()
+			return nil
+		}, options...))
+	}
+}
+
+func byRedis(workers int) contender {
+	options := must(redis.ParseURL(os.Getenv("REDIS_URL")))
+	options.PoolSize = workers
+	mutexes := redsync.New(goredis.NewPool(redis.NewClient(options)))
+	return func(_ int, name string, waits bool, body func()) {
+		tries := 1
+		if waits {
+			tries = math.MaxInt
+		}
+		mutex := mutexes.NewMutex(name, redsync.WithExpiry(ttl), redsync.WithTries(tries))
+		check(mutex.Lock())
 		body()
-		return nil
-	})
-	return !errors.Is(err, lease.ErrNotAcquired) && must(true, err)
+		must(mutex.Unlock())
+	}
 }
 
-func bySQL(worker int, name string, body func()) bool {
-	if connections[worker] == nil {
-		connections[worker] = must(db.Conn(ctx))
+func byShedLock(workers int) contender {
+	connections := make([]*pgx.Conn, workers)
+	for i := range connections {
+		connections[i] = must(pgx.Connect(ctx, ""))
 	}
-	ask := func(statement string) (answer bool) {
-		err := connections[worker].QueryRowContext(ctx, statement, name, strconv.Itoa(worker)).Scan(&answer)
-		return must(answer, err)
-	}
-	if !ask("SELECT lease_try($1, $2, '30 s')") {
-		return false
-	}
-	body()
-	return ask("SELECT lease_release($1, $2)")
-}
-
-func byRedis(_ int, name string, body func()) bool {
-	mutex := mutexes.NewMutex(name, redsync.WithExpiry(ttl))
-	err := mutex.TryLock()
-	if taken := new(*redsync.ErrTaken); errors.As(err, taken) {
-		return false
-	}
-	must(true, err)
-	body()
-	return must(mutex.Unlock())
-}
-
-func measure(locked contender, isNested bool, workers int, seconds float64) string {
-	var calls, granted atomic.Int64
-	var all sync.WaitGroup
-	began := time.Now()
-	for worker := range workers {
-		outer, inner := fmt.Sprint("a", worker), fmt.Sprint("b", worker)
-		body := func() {
-			if isNested && !locked(worker, inner, func() {}) {
-				log.Fatal("the inner lock is not available")
+	return func(worker int, name string, _ bool, body func()) {
+		change := func(statement string) {
+			if must(connections[worker].Exec(ctx, statement, name, "worker "+strconv.Itoa(worker))).RowsAffected() != 1 {
+				log.Fatal("a call got no lock")
 			}
 		}
+		change(`UPDATE shedlock SET lock_until = clock_timestamp() + '30 s', locked_at = clock_timestamp(), locked_by = $2
+			WHERE name = $1 AND lock_until <= clock_timestamp()`)
+		body()
+		change("UPDATE shedlock SET lock_until = clock_timestamp() WHERE name = $1 AND locked_by = $2")
+	}
+}
+
+var orders atomic.Int64
+
+func measure(locked contender, names string, workers int, seconds float64) string {
+	var calls atomic.Int64
+	var longest time.Duration
+	var mutex sync.Mutex
+	var all sync.WaitGroup
+	began, order := time.Now(), fmt.Sprint("order ", os.Getpid(), " ")
+	for worker := range workers {
+		known := fmt.Sprint("job ", worker)
+		call := map[string]func(){
+			"known": func() { locked(worker, known, false, func() {}) },
+			"new":   func() { locked(worker, order+strconv.FormatInt(orders.Add(1), 10), false, func() {}) },
+			"queue": func() {
+				called := time.Now()
+				locked(worker, "turn", true, func() {
+					mutex.Lock()
+					longest = max(longest, time.Since(called))
+					mutex.Unlock()
+					time.Sleep(time.Millisecond)
+				})
+			},
+		}[names]
 		all.Go(func() {
-			for isFirst := true; isFirst || time.Since(began).Seconds() < seconds; isFirst = false {
-				if calls.Add(1); locked(worker, outer, body) {
-					granted.Add(1)
-				}
+			for ; time.Since(began).Seconds() < seconds; calls.Add(1) {
+				call()
 			}
 		})
 	}
 	all.Wait()
-	return fmt.Sprint(calls.Load(), granted.Load(), time.Since(began).Seconds())
+	return fmt.Sprintf("%d %f %f", calls.Load(), time.Since(began).Seconds(), longest.Seconds())
 }
 
-func hold(count int) {
+func hold(locked contender, count int) string {
 	held := make(chan bool)
 	for i := range count {
-		go func() {
-			byLibrary(0, fmt.Sprint("held", i), func() {
-				held <- true
-				select {}
-			})
-			log.Fatal("a lease is not available")
-		}()
+		go locked(0, fmt.Sprint("held", i), false, func() {
+			held <- true
+			select {}
+		})
 		<-held
 	}
 	debug.FreeOSMemory()
-}
-
-func obey(words []string) (answer string) {
-	if words[0] == "hold" {
-		hold(must(strconv.Atoi(words[1])))
-		return "held"
-	}
-	locked := map[string]contender{"library": byLibrary, "sql": bySQL, "redis": byRedis}[words[1]]
-	run := func() {
-		answer = measure(locked, words[0] == "nested", must(strconv.Atoi(words[2])), must(strconv.ParseFloat(words[3], 64)))
-	}
-	if words[0] == "failed" {
-		locked(mainWorker, "a0", run)
-	} else {
-		run()
-	}
-	return answer
+	return "held"
 }
 
 func main() {
-	debug.FreeOSMemory()
-	fmt.Println(os.Getpid(), "library sql redis")
+	workers := must(strconv.Atoi(os.Args[2]))
+	locked := map[string]func(int) contender{"library": byLibrary, "redis": byRedis, "shedlock": byShedLock}[os.Args[1]](workers)
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
-		fmt.Println(obey(strings.Fields(input.Text())))
+		if order, amount, _ := strings.Cut(input.Text(), " "); order == "hold" {
+			fmt.Println(hold(locked, must(strconv.Atoi(amount))))
+		} else {
+			fmt.Println(measure(locked, order, workers, must(strconv.ParseFloat(amount, 64))))
+		}
 	}
 }

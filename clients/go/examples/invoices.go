@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/jackc/pgx/v5/stdlib"
 
 	"lease"
 )
@@ -32,12 +31,7 @@ func SendInvoices(ctx context.Context, leases *lease.Leases, db *sql.DB) error {
 }
 
 // SendInvoicesDaily commits once a day, with the application's pgxpool.
-func SendInvoicesDaily(ctx context.Context, pool *pgxpool.Pool) error {
-	leases, err := lease.OpenConnector(stdlib.GetPoolConnector(pool))
-	if err != nil {
-		return err
-	}
-	defer leases.Close()
+func SendInvoicesDaily(ctx context.Context, leases *lease.Leases, pool *pgxpool.Pool) error {
 	return leases.Run(ctx, "invoices", 30*time.Second, func(ctx context.Context, l *lease.Lease) error {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			if err := lease.FencePgx(ctx, l, tx); err != nil {

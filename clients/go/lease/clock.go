@@ -8,7 +8,10 @@ import (
 // Timers stand still while the machine is suspended. So no single wait is longer than this.
 const longestSleep = time.Second
 
-// The clock knows each Run, and tells its work when the time of the lease is up. It never calls the driver.
+// inASecond lets an alarm ring at the latest after longestSleep.
+const inASecond = never - 1
+
+// The clock knows each tenure, and tells its work when the time of the lease is up. It never calls the driver.
 type clock struct {
 	mutex sync.Mutex
 	runs  map[*Lease]struct{}
@@ -80,12 +83,22 @@ func (a *alarm) set(at instant) {
 
 // sleep waits until that time. It returns false if done was closed before.
 func sleep(done <-chan struct{}, until instant) bool {
-	for left := until - now(); left > 0; left = until - now() {
+	for left := until - now(); left > 0 && !isClosed(done); left = until - now() {
+		timer := time.NewTimer(clamp(left, 0, longestSleep))
 		select {
 		case <-done:
-			return false
-		case <-time.After(clamp(left, 0, longestSleep)):
+			timer.Stop()
+		case <-timer.C:
 		}
 	}
-	return true
+	return !isClosed(done)
+}
+
+func isClosed(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
 }

@@ -1,17 +1,34 @@
 package lease
 
 import (
+	"sync/atomic"
 	"syscall"
+	"time"
 	"unsafe"
 )
 
-// now reads a clock that also runs while the machine is suspended.
+// A reading of the boot clock was made just after that time.
+type reading struct {
+	after time.Time
+	boot  instant
+}
+
+var lastReading atomic.Pointer[reading]
+
+// now reads a clock that also runs while the machine is suspended. That takes a system call, so a reading serves for a
+// millisecond, which is also its largest error. The wall clock shows a suspension meanwhile.
 func now() instant {
+	at := time.Now()
+	if last := lastReading.Load(); last != nil {
+		if passed := at.Sub(last.after); passed < time.Millisecond && at.UnixMilli()-last.after.UnixMilli() <= 1 {
+			return last.boot + passed
+		}
+	}
 	const bootTime = 7 // CLOCK_BOOTTIME
-	var reading syscall.Timespec
-	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, bootTime, uintptr(unsafe.Pointer(&reading)), 0)
-	if errno != 0 {
+	var boot syscall.Timespec
+	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, bootTime, uintptr(unsafe.Pointer(&boot)), 0); errno != 0 {
 		panic("lease: no clock: " + errno.Error())
 	}
-	return instant(reading.Nano())
+	lastReading.Store(&reading{at, instant(boot.Nano())})
+	return instant(boot.Nano())
 }

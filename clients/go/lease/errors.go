@@ -5,8 +5,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
 	"net"
-	"reflect"
 	"strconv"
 	"strings"
 )
@@ -22,6 +22,8 @@ var (
 
 	errSilent       = errors.New("the server did not answer in time")
 	errNoConnection = errors.New("no connection became available in time")
+	errPoolIsFull   = fmt.Errorf("%w: all of the application's pool are in use, or the server is silent; "+
+		"with lease.Open or lease.OpenConnector, leases have connections of their own", errNoConnection)
 	errNotInstalled = stateError{"42704", "the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql"}
 	errNoRuns       = stateError{"0A000", "runs need version 1.2 of lease: run ALTER EXTENSION lease UPDATE, or the current hosted script"}
 )
@@ -60,17 +62,26 @@ func title(names []string) string {
 
 type serverError interface{ SQLState() string }
 
-// oneLine returns the message of an error, with the server's detail, which the drivers leave out.
+// oneLine returns the message of an error, with the server's detail and hint, which the drivers leave out.
 func oneLine(err error) string {
-	text := err.Error()
-	var refusal serverError
-	if errors.As(err, &refusal) {
-		if detail := field(refusal, "Detail"); detail.Kind() == reflect.String {
-			text += " " + detail.String()
-		}
-	}
+	text := err.Error() + " " + serverText(err, "Detail") + " " + serverText(err, "Hint")
 	return strings.Join(strings.Fields(text), " ")
 }
+
+// serverText returns a field of an error of the server, or "".
+func serverText(err error, name string) (text string) {
+	var refusal serverError
+	if errors.As(err, &refusal) {
+		text, _ = valueOf(refusal, name).(string)
+	}
+	return text
+}
+
+// An explained error shows the detail and hint of the server.
+type explained struct{ error }
+
+func (e explained) Error() string { return oneLine(e.error) }
+func (e explained) Unwrap() error { return e.error }
 
 // sqlstate returns the SQLSTATE of an error of the server, or "".
 func sqlstate(err error) string {
@@ -105,6 +116,11 @@ func isUnanswered(err error) bool {
 	// 57P: the server shuts down, or has ended the session. 08: a pooler has lost its server.
 	return err != nil && !errors.As(err, &notAsked{}) && (sqlstate(err) == "" || hasState(err, "57P", "08"))
 }
+
+func isSilence(err error) bool { return errors.Is(err, errSilent) }
+
+// isShortage returns whether the pool or the server had no room for a connection.
+func isShortage(err error) bool { return errors.Is(err, errNoConnection) || hasState(err, "53300") }
 
 // isFinal returns whether the same statement would fail again.
 func isFinal(err error) bool { return hasState(err, "22", "42", "0A") }

@@ -23,6 +23,18 @@ func FencePgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
 	return passFence(ctx, l, tx.Exec, l.fenceStatement())
 }
 
+// A GormTx is the *gorm.DB that GORM's Transaction or Begin provides.
+type GormTx[DB any] interface{ Commit() DB }
+
+// FenceGorm is Fence for a transaction of GORM. It refuses a *gorm.DB outside a transaction.
+func FenceGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
+	found, err := txOfGorm(tx)
+	if err != nil {
+		return err
+	}
+	return passFence(ctx, l, found.ExecContext, l.fenceStatement())
+}
+
 // passFence executes a statement that includes the fence, in a transaction of the application.
 func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), statement statement) error {
 	if err := l.Err(); err != nil {

@@ -30,6 +30,7 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
+	began := now()
 	outcome, err := l.askToHandOver(ctx, db, successor)
 	switch {
 	case hasState(err, rolledBack...):
@@ -43,7 +44,10 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	}
 	loss := l.stopWork("it was handed over") // not nil if the work has been told of one meanwhile
 	l.leases.renewer.remove(l)
-	l.end = &end{err: loss, isByWork: true, isConfirmed: true}
+	if loss == nil {
+		l.report("release", began)
+	}
+	l.endByWork(&end{err: loss, isConfirmed: true})
 	return loss == nil, loss
 }
 

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"runtime"
 	"sync"
@@ -9,16 +10,15 @@ import (
 	"time"
 )
 
-func withoutDriver(ttl time.Duration) *Lease {
-	leases, _ := newLeases(&source{name: "none"}, nil)
-	l := newLease(leases, "job", ttl, nil)
-	l.newContext(context.Background())
-	return l
+func withoutDriver(ctx context.Context, ttl time.Duration) *Lease {
+	noDriver := func(time.Duration) (*sql.DB, error) { return sql.Open("none", "") }
+	leases, _ := newLeases(&source{connect: &origin{newDB: noDriver}}, nil)
+	return newLease(ctx, leases, "job", ttl, nil)
 }
 
 func TestLossDuringRenewal(t *testing.T) {
 	for i := 0; i < 20; i++ {
-		l := withoutDriver(time.Hour)
+		l := withoutDriver(context.Background(), time.Hour)
 		end := make(chan bool)
 		var others sync.WaitGroup
 		repeat := func(call func()) {
@@ -57,10 +57,11 @@ type foreignContext struct{ context.Context }
 func (foreignContext) Done() <-chan struct{} { return make(chan struct{}) }
 
 func TestWaitLeavesNoContext(t *testing.T) {
-	l := withoutDriver(time.Second)
+	l := withoutDriver(context.Background(), time.Second)
 	before := runtime.NumGoroutine()
 	for i := 0; i < 10; i++ {
-		if l.take(foreignContext{context.Background()}, never) == nil {
+		a := acquisition{Lease: l, ctx: foreignContext{context.Background()}, until: never}
+		if _, err := a.wait(); err == nil {
 			t.Fatal("there is a driver")
 		}
 	}
@@ -72,8 +73,8 @@ func TestWaitLeavesNoContext(t *testing.T) {
 }
 
 func TestInnerContextReadsTheClockOfTheOuterLease(t *testing.T) {
-	outer, inner := withoutDriver(time.Hour), withoutDriver(time.Hour)
-	ctx := workContext{inner.newContext(workContext{outer.newContext(context.Background()), outer}), inner}
+	outer := withoutDriver(context.Background(), time.Hour)
+	ctx := withoutDriver(outer.Context(), time.Hour).Context()
 	outer.stopAt = now() // no alarm is set, as in a process that has just been resumed
 	if ctx.Err() == nil {
 		t.Fatal("the inner work goes on")

@@ -19,17 +19,18 @@ import (
 
 // Leases takes leases in one database. All goroutines of a process should use the same one.
 type Leases struct {
-	log      logger
-	sessions *sessions
-	clock    *clock
-	renewer  *renewer
-	calls    *calls
-	waits    *waits
+	log         *logger
+	events      *events // or nil
+	clock       *clock
+	connections *connections
+	batches     *batches
+	renewer     *renewer
+	waits       *waits
+	background  tasks // that Close waits for
 
-	releases atomic.Int64   // in the background
-	busy     sync.WaitGroup // calls of Run, and releases in the background
-	mutex    sync.Mutex     // for isClosed
-	isClosed bool
+	busy     sync.WaitGroup // tenures, and releases in the background
+	mutex    sync.Mutex     // for a change of isClosed
+	isClosed atomic.Bool
 }
 
 // Open has the arguments of sql.Open, for pgx or lib/pq. It does not connect yet.
@@ -44,8 +45,8 @@ func OpenWith(driver, dsn string, settings ...Setting) (*Leases, error) {
 	return newLeases(source, settings)
 }
 
-// OpenConnector asks the connector for each new connection, so a password may change. The connector of a pgxpool
-// (stdlib.GetPoolConnector) is used as OpenDB uses a pool. The library never closes the connector.
+// OpenConnector asks the connector for each new connection, so a password may change. The library never closes it.
+// For a pgxpool, pass stdlib.GetConnector with the pool's Config. stdlib.GetPoolConnector borrows, as OpenDB does.
 func OpenConnector(connector driver.Connector, settings ...Setting) (*Leases, error) {
 	if connector == nil {
 		return nil, errors.New("the connector for leases must not be nil")
@@ -53,15 +54,14 @@ func OpenConnector(connector driver.Connector, settings ...Setting) (*Leases, er
 	return newLeases(sourceOfConnector(connector), settings)
 }
 
-// OpenDB uses the application's pool, and never closes it. For a pgxpool, pass stdlib.OpenDBFromPool(pool).
-//
-// Tries and releases borrow a connection for one statement. The renewals keep one while a lease is held, so the pool
-// needs at least two. See also Waits.
+// OpenDB borrows from the application's pool, and never closes it. It keeps one connection while a lease is held or
+// awaited, so the pool needs at least two. See also Waits. A call fails if the pool has no connection for 10 seconds,
+// as when all its users take leases inside their transactions. The other ways to open do not have that limit.
 func OpenDB(pool *sql.DB, settings ...Setting) (*Leases, error) {
 	if pool == nil || pool.Stats().MaxOpenConnections == 1 {
 		return nil, errors.New("leases need a pool of at least two connections, because the renewals keep one")
 	}
-	return newLeases(sourceOfPool(pool), settings)
+	return newLeases(&source{borrow: originOfPool(pool)}, settings)
 }
 
 func newLeases(source *source, settings []Setting) (*Leases, error) {
@@ -72,10 +72,15 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
-	sessions := newSessions(source, config.connections)
-	calls := &calls{sessions: sessions, slots: make(chan struct{}, config.connections)}
-	return &Leases{log: logger{write: config.log}, sessions: sessions, calls: calls,
-		clock: newClock(), renewer: newRenewer(sessions), waits: newWaits(calls, config.waits)}, nil
+	if config.fallback != nil && source.borrow == nil {
+		source.borrow = originOfPool(config.fallback)
+	}
+	l := &Leases{clock: newClock(), waits: newWaits(config.waits)}
+	l.log = newLogger(config.log, &l.background)
+	l.events = newEvents(config.onEvent, l.log, &l.background)
+	l.connections = newConnections(source, config.connections, &l.background)
+	l.batches, l.renewer = &batches{connections: l.connections}, newRenewer(l.connections)
+	return l, nil
 }
 
 // Run takes the lease, calls work, and releases the lease. The lease expires after the ttl if this process
@@ -88,55 +93,97 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 // or ended because of its context. If the loss reached the work as a refused fence or a closed connection, the ErrLost
 // wraps that error. If the work did not run, Run returns an ErrNotAcquired, ErrClosed, or the error of ctx or of the driver.
 func (l *Leases) Run(ctx context.Context, name string, ttl time.Duration, work func(context.Context, *Lease) error, settings ...Option) error {
-	lease := newLease(l, name, ttl, settings)
-	if err := lease.options.check(); err != nil {
+	lease := newLease(ctx, l, name, ttl, settings)
+	if err := l.begin(ctx, lease.ctx.Context, lease); err != nil {
 		return err
 	}
-	working := lease.newContext(ctx)
-	defer lease.cancel(nil)
-	if !l.admit(lease) {
-		return ErrClosed
+	defer l.retire(lease)
+	return lease.hold(ctx, work)
+}
+
+// Acquire takes a lease that spans calls, as between the start and stop hooks of a framework. It waits without limit,
+// unless it has the option Wait. ctx ends only the wait. The errors are those of a Run whose work did not run.
+//
+// The library renews the lease until Release, or until a loss, which ends Lease.Context. Call Release in both cases.
+// Once and OncePer need Run, which knows the outcome of the work.
+func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, settings ...Option) (*Lease, error) {
+	lease := newLease(detached{ctx}, l, name, ttl, append([]Option{Wait(Forever)}, settings...))
+	if lease.isAcquired = true; lease.options.run.isWanted() {
+		return nil, stateError{"22023", "the options Once and OncePer need Run"}
 	}
-	defer l.busy.Done()
-	defer l.clock.remove(lease)
-	if err := lease.acquire(working); err != nil {
+	acquiring, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer afterEnd(lease.ctx.Context, cancel)()
+	if err := l.begin(ctx, acquiring, lease); err != nil {
+		return nil, err
+	}
+	return lease, nil
+}
+
+// begin acquires the lease. acquiring ends with the caller's ctx, and at Shutdown. After nil, the caller has to retire it.
+func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error) {
+	if err = lease.options.check(); err == nil && !l.admit(lease) {
+		err = ErrClosed
+	}
+	if err != nil {
+		lease.cancel(nil)
+		return err
+	}
+	if err = lease.acquire(acquiring); err != nil {
 		if ctx.Err() == nil && errors.Is(lease.Err(), ErrClosed) {
-			return ErrClosed
+			err = ErrClosed
 		}
-		return err
+		l.retire(lease)
 	}
-	return lease.hold(ctx, working, work)
+	return err
 }
 
 func (l *Leases) admit(lease *Lease) bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if !l.isClosed {
-		l.busy.Add(1)
-		l.clock.add(lease)
+	if l.isClosed.Load() {
+		return false
 	}
-	return !l.isClosed
+	l.enter()
+	l.clock.add(lease)
+	return true
 }
 
-// Close waits at most 5 seconds for releases in the background, and closes the idle connections.
-// Running work goes on, and a later Run connects again. Shutdown ends both.
+func (l *Leases) retire(lease *Lease) {
+	lease.cancel(nil)
+	l.clock.remove(lease)
+	l.leave()
+}
+
+// enter keeps a connection, and Shutdown waiting, until leave.
+func (l *Leases) enter() {
+	l.busy.Add(1)
+	l.connections.tenures.Add(1)
+}
+
+func (l *Leases) leave() {
+	l.connections.leave()
+	l.busy.Done()
+}
+
+// Close waits at most 5 seconds for releases, cancel requests, messages and events in the background, and closes the
+// idle connections. Running work goes on, and a later Run connects again. Shutdown ends both.
 func (l *Leases) Close() {
-	for until := now() + releaseLimit; l.releases.Load() > 0 && now() < until; {
-		time.Sleep(10 * time.Millisecond)
-	}
-	for _, idle := range l.sessions.takeAllIdle() {
-		idle.close()
-	}
+	until := now() + releaseLimit
+	l.log.flush()
+	l.background.wait(until)
+	l.connections.close(l.isClosed.Load())
+	l.background.wait(clamp(until, now()+requestLimit, never))
 }
 
-// Shutdown ends all waits and later calls of Run with ErrClosed, and tells each work that its lease is lost.
-// A lease is still renewed until its work returns, and is then released.
+// Shutdown ends all waits and later calls with ErrClosed, and tells each work that its lease is lost.
+// A lease is still renewed until its work returns, and is then released. A lease from Acquire needs its Release.
 //
 // Shutdown waits for these releases, and closes the connections. If ctx ends before, Shutdown returns its error,
 // and the rest happens in the background.
 func (l *Leases) Shutdown(ctx context.Context) error {
 	l.mutex.Lock()
-	l.isClosed = true
+	l.isClosed.Store(true)
 	l.mutex.Unlock()
 	for _, lease := range l.clock.all() {
 		lease.shutDown()
@@ -144,7 +191,6 @@ func (l *Leases) Shutdown(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {
 		l.busy.Wait()
-		l.sessions.keepNone.Store(true)
 		l.Close()
 		close(done)
 	}()
@@ -167,7 +213,7 @@ func (l *Leases) ReleaseAll(ctx context.Context, owner string) ([]string, error)
 	defer cancel()
 	var names []string
 	// The statement can wait for a fence, so it does not occupy one of the connections for calls.
-	err := l.sessions.with(asking, usualTimes, func(s *session) error {
+	err := l.connections.with(asking, newDemand(forCall, usualTimes), func(s *session) error {
 		answer, err := s.ask(asking, never, releaseAllStatement(owner))
 		if err != nil {
 			return err

@@ -1,31 +1,55 @@
 package lease
 
-import "sync"
+import (
+	"fmt"
+	"sync"
+	"time"
+)
 
-// A logger writes in the background, because standard error may be blocked. It uses one goroutine, so that the messages
-// about a thousand losses do not compete with the works that have to stop.
+const floodPause = 5 * time.Second
+
+// A logger writes in the background, because standard error may be blocked.
 type logger struct {
-	write func(string)
+	lines mailbox[string]
 
-	mutex   sync.Mutex
-	pending []string // the first one is being written
+	mutex  sync.Mutex
+	floods map[string]*flood // by topic
 }
 
-func (l *logger) say(message string) {
+// A flood counts the messages that are held back.
+type flood struct {
+	count int
+	last  error
+}
+
+func newLogger(write func(string), background *tasks) *logger {
+	return &logger{lines: mailbox[string]{deliver: write, background: background}, floods: make(map[string]*flood)}
+}
+
+func (l *logger) say(message string) { l.lines.post(message) }
+
+// sayRarely writes the first message about a topic at once. One more line sums up those that follow within the pause.
+func (l *logger) sayRarely(topic string, message error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.pending = append(l.pending, message); len(l.pending) == 1 {
-		go l.drain()
+	if f := l.floods[topic]; f != nil {
+		f.count, f.last = f.count+1, message
+		return
+	}
+	l.say(message.Error())
+	if l.floods[topic] = new(flood); len(l.floods) == 1 {
+		time.AfterFunc(floodPause, l.flush)
 	}
 }
 
-func (l *logger) drain() {
+func (l *logger) flush() {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	for ; len(l.pending) > 0; l.pending = l.pending[1:] {
-		message := l.pending[0]
-		l.mutex.Unlock()
-		l.write(message)
-		l.mutex.Lock()
+	for topic, f := range l.floods {
+		if delete(l.floods, topic); f.count == 1 {
+			l.say(f.last.Error())
+		} else if f.count > 1 {
+			l.say(fmt.Sprintf("%v (and %d more like it)", f.last, f.count-1))
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"database/sql"
 	"errors"
 	"math"
 	"sort"
@@ -11,7 +12,7 @@ import (
 // Forever is a time to Wait without limit.
 const Forever time.Duration = math.MaxInt64
 
-// An Option changes how Run takes a lease.
+// An Option changes how Run or Acquire takes a lease.
 type Option func(*options)
 
 type options struct {
@@ -21,7 +22,8 @@ type options struct {
 	run        runOptions
 }
 
-// Wait lets Run wait in the queue for the lease, also while the server restarts. Without it, Run tries once.
+// Wait lets Run wait in the queue for the lease, also while the server restarts. Without it, Run tries once,
+// and Acquire waits without limit.
 //
 // A wait ends with an error if the first connection fails because of a wrong role, password or database. Later it goes
 // on until the server accepts them again.
@@ -65,12 +67,14 @@ func sorted(names []string) []string {
 	return names[:last+1]
 }
 
-// A Setting changes how a Leases uses connections and the log.
+// A Setting changes how a Leases uses connections, and what it reports.
 type Setting func(*config)
 
 type config struct {
 	connections, waits int
 	log                func(string)
+	onEvent            func(Event)
+	fallback           *sql.DB
 }
 
 // Connections limits the connections for tries and releases. The default is 4. All renewals share one more.
@@ -82,6 +86,14 @@ func Connections(most int) Setting { return func(c *config) { c.connections = mo
 // By default there is no limit. A pool of the application must have connections left for the work and the releases.
 // So there the default is a quarter of its SetMaxOpenConns, or 1 if that is not set.
 func Waits(most int) Setting { return func(c *config) { c.waits = most } }
+
+// Fallback names a pool to borrow from while the server refuses more connections of the library's own.
+// For a pgxpool, pass stdlib.OpenDBFromPool(pool).
+func Fallback(pool *sql.DB) Setting { return func(c *config) { c.fallback = pool } }
+
+// OnEvent passes each grant, renewal, release and loss to that function, one after the other. A goroutine of its own calls
+// the function, so it delays no lease. The log tells of a panic, and of events that were dropped because it was too slow.
+func OnEvent(receive func(Event)) Setting { return func(c *config) { c.onEvent = receive } }
 
 // Log passes each message to that function instead of the package log. A message is one line about a loss or an outage.
 // A goroutine of the library calls the function, for one message after the other.

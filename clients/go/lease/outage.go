@@ -1,6 +1,9 @@
 package lease
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // An outage lasts from the first failure until a success, which sets since to 0.
 type outage struct {
@@ -20,5 +23,6 @@ func (o *outage) add(action string, l *Lease, err error, shortest, longest time.
 }
 
 func (l *Lease) complain(action string, err error) {
-	l.leases.log.say("could not " + action + " lease " + title(l.Names) + ": " + oneLine(err))
+	why := oneLine(err)
+	l.leases.log.sayRarely(action+why, fmt.Errorf("could not %s lease %s: %s", action, title(l.Names), why))
 }

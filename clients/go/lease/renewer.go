@@ -9,101 +9,107 @@ import (
 )
 
 const (
-	batchSize   = 250
-	lockedPause = time.Second / 5  // until a lease whose row was locked is asked for again
-	batchLimit  = time.Second / 10 // for which a release waits for a batch with its lease
-	planLimit   = time.Second / 20 // after which the renewer looks again which leases are most urgent
+	renewalSize  = 250
+	lockedPause  = time.Second / 5  // until a lease whose row was locked is asked for again
+	requestLimit = time.Second / 10 // for which a release waits for a request with its lease
+	planLimit    = time.Second / 20 // after which the renewer looks again which leases are most urgent
 )
 
 var errPostponed = errors.New("its row is locked, or the server refuses its ttl")
 
 // The renewer renews all leases over one connection, until their work has ended. It goes on after a loss by the clock,
 // and after the loss of one of several leases. So other owners do not start beside a work that stops slowly.
+//
+// A request that is late for the shortest ttl goes on, while the next one takes another connection and gets twice the
+// time. So a slow answer still renews the longer leases, and costs no connection.
 type renewer struct {
-	sessions *sessions
-	alarm    alarm
+	connections *connections
+	alarm       alarm
 
-	mutex     sync.Mutex
-	held      map[*Lease]*renewal
-	isRunning bool
-	shortest  times    // of the held leases
-	running   *request // or nil
-	outage    outage
-	resumeAt  instant // during an outage
-
-	singlyTo instant // until then, the running goroutine does without lease_renew_each
+	mutex             sync.Mutex
+	held              map[*Lease]*renewal
+	shortest, longest times         // of the held leases
+	current, late     *request      // or nil
+	slowness          time.Duration // how long the last request took
+	resumeAt          instant       // the current request is late then, or a pause of the outage ends
+	outage            outage
+	singlyTo          instant // until then, the renewer does without lease_renew_each
 }
 
 type renewal struct {
-	lease       *Lease
-	due, expiry instant
-	isLocked    bool
-	request     *request // the last one with this lease
+	lease     *Lease
+	sent, due instant
+	isLocked  bool
+	request   *request // the last one with this lease
 }
 
-// A request renews a batch.
+// A request renews some leases with one statement.
 type request struct {
+	first  *Lease
+	began  instant // of the login, and later of the statement
+	isSent bool
 	cancel func()
 	done   chan struct{}
 }
 
-func newRenewer(sessions *sessions) *renewer {
-	r := &renewer{sessions: sessions, held: make(map[*Lease]*renewal)}
+func newRenewer(connections *connections) *renewer {
+	r := &renewer{connections: connections, held: make(map[*Lease]*renewal)}
 	r.alarm.ring = r.run
 	return r
 }
 
 func (n *renewal) countFrom(sent instant) {
-	n.due, n.expiry, n.isLocked = sent+n.lease.options.renewal(), add(sent, n.lease.options.ttl), false
+	n.sent, n.due, n.isLocked = sent, sent+n.lease.options.renewal(), false
 }
 
-// add renews a lease whose grant was requested then.
+// add renews a lease whose grant was requested then. That grant shows that the server is there, so no pause outlasts it.
 func (r *renewer) add(l *Lease, sent instant) {
 	n := &renewal{lease: l}
 	n.countFrom(sent)
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
 	r.held[l] = n
-	if r.running == nil {
-		r.sessions.reserve()
+	if r.current == nil {
+		r.resumeAt = 0
+	} else {
+		r.resumeAt = clamp(r.resumeAt, 0, n.due)
 	}
-	if l.options.ttl < r.shortest.ttl {
-		if r.shortest = l.options.times; r.running != nil { // which has the patience of a longer ttl
-			time.AfterFunc(l.options.patience(), r.running.cancel)
-		}
-	}
-	r.resumeAt = 0 // the server is back
 	r.alarm.set(n.due)
 }
 
-// remove ends the renewals of a lease. The last lease gives the connection back.
+// remove ends the renewals of a lease. The last lease ends the requests, too.
 func (r *renewer) remove(l *Lease) {
 	r.mutex.Lock()
 	n := r.held[l]
-	delete(r.held, l)
-	var unused *session
-	if n != nil && len(r.held) == 0 {
-		if unused = r.sessions.takeReserved(); r.running != nil {
-			time.AfterFunc(batchLimit, r.running.cancel)
-		}
+	if delete(r.held, l); n != nil && len(r.held) == 0 {
+		r.abandon(r.current)
+		r.abandon(r.late)
+		r.current, r.late, r.resumeAt, r.outage.since = nil, nil, 0, 0
 	}
-	isAsked := n != nil && n.request != nil && n.request == r.running
 	r.mutex.Unlock()
-	if unused != nil {
-		r.sessions.put(unused)
-	}
-	if isAsked {
-		sleep(n.request.done, now()+batchLimit)
+	if n != nil && n.request != nil {
+		sleep(n.request.done, now()+requestLimit)
 	}
 }
 
+// abandon lets Close wait for the end of a request.
+func (r *renewer) abandon(q *request) {
+	if q != nil {
+		r.connections.background.start(func() {
+			sleep(q.done, now()+requestLimit)
+			q.cancel()
+			<-q.done
+		})
+	}
+}
+
+// run goes on in another goroutine if its request is late.
 func (r *renewer) run() {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	if r.isRunning {
-		return
+	if q := r.current; q != nil && now() >= r.resumeAt {
+		r.leaveBehind(q)
 	}
-	r.isRunning = true
 	for due := r.plan(); len(due) > 0; due = r.plan() {
 		for until := now() + planLimit; len(due) > 0; {
 			if due = r.renewFirst(due); now() >= until {
@@ -111,21 +117,33 @@ func (r *renewer) run() {
 			}
 		}
 	}
-	r.isRunning = false
+}
+
+// leaveBehind lets the next request begin beside a late one. Only one that has a connection is worth waiting for.
+func (r *renewer) leaveBehind(q *request) {
+	ended := q
+	if q.isSent {
+		ended, r.late = r.late, q
+		r.connections.doubt()
+	}
+	if ended != nil {
+		ended.cancel()
+	}
+	r.fail(q, errSilent)
+	r.resumeAt = 0
 }
 
 // plan returns the leases to renew now, the most urgent one first. If there is none, it sets the alarm.
 func (r *renewer) plan() (due []*renewal) {
+	if r.current != nil {
+		r.alarm.set(r.resumeAt)
+		return nil
+	}
 	at, next := now(), never
-	r.shortest = timesFor(Forever)
+	r.shortest.ttl, r.longest.ttl = never, 0
 	for l, n := range r.held {
 		next = clamp(n.due, 0, next)
-		if l.options.ttl < r.shortest.ttl {
-			r.shortest = l.options.times
-		}
-	}
-	if len(r.held) == 0 {
-		r.outage.since = 0
+		r.shortest.ttl, r.longest.ttl = clamp(l.options.ttl, 0, r.shortest.ttl), clamp(l.options.ttl, r.longest.ttl, never)
 	}
 	if next = clamp(next, r.resumeAt, never); at < next {
 		r.alarm.set(next)
@@ -142,94 +160,101 @@ func (r *renewer) plan() (due []*renewal) {
 		if a.isLocked || b.isLocked {
 			return b.isLocked && (!a.isLocked || a.due < b.due)
 		}
-		return a.expiry < b.expiry
+		return add(a.sent, a.lease.options.ttl) < add(b.sent, b.lease.options.ttl)
 	})
 	return due
 }
 
-// renewFirst renews a batch of the first leases, and returns the others, or none after an error.
+// renewFirst renews the first leases, and returns the others, or none if another plan is due.
 // It unlocks the mutex while it waits for the server.
 func (r *renewer) renewFirst(due []*renewal) []*renewal {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), r.longest.ttl)
 	defer cancel()
-	running, shortest, first := &request{cancel, make(chan struct{})}, r.shortest, due[0].lease
-	defer close(running.done)
-	r.running = running
-	s := r.sessions.takeReserved()
+	patience := clamp(2*r.slowness, r.shortest.patience(), r.longest.renewal())
+	q := &request{first: due[0].lease, began: now(), cancel: cancel, done: make(chan struct{})}
+	defer close(q.done)
+	r.current, r.resumeAt = q, never
 	r.mutex.Unlock()
-
-	var err error
-	if s == nil {
-		s, err = r.sessions.take(ctx, shortest)
-	}
-	if err == nil && s.server == nil {
-		err = s.identify(ctx, shortest.patience())
-	}
+	s, err := r.connections.get(ctx, demand{purpose: forRenewal, began: q.began, until: never, login: loginLimit(patience)})
 	if err == nil {
-		due, err = r.send(ctx, s, shortest.patience(), due)
+		defer r.connections.put(s)
+		err = s.prepare(ctx, loginLimit(patience))
 	}
-
 	r.mutex.Lock()
-	if r.running = nil; len(r.held) > 0 {
-		r.sessions.reserve()
+	if err == nil && r.current == q {
+		q.began, q.isSent = now(), true
+		r.resumeAt = clamp(r.resumeAt, 0, q.began+patience)
+		r.alarm.set(r.resumeAt)
+		due, err = r.send(ctx, s, q, due)
 	}
-	if s != nil {
-		r.sessions.put(s)
-	}
-	if len(r.held) == 0 {
-		return nil
-	}
-	if err == nil {
-		r.outage.since = 0
+	switch {
+	case r.current == q && err != nil:
+		r.fail(q, err)
+	case r.current == q:
+		if r.succeed(q); r.late != nil { // whose commit may be slow, and may have made this request skip its rows
+			time.AfterFunc(tryLimit, r.late.cancel)
+		}
 		return due
+	case r.late == q:
+		if r.late = nil; err == nil && (r.current == nil || !r.current.isSent) {
+			r.abandon(r.current)
+			r.succeed(q)
+		}
 	}
-	for l := range r.held {
-		l.noteTrouble(err)
-	}
-	r.resumeAt = r.outage.add("renew", first, err, time.Second/5, r.shortest.ttl/10)
 	return nil
 }
 
+func (r *renewer) succeed(q *request) {
+	r.current, r.slowness, r.resumeAt, r.outage.since = nil, now()-q.began, 0, 0
+}
+
+func (r *renewer) fail(q *request, err error) {
+	for l := range r.held {
+		l.noteTrouble(err)
+	}
+	r.current, r.slowness = nil, now()-q.began
+	r.resumeAt = r.outage.add("renew", q.first, err, time.Second/5, r.shortest.ttl/10)
+}
+
 // send renews as many of the leases as one statement can, and returns the others.
-func (r *renewer) send(ctx context.Context, s *session, patience time.Duration, due []*renewal) ([]*renewal, error) {
-	size, ask := batchSize, renewEach
-	if !s.server.HasEach || now() < r.singlyTo {
+func (r *renewer) send(ctx context.Context, s *session, q *request, due []*renewal) ([]*renewal, error) {
+	size, ask := renewalSize, renewEach
+	if !s.server.May["lease_renew_each"] || q.began < r.singlyTo {
 		size, ask = 1, renewOne
 	}
-	var batch []*Lease
-	r.mutex.Lock()
+	var leases []*Lease
 	for ; len(due) > 0 && size > 0; due = due[1:] {
-		if n := due[0]; r.held[n.lease] != nil {
-			n.request = r.running
-			batch, size = append(batch, n.lease), size-len(n.lease.Names)
+		if n := due[0]; n.lease.isAcquired && n.lease.Err() != nil && !n.lease.leases.isClosed.Load() {
+			n.due = never // no work shows when it has stopped
+		} else if r.held[n.lease] != nil {
+			n.request = q
+			leases, size = append(leases, n.lease), size-len(n.lease.Names)
 		}
 	}
-	r.mutex.Unlock()
-	if len(batch) == 0 {
+	if len(leases) == 0 {
 		return nil, nil
 	}
-	sent := now()
-	verdicts, err := ask(ctx, s, patience, batch)
-	if hasState(err, "42883", "42501") { // a pooler's session has the library of 1.1, or the role has only the older rights
-		r.singlyTo = sent + time.Minute
-	}
+	r.mutex.Unlock()
+	verdicts, err := ask(ctx, s, leases)
 	r.mutex.Lock()
-	defer r.mutex.Unlock()
+	if hasState(err, "42883", "42501") { // a pooler's session has the library of 1.1, or the role has only the older rights
+		r.singlyTo = q.began + time.Minute
+	}
 	for i, verdict := range verdicts {
-		if n := r.held[batch[i]]; n != nil {
-			n.note(verdict, sent)
+		if n := r.held[leases[i]]; n != nil && n.sent <= q.began && n.due != never {
+			n.note(verdict, q.began)
 		}
 	}
 	return due, err
 }
 
-func renewEach(ctx context.Context, s *session, patience time.Duration, batch []*Lease) ([]verdict, error) {
-	answer, err := s.ask(ctx, patience, renewEachStatement(batch))
+func renewEach(ctx context.Context, s *session, leases []*Lease) ([]verdict, error) {
+	answer, err := s.ask(ctx, never, renewEachStatement(leases))
 	if err != nil {
 		return nil, err
 	}
-	answers, verdicts := elements(answer), make([]verdict, len(batch))
-	for i, l := range batch {
+	answers, verdicts := elements(answer), make([]verdict, len(leases))
+	for i, l := range leases {
 		if len(answers) < len(l.Names) {
 			return nil, errors.New("lease_renew_each gave too few answers")
 		}
@@ -247,8 +272,8 @@ func renewEach(ctx context.Context, s *session, patience time.Duration, batch []
 }
 
 // renewOne is for servers before 1.2.
-func renewOne(ctx context.Context, s *session, patience time.Duration, batch []*Lease) ([]verdict, error) {
-	switch renewed, err := s.ask(ctx, patience, batch[0].renewStatement(withoutWaiting)); {
+func renewOne(ctx context.Context, s *session, leases []*Lease) ([]verdict, error) {
+	switch renewed, err := s.ask(ctx, never, leases[0].renewStatement(withoutWaiting)); {
 	case hasState(err, "55P03", "22"):
 		return []verdict{unknown}, nil
 	case err != nil:
@@ -268,8 +293,7 @@ func (n *renewal) note(answer verdict, sent instant) {
 		return
 	}
 	if answer == no {
-		l.loseUnlessHandedOver()
-		if len(l.Names) == 1 {
+		if l.loseUnlessHandedOver(); len(l.Names) == 1 {
 			l.mayHold.Store(false)
 			n.due = never
 			return

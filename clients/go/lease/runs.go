@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -60,49 +61,69 @@ func (o *runOptions) check(names []string) error {
 	return stateError{"22023", fault}
 }
 
-// prepareRun fixes the key. It returns an ErrNotAcquired if the key is not due.
-func (l *Lease) prepareRun(ctx context.Context, s *session) error {
-	run, patience := &l.options.run, l.options.answer()
-	if !s.server.HasRuns { // the extension may have been updated since
-		if err := s.identify(ctx, patience); err != nil {
+// A runCheck tells whether a key is due. The server words what the user has to know about it.
+type runCheck struct {
+	Key              string
+	Due              bool
+	Warning, Overlap string
+}
+
+// checkRun fixes the key. It returns an ErrNotAcquired if the key is not due.
+func (a *acquisition) checkRun(ctx context.Context, s *session) error {
+	if !s.server.knowsPeriods() { // the extension may have been updated since
+		if err := s.identify(ctx, a.options.answer()); err != nil {
 			return err
 		}
-		if !s.server.HasRuns {
+		if !s.server.hasRuns() {
 			return errNoRuns
 		}
 	}
-	if run.key == nil {
-		key, err := s.ask(ctx, patience, query("SELECT @.lease_period($1, $2, COALESCE($3, interval '0'))", run.every, run.zone, run.start))
-		if err != nil {
-			return err
-		}
-		run.key = key
+	answer, err := s.ask(ctx, a.options.answer(), a.checkStatement(s.server))
+	if serverText(err, "Detail") != "" {
+		return explained{err}
 	}
-	l.RunKey = run.key.(string)
-	isDue, err := s.ask(ctx, patience, query("SELECT @.lease_run_due($1, $2, COALESCE($3, 1))", l.Names[0], run.key, run.attempts))
-	if err == nil && isDue != "true" {
-		return l.notDue()
+	warning := a.run.Warning
+	if err == nil {
+		err = json.Unmarshal([]byte(answer), &a.run)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if a.options.run.key, a.RunKey = a.run.Key, a.run.Key; a.run.Warning != warning {
+		a.leases.log.say(a.run.Warning)
+	}
+	if !a.run.Due {
+		return a.notDue()
+	}
+	return nil
 }
 
 func (l *Lease) notDue() error {
 	return fmt.Errorf("%w: key %q has succeeded, or has no attempt left", l.notAcquired(), l.RunKey)
 }
 
-func (l *Lease) startRun() error {
-	if !l.options.run.isWanted() {
+// startRun persists, because a start whose answer is lost has used up an attempt.
+func (a *acquisition) startRun() error {
+	if !a.options.run.isWanted() {
 		return nil
 	}
-	attempt, err := l.changeRun("start the run of",
-		query("SELECT @.lease_run_start($1, $2, $3, COALESCE($4, 1))", l.Name, l.Owner, l.RunKey, l.options.run.attempts))
+	var attempt string
+	err := a.persist("start the run of", a.ctx.Done(), func(ctx context.Context, s *session) (err error) {
+		if attempt, err = s.ask(ctx, never, a.startStatement(s.server)); err == nil && attempt == "" && s.server.knowsPeriods() {
+			_ = a.checkRun(ctx, s) // logs if an unrelated role has just done the key
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	if attempt == "" {
-		return l.notDue()
+		return a.notDue()
 	}
-	l.RunAttempt, err = strconv.Atoi(attempt)
+	if a.run.Overlap != "" {
+		a.leases.log.say(a.run.Overlap)
+	}
+	a.RunAttempt, err = strconv.Atoi(attempt)
 	return err
 }
 
@@ -113,56 +134,105 @@ func (l *Lease) recordRun(failure error) error {
 	if l.RunAttempt == 0 || failure == nil && !l.hasOpenRun() {
 		return nil
 	}
-	var detail any
-	if failure != nil {
-		detail = strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
+	if failure == nil {
+		return l.persist("record the run of", nil, l.recordSuccess)
 	}
-	record := func(detail any) error {
-		statement := l.finishStatement(detail)
-		if l.isFinished.Load() { // the transaction of Finish may still be open, and then decides
-			statement.text += withoutWaiting
-		}
-		_, err := l.changeRun("record the run of", statement)
-		return err
-	}
-	err := record(detail)
+	detail := strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
+	err := l.recordFailure(detail)
 	if hasState(err, "22P05") { // the database's encoding lacks a character of the detail
-		err = record(fmt.Sprintf("%+q", detail))
+		err = l.recordFailure(fmt.Sprintf("%+q", detail))
 	}
 	return err
 }
 
-// finishStatement records a failure with that detail, or a success for nil.
-func (l *Lease) finishStatement(failure any) statement {
-	return query("SELECT @.lease_run_finish($1, $2, $3, $4)", l.Name, digits(l.Token), strconv.FormatBool(failure == nil), failure)
+// recordSuccess looks at the record if the server refuses: a request whose answer was lost may have written it.
+func (l *Lease) recordSuccess(ctx context.Context, s *session) error {
+	_, err := s.ask(ctx, never, l.finishStatement(nil))
+	if hasState(err, "55000", "LEASE") {
+		if isRecorded, trouble := s.ask(ctx, never, l.succeededStatement()); trouble != nil || isRecorded == "true" {
+			return trouble
+		}
+	}
+	return err
 }
 
-// changeRun sends a start or finish. It repeats the statement during an outage.
-func (l *Lease) changeRun(action string, statement statement) (answer string, err error) {
-	err = l.persist(action, releaseLimit, func(ctx context.Context, s *session) (err error) {
-		answer, err = s.ask(ctx, never, statement)
-		if l.RunAttempt > 0 && hasState(err, "55000") { // finished by the work, or by a request whose answer was lost
-			return nil
-		}
-		return err
-	})
-	switch {
-	case hasState(err, "LEASE"):
-		err = &lossError{l.Names, oneLine(err), err}
-	case err != nil:
-		err = fmt.Errorf("could not %s lease %s: %w", action, title(l.Names), err)
+// recordFailure soon gives up, because a run without an outcome counts as failed, too.
+func (l *Lease) recordFailure(detail string) error {
+	statement := l.finishStatement(detail)
+	if l.isFinished.Load() { // the transaction of Finish may still be open, and then decides
+		statement.text += withoutWaiting
 	}
-	return answer, err
+	return l.persist("record the run of", l.ctx.Done(), func(ctx context.Context, s *session) error {
+		if _, err := s.ask(ctx, never, statement); !hasState(err, "55000") { // or it has an outcome already
+			return err
+		}
+		return nil
+	})
+}
+
+// checkFinish follows the release, which shows that the transaction of Finish has ended. It returns an error if the
+// server answers that this transaction has not committed.
+func (l *Lease) checkFinish() error {
+	if l.isFinished.Load() {
+		if isRecorded, _ := l.leases.connections.ask(context.Background(), forCall, l.options.times, l.succeededStatement()); isRecorded == "false" {
+			return fmt.Errorf("the run of lease %s is no success: the transaction of Finish has not committed", title(l.Names))
+		}
+	}
+	return nil
+}
+
+// persist repeats a start or finish during an outage, as long as the lease lasts, and for one ttl at most.
+// It tries for 5 seconds in any case, and no longer once hurry is closed.
+func (l *Lease) persist(action string, hurry <-chan struct{}, call func(context.Context, *session) error) error {
+	began := now()
+	deadline := func() instant {
+		if isClosed(hurry) {
+			return began + releaseLimit
+		}
+		return clamp(l.expiresAt(), began+releaseLimit, add(began, l.options.ttl))
+	}
+	var outage outage
+	for {
+		ctx, cancel := context.WithTimeout(context.Background(), deadline()-now())
+		err := l.leases.connections.call(ctx, newDemand(forCall, l.options.times), func(s *session) error {
+			asking, end := context.WithTimeout(ctx, clamp(l.options.renewal(), 2*time.Second, tryLimit))
+			defer end()
+			return call(asking, s)
+		})
+		cancel()
+		switch {
+		case err == nil:
+			return nil
+		case hasState(err, "LEASE"):
+			return &lossError{l.Names, oneLine(err), err}
+		case !hasState(err, "55P03") || !l.isFinished.Load():
+			again := outage.add(action, l, err, time.Second/2, time.Second)
+			if !isFinal(err) && !hasState(err, "55000") && again < deadline() {
+				sleep(nil, again)
+				continue
+			}
+		}
+		return fmt.Errorf("could not %s lease %s: %w", action, title(l.Names), explained{err})
+	}
 }
 
 // Finish passes the fence, and records the success of the run in the transaction of the work. So the writes of that
-// transaction commit at most once for a key. If the transaction does not commit, the run is no success.
+// transaction commit at most once for a key. If the transaction does not commit, the run is no success, and Run returns an error.
 // Without Finish, Run records the outcome after the work.
 func (l *Lease) Finish(ctx context.Context, tx *sql.Tx) error { return finish(ctx, l, tx.ExecContext) }
 
 // FinishPgx is Finish for a pgx.Tx.
 func FinishPgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
 	return finish(ctx, l, tx.Exec)
+}
+
+// FinishGorm is Finish for a transaction of GORM.
+func FinishGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
+	found, err := txOfGorm(tx)
+	if err != nil {
+		return err
+	}
+	return finish(ctx, l, found.ExecContext)
 }
 
 func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error)) error {

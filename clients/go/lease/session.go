@@ -12,34 +12,46 @@ import (
 // A session is one connection to the server. One goroutine at a time uses it.
 type session struct {
 	source     *source
+	origin     *origin
+	db         *sql.DB
 	conn       *sql.Conn
-	ownPool    *sql.DB // has no other connection; nil with the application's sql.DB
+	pgx        *pgx          // nil for other drivers
+	isWanted   chan struct{} // asks a wait to give way
 	isBorrowed bool
-	isPgx      bool // version 5
 	isDirect   bool // known to have no pooler in between
 
-	server      *server // nil before identify
-	statements  int     // sent so far
-	idleSince   instant
-	isBroken    bool
-	isCancelled bool // a cancel may still hit a later statement
+	server     *server // nil before identify
+	statements int     // sent so far
+	idleSince  instant
+	isBroken   bool
+	isSpent    bool // a cancel may still hit a later statement, or the server lacks lease
 }
 
-// A server tells where lease is installed, and which functions of version 1.2 it has.
+// A server tells where lease is installed, and which of the functions after version 1.1 the role may call.
 type server struct {
-	Schema                      string // quoted
-	PID                         uint64
-	HasEach, HasNowait, HasRuns bool
+	Schema string // quoted
+	PID    uint64
+	May    map[string]bool // has each function that exists
 }
 
-// use makes the call, after it has found the functions of lease.
-func (s *session) use(ctx context.Context, t times, call func(*session) error) error {
-	if s.server == nil {
-		if err := s.identify(ctx, t.answer()); err != nil {
-			return notAsked{err}
-		}
+func (s *server) hasRuns() bool {
+	_, exists := s.May["lease_run_start"]
+	return exists
+}
+
+func (s *server) knowsPeriods() bool { return s.May["lease_run_check"] && s.May["lease_run_start_per"] }
+func (s *server) combines() bool     { return s.May["lease_try_each"] && s.May["lease_release_each"] }
+
+// prepare finds the functions of lease before the first statement.
+func (s *session) prepare(ctx context.Context, patience time.Duration) error {
+	if s.server != nil {
+		return nil
 	}
-	return call(s)
+	if err := s.identify(ctx, patience); err != nil {
+		s.isSpent = true
+		return notAsked{err}
+	}
+	return nil
 }
 
 func (s *session) identify(ctx context.Context, patience time.Duration) error {
@@ -55,33 +67,45 @@ func (s *session) identify(ctx context.Context, patience time.Duration) error {
 		return err
 	}
 	s.server = found
-	s.isDirect = s.isPgx && s.greetedPID() == found.PID
+	s.isDirect = s.pgx != nil && uint64(s.pgx.conn.PID()) == found.PID // a pooler invents the PID of the login
 	s.source.known.Store(found)
 	return nil
 }
 
-// ask returns the first value of the answer, or "" for NULL and for no row. It returns errSilent when ctx or the patience ends.
+// ask returns the first value of the answer, or "" for NULL and for no row. It returns errSilent when ctx or the patience
+// ends. It repeats a statement that has failed to serialize, as those of the hosted script can above READ COMMITTED.
 func (s *session) ask(ctx context.Context, patience time.Duration, statement statement) (answer string, err error) {
+	if ctx.Err() != nil {
+		return "", notAsked{errSilent}
+	}
 	if patience != never {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, patience)
 		defer cancel()
 	}
-	inlines := s.source.inlinesCalls
+	inlines := s.origin.inlinesCalls
 	if statement.isWait {
-		inlines = s.source.inlinesWaits
+		inlines = s.origin.inlinesWaits
 	}
 	if s.server != nil {
 		statement = statement.in(s.server.Schema, inlines)
 	}
-	if s.isPgx {
-		answer, err = s.askPgx(ctx, statement)
-	} else {
-		answer, err = s.askAnyDriver(ctx, statement)
+	for pause := time.Duration(0); ; pause = clamp(2*pause, time.Millisecond/4, pollPause/10) {
+		if s.pgx != nil && s.pgx.unprepared != nil {
+			answer, err = s.askPgx(ctx, statement)
+		} else {
+			answer, err = s.askAnyDriver(ctx, statement)
+		}
+		if !hasState(err, "40001") || statement.isWait || !sleep(ctx.Done(), now()+pause) {
+			break
+		}
 	}
 	s.statements++
 	s.idleSince = now()
-	s.isBroken = s.isBroken || isUnanswered(err) || hasMoved(err) || hasState(err, "25006") // of a standby
+	if isUnanswered(err) || hasMoved(err) || hasState(err, "25006") { // of a standby
+		s.isBroken = true
+		s.source.known.Store(nil)
+	}
 	return answer, err
 }
 
@@ -96,23 +120,54 @@ func (s *session) askAnyDriver(ctx context.Context, statement statement) (string
 	}, func(string) {})
 }
 
-// close ends the connection, or gives it back to the application. It waits until the driver has returned from its last call.
-func (s *session) close() {
-	s.conn.Close()
-	if s.ownPool != nil {
-		s.ownPool.Close()
+// reclaim asks the wait on this session to give way. Any goroutine may call it.
+func (s *session) reclaim() {
+	select {
+	case s.isWanted <- struct{}{}:
+	default:
 	}
 }
 
-// discard ends the connection, also one of the application.
+// cancelNatively cancels the running statement without a second session. It returns whether the server has confirmed that.
+func (s *session) cancelNatively() bool {
+	if s.pgx == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	defer cancel()
+	_, err := await(ctx, func() (bool, error) { return true, s.pgx.conn.CancelRequest(context.Background()) }, func(bool) {})
+	return err == nil
+}
+
+// close ends the connection, or gives it back to the application. It waits until the driver has returned from its last call.
+func (s *session) close() {
+	s.conn.Close()
+	s.closeDB()
+}
+
+func (s *session) closeDB() {
+	if s.origin.pool == nil {
+		s.db.Close()
+	}
+}
+
+// discard ends the connection, also one of the application. It waits a while for the cancel request that a driver sends
+// for a statement without an answer: pgbouncer 1.18 crashes if the process exits during that request.
 func (s *session) discard() {
-	_ = s.conn.Raw(func(conn any) error {
-		if s.isPgx {
-			closePgx(conn)
+	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	defer cancel()
+	_, _ = await(ctx, func() (bool, error) {
+		_ = s.conn.Raw(func(any) error {
+			if s.pgx != nil {
+				_ = s.pgx.conn.Close(ctx) // or a pgxpool would use it again
+			}
+			return driver.ErrBadConn
+		})
+		if s.close(); s.pgx != nil {
+			<-s.pgx.conn.CleanupDone()
 		}
-		return driver.ErrBadConn
-	})
-	s.close()
+		return true, nil
+	}, func(bool) {})
 }
 
 type result[T any] struct {
@@ -121,8 +176,8 @@ type result[T any] struct {
 }
 
 // await makes a call of the driver, and does not wait for it after the end of ctx. lib/pq does not return while the
-// network is silent. A result that comes too late is passed to discard.
-func await[T any](ctx context.Context, call func() (T, error), discard func(T)) (T, error) {
+// network is silent. A result that comes too late is passed to late.
+func await[T any](ctx context.Context, call func() (T, error), late func(T)) (T, error) {
 	results := make(chan result[T])
 	go func() {
 		value, err := call()
@@ -130,7 +185,7 @@ func await[T any](ctx context.Context, call func() (T, error), discard func(T)) 
 		case results <- result[T]{value, err}:
 		case <-ctx.Done():
 			if err == nil {
-				discard(value)
+				late(value)
 			}
 		}
 	}()

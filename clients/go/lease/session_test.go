@@ -4,11 +4,12 @@ import "testing"
 
 func TestWithDefaults(t *testing.T) {
 	for dsn, expected := range map[string]string{
-		"":                           "a=1 b=2",
-		"dbname=jobs a=3":            "a=1 b=2 dbname=jobs a=3",
-		"postgres://host/jobs":       "postgres://host/jobs?a=1&b=2",
-		"postgresql://host/jobs?a=3": "postgresql://host/jobs?a=3&a=1&b=2",
-		"registeredConnConfig0":      "registeredConnConfig0",
+		"":                                "a=1 b=2 ",
+		"password=x://y a=3":              "a=1 b=2 password=x://y a=3",
+		"postgres://host/jobs":            "postgres://host/jobs?b=2&a=1",
+		"postgres://host/jobs?":           "postgres://host/jobs?b=2&a=1",
+		"postgresql://host/jobs?ab=4&a=3": "postgresql://host/jobs?b=2&ab=4&a=3",
+		"registeredConnConfig0":           "registeredConnConfig0",
 	} {
 		if got := withDefaults(dsn, "a=1", "b=2"); got != expected {
 			t.Errorf("%q becomes %q", dsn, got)

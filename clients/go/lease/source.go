@@ -7,156 +7,164 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"reflect"
 	"strings"
 	"sync/atomic"
 	"time"
 )
 
-// A source makes connections, or borrows them from the application.
+// A source is what the application has passed: the means to connect, a pool to borrow from, or both.
 type source struct {
-	pool      *sql.DB          // of the application, or
-	connector driver.Connector // of the application, or
-	name, dsn string           // for sql.Open
-	lends     bool             // a connection that is closed goes back to a pool
+	connect     *origin
+	borrow      *origin
+	limitsLogin bool // the connection string has the user's time limit, or one for each of several hosts
+
+	hasConnected atomic.Bool
+	known        atomic.Pointer[server] // for borrowed connections
+}
+
+// An origin has a pool of the application, or makes a new DB for each connection.
+type origin struct {
+	pool  *sql.DB
+	newDB func(timeout time.Duration) (*sql.DB, error)
 
 	// Parameters can take a driver a second round trip, between which a pooler can change the server connection.
 	// Literals are safe, but each CALL with literals has an entry of its own in pg_stat_statements.
 	inlinesCalls, inlinesWaits bool
-
-	hasConnected atomic.Bool
-	known        atomic.Pointer[server] // for borrowed connections
-	pgx          pgx
 }
 
 func sourceOfDSN(name, dsn string) (*source, error) {
-	pool, err := sql.Open(name, dsn)
+	probe, err := sql.Open(name, dsn)
 	if err != nil {
 		return nil, err
 	}
-	made := &source{name: name}
+	own := new(origin)
 	settings := []string{"client_encoding=UTF8"}
 	if os.Getenv("PGAPPNAME") == "" {
 		settings = append(settings, "application_name=pg_lease")
 	}
 	switch {
-	case isFrom(pool.Driver(), pgx5Path):
-	case isFrom(pool.Driver(), pgx4Path):
+	case isFrom(probe.Driver(), pgx5Path):
+	case isFrom(probe.Driver(), pgx4Path):
 		// pgx 4 prepares statements by names that other clients of a pooler use, too.
 		settings = append(settings, "statement_cache_mode=describe")
-	case isFrom(pool.Driver(), pqPath):
+	case isFrom(probe.Driver(), pqPath):
 		settings = append(settings, "binary_parameters=yes") // one round trip
-		made.inlinesCalls, made.inlinesWaits = true, strings.Contains(dsn, "binary_parameters=no")
+		own.inlinesCalls, own.inlinesWaits = true, strings.Contains(dsn, "binary_parameters=no")
 	default:
-		made.inlinesCalls, made.inlinesWaits = true, true
+		own.inlinesCalls, own.inlinesWaits = true, true
 	}
-	made.dsn = withDefaults(dsn, settings...)
-	return made, pool.Close()
+	dsn = withDefaults(dsn, settings...)
+	hasTimeout := os.Getenv("PGCONNECT_TIMEOUT") != ""
+	own.newDB = func(timeout time.Duration) (*sql.DB, error) {
+		if hasTimeout {
+			return sql.Open(name, dsn)
+		}
+		return sql.Open(name, withDefaults(dsn, fmt.Sprintf("connect_timeout=%d", timeout/time.Second)))
+	}
+	limitsLogin := hasTimeout || strings.Contains(dsn, "connect_timeout") || strings.Contains(dsn+os.Getenv("PGHOST"), ",")
+	return &source{connect: own, limitsLogin: limitsLogin}, probe.Close()
 }
 
 func sourceOfConnector(connector driver.Connector) *source {
-	// The struct hides a method Close, which sql.DB would call.
-	return &source{connector: struct{ driver.Connector }{connector}, lends: isOfPgxpool(connector), inlinesCalls: isFrom(connector.Driver(), pqPath)}
+	made := &origin{inlinesCalls: isFrom(connector.Driver(), pqPath), newDB: func(time.Duration) (*sql.DB, error) {
+		return sql.OpenDB(struct{ driver.Connector }{connector}), nil // the struct hides a method Close, which the DB would call
+	}}
+	if isOfPgxpool(connector) {
+		return &source{borrow: made}
+	}
+	return &source{connect: made}
 }
 
-func sourceOfPool(pool *sql.DB) *source {
-	return &source{pool: pool, lends: true, inlinesCalls: isFrom(pool.Driver(), pqPath)}
+func originOfPool(pool *sql.DB) *origin {
+	return &origin{pool: pool, inlinesCalls: isFrom(pool.Driver(), pqPath)}
 }
 
 func (s *source) defaultWaits() int {
 	switch {
-	case !s.lends:
+	case s.connect != nil:
 		return math.MaxInt
-	case s.pool != nil && s.pool.Stats().MaxOpenConnections > 0:
-		return s.pool.Stats().MaxOpenConnections / 4
+	case s.borrow.pool != nil && s.borrow.pool.Stats().MaxOpenConnections > 0:
+		return s.borrow.pool.Stats().MaxOpenConnections / 4
 	}
 	return 1
 }
 
-// mayBeStale returns how many connections in a row can have ended while they were idle. The library closes all of its
+// mayBeStale returns how many connections in a row can have ended while they were idle. The library replaces all of its
 // own after the first one, but it cannot empty a pool.
 func (s *source) mayBeStale() int {
 	const ofPgxpool = 16 // which itself checks those that were idle for a second
 	switch {
-	case !s.lends:
+	case s.borrow == nil:
 		return 1
-	case s.pool != nil:
-		return s.pool.Stats().Idle + ofPgxpool
+	case s.borrow.pool != nil:
+		return s.borrow.pool.Stats().Idle + ofPgxpool
 	}
 	return ofPgxpool
 }
 
-func (s *source) connect(ctx context.Context, t times) (*session, error) {
-	made := &session{source: s, isBorrowed: s.lends}
-	if s.lends {
-		made.server = s.known.Load()
+// shortage returns the error for a call that got no connection in time.
+func (s *source) shortage() error {
+	if s.connect == nil {
+		return errPoolIsFull
 	}
-	if s.name == "" { // the application's settings may lack a time limit, and may name several hosts
-		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, 3*t.connect())
-		defer cancel()
+	return errNoConnection
+}
+
+// logIn opens a connection of our own. The timeout is for each host, in whole seconds.
+func (s *source) logIn(timeout time.Duration) (*session, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*timeout) // a connector may lack a time limit
+	defer cancel()
+	if s.limitsLogin {
+		ctx = context.Background()
 	}
-	_, err := await(ctx, func() (*session, error) { return made, s.open(ctx, made, t.connect()) }, (*session).close)
-	if err == errSilent && s.lends {
-		err = errNoConnection
+	return s.open(ctx, s.connect, timeout)
+}
+
+// lend borrows a connection from the application's pool.
+func (s *source) lend(ctx context.Context) (*session, error) {
+	made, err := s.open(ctx, s.borrow, 0)
+	if err == errSilent {
+		err = errPoolIsFull
 	}
 	if err != nil {
 		return nil, notAsked{err}
 	}
-	s.hasConnected.Store(true)
-	made.findPgx()
+	made.isBorrowed, made.server = true, s.known.Load()
 	return made, nil
 }
 
-// open gives the session its connection. The timeout is in whole seconds.
-func (s *source) open(ctx context.Context, made *session, timeout time.Duration) (err error) {
-	switch {
-	case s.pool != nil:
-		made.conn, err = s.pool.Conn(ctx)
-		return err
-	case s.connector != nil:
-		made.ownPool = sql.OpenDB(s.connector)
-	default:
-		dsn := s.dsn
-		if os.Getenv("PGCONNECT_TIMEOUT") == "" {
-			dsn = withDefaults(dsn, fmt.Sprintf("connect_timeout=%d", timeout/time.Second))
+func (s *source) open(ctx context.Context, from *origin, timeout time.Duration) (*session, error) {
+	return await(ctx, func() (_ *session, err error) {
+		db := from.pool
+		if db == nil {
+			if db, err = from.newDB(timeout); err != nil {
+				return nil, err
+			}
 		}
-		if made.ownPool, err = sql.Open(s.name, dsn); err != nil {
-			return err
+		made := &session{source: s, origin: from, db: db, isWanted: make(chan struct{}, 1)}
+		if made.conn, err = db.Conn(ctx); err != nil {
+			made.closeDB()
+			return nil, err
 		}
-	}
-	if made.conn, err = made.ownPool.Conn(ctx); err != nil {
-		made.ownPool.Close()
-	}
-	return err
-}
-
-// Parts of the import paths of the drivers
-const (
-	pgx4Path = "/pgx/v4/"
-	pgx5Path = "/pgx/v5/"
-	pqPath   = "/lib/pq"
-)
-
-// isFrom returns whether the type of a value is from that package.
-func isFrom(value any, path string) bool {
-	found := reflect.Indirect(reflect.ValueOf(value))
-	return found.IsValid() && strings.Contains(found.Type().PkgPath(), path)
+		s.hasConnected.Store(true)
+		made.pgx, made.idleSince = findPgx(made.conn), now()
+		return made, nil
+	}, (*session).close)
 }
 
 // withDefaults adds settings to a connection string. Those of the user win.
 func withDefaults(dsn string, settings ...string) string {
-	switch {
-	case dsn == "":
-		return strings.Join(settings, " ")
-	case strings.Contains(dsn, "://"): // the first of two values counts
-		separator := "?"
-		if strings.Contains(dsn, "?") {
-			separator = "&"
+	if !strings.HasPrefix(dsn, "postgres://") && !strings.HasPrefix(dsn, "postgresql://") {
+		if dsn != "" && !strings.Contains(dsn, "=") {
+			return dsn // a name that stands for a configuration of pgx
 		}
-		return dsn + separator + strings.Join(settings, "&")
-	case strings.Contains(dsn, "="): // the last one counts
-		return strings.Join(settings, " ") + " " + dsn
+		return strings.Join(settings, " ") + " " + dsn // the last of two values counts
 	}
-	return dsn // a name that stands for a configuration of pgx
+	address, query, _ := strings.Cut(dsn, "?")
+	for _, setting := range settings { // in a URL, the drivers differ in which of two values counts
+		if key, _, _ := strings.Cut(setting, "="); !strings.Contains("&"+query, "&"+key+"=") {
+			query = strings.TrimSuffix(setting+"&"+query, "&")
+		}
+	}
+	return address + "?" + query
 }

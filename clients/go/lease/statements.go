@@ -42,15 +42,13 @@ func (s statement) in(schema string, inlines bool) statement {
 }
 
 const (
-	equals      = " OPERATOR(pg_catalog.=) "
-	hasFunction = "EXISTS (SELECT FROM pg_catalog.pg_proc AS f WHERE f.pronamespace" + equals + "n.oid AND f.proname" + equals
-	mayCall     = " AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')"
+	equals = " OPERATOR(pg_catalog.=) "
 
 	// Finds the extension, or the functions of the hosted script, or functions in search_path. The answer is a server.
 	findServer = "SELECT pg_catalog.json_build_object('schema', pg_catalog.quote_ident(n.nspname), 'pid', pg_catalog.pg_backend_pid()" +
-		", 'hasEach', " + hasFunction + "'lease_renew_each'" + mayCall + ")" +
-		", 'hasNowait', " + hasFunction + "'lease_release_nowait'" + mayCall + ")" +
-		", 'hasRuns', " + hasFunction + "'lease_run_start'))" +
+		", 'may', (SELECT pg_catalog.json_object_agg(f.proname, pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))" +
+		" FROM pg_catalog.pg_proc AS f WHERE f.pronamespace" + equals + "n.oid AND f.proname" + equals + "ANY ('{lease_renew_each," +
+		"lease_release_nowait,lease_run_start,lease_run_check,lease_run_start_per,lease_try_each,lease_release_each}')))" +
 		" FROM pg_catalog.pg_namespace AS n WHERE n.oid" + equals + "COALESCE(" +
 		"(SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname" + equals + "'lease'), " +
 		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS i ON i.nspowner" + equals + "p.proowner" +
@@ -68,6 +66,9 @@ const (
 	// The session that waits with the tag $1
 	itsWait = " FROM pg_catalog.pg_stat_activity WHERE state" + equals + "'active'" +
 		" AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0"
+
+	// Only the role of the login sees and cancels its sessions. This condition returns to it for one statement, after SET ROLE.
+	asLogin = "CASE WHEN current_user" + equals + "session_user THEN true ELSE pg_catalog.set_config('role', 'none', true) IS NOT NULL END"
 )
 
 // keepStatement lets the server check the duration as for a release. No tenure has the token 0, so this renews nothing.
@@ -82,13 +83,26 @@ func (l *Lease) tryStatement() statement {
 	return query("SELECT @.lease_token($1, $2) WHERE @.lease_try($1, $2, $3)", l.Names[0], l.Owner, interval(l.options.ttl))
 }
 
-// pollStatement returns a boolean for each lease. A lease with several names must be the only one.
-func pollStatement(leases []*Lease) statement {
-	if l := leases[0]; len(l.Names) > 1 {
-		return query("SELECT ARRAY[@.lease_try_all($1, $2, $3) IS NOT NULL]", l.tryStatement().values...)
+// batchStatement returns an array with an answer for each release, and then for each try.
+func batchStatement(releases, tries []*change) statement {
+	switch {
+	case len(tries) == 0:
+		return query("SELECT @.lease_release_each($1, $2, $3)", arraysOf(releases)...)
+	case len(releases) == 0:
+		return query("SELECT @.lease_try_each($1, $2, $3)", arraysOf(tries)...)
 	}
-	return query("SELECT pg_catalog.array_agg(@.lease_try(name, owner, ttl)) FROM ROWS FROM ("+texts1+
-		", pg_catalog.unnest($2::pg_catalog.text[]), pg_catalog.unnest($3::interval[])) AS try (name, owner, ttl)", columns(leases)[:3]...)
+	return query("SELECT pg_catalog.array_cat(@.lease_release_each($1, $2, $3), @.lease_try_each($4, $5, $6))",
+		append(arraysOf(releases), arraysOf(tries)...)...)
+}
+
+func arraysOf(changes []*change) []any {
+	names, owners, times := make([]string, len(changes)), make([]string, len(changes)), make([]string, len(changes))
+	for i, c := range changes {
+		if names[i], owners[i], times[i] = c.lease.Names[0], c.lease.Owner, "NULL"; c.time != 0 {
+			times[i] = interval(c.time)
+		}
+	}
+	return []any{array(names), array(owners), "{" + strings.Join(times, ",") + "}"}
 }
 
 // waitStatement has a tag by which pg_stat_activity shows its session. pg_stat_statements ignores what follows the
@@ -106,13 +120,14 @@ func (l *Lease) waitStatement(until instant) statement {
 }
 
 func (l *Lease) cancelStatement() statement {
-	return query("SELECT pg_catalog.pg_cancel_backend(pid)"+itsWait, l.tag)
+	return query("SELECT CASE WHEN "+asLogin+" THEN (SELECT pg_catalog.count(pg_catalog.pg_cancel_backend(pid))"+itsWait+") END", l.tag)
 }
 
-// mayWaitStatement returns false if the server does not know the wait. A standby does not list the sessions of its primary.
+// mayWaitStatement returns false if the server does not know the wait. A standby does not list the sessions of its
+// primary. A session that cannot see its own activity, as without track_activities, cannot see that of the wait either.
 func (l *Lease) mayWaitStatement() statement {
-	return query("SELECT pg_catalog.pg_is_in_recovery() OR pg_catalog.current_setting('track_activities')"+equals+"'off'"+
-		" OR EXISTS (SELECT"+itsWait+")", l.tag)
+	return query("SELECT CASE WHEN "+asLogin+" THEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT"+itsWait+") OR NOT EXISTS"+
+		" (SELECT FROM pg_catalog.pg_stat_activity WHERE state"+equals+"'active' AND pid"+equals+"pg_catalog.pg_backend_pid()) END", l.tag)
 }
 
 // renewEachStatement returns a boolean for each name of each lease, or NULL for a locked one.
@@ -132,7 +147,7 @@ func (l *Lease) releaseStatement(server *server, keep time.Duration) statement {
 		kept = interval(keep)
 	}
 	function, condition := "@.lease_release_nowait", ""
-	if !server.HasNowait {
+	if !server.May["lease_release_nowait"] {
 		function, condition = "@.lease_release", withoutWaiting
 	}
 	if len(l.Names) > 1 {
@@ -165,6 +180,40 @@ func (l *Lease) handOverStatement(successor string) statement {
 	}
 	return query("SELECT CASE WHEN @.lease_hand_over($1, $2, $3, $4) THEN 'handed over'"+
 		" WHEN @.lease_token($1, $2)"+equals+"$4 THEN 'held' ELSE 'ended' END", l.Name, l.Owner, next, digits(l.Token))
+}
+
+// checkStatement returns a runCheck. Without a key, it takes that of the current period.
+func (l *Lease) checkStatement(server *server) statement {
+	o := l.options.run
+	values := []any{l.Names[0], o.every, o.zone, o.start, o.attempts, o.key}
+	if server.knowsPeriods() {
+		return query("SELECT pg_catalog.row_to_json(c) FROM @.lease_run_check($1, $2, $3, COALESCE($4, interval '0'), COALESCE($5, 1), $6) AS c", values...)
+	}
+	key := "@.lease_period($3, $4, COALESCE($5, interval '0'))"
+	if values = []any{l.Names[0], o.attempts, o.every, o.zone, o.start}; o.key != nil {
+		key, values = "COALESCE($3)", append(values[:2], o.key)
+	}
+	return query("SELECT pg_catalog.json_build_object('key', key, 'due', @.lease_run_due($1, key, COALESCE($2, 1))) FROM "+key+" AS key", values...)
+}
+
+// startStatement returns the number of the attempt, or NULL.
+func (l *Lease) startStatement(server *server) statement {
+	o := l.options.run
+	if server.knowsPeriods() {
+		return query("SELECT @.lease_run_start_per($1, $2, $3, $4, COALESCE($5, interval '0'), COALESCE($6, 1), $7)",
+			l.Name, l.Owner, o.every, o.zone, o.start, o.attempts, l.RunKey)
+	}
+	return query("SELECT @.lease_run_start($1, $2, $3, COALESCE($4, 1))", l.Name, l.Owner, l.RunKey, o.attempts)
+}
+
+// finishStatement records a failure with that detail, or a success for nil.
+func (l *Lease) finishStatement(failure any) statement {
+	return query("SELECT @.lease_run_finish($1, $2, $3, $4)", l.Name, digits(l.Token), strconv.FormatBool(failure == nil), failure)
+}
+
+func (l *Lease) succeededStatement() statement {
+	return query("SELECT EXISTS (SELECT FROM @.lease_runs WHERE name"+equals+"$1 AND key"+equals+"$2 AND token"+equals+"$3"+
+		" AND state"+equals+"'succeeded')", l.Name, l.RunKey, digits(l.Token))
 }
 
 // columns returns the arrays of names, owners, ttls and tokens, with an element for each name.

@@ -51,16 +51,17 @@ func (t times) usable() time.Duration { return t.ttl - t.margin() - t.grace }
 // renewal is the time from one renewal to the next.
 func (t times) renewal() time.Duration { return t.ttl / 3 }
 
-// patience is how long the answer to a renewal may take. Then the connection counts as lost.
+// patience is how long the answer to a renewal may take. Then the renewer asks over another connection.
 func (t times) patience() time.Duration { return t.ttl / 6 }
 
 // answer is how long the answer to a try or a hand-over may take.
 func (t times) answer() time.Duration { return clamp(t.ttl, 0, tryLimit) }
 
 // connect is the time limit for a connection to one host, in whole seconds.
-func (t times) connect() time.Duration {
-	seconds := (t.patience() + time.Second - 1).Truncate(time.Second)
-	return clamp(seconds, 2*time.Second, 10*time.Second)
+func (t times) connect() time.Duration { return loginLimit(t.patience()) }
+
+func loginLimit(patience time.Duration) time.Duration {
+	return clamp((patience + time.Second - 1).Truncate(time.Second), 2*time.Second, tryLimit)
 }
 
 // clamp returns the duration, or the limit that it exceeds.

@@ -2,7 +2,10 @@ package test
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -156,17 +159,70 @@ func TestLeaseIsRenewedWhileTheWorkExhaustsThePool(t *testing.T) {
 	}, "pgx/v5")
 }
 
-func TestReleaseOutlastsAnExhaustedPool(t *testing.T) {
+func TestUserTimeoutOfAURLWins(t *testing.T) {
 	test(t, func(s *stage) {
-		pool := s.pool("")
-		pool.SetMaxOpenConns(2)
-		s.leases = must(lease.OpenDB(pool, lease.Log(s.note)))
-		s.hold("renewed", time.Hour)
-		held, last := s.hold("job", time.Hour), must(pool.Conn(background))
-		s.is(held.end(nil), nil)
-		last.Close()
-		s.until(func() bool { return s.state("job") == "free" })
-	})
+		silent := must(net.Listen("tcp", "127.0.0.1:0"))
+		defer silent.Close()
+		for _, query := range []string{"connect_timeout=1", "application_name=a&connect_timeout=1&sslmode=disable"} {
+			s.use(lease.Open(s.driver, fmt.Sprintf("postgres://%s/jobs?%s", silent.Addr(), query)))
+			ctx, cancel := context.WithTimeout(background, 9*time.Second) // the library would wait for 10 s
+			defer cancel()
+			err := s.leases.Run(ctx, "job", time.Hour, idle)
+			s.is(ctx.Err(), nil)
+			s.contains(err, "timeout")
+		}
+		s.use(lease.Open(s.driver, "postgres:///"+s.database+"?application_name=mine"))
+		s.is(s.run("job"), nil)
+		s.equal(s.query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'mine'"), "1")
+	}, "pgx/v5", "pgx/v4", "postgres")
+}
+
+func TestLeasesWithoutATenureKeepNoConnection(t *testing.T) {
+	test(t, func(s *stage) {
+		s.is(s.run("job"), nil)
+		s.equal(s.query("SELECT count(*)"+itsSessions), "1")
+		s.await("SELECT count(*) = 0" + itsSessions)
+	}, "pgx/v5")
+}
+
+// A slowCancel delays the answer to a cancel request, and counts the open ones.
+type slowCancel struct {
+	net.Conn
+	open, sent *atomic.Int64
+}
+
+func (c slowCancel) Write(data []byte) (int, error) {
+	const code = 80877102
+	if len(data) >= 16 && binary.BigEndian.Uint32(data[4:]) == code {
+		c.sent.Add(1)
+		c.open.Add(1)
+		defer c.open.Add(-1)
+		time.Sleep(300 * time.Millisecond)
+	}
+	return c.Conn.Write(data)
+}
+
+func TestCloseWaitsForTheCancelRequestOfTheDriver(t *testing.T) {
+	test(t, func(s *stage) {
+		var open, sent atomic.Int64
+		config := must(pgx.ParseConfig(s.dsn))
+		config.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
+			conn, err := net.Dial(network, address)
+			return slowCancel{conn, &open, &sent}, err
+		}
+		s.use(lease.OpenConnector(stdlib.GetConnector(*config)))
+		must(s.begin().Exec("SELECT lease_try('job', 'other', '1 h'); LOCK dist_lock"))
+		ctx, cancel := context.WithCancel(background)
+		result := start(func() error {
+			_, err := s.leases.ReleaseAll(ctx, "other")
+			return err
+		})
+		s.await("SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'")
+		cancel()
+		s.is(<-result, context.Canceled)
+		s.leases.Close()
+		s.equal(fmt.Sprint(sent.Load(), open.Load()), "1 0")
+	}, "pgx/v5")
 }
 
 func TestUnusableSettingsAreRefused(t *testing.T) {

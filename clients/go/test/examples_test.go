@@ -46,7 +46,9 @@ func TestFencedTransactionWrites(t *testing.T) {
 func TestDailyJobOverPgxpoolCommitsWithItsRun(t *testing.T) {
 	test(t, func(s *stage) {
 		s.makeInvoices()
-		s.is(examples.SendInvoicesDaily(background, s.pgxpool("pool_max_conns=2")), nil)
+		pool := s.pgxpool("pool_max_conns=1")
+		s.use(examples.OpenLeases(pool))
+		s.is(examples.SendInvoicesDaily(background, s.leases, pool), nil)
 		s.equal(s.query("SELECT count(*) FROM invoice WHERE is_sent"), "3")
 		s.equal(s.query("SELECT state FROM lease_runs"), "succeeded")
 	}, "pgx/v5")

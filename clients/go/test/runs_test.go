@@ -47,7 +47,7 @@ func TestFinishCountsOnlyWithItsCommit(t *testing.T) {
 		held, tx := s.hold("job", time.Minute, lease.Once("key")), s.begin()
 		s.contains(held.Release(), "before Finish")
 		s.is(held.Finish(held.ctx, tx), nil)
-		s.is(held.end(tx.Rollback()), nil)
+		s.contains(held.end(tx.Rollback()), "the transaction of Finish has not committed")
 
 		held, tx = s.hold("job", time.Minute, lease.Once("key"), lease.Attempts(2)), s.begin()
 		s.is(held.Finish(held.ctx, tx), nil)
@@ -101,5 +101,17 @@ func TestFailureAfterFinishLeavesTheRunToItsOpenTransaction(t *testing.T) {
 		s.is(tx.Commit(), nil)
 		s.until(func() bool { return s.state("job") == "free" })
 		s.equal(s.query("SELECT state FROM lease_runs")+s.log(), "succeeded")
+	})
+}
+
+func TestSuccessThatIsNotOnRecordIsAnError(t *testing.T) {
+	test(t, func(s *stage) {
+		held := s.hold("job", time.Minute, lease.Once("failed"))
+		s.exec("SELECT lease_run_finish('job', $1, false)", held.Token)
+		s.equal(sqlstate(held.end(nil)), "55000")
+
+		held = s.hold("job", time.Minute, lease.Once("succeeded"))
+		s.exec("SELECT lease_run_finish('job', $1, true)", held.Token)
+		s.is(held.end(nil), nil)
 	})
 }

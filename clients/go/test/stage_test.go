@@ -100,6 +100,12 @@ func (s *stage) open(dsn string, settings ...lease.Setting) *lease.Leases {
 	return leases
 }
 
+// use makes these leases those of the test.
+func (s *stage) use(leases *lease.Leases, err error) {
+	s.leases = must(leases, err)
+	s.Cleanup(leases.Close)
+}
+
 func (s *stage) pool(dsn string) *sql.DB {
 	db := must(sql.Open(s.driver, s.dsn+dsn))
 	s.Cleanup(func() { db.Close() })

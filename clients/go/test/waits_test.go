@@ -76,6 +76,29 @@ func TestWaitersExcludeEachOtherAndLeaveNoGrantWhenTheyGiveUp(t *testing.T) {
 	})
 }
 
+func TestWaiterThatHasSetItsRoleKeepsItsPlaceAndCancels(t *testing.T) {
+	test(t, func(s *stage) {
+		s.exec("CREATE EXTENSION pg_stat_statements")
+		role := s.role("NOINHERIT IN ROLE app")
+		s.exec("ALTER ROLE " + role + " SET role = app")
+		s.hold("job", time.Hour)
+		leases := s.open("user=" + role)
+		ctx, giveUp := context.WithCancel(background)
+		waiter := start(func() error { return leases.Run(ctx, "job", time.Second, idle, forever) })
+		s.awaitWaiters(1)
+		const place = "SELECT string_agg(pid || ' ' || since, ',') FROM lease_waiters WHERE kind = 'acquire'"
+		const hasAsked = "SELECT count(*) > 0" + itsSessions + " AND state = 'idle' AND query ~ $1"
+		before := s.query(place)
+		s.await(hasAsked, "pg_is_in_recovery")
+		time.Sleep(300 * time.Millisecond) // for the library to act on the answer
+		s.equal(s.query(place)+s.log(), before)
+		giveUp()
+		s.is(<-waiter, context.Canceled)
+		s.equal(s.query(`SELECT sum(calls) < 50 FROM pg_stat_statements JOIN pg_database ON oid = dbid
+			WHERE datname = current_database() AND query ~ 'pg_cancel_backend'`), "true") // about 100 if none has an effect
+	})
+}
+
 // A deafConn passes on nothing after its server has vanished.
 type deafConn struct {
 	net.Conn

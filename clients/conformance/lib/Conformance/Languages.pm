@@ -26,7 +26,7 @@ my $jars = join ':', "$built/java/probe.jar", map { "/usr/share/java/$_.jar" } q
 # borrows: the library borrows from a pool that hides its settings, or if the server refuses its own connections
 # cancels: the order `cancel` ends "any" job, or those of the "main" thread
 # combines: calls at the same time share a statement
-my %go = (has => [ 'test', '-x', "$built/go/probe" ], run => ["$built/go/probe"], pool => 1, borrows => 1, cancels => 'any');
+my %go = (has => [ 'test', '-x', "$built/go/probe" ], run => ["$built/go/probe"], pool => 1, borrows => 1, cancels => 'any', combines => 1);
 my %python = (
 	has => [ $python, '-c', 'import psycopg, psycopg_pool' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
 	forks => 1, pool => 1, borrows => 1, cancels => 'main');

@@ -16,7 +16,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := report(context.Background(), leases); err != nil {
+	err = report(context.Background(), leases)
+	leases.Close()
+	if err != nil {
 		log.Fatal(err) // also if another process does the job
 	}
 }

@@ -4,32 +4,49 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
-	"sync"
+	"strings"
 )
 
-// This file has what is special to pgx 5. It uses reflection, so that users of lib/pq do not depend on pgx.
-// If reflection finds nothing, the connection is used like that of any other driver.
+// This file reaches exported methods and fields of pgx and GORM by reflection, so that the module depends on neither.
+// If reflection finds nothing, a connection is used like that of any other driver.
+
+// Parts of the import paths of the drivers
+const (
+	pgx4Path = "/pgx/v4/"
+	pgx5Path = "/pgx/v5/"
+	pqPath   = "/lib/pq"
+)
 
 // A connection prepares statements only after so many, because a single job would gain nothing.
 const prepareAfter = 20
 
 type pgx struct {
-	once       sync.Once
-	unprepared any // pgx.QueryExecModeExec: parameters in one round trip, and nothing stays on the server
+	conn       pgConn
+	unprepared any // pgx.QueryExecModeExec: parameters in one round trip, and nothing stays on the server; nil in version 4
 }
 
-func (s *session) findPgx() {
-	found := &s.source.pgx
-	_ = s.conn.Raw(func(conn any) error {
-		if _, canQuery := conn.(driver.QueryerContext); canQuery && isFrom(conn, pgx5Path) {
-			found.once.Do(func() { found.unprepared = execMode(conn) })
-			s.isPgx = found.unprepared != nil
+// A pgConn is a *pgconn.PgConn.
+type pgConn interface {
+	PID() uint32
+	CancelRequest(context.Context) error
+	Close(context.Context) error
+	CleanupDone() chan struct{}
+}
+
+func findPgx(conn *sql.Conn) (found *pgx) {
+	_ = conn.Raw(func(conn any) error {
+		if _, canQuery := conn.(driver.QueryerContext); canQuery && (isFrom(conn, pgx5Path) || isFrom(conn, pgx4Path)) {
+			if native, isFound := get(conn, "Conn", "PgConn").(pgConn); isFound {
+				found = &pgx{native, execMode(conn)}
+			}
 		}
 		return nil
 	})
+	return found
 }
 
 func execMode(conn any) any {
@@ -49,7 +66,7 @@ func execMode(conn any) any {
 func (s *session) askPgx(ctx context.Context, statement statement) (string, error) {
 	values := make([]driver.NamedValue, 0, len(statement.values)+1)
 	if mayPrepare := s.isBorrowed || s.isDirect && s.statements >= prepareAfter; !mayPrepare || statement.isWait {
-		values = append(values, driver.NamedValue{Value: s.source.pgx.unprepared})
+		values = append(values, driver.NamedValue{Value: s.pgx.unprepared})
 	}
 	for _, value := range statement.values {
 		values = append(values, driver.NamedValue{Value: value})
@@ -76,28 +93,32 @@ func (s *session) askPgx(ctx context.Context, statement statement) (string, erro
 	return answer.String, err
 }
 
-// greetedPID returns the process ID that the login has reported. A pooler invents it.
-func (s *session) greetedPID() uint64 {
-	var pid uint32
-	_ = s.conn.Raw(func(conn any) error {
-		pid, _ = get(conn, "Conn", "PgConn", "PID").(uint32)
-		return nil
-	})
-	return uint64(pid)
-}
-
-// closePgx ends the connection itself. Otherwise a pgxpool would use it again.
-func closePgx(conn any) {
-	if native, isFound := get(conn, "Conn").(interface{ Close(context.Context) error }); isFound {
-		ctx, cancel := context.WithTimeout(context.Background(), farewell)
-		defer cancel()
-		_ = native.Close(ctx)
-	}
-}
-
+// isOfPgxpool recognizes stdlib.GetPoolConnector, the only connector of pgx without a configuration.
 func isOfPgxpool(connector driver.Connector) bool {
-	pool := field(connector, "pool")
-	return isFrom(connector, pgx5Path) && pool.IsValid() && !pool.IsZero()
+	config := field(connector, "ConnConfig")
+	return isFrom(connector, pgx5Path) && config.IsValid() && config.IsZero()
+}
+
+type sqlTx interface {
+	ExecContext(ctx context.Context, query string, arguments ...any) (sql.Result, error)
+	Commit() error
+}
+
+// txOfGorm returns the transaction behind a *gorm.DB, which is tx.Statement.ConnPool.
+func txOfGorm(tx any) (sqlTx, error) {
+	if err, hasFailed := valueOf(tx, "Error").(error); hasFailed {
+		return nil, err
+	}
+	if found, isTx := valueOf(valueOf(tx, "Statement"), "ConnPool").(sqlTx); isTx {
+		return found, nil
+	}
+	return nil, errors.New("a fence needs a transaction: pass the tx of GORM's Transaction or Begin")
+}
+
+// isFrom returns whether the type of a value is from that package.
+func isFrom(value any, path string) bool {
+	found := reflect.Indirect(reflect.ValueOf(value))
+	return found.IsValid() && strings.Contains(found.Type().PkgPath(), path)
 }
 
 // get calls a chain of methods without arguments. It returns nil if one is missing.
@@ -119,4 +140,12 @@ func field(value any, name string) reflect.Value {
 		return found.FieldByName(name)
 	}
 	return reflect.Value{}
+}
+
+// valueOf returns the value of an exported field, or nil.
+func valueOf(value any, name string) any {
+	if found := field(value, name); found.IsValid() {
+		return found.Interface()
+	}
+	return nil
 }

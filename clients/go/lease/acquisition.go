@@ -1,0 +1,234 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// An acquisition takes a lease, and starts its run. Invariant: after an error, nothing is left held.
+type acquisition struct {
+	*Lease
+	ctx          context.Context // ends the acquisition
+	began, until instant         // of the wait
+	pollsUntil   instant         // because the wait had no connection
+	run          runCheck
+	isSilent     bool // the last request got no answer in time
+}
+
+// A grant is the server's answer to a request that was sent then.
+type grant struct {
+	tokens string // empty if the lease is not available
+	sent   instant
+	server *server
+}
+
+func (l *Lease) acquire(ctx context.Context) error {
+	began := now()
+	a := acquisition{Lease: l, ctx: ctx, began: began, until: add(began, l.options.wait)}
+	var err error
+	if l.options.keep != 0 || l.options.run.isWanted() {
+		err = a.repeat(a.prepare)
+	}
+	if err == nil {
+		err = a.takeInTurn()
+	}
+	if err == nil {
+		err = a.startRun()
+	}
+	if err == nil {
+		err = l.startWork(began)
+	}
+	if err != nil {
+		r := release{lease: l, limit: releaseLimit, expiry: add(now(), clamp(l.options.ttl, releaseLimit, never))}
+		if a.isSilent {
+			r.limit = lossLimit
+		}
+		r.run()
+	}
+	return err
+}
+
+// demand lets no login outlast the wait.
+func (a *acquisition) demand(p purpose) demand {
+	d := newDemand(p, a.options.times)
+	if a.until > d.began {
+		d.until = a.until
+	}
+	return d
+}
+
+// prepare lets the server refuse bad options before the wait and the work, and fixes the key of the run.
+func (a *acquisition) prepare() error {
+	return a.leases.connections.call(a.ctx, a.demand(forCall), func(s *session) (err error) {
+		if a.options.keep != 0 {
+			_, err = s.ask(a.ctx, a.options.answer(), a.keepStatement())
+		}
+		if err == nil && a.options.run.isWanted() {
+			err = a.checkRun(a.ctx, s)
+		}
+		return err
+	})
+}
+
+func (a *acquisition) takeInTurn() error {
+	if a.options.wait > 0 {
+		a.warnIfNested()
+		leave, err := a.leases.waits.awaitTurn(a)
+		defer leave()
+		if err != nil {
+			return err
+		}
+	}
+	return a.repeat(a.take)
+}
+
+// warnIfNested does not fail, because the caller can be a goroutine that the outer work does not wait for.
+func (a *acquisition) warnIfNested() {
+	for outer := a.outer; outer != nil; outer = outer.outer {
+		for _, name := range a.Names {
+			if outer.hasName(name) && outer.Err() == nil {
+				a.leases.log.say(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
+			}
+		}
+	}
+}
+
+// repeat makes a step again during an outage, until the end of the wait.
+func (a *acquisition) repeat(step func() error) error {
+	var outage outage
+	for began := a.began; a.ctx.Err() == nil; began = now() {
+		err := step()
+		if a.ctx.Err() != nil {
+			break
+		}
+		if err == nil || errors.Is(err, ErrNotAcquired) {
+			return err
+		}
+		at := now()
+		// After a lost answer, the same owner asks again and gets the same tenure.
+		isInDoubt := a.mayHold.Load() && at-a.until < clamp(a.options.ttl, 0, doubtLimit)
+		isHopeless := isFinal(err) || refusesLogin(err) && !a.leases.connections.source.hasConnected.Load()
+		if isHopeless || at >= a.until && !isInDoubt {
+			return err
+		}
+		if isUnanswered(err) && at-began > time.Second {
+			outage.since = 0 // the server was there until now
+		}
+		again := outage.add("acquire", a.Lease, err, time.Second/2, 30*time.Second)
+		if at < a.until && a.until < again {
+			again = a.until
+		}
+		sleep(a.ctx.Done(), again)
+	}
+	return a.ctx.Err()
+}
+
+// take tries the lease, and then waits for it.
+func (a *acquisition) take() error {
+	for ask := a.try; ; ask = a.wait {
+		got, err := ask()
+		if err == nil && got.tokens != "" {
+			got, err = a.confirm(got)
+		}
+		switch {
+		case err != nil:
+			return err
+		case got.tokens != "":
+			return a.accept(got)
+		case now() >= a.until:
+			return a.notAcquired()
+		}
+	}
+}
+
+func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired, title(l.Names)) }
+
+func (a *acquisition) try() (got grant, err error) {
+	own := &change{lease: a.Lease, time: a.options.ttl, patience: a.options.answer(), demand: a.demand(forCall)}
+	switch answer := a.leases.batches.make(a.ctx, own, func() { got, err = a.tryAlone(own.demand) }); answer {
+	case "":
+	case "0":
+		a.mayHold.Store(false)
+	default:
+		a.mayHold.Store(true)
+		got = grant{answer, own.batch.sent, own.batch.server}
+	}
+	if err == nil {
+		err = a.ctx.Err()
+	}
+	return got, err
+}
+
+func (a *acquisition) tryAlone(d demand) (got grant, err error) {
+	err = a.leases.connections.call(a.ctx, d, func(s *session) (err error) {
+		got, err = a.request(s, a.options.answer(), a.tryStatement())
+		if a.options.wait > 0 && hasState(err, "42501") { // a role may have the right to wait, but not to try
+			got, err = a.request(s, a.options.answer(), a.waitStatement(now()))
+		}
+		return err
+	})
+	return got, err
+}
+
+// request asks for the lease. If the context ends, it still reads the answer. In any other order, a grant could come
+// after the release, and keep other owners out until it expires.
+func (a *acquisition) request(s *session, patience time.Duration, statement statement) (got grant, err error) {
+	asking, end := context.WithTimeout(context.Background(), patience)
+	defer end()
+	defer afterEnd(a.ctx, func() { time.AfterFunc(farewell, end) })()
+	if got.sent, got.server = now(), s.server; statement.isWait {
+		got.tokens, err = a.supervise(asking, end, s, statement)
+	} else {
+		got.tokens, err = s.ask(asking, never, statement)
+	}
+	if a.isSilent = isSilence(err); got.tokens != "" || isUnanswered(err) || hasState(err, "57014") {
+		a.mayHold.Store(true)
+	} else if err == nil && len(a.Names) == 1 { // of several leases, some may be left
+		a.mayHold.Store(false)
+	}
+	if a.ctx.Err() != nil {
+		return grant{}, a.ctx.Err()
+	}
+	return got, err
+}
+
+// confirm renews a lease that the server has granted at an unknown time in a long request. It returns no grant if the
+// tenure is over already.
+func (a *acquisition) confirm(got grant) (grant, error) {
+	if now()-got.sent <= a.options.renewal() {
+		return got, nil
+	}
+	var renewed string
+	err := a.leases.connections.call(a.ctx, newDemand(forCall, a.options.times), func(s *session) (err error) {
+		got.sent = now()
+		renewed, err = s.ask(a.ctx, a.options.answer(), a.renewStatement(""))
+		return err
+	})
+	if renewed != "true" {
+		return grant{}, err
+	}
+	return got, err
+}
+
+// accept passes a grant to the clock and the renewer.
+func (a *acquisition) accept(got grant) error {
+	a.Tokens = make(map[string]int64, len(a.Names))
+	for i, digits := range elements(got.tokens) {
+		token, err := strconv.ParseInt(digits, 10, 64)
+		if err != nil {
+			return err
+		}
+		a.Tokens[a.Names[i]] = token
+	}
+	if len(a.Names) == 1 {
+		a.Name = a.Names[0]
+		a.Token = a.Tokens[a.Name]
+	}
+	a.server = got.server
+	a.countFrom(got.sent)
+	a.leases.renewer.add(a.Lease, got.sent)
+	return nil
+}

@@ -1,0 +1,30 @@
+package lease
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestBlockedAndFailingFunctionForEventsCostsAFewLines(t *testing.T) {
+	var lines []string
+	unblock := make(chan bool)
+	leases, _ := newLeases(&source{connect: new(origin)}, []Setting{
+		Log(func(line string) { lines = append(lines, line) }),
+		OnEvent(func(Event) {
+			<-unblock
+			panic("broken")
+		})})
+	l := newLease(context.Background(), leases, "job", time.Minute, nil)
+	for i := 0; i < mailboxSize+10; i++ {
+		l.report("renewal", now())
+	}
+	close(unblock)
+	leases.background.wait(never)
+	leases.Close()
+	log := strings.Join(lines, "\n")
+	if len(lines) > 10 || !strings.Contains(log, "too slow (and 8 more like it)") || !strings.Contains(log, "panicked: broken") {
+		t.Error(log)
+	}
+}

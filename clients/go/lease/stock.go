@@ -1,0 +1,203 @@
+package lease
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	idleLimit = time.Minute      // then a session is closed, or doubted if a tenure needs it
+	restLimit = 10 * time.Second // the same while there is no tenure
+	spareIdle = 5                // idle sessions for the renewer and for waits, beside those for calls
+)
+
+// The stock keeps the idle sessions, and passes them on to callers that can get no other.
+//
+// Invariant: while a lease is held or awaited, one session stays for calls and renewals, so a full pool or server stops
+// neither. A wait gets that session only if no other tenure needs it, and gives it back on demand.
+type stock struct {
+	background *tasks
+	calls      int          // at the same time, at most
+	tenures    atomic.Int64 // held, awaited or being released
+	sweeper    alarm
+
+	mutex     sync.Mutex
+	count     int        // of all sessions
+	idle      []*session // the last one is used next
+	waits     map[*session]struct{}
+	turns     []turn  // the first one is served next
+	doubtedAt instant // a session that has been idle since before may be dead
+	isClosed  bool
+}
+
+// A turn gets a session, or the error of the pool.
+type turn chan result[*session]
+
+func newStock(calls int, background *tasks) *stock {
+	k := &stock{background: background, calls: calls, waits: make(map[*session]struct{})}
+	k.sweeper.ring = func() { k.closeWhile(k.hasRested) }
+	return k
+}
+
+// take returns an idle session, or nil.
+func (k *stock) take(d demand, mayLogIn bool) *session {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	last := len(k.idle) - 1
+	if last < 0 {
+		return nil
+	}
+	s := k.idle[last]
+	if d.purpose != forRenewal && d.began-s.idleSince > idleLimit { // a router may have forgotten it
+		k.doubtedAt = d.began
+	}
+	isForOthers := d.purpose != forRenewal && k.isNeeded(len(k.waits)+1)
+	isOnly := k.count-len(k.waits) == 1 // a second one spares the next renewal a login
+	if isForOthers && d.purpose == forWait || mayLogIn && (k.isDoubted(s) || isForOthers && isOnly) {
+		return nil
+	}
+	if k.idle = k.idle[:last]; d.purpose == forWait {
+		k.waits[s] = struct{}{}
+	}
+	return s
+}
+
+// add notes a new session, which replaces the doubted ones.
+func (k *stock) add(s *session, p purpose) {
+	k.mutex.Lock()
+	if k.count++; p == forWait {
+		k.waits[s] = struct{}{}
+	}
+	k.closeAndUnlock(func(old *session) bool { return p != forWait && k.isDoubted(old) || k.isSurplus(old) })
+}
+
+// adopt keeps a new session for the next caller.
+func (k *stock) adopt(s *session) {
+	k.add(s, forCall)
+	k.put(s)
+}
+
+// put takes a session back. What has broken one connection has probably broken the idle ones, too.
+func (k *stock) put(s *session) {
+	if s.isBroken {
+		k.doubt()
+	}
+	k.mutex.Lock()
+	switch delete(k.waits, s); {
+	case s.isBroken || s.isSpent:
+		k.count--
+		k.background.start(s.discard)
+	case len(k.turns) > 0:
+		k.turns[0] <- result[*session]{value: s}
+		k.turns = k.turns[1:]
+	case s.isBorrowed && len(k.idle) > 0:
+		k.idle = append([]*session{s}, k.idle...)
+	default:
+		k.idle = append(k.idle, s)
+	}
+	k.closeAndUnlock(k.isSurplus)
+}
+
+func (k *stock) doubt() {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	k.doubtedAt = now()
+}
+
+// queue returns a turn for the next session that comes back, and whether there is any that could.
+func (k *stock) queue(p purpose) (t turn, hasAny bool) {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	switch t = make(turn, 1); {
+	case len(k.idle) > 0:
+		t <- result[*session]{value: k.idle[0]}
+		k.idle = k.idle[1:]
+	case p == forRenewal:
+		k.turns = append([]turn{t}, k.turns...)
+	default:
+		k.turns = append(k.turns, t)
+	}
+	return t, k.count > 0
+}
+
+// withdraw ends a turn. If waits have all sessions, it asks one of them to give way.
+func (k *stock) withdraw(t turn, p purpose) {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	k.turns = without(k.turns, t)
+	if p != forCheck && k.count == len(k.waits) {
+		for s := range k.waits {
+			s.reclaim()
+			break
+		}
+	}
+}
+
+// refuse ends all turns with an error.
+func (k *stock) refuse(err error) {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	for ; len(k.turns) > 0; k.turns = k.turns[1:] {
+		k.turns[0] <- result[*session]{err: err}
+	}
+}
+
+// leave ends what tenures.Add(1) has begun.
+func (k *stock) leave() {
+	k.tenures.Add(-1)
+	k.closeWhile(k.isSurplus)
+}
+
+// close ends the idle sessions that no tenure needs. If it is final, later ones are not kept either.
+func (k *stock) close(isFinal bool) {
+	k.mutex.Lock()
+	k.isClosed = k.isClosed || isFinal
+	k.closeAndUnlock(func(*session) bool { return !k.isNeeded(len(k.waits)) })
+}
+
+func (k *stock) closeWhile(condition func(*session) bool) {
+	k.mutex.Lock()
+	k.closeAndUnlock(condition)
+}
+
+// closeAndUnlock closes the oldest idle session as long as it meets the condition. A pool has its connections back at once.
+func (k *stock) closeAndUnlock(condition func(*session) bool) {
+	var borrowed []*session
+	for ; len(k.idle) > 0 && condition(k.idle[0]); k.idle = k.idle[1:] {
+		if k.count--; k.idle[0].isBorrowed {
+			borrowed = append(borrowed, k.idle[0])
+		} else {
+			k.background.start(k.idle[0].close)
+		}
+	}
+	if len(k.idle) > 0 {
+		k.sweeper.set(inASecond)
+	}
+	k.mutex.Unlock()
+	for _, s := range borrowed {
+		s.close()
+	}
+}
+
+// isNeeded returns whether a single session is idle, and has to stay beside so many waits.
+func (k *stock) isNeeded(waits int) bool {
+	if len(k.idle) != 1 {
+		return false
+	}
+	if s := k.idle[0]; s.isBorrowed && s.pgx == nil { // a wait could give way only by closing its connection
+		waits = 0
+	}
+	return k.tenures.Load() > int64(waits)
+}
+
+func (k *stock) isDoubted(s *session) bool { return s.idleSince < k.doubtedAt }
+
+func (k *stock) isSurplus(s *session) bool {
+	return (s.isBorrowed || k.isClosed || len(k.idle)-spareIdle > k.calls) && !k.isNeeded(len(k.waits))
+}
+
+func (k *stock) hasRested(s *session) bool {
+	rest := now() - s.idleSince
+	return rest > idleLimit && !k.isNeeded(len(k.waits)) || rest > restLimit && k.tenures.Load() == 0
+}

@@ -1,0 +1,132 @@
+package lease
+
+import "sync"
+
+// A tenure is the state of a lease between its grant and its end.
+//
+// Invariant: Err is not nil before the lease expires, on clocks that run at the same rate. The time counts from
+// when the last renewal that succeeded was sent. A lease that is lost stays lost.
+type tenure struct {
+	mutex     sync.Mutex // for all below
+	isWorking bool
+	renewedAt instant // when the grant or the last renewal that succeeded was sent
+	stopAt    instant
+	trouble   error // of the last renewal
+	loss      error
+}
+
+// Err returns an ErrLost if the lease is lost, released or handed over, else nil. It reads the clock, and does not wait.
+// Since Go 1.20, context.Cause returns the same for the context of the work.
+func (l *Lease) Err() error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.check()
+}
+
+// check is Err for a caller that has locked the mutex.
+func (l *Lease) check() error {
+	if l.loss != nil || now() < l.stopAt {
+		return l.loss
+	}
+	if l.trouble != nil {
+		return l.tell(oneLine(l.trouble), nil)
+	}
+	return l.tell("it could not be renewed in time", nil)
+}
+
+// tell is lose for a caller that has locked the mutex.
+func (l *Lease) tell(why string, cause error) error {
+	if l.loss == nil {
+		l.loss = &lossError{l.Names, why, cause}
+		l.cancel(l.loss)
+		if l.isWorking {
+			l.announce(l.loss, why, l.renewedAt)
+		}
+	}
+	return l.loss
+}
+
+// announce passes a loss to the log and the function for events. Losses for one reason share a line.
+func (l *Lease) announce(loss error, why string, renewedAt instant) {
+	l.leases.log.sayRarely(why, loss)
+	l.report("loss", renewedAt)
+}
+
+// lose makes the lease count as lost from now on. It returns why it was lost, which may be an earlier reason.
+func (l *Lease) lose(why string, cause error) error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.tell(why, cause)
+}
+
+// shutDown ends the wait with ErrClosed, or the work with a loss.
+func (l *Lease) shutDown() {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	cause := ErrClosed
+	if l.isWorking {
+		cause = nil
+	}
+	_ = l.tell(ErrClosed.Error(), cause)
+}
+
+// startWork notes that the work begins, unless it returns a loss.
+func (l *Lease) startWork(called instant) error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.isWorking = l.check() == nil; l.isWorking {
+		l.report("grant", called)
+	}
+	return l.loss
+}
+
+// stopWork ends the work on purpose. It returns the loss that came before, or nil.
+func (l *Lease) stopWork(why string) error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	loss := l.check()
+	l.isWorking = false
+	_ = l.tell(why, nil)
+	return loss
+}
+
+// deadline tells the work of a loss that is due. It returns when to look again.
+func (l *Lease) deadline() instant {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.check() != nil {
+		return never
+	}
+	return l.stopAt
+}
+
+// countFrom puts off the loss, as a request that was sent then has succeeded. A loss that no call has noticed yet is
+// final, too.
+func (l *Lease) countFrom(sent instant) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.renewedAt = sent
+	if l.check() == nil {
+		l.stopAt, l.trouble = add(sent, l.options.usable()), nil
+		l.leases.clock.alarm.set(l.stopAt)
+	}
+	if l.isWorking && l.loss == nil {
+		l.report("renewal", sent)
+	}
+}
+
+func (l *Lease) lastRenewal() instant {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.renewedAt
+}
+
+// expiresAt returns the earliest time at which the server can let the tenure expire.
+func (l *Lease) expiresAt() instant { return add(l.lastRenewal(), l.options.ttl) }
+
+// noteTrouble keeps the error of a renewal, as the reason for a loss that may follow.
+func (l *Lease) noteTrouble(err error) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.trouble = err
+}
