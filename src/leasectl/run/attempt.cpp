@@ -42,6 +42,7 @@ constexpr const char *last_attempt = R"((
      WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key
        AND r.state OPERATOR(pg_catalog.<>) 'running'))";
 
+constexpr const char *finish_query = "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)";
 constexpr const char *state_query =
     "SELECT state FROM @.lease_runs WHERE name OPERATOR(pg_catalog.=) $1"
     " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3::pg_catalog.int8";
@@ -152,22 +153,23 @@ int Attempt::finish(const Tenure &tenure, bool succeeded, const std::string &det
         std::min(tenure.deadline(), succeeded ? never : boot_now() + release_time),
         std::clamp(tenure.patience(), second, longest_silence), &signals, release_time};
     const std::string &token = tenure.token_of(options_.name);
-    Answer answer = insist(session_, "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)",
-                           {options_.name, token, succeeded ? "t" : "f", detail}, limits)
-                        .answer;
+    const Answer answer = insist(session_, finish_query,
+                                 {options_.name, token, succeeded ? "t" : "f", detail}, limits)
+                              .answer;
     if (answer.fine)
         return succeeded ? exit_ok : exit_no;
     // The command may have finished the run, or an earlier request whose answer was lost.
-    if (answer.sqlstate == not_in_prerequisite_state) {
-        const Answer record =
-            insist(session_, state_query, {options_.name, once_.key, token}, limits).answer;
-        const Value state = record.rows.empty() ? Value() : record.rows[0][0];
-        if (succeeded && state == "failed")
+    const std::vector<Row> record =
+        answer.sqlstate == not_in_prerequisite_state
+            ? insist(session_, state_query, {options_.name, once_.key, token}, limits).answer.rows
+            : std::vector<Row>();
+    const Value state = record.empty() ? Value() : record[0][0];
+    if (state == "succeeded")
+        return exit_ok;
+    if (state == "failed") {
+        if (succeeded)
             say("the command exited with 0, but " + label() + " is on record as failed");
-        if (state == "succeeded" || state == "failed")
-            return state == "succeeded" ? exit_ok : exit_no;
-        if (!record.fine)
-            answer = record;
+        return exit_no;
     }
     say("could not record the end of " + label() + " (" + detail + "): " + answer.error);
     return answer.sqlstate == stale_token || boot_now() >= tenure.deadline()
