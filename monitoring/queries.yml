@@ -78,7 +78,9 @@ lease_run:
                               ORDER BY started_at DESC LIMIT 1)) AS r
                      WHERE finished_at > now() - interval '1 h') AS ended,
            LATERAL (SELECT (SELECT count(*) FROM lease_runs
-                             WHERE name = n.name AND succeeded IS NULL AND started_at > now() - interval '24 h' AND state = 'lost') AS lost,
+                             WHERE name = n.name AND succeeded IS NULL AND state = 'lost'
+                               AND token >= (SELECT token FROM lease_runs WHERE name = n.name AND started_at > now() - interval '24 h'
+                                              ORDER BY started_at LIMIT 1)) AS lost,
                            count(*) AS running,
                            count(*) FILTER (WHERE now() - started_at >= 2 * period AND now() - started_at >= interval '1 h') AS overdue
                       FROM (SELECT state, started_at, period FROM lease_runs WHERE name = n.name AND succeeded IS NULL

@@ -1,2 +1,3 @@
-\set key random(1, :runs)
-SELECT lease_try_once('job', 'me', '30 s', :key::text);
+\set key random(101, :runs)
+\set job :key % 100
+SELECT lease_try_once('job ' || :job, 'me', '30 s', :key::text);
