@@ -5,6 +5,7 @@ package Lease::Pooler;
 use strict;
 use warnings;
 
+use IO::Socket::UNIX;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Time::HiRes qw(sleep);
@@ -41,7 +42,7 @@ SETTINGS
 	$self->{run} = IPC::Run::start([ 'pgbouncer', '-q', "$base.ini" ], '<', \undef, '>&', \$out);
 	for (1 .. 500)
 	{
-		return $self if -S "$self->{host}/.s.PGSQL.$self->{port}";
+		return $self if IO::Socket::UNIX->new("$self->{host}/.s.PGSQL.$self->{port}");    # the file is there before it listens
 		$self->{run}->pump_nb;
 		sleep 0.01;
 	}
