@@ -1,5 +1,6 @@
 // Calls of one turn of the event loop, which share a statement.
 import assert from 'node:assert/strict';
+import { Socket } from 'node:net';
 import { test } from 'node:test';
 
 import { lose } from 'pg-lease/testing';
@@ -7,7 +8,6 @@ import { lose } from 'pg-lease/testing';
 import { database, db, fail, leases, open, sql, state, until } from './server.mjs';
 
 const namesOf = (prefix, length) => Array.from({ length }, (_, i) => `${prefix} ${i}`);
-const isBlocked = () => until("EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'relation')");
 
 test('the calls of one turn share a commit, 64 at most, and each gets its own token', async () => {
   const held = await Promise.all(namesOf('"{turn},\\ €', 100).map((name) => leases.acquire(name, { wait: 0 })));
@@ -17,19 +17,22 @@ test('the calls of one turn share a commit, 64 at most, and each gets its own to
   assert.equal(await sql("SELECT count(*) FROM leases WHERE name ~ 'turn' AND last_end = 'released'"), '100');
 });
 
-test('a caller that gives up is not sent, or leaves before the answer, and its late grant is released', async () => {
+test('a caller that gives up is not sent, or leaves before the answer, and its late grant is released', async (t) => {
   const [early, late] = [new AbortController(), new AbortController()];
-  await db.query('BEGIN; LOCK TABLE dist_lock');
-  const unsent = assert.rejects(leases.run('unsent', { signal: early.signal }, fail), { name: 'AbortError' });
-  const sent = leases.run('sent', { ttl: 600_000, signal: late.signal }, fail);
-  const other = leases.run('other', () => {});
+  let socket;
+  const [own] = open(t, { database, stream: () => (socket = new Socket()) });
+  await own.run('connected', () => {});
+  socket.pause();
+  const unsent = assert.rejects(own.run('unsent', { signal: early.signal }, fail), { name: 'AbortError' });
+  const sent = own.run('sent', { ttl: 600_000, signal: late.signal }, fail);
+  const other = own.run('other', () => {});
   early.abort();
-  await Promise.all([unsent, isBlocked()]);
+  await Promise.all([unsent, until("EXISTS (SELECT FROM leases WHERE name = 'sent')")]);
   late.abort();
   await assert.rejects(sent, { name: 'AbortError' });
-  await db.query('COMMIT');
+  socket.resume();
   assert.equal(await other, true);
-  await leases.end();
+  await own.end();
   assert.equal(await state('sent'), 'free, released');
   assert.equal(await state('unsent'), undefined);
 });
