@@ -151,7 +151,7 @@ and TSTP on to this group.
 
 # END OF THE COMMAND
 
-When the command has ended, the other processes of its group get the time of *--grace* to end, for example *gzip* behind a pipe. Then
+When the command has ended, the other processes of its group get the time of *--grace* to finish their work. Then
 come TERM and KILL, with a message. The outcome stays the command's. *leasectl* releases the lease within five seconds.
 
 If renewals fail, *leasectl* ends the whole group before the lease expires. It counts the TTL from the time when it *sent* the last
