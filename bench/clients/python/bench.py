@@ -1,95 +1,98 @@
-"""The Python contenders of the benchmark. ../README.md has the protocol."""
+"""The program of ../README.md for threads. The Redis lock is that of redis-py."""
 
 import gc
+import itertools
 import os
 import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache, partial
+from functools import partial
 
 import psycopg
 import redis
 
-from pg_lease import Lease, Leases
+from pg_lease import Leases
 
-Body = Callable[[], object]
-MAIN = -1  # in place of the number of a worker
+TTL = 30
+SHEDLOCK_TAKE = """UPDATE shedlock SET lock_until = clock_timestamp() + '30 s',
+    locked_at = clock_timestamp(), locked_by = %(owner)s
+    WHERE name = %(name)s AND lock_until <= clock_timestamp()"""
+SHEDLOCK_RELEASE = """UPDATE shedlock SET lock_until = clock_timestamp()
+    WHERE name = %(name)s AND locked_by = %(owner)s"""
 
-leases = Leases()
+# Gets the worker, the name, the body and whether to wait. Returns whether it got the lock.
+Locked = Callable[[int, str, Callable[[], object], bool], bool]
 
-
-@cache
-def connection_of(worker: int) -> psycopg.Connection:
-    return psycopg.connect(autocommit=True)
-
-
-@cache
-def redis_client() -> redis.Redis:
-    return redis.Redis.from_url(os.environ["REDIS_URL"])
-
-
-def with_library(worker: int, name: str, body: Body) -> bool:
-    return leases.run(name, lambda _: body())
+contender, workers = sys.argv[1], int(sys.argv[2])
+_orders = itertools.count()
+_prefix = f"order {os.getpid()}"
 
 
-def with_sql(worker: int, name: str, body: Body) -> bool:
-    db, claim = connection_of(worker), (name, f"worker {worker}")
-    if db.execute("SELECT lease_try(%s, %s, '30 s')", claim).fetchone() != (True,):
-        return False
-    body()
-    db.execute("SELECT lease_release(%s, %s)", claim).fetchone()
-    return True
+def name_for(case: str, worker: int) -> str:
+    if case == "known":
+        return f"job {worker}"
+    return f"{_prefix} {next(_orders)}" if case == "new" else "turn"
 
 
-def with_redis(worker: int, name: str, body: Body) -> bool:
-    lock = redis_client().lock(name, timeout=30)
-    if not lock.acquire(blocking=False):
-        return False
-    body()
-    lock.release()
-    return True
+def library() -> Locked:
+    def locked(worker: int, name: str, body: Callable[[], object], waits: bool) -> bool:
+        return leases.run(name, lambda _: body(), wait=None if waits else 0)
+
+    return locked
 
 
-CONTENDERS = {"library": with_library, "sql": with_sql, "redis": with_redis}
+def with_redis() -> Locked:
+    def locked(worker: int, name: str, body: Callable[[], object], waits: bool) -> bool:
+        lock = client.lock(name, timeout=TTL)
+        if not lock.acquire(blocking=waits):
+            return False
+        body()
+        lock.release()
+        return True
+
+    client = redis.Redis.from_url(os.environ["REDIS_URL"], max_connections=workers)
+    return locked
 
 
-def nothing() -> None:
-    pass
+def shedlock() -> Locked:
+    def locked(worker: int, name: str, body: Callable[[], object], waits: bool) -> bool:
+        db, claim = connections[worker], {"name": name, "owner": f"worker {worker}"}
+        if not db.execute(SHEDLOCK_TAKE, claim).rowcount:
+            return False
+        body()
+        return db.execute(SHEDLOCK_RELEASE, claim).rowcount == 1
+
+    connections = [psycopg.connect(autocommit=True) for _ in range(workers)]
+    return locked
 
 
-def measure(case: str, contender: str, workers: int, seconds: float) -> str:
-    def repeat(worker: int, until: float) -> list[bool]:
-        body = partial(locked, worker, f"b{worker}", nothing) if case == "nested" else nothing
-        results = []
-        while time.monotonic() < until:
-            results.append(locked(worker, f"a{worker}", body))
-        return results
+def measure(locked: Locked, case: str, seconds: float) -> str:
+    def take_turn(called: float) -> None:
+        waits.append(time.monotonic() - called)
+        time.sleep(0.001)
 
-    def run() -> None:
-        began = time.monotonic()
-        with ThreadPoolExecutor(workers) as pool:
-            each = list(pool.map(partial(repeat, until=began + seconds), range(workers)))
-        answers.append(f"{sum(map(len, each))} {sum(map(sum, each))} {time.monotonic() - began}")
+    def repeat(worker: int) -> int:
+        calls = 0
+        while (now := time.monotonic()) < began + seconds:
+            body = partial(take_turn, now) if case == "queue" else lambda: None
+            if not locked(worker, name_for(case, worker), body, case == "queue"):
+                raise RuntimeError("a call got no lock")
+            calls += 1
+        return calls
 
-    locked = CONTENDERS[contender]
-    answers: list[str] = []
-    if case == "failed":
-        locked(MAIN, "a0", run)
-    else:
-        run()
-    return answers[0]
+    began, waits = time.monotonic(), [0.0]
+    with ThreadPoolExecutor(workers) as pool:
+        calls = sum(pool.map(repeat, range(workers)))
+    return f"{calls} {time.monotonic() - began} {max(waits)}"
 
 
-held: list[Lease] = []
-gc.collect()
-print(os.getpid(), *CONTENDERS, flush=True)
-for case, *words in map(str.split, sys.stdin):
-    if case == "hold":
-        held += [leases.acquire(f"held{number}", wait=0) for number in range(int(words[0]))]
-        gc.collect()
-        print("held", flush=True)
-    else:
-        print(measure(case, words[0], int(words[1]), float(words[2])), flush=True)
-for lease in held:
-    lease.release()
+if __name__ == "__main__":
+    leases, held = Leases(), []
+    locked = {"library": library, "redis": with_redis, "shedlock": shedlock}[contender]()
+    for order, amount in map(str.split, sys.stdin):
+        if order == "hold":
+            held += [leases.acquire(f"held{number}", wait=0) for number in range(int(amount))]
+            gc.collect()
+        print("held" if order == "hold" else measure(locked, order, float(amount)), flush=True)
+    os._exit(0)
