@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable
 
 import psycopg
 
-from pg_lease import Leases, Lost, aio
+from pg_lease import Leases, Lost, NotAcquired, aio
 
 Step = Callable[..., object]
 
@@ -24,12 +24,14 @@ def send_invoices(invoices: Iterable[int], send: Step) -> None:
 def be_leader(lead: Step, stopping: Step) -> None:
     while not stopping():
         try:
-            with leases.acquire("leader", ttl=10) as lease:
+            with leases.acquire("leader", ttl=10, stop=stopping) as lease:
                 while not stopping():
                     lead()
                     lease.sleep(1)  # raises Lost as soon as the lease is lost
         except Lost as why:
             logging.warning("another process may lead now: %s", why)
+        except NotAcquired:  # stopping() has ended the wait
+            break
 
 
 def lock_both_accounts(transfer: Step) -> None:

@@ -5,9 +5,20 @@ Its messages go to the logger `pg_lease`. `pg_lease.testing` helps to test appli
 """
 
 from ._errors import Error, Lost, NotAcquired
-from ._holding import Names
+from ._events import Event
 from ._lease import Connection, Lease
 from ._leases import Leases
+from ._tenure import Names
 from ._times import Seconds
 
-__all__ = ["Connection", "Error", "Lease", "Leases", "Lost", "Names", "NotAcquired", "Seconds"]
+__all__ = [
+    "Connection",
+    "Error",
+    "Event",
+    "Lease",
+    "Leases",
+    "Lost",
+    "Names",
+    "NotAcquired",
+    "Seconds",
+]

@@ -1,57 +1,108 @@
-"""Shares a few connections among tries and releases.
+"""A call: statements that need a connection, as a step of a generator.
 
-Invariant: callers get a connection in the order of their arrival, so that none of them starves.
+Invariant: a call ends once. If it ends before it was sent, it is never sent.
 """
 
+import math
 import threading
-from collections import deque
 from collections.abc import Callable
+from typing import NamedTuple
 
-from ._clock import Clock, Job, Latch
-from ._connections import Connections, T
-from ._errors import Crowded
+from ._clock import Latch
+from ._errors import Unanswered, Unconnected
 from ._session import Session
+from ._steps import Step, Steps
 from ._times import Times, clock
-from ._workers import Workers
 
 
-class Calls:
-    def __init__(self, connections: Connections, alarms: Clock, limit: int) -> None:
-        self.workers = Workers(alarms, limit)  # for asyncio, and for calls that are repeated
-        self._connections = connections
-        self._clock = alarms
-        self._limit = limit
+class Change(NamedTuple):
+    """A try or release of one lease, as a batch needs it. Its answer is None for false."""
+
+    name: str
+    owner: str
+    time: str | None  # the ttl, or the time to keep
+    is_release: bool = False
+    is_poll: bool = False
+
+
+class Call(Step):
+    """`yield from call` returns the answer, or raises the error."""
+
+    def __init__(
+        self,
+        send: "Callable[[Call, bool], object]",
+        job: Callable[[Session], str | None],
+        times: Times,
+        change: Change | None = None,
+        patience: float = math.inf,
+        is_urgent: bool = False,
+    ) -> None:
+        """change: May replace the job. patience: Shortens the wait for a connection."""
+        super().__init__()
+        self.times = times
+        self.change = change
+        self.patience = patience
+        self.is_urgent = is_urgent
+        self.since = clock()
+        self.sent: float | None = None
+        self.schema = ""
+        self.flight: Latch | None = None  # the end of its statements in another thread
+        self.answer: str | None = None
+        self.error: Exception | None = None
+        self._send = send
+        self._job = job
         self._lock = threading.Lock()
-        self._callers: deque[Latch] = deque()  # the first ones, up to the limit, have their turn
-        self._progress = 0.0  # when a call has last succeeded
+        self._session: Session | None = None  # while the job runs
+        self._is_over = False
 
-    def use(self, job: Callable[[Session], T], times: Times, until: float) -> T:
-        """Runs a job in this thread. Raises Unconnected if it has no connection by that time."""
-        turn = Latch()
+    def __iter__(self) -> Steps[str | None]:
+        yield self
+        if self.error:
+            raise self.error
+        return self.answer
+
+    def start(self, may_block: bool) -> None:
+        self._send(self, may_block)
+
+    def abort(self) -> None:
+        """Cancels the job. Leaves a batch at once, because other calls need its answer."""
+        with self._lock:
+            if self._session:
+                self._session.cancel()
+        self.leave(Unconnected("the call was given up"))
+
+    def leave(self, error: Exception) -> bool:
+        """Ends a call that waits for a connection or for a batch. Returns false for others."""
+        with self._lock:
+            if self._session or self._is_over:
+                return False
+            self.error = error if self.sent is None else Unanswered(str(error))
+            self._is_over = True
+        self.set()
+        return True
+
+    def begin(self, session: Session, flight: Latch | None, is_alone: bool) -> bool:
+        """Precedes the statements. Returns false if the call has ended."""
+        with self._lock:
+            if self._is_over:
+                return False
+            self.sent, self.schema, self.flight = clock(), session.server.schema, flight
+            self._session = session if is_alone else None
+            return True
+
+    def ask_alone(self, session: Session, flight: Latch | None) -> None:
+        """Runs the job. The caller sets the latch when the connection is free again."""
         try:
-            with self._lock:
-                self._callers.append(turn)
-                is_waiting = len(self._callers) > self._limit
-            if is_waiting:
-                self._wait(turn, times, until)
-            result = self._connections.use(job, times, until)
-            self._progress = clock()
-            return result
+            if self.begin(session, flight, is_alone=True):
+                self.answer = self._job(session)
+        except Exception as error:
+            self.error = error
         finally:
             with self._lock:
-                if turn in self._callers:
-                    self._callers.remove(turn)
-                if len(self._callers) >= self._limit:
-                    self._callers[self._limit - 1].set()
+                self._session, self._is_over = None, True
 
-    def later(self, job: Job, at: float) -> None:
-        """Gives a job to the workers at that time."""
-        self._clock.set(lambda: self.workers.submit(job), at)
-
-    def _wait(self, turn: Latch, times: Times, until: float) -> None:
-        """Gives up early if the calls in front fail, because their limits would add up."""
-        since = clock()
-        while not turn.wait(min(until, since + times.answer + times.connect)):
-            if self._progress <= since or clock() >= until:
-                raise Crowded("no connection in time")
-            since = self._progress
+    def note(self, answer: str | None, error: Exception | None = None) -> None:
+        """Notes the outcome of a batch. The caller then sets the latch."""
+        with self._lock:
+            if not self._is_over:
+                self.answer, self.error, self._is_over = answer, error, True

@@ -7,13 +7,15 @@ Timers stand still while the machine is suspended, so no wait is longer than a s
 import math
 import queue
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
 from ._errors import log
 from ._times import clock
 
 Job = Callable[[], object]
+
+_round = threading.local()
 
 
 def start_thread(work: Job) -> None:
@@ -26,6 +28,26 @@ def run_safely(job: Job) -> None:
         job()
     except BaseException:
         log.exception("a function in the background has failed")
+
+
+def run_round(jobs: Iterable[Job]) -> None:
+    """Runs jobs that belong together, and then those that they have given to `after_round`."""
+    later: list[Job] = []
+    _round.jobs = later
+    for job in jobs:
+        run_safely(job)
+    _round.jobs = None
+    for job in later:
+        run_safely(job)
+
+
+def after_round(job: Job) -> None:
+    """Runs a system call. Each one can cost 5 ms, to get the interpreter's lock back."""
+    jobs = getattr(_round, "jobs", None)
+    if jobs is None:
+        job()
+    else:
+        jobs.append(job)
 
 
 class Latch:
@@ -84,6 +106,11 @@ class Clock:
             self._next = at
             self._wakes.put(None)
 
+    def ensure(self, job: Job, at: float) -> None:
+        """Sets an alarm unless the job has one."""
+        if job not in self._alarms:
+            self.set(job, at)
+
     def clear(self, job: Job) -> None:
         self._alarms.pop(job, None)
 
@@ -94,18 +121,18 @@ class Clock:
     def _run(self) -> None:
         while not self._is_stopped:
             wanted, self._next = self._next, math.inf
-            self._ring()
+            run_round(self._due())
             # Most alarms are cleared early. Keeping their time saves a wake-up for the next ones.
             wanted = wanted if wanted > clock() else math.inf
             self._next = until = min([wanted, *self._alarms.copy().values()])
             self._sleep(until)
 
-    def _ring(self) -> None:
+    def _due(self) -> Iterator[Job]:
         now = clock()
         for job in [job for job, at in self._alarms.copy().items() if at <= now]:
             at = self._alarms.pop(job, math.inf)
             if at <= now:
-                run_safely(job)
+                yield job
             elif at < math.inf:
                 self._alarms.setdefault(job, at)
 

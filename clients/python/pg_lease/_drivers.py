@@ -7,7 +7,7 @@ is the first value as a text, whatever row factory the application has given the
 import ctypes
 import select
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any
 
@@ -27,14 +27,17 @@ def libpq_of(driver: Any) -> ctypes.CDLL:
     return ctypes.CDLL(sys.modules[driver.pq.PGconn.__module__].__file__)
 
 
-def is_ready(descriptor: int, is_waiting: bool, or_writable: bool = False) -> bool:
-    """Returns whether a socket has input. Needs no free file descriptor, unlike `selectors`."""
-    timeout = None if is_waiting else 0
+def poller(descriptor: int, or_writable: bool = False) -> Callable[[int | None], object]:
+    """Returns a function that tells whether a socket has input, and waits if it gets None.
+
+    Needs no free file descriptor, unlike `selectors`.
+    """
     if not hasattr(select, "poll"):  # eventlet removes it
-        return any(select.select([descriptor], [descriptor] if or_writable else [], [], timeout))
+        writable = [descriptor] if or_writable else []
+        return lambda timeout: any(select.select([descriptor], writable, [], timeout))
     poll = select.poll()
     poll.register(descriptor, select.POLLIN | select.POLLOUT if or_writable else select.POLLIN)
-    return bool(poll.poll(timeout))
+    return poll.poll
 
 
 class _CancelRequest:
@@ -88,23 +91,28 @@ class Psycopg:
         self._pgconn = db.pgconn
         self._encoding = db.info.encoding.replace("ascii", "utf-8")
         self._socket = db.fileno()
+        self._poll = poller(self._socket)
+        self._failed = self._driver.pq.ExecStatus.FATAL_ERROR
         self.cancel = _cancel_request(self._driver, db, db.pgconn.pgconn_ptr)
 
-    def ask(self, statement: str, schema: str, arguments: Arguments) -> str | None:
+    def request(self, statement: str, schema: str, arguments: Arguments) -> Any:
         text, names = numbered(statement, schema)
-        values = [self._encode(arguments[name]) for name in names]
-        self._pgconn.send_query_params(text.encode(self._encoding), values)
+        return text.encode(self._encoding), [self._encode(arguments[name]) for name in names]
+
+    def ask(self, request: Any) -> str | None:
+        self._pgconn.send_query_params(*request)
         while self._pgconn.flush():
-            self._wait(or_writable=True)
+            poller(self._socket, or_writable=True)(None)
+            self._pgconn.consume_input()
         result = self._next_result()
         try:
             # The commit can fail after the rows have come.
             while later := self._next_result():
-                result = result if self._is_error(result) else later
+                result = result if result.status == self._failed else later
         except self._driver.Error:
-            if not self._is_error(result):
+            if result.status != self._failed:
                 raise
-        if self._is_error(result):
+        if result.status == self._failed:
             raise self._driver.errors.error_from_result(result, self._encoding)
         value = result.get_value(0, 0) if result.ntuples else None
         return None if value is None else str(value, self._encoding)
@@ -117,25 +125,19 @@ class Psycopg:
     def restore(self) -> None:
         """Has nothing to undo."""
 
-    def _is_error(self, result: Any) -> bool:
-        return bool(result.status == self._driver.pq.ExecStatus.FATAL_ERROR)
-
     def _encode(self, value: object) -> bytes | None:
         if value is None:
             return None
-        text = _text(value)
+        text = value if type(value) is str else _text(value)
         if "\0" in text:  # libpq would cut the text there
             raise self._driver.DataError("a text for PostgreSQL cannot contain NUL")
         return text.encode(self._encoding)
 
     def _next_result(self) -> Any:
         while self._pgconn.is_busy():
-            self._wait(or_writable=False)
+            self._poll(None)
+            self._pgconn.consume_input()
         return self._pgconn.get_result()
-
-    def _wait(self, or_writable: bool) -> None:
-        is_ready(self._socket, is_waiting=True, or_writable=or_writable)
-        self._pgconn.consume_input()
 
 
 class Psycopg2:
@@ -155,10 +157,13 @@ class Psycopg2:
         )
         return bool(is_green) and not self._driver.extensions.get_wait_callback()
 
-    def ask(self, statement: str, schema: str, arguments: Arguments) -> str | None:
+    def request(self, statement: str, schema: str, arguments: Arguments) -> Any:
         # One literal for an array keeps its length out of pg_stat_statements.
         arrays = {key: _text(each) for key, each in arguments.items() if isinstance(each, list)}
-        self._cursor.execute(qualified(statement, schema), {**arguments, **arrays})
+        return self._cursor.mogrify(qualified(statement, schema), {**arguments, **arrays})
+
+    def ask(self, request: Any) -> str | None:
+        self._cursor.execute(request)
         row = self._cursor.fetchone()
         return None if not row or row[0] is None else _text(row[0])
 

@@ -39,12 +39,12 @@ class Unconnected(Error):
     """There is no connection, so the server was not asked."""
 
 
-class Crowded(Unconnected):
-    """Other calls have occupied all connections."""
-
-
 class Unanswered(Unconnected):
     """The connection was lost before the answer. The server may have done what it was asked."""
+
+
+class Unsendable(Error):
+    """The driver could not encode an argument, so the server was not asked."""
 
 
 def is_of_database(error: BaseException) -> bool:
@@ -88,7 +88,8 @@ def is_final(error: BaseException) -> bool:
 
 def for_caller(error: BaseException) -> BaseException:
     """Returns the driver's error instead of an internal one."""
-    return (error.__cause__ or Error(str(error))) if isinstance(error, Unconnected) else error
+    is_internal = isinstance(error, Unconnected | Unsendable)
+    return (error.__cause__ or Error(str(error))) if is_internal else error
 
 
 def _can_come_from_loss(error: BaseException) -> bool:

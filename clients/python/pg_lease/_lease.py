@@ -6,15 +6,14 @@ import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import partial
 from types import TracebackType
 from typing import Any, Protocol, Self
 
 from ._errors import Error, Lost, log, mark_as_loss, one_line, sqlstate, with_detail
 from ._fence import Link, cutter, link_for, require_autocommit, require_transaction
-from ._holding import Holding
-from ._release import release
+from ._releases import Releases
 from ._statements import HAND_OVER, IS_HELD, RUN_FINISH
+from ._tenure import Tenure
 from ._times import Seconds, clock, seconds
 
 # After these SQLSTATEs a statement has certainly changed nothing. Other errors can follow a commit.
@@ -36,20 +35,20 @@ class Connection(Protocol):
 class BaseLease:
     _current: ContextVar[Any]
 
-    def __init__(self, holding: Holding) -> None:
-        self._holding = holding
+    def __init__(self, tenure: Tenure, releases: Releases) -> None:
+        self._tenure = tenure
+        self._releases = releases
         self._is_entered = False
+        tenure.has_work = True
 
     def __del__(self) -> None:
-        holding = self._holding
-        if holding.is_stopped or not holding.is_here:
+        tenure = getattr(self, "_tenure", None)  # a signal handler can prevent __init__
+        if not tenure or tenure.is_stopped or not tenure.is_here:
             return
         # The garbage collector can run while this thread has a lock that the release needs.
-        holding.parts.clock.set(partial(release, holding), 0)
-        log.warning(
-            '%s protects no work, because its object was dropped: use "with"', holding.title
-        )
-        message = f'{holding.title} was not released: use "with"'
+        self._releases.start_soon(tenure)
+        log.warning('%s protects no work, because its object was dropped: use "with"', tenure.title)
+        message = f'{tenure.title} was not released: use "with"'
         warnings.warn(message, ResourceWarning, stacklevel=1, source=self)
 
     @classmethod
@@ -67,7 +66,7 @@ class BaseLease:
     @property
     def owner(self) -> str:
         """The owner in the view `leases`. Each lease that is taken has its own."""
-        return self._holding.owner
+        return self._tenure.owner
 
     @property
     def token(self) -> int:
@@ -77,7 +76,7 @@ class BaseLease:
     @property
     def tokens(self) -> dict[str, int]:
         """The fencing token of each lease, by its name."""
-        return self._holding.tokens
+        return self._tenure.tokens
 
     def _single(self) -> tuple[str, int]:
         leases = list(self.tokens.items())
@@ -88,19 +87,19 @@ class BaseLease:
     @property
     def run_key(self) -> str | None:
         """The key of the run, with `once` or `once_per`."""
-        return self._holding.run.key if self._holding.run else None
+        return self._tenure.run.key if self._tenure.run else None
 
     @property
     def run_attempt(self) -> int | None:
         """The number of the run for its key, from 1."""
-        return self._holding.run.attempt if self._holding.run else None
+        return self._tenure.run.attempt if self._tenure.run else None
 
     @property
     def lost(self) -> bool:
         """Whether the work has to stop. Reads the clock, and does not wait."""
-        holding = self._holding
-        holding.threads.add(threading.get_ident())
-        return holding.is_lost() or holding.is_stopped or not holding.is_here
+        tenure = self._tenure
+        tenure.threads.add(threading.get_ident())
+        return tenure.is_lost() or tenure.is_stopped or not tenure.is_here
 
     def check(self) -> None:
         """Raises Lost if the work has to stop. Reads the clock, and does not wait."""
@@ -116,40 +115,44 @@ class BaseLease:
         """
         if not callable(call) or inspect.iscoroutinefunction(call):
             raise TypeError("on_lost() needs a plain function")
-        self._holding.on_lost(call)
+        self._tenure.on_lost(call)
 
     def _loss(self) -> Lost:
-        holding = self._holding
-        ended = "it was handed over" if holding.is_handed_over else "it was released"
-        why = holding.why or (ended if holding.is_here else "another process holds it")
-        return Lost(f"lost {holding.title}: {why}")
+        tenure = self._tenure
+        ended = "it was handed over" if tenure.is_handed_over else "it was released"
+        why = tenure.why or (ended if tenure.is_here else "another process holds it")
+        return Lost(f"lost {tenure.title}: {why}")
 
     def _loss_of_claim(self) -> Lost:
-        self._holding.lose("it has ended, or belongs to another role")
+        self._tenure.lose("it has ended, or belongs to another role")
         return self._loss()
 
     def _enter(self) -> None:
         """Refuses a block inside the work of a run. Its end would record a success too early."""
-        if self._holding.run and self._is_entered:
+        if self._tenure.run and self._is_entered:
             raise Error('run() ends a run with once or once_per, so its work must not use "with"')
         self._is_entered = True
 
     def _require_outcome(self) -> None:
         """Precedes an early release, which does not know whether the work will succeed."""
-        run = self._holding.run
+        run = self._tenure.run
         if run and not run.is_finished_by_work and not self.lost:
             raise Error("release() would leave the run without an outcome: call finish() first")
 
-    def _stop(self, error: BaseException | None, in_this_thread: bool) -> None:
+    def _stop(self, error: BaseException | None, may_block: bool) -> None:
         """Begins the release, after work that has ended with that error or normally."""
-        holding = self._holding
-        if error and holding.run and not holding.is_stopped:
-            holding.run.fail(error)
-        release(holding, in_this_thread)
+        tenure = self._tenure
+        if error:
+            tenure.fail(error)
+        try:
+            self._releases.start(tenure, may_block)
+        except BaseException:  # of a signal handler
+            self._releases.start_soon(tenure)
+            raise
 
     def _report_loss(self, error: BaseException | None) -> None:
         """Raises Lost after a loss, unless the work has an error of its own."""
-        if self._holding.why and self._holding.is_here:
+        if self._tenure.why and self._tenure.is_here:
             if error is None:
                 raise self._loss()
             mark_as_loss(error)
@@ -163,17 +166,17 @@ class BaseLease:
         except Exception as error:
             if sqlstate(error) != "LEASE":
                 raise
-            self._holding.lose(with_detail(error))
+            self._tenure.lose(with_detail(error))
             raise self._loss() from error
 
     def _ask(self, link: Link, statement: str, **arguments: object) -> bool:
         with self._asking():
-            return link.ask(statement, self._holding.schema, self._holding.parameters | arguments)
+            return link.ask(statement, self._tenure.schema, self._tenure.parameters | arguments)
 
     def _fence(self, db: Any) -> None:
         link = link_for(db)
         require_transaction(link.is_in_transaction(), "fence")
-        self._ask(link, self._holding.statements.fence)
+        self._ask(link, self._tenure.statements.fence)
 
     def _finish(self, db: Any, detail: str | None) -> None:
         link = link_for(db)
@@ -181,13 +184,13 @@ class BaseLease:
         self._ask(link, RUN_FINISH, succeeded=True, detail=detail)
 
     def _begin_finish(self, is_in_transaction: bool) -> None:
-        if not self._holding.run:
+        if not self._tenure.run:
             raise Error("finish() needs a run with once or once_per")
         require_transaction(is_in_transaction, "finish")
-        self._holding.run.is_finished_by_work = True
+        self._tenure.run.is_finished_by_work = True
 
     def _set_note(self, db: Any, note: str | None) -> None:
-        if not self._ask(link_for(db), self._holding.statements.set_note, note=note):
+        if not self._ask(link_for(db), self._tenure.statements.set_note, note=note):
             raise self._loss_of_claim()
 
     def _hand_over(self, db: Any, successor: str | None) -> bool:
@@ -196,52 +199,49 @@ class BaseLease:
             require_autocommit(link.is_in_transaction(), link.of_driver)
             with self._handing_over():
                 self._note_hand_over(self._ask(link, HAND_OVER, successor=successor))
-            if not self._holding.is_handed_over and not self._ask(link, IS_HELD):
+            if not self._tenure.is_handed_over and not self._ask(link, IS_HELD):
                 raise self._loss_of_claim()
-        return self._holding.is_handed_over
+        return self._tenure.is_handed_over
 
     def _note_hand_over(self, is_done: bool) -> None:
         """Ends the renewals without a release, unless the lease was lost before."""
-        if is_done and not self._holding.why:
-            self._holding.is_handed_over = True
-            release(self._holding)
+        if is_done and not self._tenure.why:
+            self._tenure.is_handed_over = True
+            self._releases.start(self._tenure)
 
     @contextmanager
     def _time_limit(self, db: Any) -> Iterator[None]:
         """Surrounds a hand-over. If it takes too long, loses the lease and ends the connection."""
-        holding = self._holding
-        if not holding.is_single:
+        tenure = self._tenure
+        if not tenure.is_single:
             raise Error("hand_over() needs a single lease")
         self.check()
 
         def give_up() -> None:
-            holding.lose("it may have been handed over: no answer in time")
+            tenure.lose("it may have been handed over: no answer in time")
             cut()
 
-        with cutter(db) as cut:
-            holding.parts.clock.set(give_up, clock() + holding.times.answer)
+        with cutter(db) as cut, tenure.time_limit(give_up):
             try:
                 yield
             except Exception as error:
-                if holding.why and not isinstance(error, Lost):
+                if tenure.why and not isinstance(error, Lost):
                     raise self._loss() from error
                 raise
-            finally:
-                holding.parts.clock.clear(give_up)
 
     @contextmanager
     def _handing_over(self) -> Iterator[None]:
         """Surrounds the statement of a hand-over. An unknown outcome is a loss."""
-        holding = self._holding
-        holding.begin_hand_over()
+        tenure = self._tenure
+        tenure.begin_hand_over()
         try:
             yield
         except BaseException as error:
             if not sqlstate(error).startswith(_ROLLED_BACK):
-                holding.lose(f"it may have been handed over: {one_line(error)}")
+                tenure.lose(f"it may have been handed over: {one_line(error)}")
             raise
         finally:
-            holding.end_hand_over()
+            tenure.end_hand_over()
 
 
 class Lease(BaseLease):
@@ -256,7 +256,7 @@ class Lease(BaseLease):
 
     def __enter__(self) -> "Lease":
         self._enter()
-        self._holding.threads.add(threading.get_ident())
+        self._tenure.threads.add(threading.get_ident())
         return self
 
     def __exit__(
@@ -270,8 +270,8 @@ class Lease(BaseLease):
         An error of the work passes through. If the loss has caused it in a driver or framework,
         for example by a fence in SQL or by a cancel, `except Lost` catches it, too.
         """
-        self._stop(error, in_this_thread=True)
-        self._holding.left.wait()
+        self._stop(error, may_block=True)
+        self._tenure.left.wait()
         self._report_loss(error)
 
     def release(self) -> None:
@@ -288,7 +288,7 @@ class Lease(BaseLease):
         until = clock() + seconds(time)
         self.check()
         while clock() < until:
-            self._holding.lost.wait(min(until, clock() + 1))
+            self._tenure.lost.wait(min(until, clock() + 1))
             self.check()
 
     def fence(self, db: Any) -> None:

@@ -1,5 +1,6 @@
 """The object that takes leases: the form for threads, and what asyncio shares with it."""
 
+import difflib
 import functools
 import inspect
 import json
@@ -7,19 +8,20 @@ import math
 import os
 import threading
 from collections.abc import Callable
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
-from ._errors import Error, NotAcquired, Unconnected, for_caller
-from ._holding import Holding, Names, checked_names
+from ._acquisition import Acquisition
+from ._errors import Error, NotAcquired, for_caller
+from ._events import Event
 from ._lease import Lease
 from ._parts import Parts, end_dismissed_thread
-from ._release import release
+from ._pools import source_for
 from ._runs import Period, Run
 from ._session import Session
-from ._sources import source_for
 from ._statements import RELEASE_ALL
-from ._take import Take
-from ._times import RELEASE_TIME, Seconds, Times, clock
+from ._tenure import Names, Tenure, checked_names
+from ._times import CANCEL_TIME, Seconds, Times, clock
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -47,13 +49,31 @@ def checked(
     grace: Seconds | None = None,
     **of_run: Any,
 ) -> tuple[Times, Run | None]:
+    for unknown in of_run.keys() - RunOptions.__optional_keys__ if of_run else ():
+        similar = difflib.get_close_matches(unknown, ["ttl", "wait", *RunOptions.__annotations__])
+        hint = f": did you mean {similar[0]}?" if similar else ""
+        raise TypeError(f"unknown option {unknown}{hint}")
     return Times.checked(ttl, wait, keep, grace), Run.checked(**of_run) if of_run else None
 
 
-def required(holding: Holding) -> Holding:
-    if not holding.is_held:
-        raise NotAcquired(f"not available: {holding.title}")
-    return holding
+def not_acquired(tenure: Tenure) -> NotAcquired:
+    return NotAcquired(f"not available: {tenure.title}")
+
+
+def require_done(result: object) -> None:
+    """Refuses the result of work whose body has not run, and would run after the release."""
+    if isinstance(result, CoroutineType):
+        result.close()
+        raise TypeError("the work has returned a coroutine, which needs await and pg_lease.aio")
+    if isinstance(result, AsyncGeneratorType) or (
+        isinstance(result, GeneratorType) and inspect.getgeneratorstate(result) == "GEN_CREATED"
+    ):
+        raise TypeError("the work has returned a generator, which would run without the lease")
+
+
+def as_work(result: object) -> object:
+    """Returns what `require_done` has to check of the result of a decorated function."""
+    return None if inspect.isgenerator(result) and result.__name__ == "<genexpr>" else result
 
 
 def naming(name: Names | Callable[..., Names]) -> Callable[..., Names]:
@@ -67,31 +87,45 @@ def naming(name: Names | Callable[..., Names]) -> Callable[..., Names]:
 class BaseLeases:
     _has_loop = False
 
-    def __init__(self, dsn: Any = "", *, connections: int = 4, waits: int | None = None) -> None:
+    def __init__(
+        self,
+        dsn: Any = "",
+        *,
+        connections: int = 4,
+        waits: int | None = None,
+        on_event: Callable[[Event], object] | None = None,
+    ) -> None:
         """Connects at the first call, and again in a child of fork().
 
         dsn: One of these:
-            - A connection string of libpq. Without one, PGHOST, PGDATABASE and so on count.
+            - A connection string of libpq, or a URL of SQLAlchemy. Without one, PGHOST,
+              PGDATABASE and so on count.
             - A function that returns a new connection of psycopg 3 or psycopg2.
+            - `django.db.connection`, or another of `connections`.
             - A pool of psycopg_pool, or a ThreadedConnectionPool of psycopg2.
             - An engine from `create_engine()` of SQLAlchemy.
-            - `django.db.connection`, or another of `connections`. Only its settings are used.
+            The library opens its own connections, with the settings and hooks of a pool. It
+            borrows only from a subclass or proxy of a pool, or if the server refuses a connection.
         connections: At most so many tries and releases run at a time. Renewals use one more.
         waits: At most so many names are awaited on the server, each with a connection. Others
             are tried every 0.1 s, without a place in the queue of the server. The default is no
-            limit, or with a pool, less than half of its size. Waits always leave two of its
-            connections for renewals and releases.
+            limit, or with a pool, less than half of its size.
+        on_event: Gets an `Event` for each grant, release, loss and renewal, in a thread of its
+            own. Beyond 30,000 events that wait, new ones are dropped with a warning.
         """
         if not isinstance(connections, int) or connections < 1:
             raise ValueError("connections must be a whole number, at least 1")
         if waits is not None and (not isinstance(waits, int) or waits < 0):
             raise ValueError("waits must be None or a whole number, at least 0")
-        self._source = source_for(dsn)
-        if self._source.needs_loop and not self._has_loop:
+        if on_event and (not callable(on_event) or inspect.iscoroutinefunction(on_event)):
+            raise TypeError("on_event must be a plain function")
+        self._source = source = source_for(dsn)
+        if source.needs_loop and not self._has_loop:
             raise TypeError("an AsyncConnectionPool needs pg_lease.aio.Leases")
-        self._connections = connections
-        size = self._source.pool_size or math.inf
-        self._waits = size / 2 - 1 if waits is None else min(waits, size - 2)
+        size = source.pool_size or math.inf
+        most: float = (size if size == math.inf else (size - 1) // 2) if waits is None else waits
+        most = most if source.connects else max(min(most, size - 2), 0)
+        self._new_parts = functools.partial(Parts, source, connections, most, on_event)
         self._is_closed = False
         self._by_process: dict[int, Parts] = {}  # a child must not close those of its parent
 
@@ -103,54 +137,36 @@ class BaseLeases:
             return parts
         with _starting.setdefault(pid, threading.RLock()):
             if pid not in self._by_process:
-                self._by_process[pid] = Parts(self._source, self._connections, self._waits)
+                self._by_process[pid] = self._new_parts()
             return self._by_process[pid]
 
-    def _prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Take:
+    def _prepare(
+        self, name: Names, times: Times, run: Run | None, taker: object
+    ) -> tuple[Parts, Acquisition]:
+        """Has no effect yet, so the caller can arrange for `abandon` first."""
         end_dismissed_thread()
         self._source.note_caller()
         parts = self._parts()
-        holding = Holding(parts, name, times, run)
-        holding.taker = taker
-        holding.threads.add(threading.get_ident())
-        if times.wait:
-            parts.warn_of_deadlock(holding)
-        parts.holdings.add(holding)
-        return Take(holding)
+        return parts, parts.prepare(name, times, run, taker)
 
-    def _abandon(self, take: Take) -> None:
-        """Ends a call whose caller was interrupted. `left` of its holding tells the end."""
-
-        def release_late_grant() -> None:
-            if holding.is_held:
-                holding.is_held = False  # no work has run, so `keep` does not count
-                release(holding)
-
-        holding = take.holding
-        holding.parts.waits.give_up(take)
-        take.done.then(release_late_grant)
-
-    def _outcome(self, take: Take) -> Holding:
-        """Returns the holding of a call that is done, or raises its error."""
-        holding = take.holding
-        if holding.is_held:
-            holding.parts.note_held(holding)
-            if self._is_closed:
-                holding.lose(_CLOSED)
-        elif take.is_given_up:
+    def _is_granted(self, parts: Parts, acquisition: Acquisition) -> bool:
+        """Returns the outcome of an acquisition that is done, or raises its error."""
+        tenure = acquisition.tenure
+        if acquisition.error:
+            raise acquisition.error
+        if tenure.is_held:
+            parts.note_held(tenure)
+            if parts.releases.is_closed:
+                tenure.lose(_CLOSED)
+        elif acquisition.is_given_up:
             end_dismissed_thread()
             raise Error(_CLOSED)
-        elif take.error:
-            raise take.error
-        return holding
+        return tenure.is_held
 
-    def _call(self, job: Callable[[Session, float], R]) -> R:
-        """Runs statements that belong to no holding. The job gets the limit for their answers."""
-        until = clock() + RELEASE_TIME
-        parts, times = self._parts(), Times.checked(30, 0, None, None)
+    def _call(self, job: Callable[[Session, float], str | None]) -> str | None:
         try:
-            return parts.calls.use(lambda session: job(session, until), times, until)
-        except Unconnected as error:
+            return self._parts().call(job)
+        except Error as error:
             raise for_caller(error) from None
 
     def _release_all(self, owner: str) -> list[str]:
@@ -210,21 +226,20 @@ class Leases(BaseLeases):
         once: The key of work that is done only once, such as "release-42".
         attempts: So many runs may start for a key or period. The default is 1.
         """
+
+        def work_with(lease: Lease) -> bool:
+            with lease:
+                lease.check()
+                outer = Lease._current.get(None)
+                try:
+                    Lease._current.set(lease)
+                    require_done(work(lease))
+                finally:
+                    Lease._current.set(outer)
+            return True
+
         _require_plain(work)
-        holding = self._take(name, *checked(ttl, wait, **options))
-        if not holding.is_held:
-            return False
-        with Lease(holding) as lease:
-            lease.check()
-            outer = Lease._current.set(lease)
-            try:
-                result = work(lease)
-            finally:
-                Lease._current.reset(outer)
-            if inspect.iscoroutine(result):
-                result.close()
-                raise TypeError("the work has returned a coroutine, which needs pg_lease.aio")
-        return True
+        return self._take(name, *checked(ttl, wait, **options), work_with) is True
 
     def exclusive(
         self,
@@ -246,9 +261,9 @@ class Leases(BaseLeases):
 
             @functools.wraps(function)
             def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
-                def work(_: Lease) -> R:
+                def work(_: Lease) -> object:
                     results.append(function(*args, **kwargs))
-                    return results[0]
+                    return as_work(results[0])
 
                 results: list[R] = []
                 has_run = self.run(name_of(*args, **kwargs), work, ttl, wait, **options)
@@ -270,8 +285,8 @@ class Leases(BaseLeases):
 
         Use the result in `with`. A lease whose object is dropped is released, with a warning.
         """
-        holding = self._take(name, *checked(ttl, 0, keep, grace))
-        return Lease(holding) if holding.is_held else None
+        lease = self._take(name, *checked(ttl, 0, keep, grace), lambda lease: lease)
+        return lease if isinstance(lease, Lease) else None
 
     def acquire(
         self,
@@ -281,6 +296,7 @@ class Leases(BaseLeases):
         *,
         keep: Seconds | None = None,
         grace: Seconds | None = None,
+        stop: Callable[[], object] | None = None,
     ) -> Lease:
         """Waits in the queue for the lease. Raises NotAcquired after `wait`.
 
@@ -292,8 +308,12 @@ class Leases(BaseLeases):
             handler ends the wait.
         keep: No other owner gets the lease until that time after the grant.
         grace: The time that a step of the work needs to end. The loss is told so much earlier.
+        stop: Is asked every 0.1 s during the wait. If it returns true, the call raises NotAcquired.
         """
-        return Lease(required(self._take(name, *checked(ttl, wait, keep, grace))))
+        lease = self._take(name, *checked(ttl, wait, keep, grace), lambda lease: lease, stop)
+        if isinstance(lease, Tenure):
+            raise not_acquired(lease)
+        return lease
 
     def release_all(self, owner: str) -> list[str]:
         """Releases all leases of an owner, and returns their names.
@@ -310,13 +330,30 @@ class Leases(BaseLeases):
         """
         self._close()
 
-    def _take(self, name: Names, times: Times, run: Run | None) -> Holding:
-        take = self._prepare(name, times, run, threading.current_thread())
+    def _take(
+        self,
+        name: Names,
+        times: Times,
+        run: Run | None,
+        use: Callable[[Lease], R],
+        stop: Callable[[], object] | None = None,
+    ) -> R | Tenure:
+        """Returns the result of `use`, or the tenure if the lease was not acquired.
+
+        A signal handler can raise between any two lines. That leaves no lease behind.
+        """
+        parts, acquisition = self._prepare(name, times, run, threading.current_thread())
+        tenure = acquisition.tenure
         try:
-            take.holding.parts.waits.enter(take, in_this_thread=True)
-            take.done.wait()
-        except BaseException:
-            self._abandon(take)
-            take.holding.left.wait(clock() + RELEASE_TIME)
+            parts.start(acquisition, may_block=True)
+            while not acquisition.done.wait(clock() + 0.1 if stop else math.inf):
+                if stop and stop():
+                    raise not_acquired(tenure)
+            if not self._is_granted(parts, acquisition):
+                return tenure
+            return use(Lease(tenure, parts.releases))
+        except BaseException as error:
+            if not tenure.is_releasing and tenure.is_here:
+                acquisition.abandon(error)
+                tenure.left.wait(clock() + CANCEL_TIME)
             raise
-        return self._outcome(take)

@@ -1,34 +1,40 @@
-"""The threads and connections of a Leases object in one process, and their end.
+"""Makes the parts of a Leases object in one process, and ends them.
 
 Invariant: no lease is released under running work, neither by close() nor at the program's exit.
-Each holding refers to its parts, and they refer to none but current holdings. So the parts end when
-the Leases object and its last lease are gone.
+A tenure refers to this object until it ends, and no part does. So the threads and connections end
+when the Leases object and its last lease are gone.
 """
 
 import atexit
 import os
-import socket
 import sys
 import threading
 import weakref
+from collections.abc import Callable
 from functools import partial
 
-from ._calls import Calls
-from ._clock import Clock, Job
+from ._acquisition import Acquisition
+from ._batches import Batches
+from ._calls import Call
+from ._clock import Clock, Job, Latch
 from ._connections import Connections
-from ._errors import log
-from ._holding import Holding
-from ._release import release
+from ._errors import Error, log
+from ._events import Event, Events
+from ._log import Log
+from ._releases import Releases
 from ._renewer import Renewer
+from ._runs import Run
+from ._session import Session, finish_cancel_requests
 from ._sources import Source
-from ._times import RELEASE_TIME, clock
+from ._tenure import Names, Process, Tenure
+from ._times import CANCEL_TIME, RELEASE_TIME, Times, clock
 from ._waits import Waits
 from ._workers import Workers
 
-_STOP_TIME = 1  # at the exit, for work in other threads
+_STOP_TIME = 1  # at the exit, for work in other threads; also for events and cancel requests
 
 _all: set["weakref.ref[Parts]"] = set()
-_held: dict[str, Holding] = {}  # by any Leases object
+_held: dict[str, tuple[Tenure, object]] = {}  # by any Leases object, with its origin
 _dismissed: set[int] = set()  # the threads that worked or waited when the exit began
 
 
@@ -38,93 +44,167 @@ def end_dismissed_thread() -> None:
         raise SystemExit
 
 
-def _run_all(*jobs: Job) -> None:
+def _run_all(jobs: list[Job]) -> None:
     for job in jobs:
         job()
 
 
+def _here() -> "list[Parts]":
+    return [parts for ref in _all.copy() if (parts := ref()) and parts.pid == os.getpid()]
+
+
 class Parts:
-    def __init__(self, source: Source, connections: int, waits: float) -> None:
-        self.host = socket.gethostname()
+    def __init__(
+        self,
+        source: Source,
+        connections: int,
+        waits: float,
+        on_event: Callable[[Event], object] | None,
+    ) -> None:
         self.pid = os.getpid()
-        self.holdings: set[Holding] = set()
-        self.is_closed = False
         self._origin = source.origin
-        self.clock = Clock()
-        self.threads = Workers(self.clock)
-        self.connections = Connections(source, self.clock, self.threads, 2 * connections + 1)
-        self.calls = Calls(self.connections, self.clock, connections)
-        self.renewer = Renewer(self.connections)
-        self.waits = Waits(self.calls, self.clock, self.threads, waits)
-        closable = (self.connections, self.renewer, self.calls.workers, self.threads)
-        self._end = partial(_run_all, *(part.close for part in closable), self.clock.stop)
-        weakref.finalize(self, self.clock.set, self._end, 0).atexit = False
+        self._tenures: dict[Tenure, Acquisition | None] = {}
+        self._calls: set[Call] = set()  # that belong to no tenure
+        alarms = Clock()  # only tells of losses and cuts connections, so that nothing delays it
+        self._timer = timer = Clock()
+        threads = Workers(timer)
+        self._log = Log(timer)
+        self._events = Events(on_event, timer, self._log) if on_event else None
+        self._process = Process(alarms, threads, self._log, self._events)
+        self._connections = Connections(
+            source, self._tenures, 2 * connections + 1, alarms, timer, threads
+        )
+        self._batches = Batches(self._connections, connections, timer, threads)
+        self._waits = Waits(self._connections, waits, threads)
+        self._renewer = Renewer(self._connections, timer, threads, self._log)
+        self.releases = Releases(self._batches, self._renewer, timer, self._log)
+        closable = (self._connections, self._renewer, threads, self._events)
+        ends: list[Job] = [part.close for part in closable if part]
+        self._has_ended = Latch()
+        ends += [self._log.flush, alarms.stop, timer.stop, self._has_ended.set]
+        self._end = partial(_run_all, ends)
+        weakref.finalize(self, timer.set, self._end, 0).atexit = False
+        for other in _here():  # a program may make an object for each request
+            if other._origin == self._origin and not other._tenures:
+                other._connections.close_idle()
         _all.add(weakref.ref(self, _all.discard))
 
-    def warn_of_deadlock(self, waiting: Holding) -> None:
-        """Only warns, because another thread can release what this one has taken."""
-        for name in waiting.names:
-            held = _held.get(name)
-            if not held or held.taker is not waiting.taker or not held.is_here:
-                continue
-            if not held.is_stopped and held.parts._origin == self._origin:
-                log.warning('a thread or task waits for lease "%s", which it holds itself', name)
+    def prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Acquisition:
+        tenure = Tenure(name, times, run, self._process)
+        tenure.taker = taker
+        if times.wait:
+            self._warn_of_deadlock(tenure)
+        parts = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)
+        return Acquisition(tenure, *parts)
 
-    def note_held(self, holding: Holding) -> None:
-        for name in holding.names:
-            _held[name] = holding
+    def start(self, acquisition: Acquisition, may_block: bool) -> None:
+        tenure = acquisition.tenure
+        tenure.on_end = partial(self._forget, tenure)
+        self._tenures[tenure] = acquisition
+        if self.releases.is_closed:
+            acquisition.give_up()
+        acquisition.start(may_block)
 
-    def forget(self, holding: Holding) -> None:
-        for name in holding.names:
-            if _held.get(name) is holding:
-                _held.pop(name, None)
-        holding.taker = None
-        self.holdings.discard(holding)
-        if self.is_closed and not self.holdings:
-            self._end()
-        holding.ended.set()
+    def note_held(self, tenure: Tenure) -> None:
+        self._tenures[tenure] = None
+        for name in tenure.names:
+            _held[name] = (tenure, self._origin)
+
+    def call(self, job: Callable[[Session, float], str | None]) -> str | None:
+        """Runs statements that belong to no tenure. The job gets the limit for their answers."""
+        until, times = clock() + RELEASE_TIME, Times.checked(30, 0, None, None)
+        call = Call(self._batches.send, lambda session: job(session, until), times)
+        try:
+            self._calls.add(call)
+            call.start(may_block=True)
+            if not call.wait(until):
+                call.leave(self._connections.excuse())
+            if not call.wait(until + CANCEL_TIME) or call.error:
+                raise call.error or Error("no answer in time")
+            return call.answer
+        finally:
+            call.abort()
+            self._calls.discard(call)
+            self._end_if_closed()
+
+    def working(self) -> list[Tenure]:
+        return [each for each in self._tenures.copy() if each.is_held and not each.is_stopped]
 
     def close(self, why: str) -> None:
-        """Ends the waits, and tells all work to stop. The parts end with the last release."""
-        self.is_closed = True
-        self.waits.give_up_all()
-        for holding in self.working():
-            holding.lose(why)
-        self.wait_for_releases(clock() + RELEASE_TIME)
-        if not self.holdings:
+        """Ends the waits, and tells all work to stop. The parts end with the last release.
+
+        Takes no lock, because a signal handler may call it.
+        """
+        began = clock()
+        self.releases.is_closed = True
+        self._timer.set(self._give_up, 0)
+        for tenure in self.working():
+            tenure.lose(why)
+        self._wait_for_releases(began + RELEASE_TIME)
+        self._timer.set(self._end_if_closed, 0)
+        self._has_ended.wait(clock() + _STOP_TIME * (not self._tenures))
+
+    def _give_up(self) -> None:
+        for acquisition in self._tenures.copy().values():
+            if acquisition:
+                acquisition.give_up()
+
+    def _wait_for_releases(self, until: float) -> None:
+        for tenure in self._tenures.copy():
+            while not tenure.ended.is_set and (tenure.is_stopped or not tenure.is_held):
+                if clock() >= min(until, tenure.awaited_until):
+                    break
+                tenure.ended.wait(min(until, clock() + 0.05))
+        self._log.flush()
+        finish_cancel_requests(clock() + _STOP_TIME)
+        if self._events:
+            self._events.flush(clock() + _STOP_TIME)
+
+    def _warn_of_deadlock(self, waiting: Tenure) -> None:
+        """Only warns, because another thread can release what this one has taken."""
+        for name in waiting.names:
+            held, origin = _held.get(name, (None, None))
+            if not held or held.taker is not waiting.taker or not held.is_here:
+                continue
+            if not held.is_stopped and origin == self._origin:
+                log.warning('a thread or task waits for lease "%s", which it holds itself', name)
+
+    def _forget(self, tenure: Tenure) -> None:
+        for name in tenure.names:
+            if tenure in _held.get(name, ()):
+                _held.pop(name, None)
+        self._tenures.pop(tenure, None)
+        self._end_if_closed()
+
+    def _end_if_closed(self) -> None:
+        self._connections.end_loans()
+        if self.releases.is_closed and not self._tenures and not self._calls:
             self._end()
-
-    def working(self) -> list[Holding]:
-        return [each for each in self.holdings.copy() if each.is_held and not each.is_stopped]
-
-    def wait_for_releases(self, until: float) -> None:
-        for holding in self.holdings.copy().difference(self.working()):
-            holding.ended.wait(until)
 
 
 @atexit.register
 def _leave_all() -> None:
     """Releases the leases that a program has forgotten, and waits for releases under way."""
-    began = clock()
-    here = [parts for ref in _all.copy() if (parts := ref()) and parts.pid == os.getpid()]
+    began, here = clock(), _here()
     others = {*sys._current_frames(), *(thread.ident for thread in threading.enumerate())}
     others.discard(threading.get_ident())
     for parts in here:
-        for holding in parts.holdings.copy():
-            _dismissed.update(holding.threads & others)
-        parts.waits.give_up_all()
-    holdings = [holding for parts in here for holding in parts.working()]
-    running = {holding for holding in holdings if holding.threads & others}
-    for holding in running:
-        holding.lose("the program exits")
-    for holding in holdings:
-        if holding not in running and clock() < began + RELEASE_TIME:
-            if holding.run:
-                holding.run.fail(SystemExit("the program has exited"))
-            release(holding, in_this_thread=True)
-    for holding in running:
-        holding.ended.wait(began + _STOP_TIME)
-        for teller in holding.tellers:
+        for tenure in parts._tenures.copy():
+            _dismissed.update(tenure.threads & others)
+        parts._give_up()
+    running = []
+    for parts in here:
+        for tenure in parts.working():
+            if tenure.threads & others:
+                tenure.lose("the program exits")
+                running.append(tenure)
+            else:
+                tenure.fail(SystemExit("the program has exited"))
+                parts.releases.start(tenure)
+    for tenure in running:
+        tenure.ended.wait(began + _STOP_TIME)
+        for teller in tenure.tellers:
             teller.wait(began + _STOP_TIME)
     for parts in here:
-        parts.wait_for_releases(began + RELEASE_TIME)
+        parts._wait_for_releases(began + RELEASE_TIME)
+    finish_cancel_requests(began + _STOP_TIME)  # of objects that are gone

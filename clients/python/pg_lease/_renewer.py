@@ -1,22 +1,26 @@
 """Renews all leases of a Leases object in batches, in one thread and over one connection.
 
-Invariant: a lease whose row is locked, or that the server refuses, costs no other lease.
+Invariant: a lease whose row is locked, whose ttl is short, or that the server refuses, costs no
+other lease. A silent connection is given up only when another one is at hand.
 Renewals go on after a loss by the clock, so no other owner starts beside work that stops slowly.
 """
 
 import heapq
 import math
 import threading
+from contextlib import suppress
+from functools import partial
 from itertools import islice
 
-from ._clock import Clock, Latch
-from ._connections import Connections
+from ._clock import Clock, Job, Latch
+from ._connections import Connections, Purpose
 from ._errors import sqlstate
-from ._holding import Holding
-from ._outage import Outage
+from ._log import Log, Outage
 from ._session import Session
 from ._statements import NO_WAIT, ONE, RENEW_EACH, elements
-from ._times import clock
+from ._tenure import Tenure
+from ._times import Times, clock
+from ._workers import Workers
 
 _BATCH = 250
 _BATCH_BEFORE_1_2 = 10  # each lease has its own statement there
@@ -24,58 +28,55 @@ _PAUSE = 0.2  # for a lease whose row is locked
 
 
 class Renewer:
-    def __init__(self, connections: Connections) -> None:
-        self.outage = Outage(_PAUSE)
+    def __init__(self, connections: Connections, timer: Clock, threads: Workers, log: Log) -> None:
         self._connections = connections
-        self._timer = Clock()  # not the clock of the losses, because a round waits for the server
+        self._timer = timer
+        self._threads = threads
+        self._outage = Outage(log, "renew", _PAUSE)
+        self._rounds = Clock()  # a thread of its own, because a round waits for the server
         self._lock = threading.Lock()
-        self._due: dict[Holding, float] = {}  # the time of each next renewal
-        self._locked: set[Holding] = set()
+        self._due: dict[Tenure, float] = {}  # the time of each next renewal
+        self._locked: set[Tenure] = set()
         self._next = math.inf  # the next round
-        self._session: Session | None = None  # during a round
-        self._running: tuple[list[Holding], Latch] = ([], Latch())  # a batch, and its end
+        self._least_patience = 0.0  # for an answer; follows from the last one
+        self._replacement: tuple[Job, float] | None = None  # the alarm of the current batch
 
-    def add(self, holding: Holding) -> None:
-        due = holding.renewed + holding.times.renewal
+    def add(self, tenure: Tenure) -> None:
+        due = tenure.renewed + tenure.times.renewal
         with self._lock:
             if not self._due:
-                self.outage.end()
-            self._due[holding] = due
+                self._outage.end()
+            self._due[tenure] = due
             self._connections.is_reserving = True
             self._plan(due)
-            if self._session:
-                self._session.hurry(due)  # its limit may come from a much longer ttl
+            if self._replacement:  # its time may come from a much longer ttl
+                job, at = self._replacement
+                self._replace_at(job, min(at, max(due, tenure.renewed + self._least_patience)))
 
-    def remove(self, holding: Holding) -> None:
+    def remove(self, tenure: Tenure) -> None:
         with self._lock:
-            self._forget(holding)
-
-    def wait_for_batch(self, holding: Holding) -> None:
-        """Waits briefly for a batch with this lease, which locks the row."""
-        batch, end = self._running
-        if holding in batch:
-            end.wait(clock() + 0.1)
+            self._forget(tenure)
 
     def close(self) -> None:
-        self._timer.stop()
+        self._rounds.stop()
 
-    def _forget(self, holding: Holding) -> None:
-        self._due.pop(holding, None)
-        self._locked.discard(holding)
+    def _forget(self, tenure: Tenure) -> None:
+        self._due.pop(tenure, None)
+        self._locked.discard(tenure)
         self._connections.is_reserving = bool(self._due)
 
     def _plan(self, at: float) -> None:
         if at < self._next:
+            self._rounds.set(self._round, at)
             self._next = at
-            self._timer.set(self._round, at)
 
     def _round(self) -> None:
         with self._lock:
             self._next = math.inf
             now = clock()
-            for holding in [each for each in self._due if each.expiry <= now]:
-                holding.may_hold = False
-                self._forget(holding)
+            for tenure in [each for each in self._due if each.expiry <= now]:
+                tenure.may_hold = False
+                self._forget(tenure)
             due = self._due.copy()
         not_before = now + _PAUSE
         try:
@@ -83,98 +84,121 @@ class Renewer:
         finally:
             with self._lock:
                 self._plan(max(not_before, min(self._due.values(), default=math.inf)))
-        self._connections.free_reserved()
 
-    def _renew(self, holdings: list[Holding]) -> float:
+    def _renew(self, tenures: list[Tenure]) -> float:
         """Renews the leases that are due. Returns the earliest time of the next round."""
-        shortest = min((each.times for each in holdings), key=lambda times: times.ttl)
+        shortest = min((each.times for each in tenures), key=lambda times: times.ttl)
         try:
-            self._connections.use_reserved(self._send_batches, shortest, math.inf)
+            session = self._connections.take(Purpose.RENEWAL, shortest)
+            try:
+                while self._send_batch(session):
+                    pass
+            finally:
+                self._connections.give_back(session)
         except Exception as error:
-            what = holdings[0].title if len(holdings) == 1 else f"{len(holdings)} leases"
-            limit = min(each.stop_work_at for each in holdings)
-            return self.outage.again(f"renew {what}", error, limit) if self._due else 0
-        self.outage.end()
+            for tenure in tenures:
+                tenure.trouble = error
+            what = tenures[0].title if len(tenures) == 1 else f"{len(tenures)} leases"
+            limit = min(each.stop_work_at for each in tenures)
+            return self._outage.again(what, error, limit) if self._due else 0
+        self._outage.end()
         return 0
-
-    def _send_batches(self, session: Session) -> None:
-        self._session = session
-        try:
-            while self._send_batch(session):
-                pass
-        finally:
-            with self._lock:
-                self._session = None
 
     def _send_batch(self, session: Session) -> bool:
         """Returns whether more leases may be due."""
-        size = _BATCH if session.is_1_2 else _BATCH_BEFORE_1_2
-        batch, silence = self._choose(size)
-        if not batch:
-            return False
-        end = Latch()
-        self._running = (batch, end)
-        try:
-            sent = clock()
-            answers = iter(_ask(session, batch, silence))
-            with self._lock:
-                for holding in batch:
-                    self._note(holding, set(islice(answers, len(holding.names))), sent)
-        finally:
-            self._running = ([], end)
-            end.set()
-        return len(batch) == size
-
-    def _choose(self, size: int) -> tuple[list[Holding], float]:
-        """Returns the most urgent leases, then locked ones. And the limit for the answer."""
+        size = _BATCH if "1.2" in session.server.features else _BATCH_BEFORE_1_2
         with self._lock:
             due, locked = self._due.copy(), self._locked.copy()
-        now = clock()
-        soon = [h for h, at in due.items() if at <= now + h.times.ttl / 12 and h not in locked]
-        batch = heapq.nsmallest(size, soon, key=lambda holding: holding.stop_work_at)
-        again = [holding for holding in locked if due[holding] <= now]
-        batch += heapq.nsmallest(size - len(batch), again, key=due.__getitem__)
-        return batch, min((holding.times.silence for holding in due), default=0)
+        batch = _choose(due, locked, size)
+        if not batch:
+            return False
+        shortest = min((each.times for each in due), key=lambda times: times.ttl)
+        patience, sent, end = max(shortest.silence, self._least_patience), clock(), Latch()
+        job = partial(self._threads.submit, partial(self._replace, session, shortest, end))
+        with self._lock:
+            self._replace_at(job, sent + patience)
+        try:
+            answers = iter(_ask(session, batch, max(each.expiry for each in due)))
+        finally:
+            self._least_patience = 2 * min(clock() - sent, patience)
+            with self._lock:
+                self._timer.clear(job)
+                self._replacement = None
+                end.set()
+        with self._lock:
+            for tenure in batch:
+                self._note(tenure, set(islice(answers, len(tenure.names))), sent)
+        return len(batch) == size
 
-    def _note(self, holding: Holding, answers: set[str | None], sent: float) -> None:
-        if holding not in self._due:
+    def _replace_at(self, job: Job, at: float) -> None:
+        self._replacement = (job, at)
+        self._timer.set(job, at)
+
+    def _replace(self, silent: Session, times: Times, end: Latch) -> None:
+        """Gets another connection for the next round, and then ends a batch that is still open."""
+        self._connections.close_idle()  # they are probably as silent
+        spare = None
+        while not end.is_set:
+            if not spare and self._due:
+                with suppress(Exception):
+                    spare = self._connections.take(Purpose.RENEWAL, times)
+            with self._lock:
+                if not end.is_set and (spare or not self._due):
+                    silent.hurry(clock())
+            end.wait(clock() + _PAUSE)
+        if spare:
+            self._connections.give_back(spare)
+
+    def _note(self, tenure: Tenure, answers: set[str | None], sent: float) -> None:
+        if tenure not in self._due:
             return
         if "f" in answers:
-            holding.note_refusal()
+            tenure.note_refusal()
         # Of several leases, the others are kept until the work ends.
         if answers == {"f"}:
-            holding.may_hold = False
-            self._forget(holding)
+            tenure.may_hold = False
+            self._forget(tenure)
         elif None in answers:
-            self._locked.add(holding)
-            self._due[holding] = clock() + _PAUSE
+            self._locked.add(tenure)
+            self._due[tenure] = clock() + _PAUSE
         else:
-            holding.count_from(sent)
-            self._locked.discard(holding)
-            self._due[holding] = sent + holding.times.renewal
+            tenure.count_from(sent)
+            self._locked.discard(tenure)
+            self._due[tenure] = sent + tenure.times.renewal
+            if "f" not in answers:
+                tenure.report("renewal", sent)
 
 
-def _ask(session: Session, batch: list[Holding], silence: float) -> list[str | None]:
+def _choose(due: dict[Tenure, float], locked: set[Tenure], size: int) -> list[Tenure]:
+    """Returns the most urgent leases, then locked ones."""
+    now = clock()
+    soon = [t for t, at in due.items() if at <= now + t.times.ttl / 12 and t not in locked]
+    batch = heapq.nsmallest(size, soon, key=lambda tenure: tenure.stop_work_at)
+    again = [tenure for tenure in locked if due[tenure] <= now]
+    return batch + heapq.nsmallest(size - len(batch), again, key=due.__getitem__)
+
+
+def _ask(session: Session, batch: list[Tenure], until: float) -> list[str | None]:
     """Returns an answer for each name: "t", "f", or None if the lease is unchanged."""
     claims = [
-        holding.parameters | {"name": name, "token": token}
-        for holding in batch
-        for name, token in holding.tokens.items()
+        tenure.parameters | {"name": name, "token": token}
+        for tenure in batch
+        for name, token in tenure.tokens.items()
     ]
-    if session.is_1_2:
+    if "1.2" in session.server.features:
         arrays = {key: [claim[key] for claim in claims] for key in batch[0].parameters}
         try:
-            return elements(session.ask(RENEW_EACH, arrays, clock() + silence))
+            return elements(session.ask(RENEW_EACH, arrays, until))
         except Exception as error:
             # After an update, a session of a pooler can still have the library of version 1.1.
             if sqlstate(error) != "42883":
                 raise
-    return [_ask_before_1_2(session, claim, silence) for claim in claims]
+    return [_ask_before_1_2(session, claim, until) for claim in claims]
 
 
-def _ask_before_1_2(session: Session, claim: dict[str, object], silence: float) -> str | None:
+def _ask_before_1_2(session: Session, claim: dict[str, object], until: float) -> str | None:
     try:
-        return session.ask(ONE.renew + NO_WAIT, claim, clock() + silence)
+        return session.ask(ONE.renew + NO_WAIT, claim, until)
     except Exception as error:
         if sqlstate(error).startswith(("55P03", "22")):
             return None

@@ -3,15 +3,18 @@
 Invariant: the library records a success only for work that has ended normally with its lease.
 """
 
+import json
 from datetime import timedelta
 
+from . import _statements as sql
 from ._drivers import Arguments
-from ._errors import Error, sqlstate
+from ._errors import Error, Unsendable, log, sqlstate
 from ._session import Session
-from ._statements import NO_WAIT, PERIOD, RUN_DUE, RUN_FINISH, RUN_START
 from ._times import Seconds
 
 Period = Seconds | str
+
+RUN_IS_OVER = ("55000", "LEASE")  # it has an outcome, or its tenure has ended
 
 _LONGEST_DETAIL = 2000  # the server keeps less
 
@@ -27,11 +30,11 @@ class Run:
     def __init__(self, period: Arguments, key: str | None, attempts: int) -> None:
         self.key = key
         self.attempt: int | None = None
+        self.failure: str | None = None
         self.is_finished_by_work = False  # in a transaction that may be open, or rolled back
         self._period = period
         self._attempts = attempts
-        self._failure: str | None = None
-        self._is_recorded = False
+        self._overlap: str | None = None  # a warning for the process that starts the run
 
     @classmethod
     def checked(
@@ -54,7 +57,7 @@ class Run:
         if not isinstance(once, str | None) or not isinstance(attempts, int | None):
             raise TypeError("once must be a str, and attempts an int")
         period = {
-            "every": _interval(once_per or 0),
+            "every": None if once_per is None else _interval(once_per),
             "zone": zone and str(zone),  # it may be a ZoneInfo
             "start": _interval(start or 0),
         }
@@ -62,10 +65,16 @@ class Run:
 
     def is_due(self, session: Session, claim: Arguments, until: float) -> bool:
         """Fixes the key. Returns false if it has succeeded, or its attempts are used up."""
+        if "periods" in session.server.features:
+            check = json.loads(self._ask(session, sql.RUN_CHECK, claim, until) or "")
+            self.key, self._overlap = check["key"], check["overlap"]
+            if check["warning"]:
+                log.warning("%s", check["warning"])
+            return bool(check["due"])
         try:
             if self.key is None:
-                self.key = session.ask(PERIOD, self._period, until)
-            return self._ask(session, RUN_DUE, claim, until) == "t"
+                self.key = session.ask(sql.PERIOD, self._period, until)
+            return self._ask(session, sql.RUN_DUE, claim, until) == "t"
         except Exception as error:
             if sqlstate(error) != "42883":
                 raise
@@ -74,33 +83,39 @@ class Run:
 
     def start(self, session: Session, claim: Arguments, until: float) -> bool:
         """Returns false if the key is no longer due."""
-        answer = self._ask(session, RUN_START, claim, until)
+        statement = sql.RUN_START_PER if "periods" in session.server.features else sql.RUN_START
+        answer = self._ask(session, statement, claim, until)
         self.attempt = int(answer) if answer else None
+        if answer and self._overlap:
+            log.warning("%s", self._overlap)
+            self._overlap = None
         return bool(answer)
 
     def fail(self, error: BaseException) -> None:
         text = (str(error) or type(error).__name__)[:_LONGEST_DETAIL].replace("\0", "\\0")
-        self._failure = text.encode(errors="backslashreplace").decode()
-
-    @property
-    def is_open(self) -> bool:
-        """Whether the library has to record the end."""
-        is_left_to_work = self.is_finished_by_work and self._failure is None
-        return self.attempt is not None and not self._is_recorded and not is_left_to_work
+        self.failure = text.encode(errors="backslashreplace").decode()
 
     def finish(self, session: Session, claim: Arguments, until: float) -> None:
-        statement = RUN_FINISH + NO_WAIT if self.is_finished_by_work else RUN_FINISH
-        outcome = {**claim, "succeeded": self._failure is None, "detail": self._failure}
+        """Records the outcome. Raises the server's error unless a success is then on record."""
+        statement = sql.RUN_FINISH + sql.NO_WAIT if self.is_finished_by_work else sql.RUN_FINISH
+        outcome = {**claim, "succeeded": self.failure is None, "detail": self.failure}
         try:
             session.ask(statement, outcome, until)
         except Exception as error:
-            is_of_encoding = sqlstate(error) == "22P05" or isinstance(error, UnicodeError)
-            if is_of_encoding and self._failure and not self._failure.isascii():
-                self._failure = self._failure.encode("ascii", "backslashreplace").decode()
+            state = sqlstate(error)
+            if self.failure is None:
+                # The work or an unanswered call may have finished the run.
+                if state not in RUN_IS_OVER or self.state(session, claim, until) != "succeeded":
+                    raise
+            elif (state == "22P05" or isinstance(error, Unsendable)) and not self.failure.isascii():
+                self.failure = self.failure.encode("ascii", "backslashreplace").decode()
                 self.finish(session, claim, until)
-            elif sqlstate(error) != "55000":  # the work or an unanswered call has finished it
+            elif state != "55000":
                 raise
-        self._is_recorded = True
+
+    def state(self, session: Session, claim: Arguments, until: float) -> str | None:
+        return self._ask(session, sql.RUN_STATE, claim, until)
 
     def _ask(self, session: Session, statement: str, claim: Arguments, until: float) -> str | None:
-        return session.ask(statement, {**claim, "key": self.key, "attempts": self._attempts}, until)
+        run = {"key": self.key, "attempts": self._attempts}
+        return session.ask(statement, {**claim, **self._period, **run}, until)

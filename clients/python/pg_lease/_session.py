@@ -4,26 +4,39 @@ Invariant: no statement outlasts its limit, because the clock then shuts the soc
 """
 
 import math
+import os
 import socket
 import threading
+import time
 from contextlib import suppress
+from typing import Any, NamedTuple
 
-from ._clock import Clock
-from ._drivers import Arguments, driver_for, is_ready
-from ._errors import Error, Unanswered, is_of_database, one_line, sqlstate
+from ._clock import Clock, Latch
+from ._drivers import Arguments, driver_for, poller
+from ._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
 from ._sources import Loan
-from ._statements import FIND_SCHEMA
-from ._times import clock
+from ._statements import FEATURES, FIND_SCHEMA, elements
+from ._times import CANCEL_TIME, clock
 from ._workers import Workers
 
-_CANCEL_TIME = 2  # for the answer to a statement that is given up
 # The server is a standby now, or the functions have moved.
 _OUTDATED = ("25006", "42883", "3F000")
+# The hosted script raises these if the default isolation is above READ COMMITTED.
+CONFLICTS = ("40001", "40P01")
+
+_cancel_requests: dict[Latch, int] = {}  # under way, with their process
+
+
+def finish_cancel_requests(until: float) -> None:
+    """Precedes an exit. pgbouncer 1.18 crashes if the sender of a request disconnects early."""
+    for request, pid in _cancel_requests.copy().items():
+        if pid == os.getpid():
+            request.wait(until)
 
 
 def copy_of_socket(descriptor: int) -> socket.socket:
     """Returns a socket that is safe to shut down after the driver has closed its own."""
-    return socket.fromfd(descriptor, socket.AF_UNIX, socket.SOCK_STREAM)
+    return socket.fromfd(descriptor, socket.AF_INET, socket.SOCK_STREAM)  # any family will do
 
 
 def cut(copy: socket.socket) -> None:
@@ -32,8 +45,13 @@ def cut(copy: socket.socket) -> None:
         copy.shutdown(socket.SHUT_RDWR)
 
 
+class Server(NamedTuple):
+    schema: str = ""  # of the functions, quoted
+    features: frozenset[str] = frozenset()
+
+
 class Session:
-    def __init__(self, loan: Loan, alarms: Clock, threads: Workers) -> None:
+    def __init__(self, loan: Loan, is_borrowed: bool, alarms: Clock, threads: Workers) -> None:
         self._db, self._end = loan
         try:
             self.driver = driver_for(self._db)
@@ -42,8 +60,8 @@ class Session:
             with suppress(Exception):
                 self._end(False)
             raise
-        self.schema = ""  # of the functions, quoted
-        self.is_1_2 = False  # or a later version
+        self.is_borrowed = is_borrowed
+        self.server = Server()
         self.is_good = True  # for another user
         self.is_outdated = False  # and so are probably all connections to that server
         self.idle_since = 0.0
@@ -51,12 +69,13 @@ class Session:
         self._threads = threads
         self._lock = threading.Lock()  # keeps a cut or a cancel from hitting the next user
         self._until: float | None = None  # limit of the current statement
+        self._cancel_request: Latch | None = None
         self._is_cut = False
 
     @property
     def has_ended(self) -> bool:
         """The server sends something between two statements when it ends the connection."""
-        return is_ready(self._socket.fileno(), is_waiting=False)
+        return bool(poller(self._socket.fileno())(0))
 
     def keep_alive(self) -> None:
         """Notices a vanished server within a minute, unless the application has set a time."""
@@ -71,23 +90,31 @@ class Session:
         if not answer:
             why = "run CREATE EXTENSION lease, or the script lease-hosted.sql"
             raise Error(f"the database has no leases: {why}", "42704")
-        new_functions, _, self.schema = answer.partition(" ")
-        self.is_1_2 = new_functions == "2"
+        usable, _, schema = answer.partition(" ")
+        features = [name for name, needs in FEATURES.items() if needs.issubset(elements(usable))]
+        self.server = Server(schema, frozenset(features))
 
     def ask(self, statement: str, arguments: Arguments, until: float) -> str | None:
-        """Returns the first value of the answer. Raises Unanswered if there is none in time."""
-        sent = clock()
+        """Returns the first value of the answer. Raises Unanswered if there is none in time.
+
+        Repeats a statement that has lost a conflict, except a wait, whose time has gone on.
+        """
         try:
-            self._until = until
-            self._clock.set(self._cut_if_late, until)
-            return self.driver.ask(statement, self.schema, arguments)
-        except BaseException as error:
-            self._note_failure(error, sent)
+            request = self.driver.request(statement, self.server.schema, arguments)
+        except ValueError as error:
+            if isinstance(error, UnicodeError) or "NUL" in str(error):
+                raise Unsendable(one_line(error)) from error
             raise
-        finally:
-            with self._lock:
-                self._until = None
-                self._clock.clear(self._cut_if_late)
+        pause = 0.0
+        while True:
+            try:
+                return self._send(request, until)
+            except Exception as error:
+                is_repeatable = sqlstate(error) in CONFLICTS and not statement.startswith("CALL")
+                if not is_repeatable or clock() + pause >= until:
+                    raise
+            time.sleep(pause)
+            pause += 0.001
 
     def hurry(self, until: float) -> None:
         """Shortens the limit of the current statement, from any thread."""
@@ -98,12 +125,10 @@ class Session:
 
     def cancel(self) -> None:
         """Asks the server to end the current statement, from any thread."""
+        self.hurry(clock() + CANCEL_TIME)
         with self._lock:
-            if self._until is None:
-                return
-            self.is_good = False  # the request may arrive late
-        self.hurry(clock() + _CANCEL_TIME)
-        self._threads.submit(self.driver.cancel)
+            if self._until is not None:
+                self._request_cancel()
 
     def close(self) -> None:
         """Ends the connection, or gives it back to its pool."""
@@ -113,23 +138,53 @@ class Session:
                 self.driver.restore()
             self._end(self.is_good)
 
+    def _send(self, request: Any, until: float) -> str | None:
+        sent = clock()
+        try:
+            self._until = until
+            self._clock.set(self._cut_if_late, until)
+            return self.driver.ask(request)
+        except BaseException as error:
+            self._note_failure(error, sent)
+            raise
+        finally:
+            with self._lock:
+                self._until = None
+                self._clock.clear(self._cut_if_late)
+            if self._cancel_request and self.is_good:  # it could hit the next statement
+                self.is_good = self._cancel_request.wait(clock() + 1)
+
     def _note_failure(self, error: BaseException, sent: float) -> None:
         """Raises Unanswered if the connection has ended."""
-        if not is_of_database(error) and self._db.info.transaction_status:
-            # A signal handler has raised. A release before the answer would miss a late grant.
-            self.cancel()
-            with suppress(self._db.Error):
-                self.driver.drain()
+        if not is_of_database(error):  # a signal handler has raised
+            self.is_good = False
+            if self._db.info.transaction_status:
+                self.cancel()
+                with suppress(self._db.Error):
+                    self.driver.drain()  # a release before the answer would miss a late grant
             return
         state = sqlstate(error)
         is_over = self._is_cut or self._db.closed or state.startswith(("57P", "08"))
         if is_over or state in _OUTDATED:
             self.is_good, self.is_outdated = False, True
         if self._is_cut:
-            self._threads.submit(self.driver.cancel)  # the statement may still wait for a lock
+            self.cancel()  # the statement may still wait for a lock
             raise Unanswered(f"no answer in time, after {clock() - sent:.1f} s") from None
         if is_over:
             raise Unanswered(one_line(error), state) from error
+
+    def _request_cancel(self) -> None:
+        def send() -> None:
+            try:
+                self.driver.cancel()
+            finally:
+                _cancel_requests.pop(done, None)
+                done.set()
+
+        if not self._cancel_request or self._cancel_request.is_set:
+            done = self._cancel_request = Latch()
+            _cancel_requests[done] = os.getpid()
+            self._threads.submit(send)
 
     def _cut_if_late(self) -> None:
         with self._lock:

@@ -4,14 +4,23 @@ Invariant: no statement depends on search_path, or leaves a setting behind.
 """
 
 import re
+from collections.abc import Container
 from functools import cache
 from typing import NamedTuple
 
-# Answers the number of usable functions of version 1.2, and the schema. Looks for the extension,
+# The functions that the library can do without, by their purpose.
+FEATURES = {
+    "1.2": {"lease_renew_each", "lease_release_nowait"},
+    "batches": {"lease_try_each", "lease_release_each"},
+    "periods": {"lease_run_check", "lease_run_start_per"},
+}
+_OPTIONAL = ",".join(sorted(name for names in FEATURES.values() for name in names))
+
+# Answers those of the functions that the role may use, and the schema. Looks for the extension,
 # then for the hosted script, and then in search_path.
 FIND_SCHEMA = (
-    "SELECT pg_catalog.concat((SELECT pg_catalog.count(*) FROM pg_catalog.pg_proc AS f"
-    " WHERE f.pronamespace = n.oid AND f.proname = ANY ('{lease_renew_each,lease_release_nowait}')"
+    "SELECT pg_catalog.concat(ARRAY(SELECT f.proname FROM pg_catalog.pg_proc AS f"
+    f" WHERE f.pronamespace = n.oid AND f.proname = ANY ('{{{_OPTIONAL}}}')"
     " AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')),"
     " ' ', pg_catalog.quote_ident(n.nspname))"
     " FROM pg_catalog.pg_namespace AS n WHERE n.oid = COALESCE("
@@ -47,8 +56,8 @@ class Statements(NamedTuple):
     fence: str
     set_note: str
 
-    def release_for(self, is_1_2: bool) -> str:
-        if is_1_2:
+    def release_for(self, features: Container[str]) -> str:
+        if "1.2" in features:
             return self.release
         return self.release.replace("lease_release_nowait", "lease_release") + NO_WAIT
 
@@ -78,9 +87,15 @@ SEVERAL = Statements(
 # For leases of many owners. Each answers an array.
 _CLAIMS = f"{_NAMES}, %(owner)s::pg_catalog.text[], {_TTL}[]"
 RENEW_EACH = f"SELECT @.lease_renew_each({_CLAIMS}, {_TOKENS})"
-TRY_EACH = (
+# Releases, then tries. An answer is a token or 1, 0 for false, or NULL for "ask alone".
+BATCH = (
+    "SELECT pg_catalog.array_cat(@.lease_release_each(%(released)s::pg_catalog.text[],"
+    f" %(holder)s::pg_catalog.text[], {_KEEP}[]), @.lease_try_each({_CLAIMS}))"
+)
+# Only tries, for a server without batches. It can wait for a lock while it keeps others.
+POLLS = (
     "SELECT pg_catalog.array_agg(CASE WHEN @.lease_try(l.name, l.owner, l.ttl)"
-    " THEN @.lease_token(l.name, l.owner) END ORDER BY l.place)"
+    " THEN @.lease_token(l.name, l.owner) ELSE 0 END ORDER BY l.place)"
     f" FROM UNNEST({_CLAIMS}) WITH ORDINALITY AS l (name, owner, ttl, place)"
 )
 RELEASE_ALL = "SELECT pg_catalog.array_to_json(@.lease_release_all(%(owner)s))::pg_catalog.text"
@@ -89,13 +104,23 @@ RELEASE_ALL = "SELECT pg_catalog.array_to_json(@.lease_release_all(%(owner)s))::
 HAND_OVER = "SELECT 1 WHERE @.lease_hand_over(%(name)s, %(owner)s, %(successor)s, %(token)s)"
 IS_HELD = "SELECT 1 WHERE @.lease_token(%(name)s, %(owner)s) OPERATOR(pg_catalog.=) %(token)s"
 
-PERIOD = (
-    "SELECT @.lease_period(%(every)s::pg_catalog.interval, %(zone)s,"
-    " %(start)s::pg_catalog.interval)"
+_PERIOD = "%(every)s::pg_catalog.interval, %(zone)s, %(start)s::pg_catalog.interval"
+RUN_CHECK = (
+    "SELECT pg_catalog.row_to_json(c)::pg_catalog.text"
+    f" FROM @.lease_run_check(%(name)s, {_PERIOD}, %(attempts)s, %(key)s) AS c"
 )
+RUN_START_PER = (
+    f"SELECT @.lease_run_start_per(%(name)s, %(owner)s, {_PERIOD}, %(attempts)s, %(key)s)"
+)
+RUN_FINISH = "SELECT @.lease_run_finish(%(name)s, %(token)s, %(succeeded)s, %(detail)s)"
+RUN_STATE = (
+    "SELECT r.state FROM @.lease_runs AS r"
+    " WHERE r.name = %(name)s AND r.key = %(key)s AND r.token = %(token)s"
+).replace(" = ", " OPERATOR(pg_catalog.=) ")
+# For a server without periods
+PERIOD = f"SELECT @.lease_period({_PERIOD})"
 RUN_DUE = "SELECT @.lease_run_due(%(name)s, %(key)s, %(attempts)s)"
 RUN_START = "SELECT @.lease_run_start(%(name)s, %(owner)s, %(key)s, %(attempts)s)"
-RUN_FINISH = "SELECT @.lease_run_finish(%(name)s, %(token)s, %(succeeded)s, %(detail)s)"
 
 _PARAMETER = re.compile(r"%\((\w+)\)s")
 
@@ -119,5 +144,5 @@ def with_colons(statement: str, schema: str) -> str:
 
 
 def elements(array: str | None) -> list[str | None]:
-    """Splits an answer that is an array of numbers or booleans."""
+    """Splits an answer that is an array of numbers, booleans or words."""
     return [None if each == "NULL" else each for each in re.findall(r"[^{,}]+", array or "")]

@@ -5,11 +5,12 @@ import sys
 import time
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import partial
+from functools import lru_cache, partial
 
 Seconds = float | timedelta
 
 RELEASE_TIME = 5  # limit for the answer to a release
+CANCEL_TIME = 2  # for the answer to a statement that is given up
 _LONGEST_WAIT = 100 * 365 * 86400  # a longer one has no limit
 
 if sys.platform == "linux":
@@ -22,12 +23,13 @@ def seconds(value: Seconds) -> float:
     return value.total_seconds() if isinstance(value, timedelta) else float(value)
 
 
+@lru_cache(64)
 def interval(value: float | None) -> str | None:
     """Returns seconds as a text for the server."""
     return None if value is None or value == math.inf else f"{value:.6f} s"
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Times:
     ttl: float
     grace: float  # from the signal to the last moment at which the work should end
@@ -35,6 +37,7 @@ class Times:
     wait: float  # infinite: without limit
 
     @classmethod
+    @lru_cache(64)
     def checked(
         cls, ttl: Seconds, wait: Seconds | None, keep: Seconds | None, grace: Seconds | None
     ) -> "Times":
@@ -68,7 +71,7 @@ class Times:
 
     @property
     def silence(self) -> float:
-        """Without an answer to a renewal for so long, the connection counts as lost."""
+        """Without an answer to a renewal for so long, another connection takes over."""
         return self.ttl / 6
 
     @property

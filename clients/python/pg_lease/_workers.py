@@ -1,9 +1,10 @@
 """Threads for jobs that may wait.
 
-Invariant: below the limit, no job waits for another one. A thread starts only if none is free.
+Invariant: no job waits for another one, because the last free thread starts its successor before
+it runs a job. So `submit` starts no thread and takes no lock, and the clock may call it.
 """
 
-import math
+import queue
 import threading
 from collections import deque
 
@@ -16,56 +17,72 @@ _IDLE_TIME = 5
 class Workers:
     """Unlike a ThreadPoolExecutor, lets idle threads end, and does not delay the program's exit."""
 
-    def __init__(self, alarms: Clock, limit: float = math.inf) -> None:
-        self._clock = alarms
-        self._room = limit  # for more threads
-        self._free = 0
+    def __init__(self, timer: Clock) -> None:
+        self._timer = timer
         self._jobs: deque[Job] = deque()
+        self._sleepers: list[queue.SimpleQueue[None]] = []  # one queue for all would wake two
         self._lock = threading.Lock()
-        self._changed = threading.Condition(self._lock)
+        self._free = 1
         self._is_closed = False
+        start_thread(self._work)
 
     def submit(self, job: Job) -> None:
-        with self._lock:
-            self._jobs.append(job)
-            self._changed.notify()
-        self._staff()
+        self._jobs.append(job)
+        self._wake()
 
     def close(self) -> None:
         """Ends each thread as soon as it finds no job."""
-        with self._lock:
-            self._is_closed = True
-            self._changed.notify_all()
+        self._is_closed = True
+        for sleeper in self._sleepers.copy():
+            sleeper.put(None)
 
-    def _staff(self) -> None:
+    def _wake(self) -> None:
+        for sleeper in self._sleepers[-1:]:
+            sleeper.put(None)
+
+    def _work(self) -> None:
+        bell: queue.SimpleQueue[None] = queue.SimpleQueue()
+        while self._do_next() or self._sleep(bell):
+            pass
+
+    def _do_next(self) -> bool:
         with self._lock:
-            if self._free or not self._jobs or not self._room:
+            if not self._jobs:
+                return False
+            job = self._jobs.popleft()
+        if self._jobs:
+            self._wake()
+        self._count(-1)
+        run_safely(job)
+        self._count(1)
+        return True
+
+    def _sleep(self, bell: "queue.SimpleQueue[None]") -> bool:
+        """Returns false if this thread is no longer needed."""
+        self._sleepers.append(bell)
+        try:
+            if not self._jobs and not self._is_closed:
+                bell.get(timeout=_IDLE_TIME)
+                return True
+        except queue.Empty:
+            pass
+        finally:
+            self._sleepers.remove(bell)
+        with self._lock:
+            is_needed = bool(self._jobs) or (self._free == 1 and not self._is_closed)
+            self._free -= not is_needed
+        return is_needed
+
+    def _count(self, threads: int = 0) -> None:
+        """Notes a change of the free threads, and starts one if none is left."""
+        with self._lock:
+            self._free += threads
+            if self._free:
                 return
-            self._count(1)
+            self._free = 1
         try:
             start_thread(self._work)
         except RuntimeError:  # the process may have no more threads at the moment
             with self._lock:
-                self._count(-1)
-            self._clock.set(self._staff, clock() + 0.05)
-
-    def _count(self, threads: int) -> None:
-        self._free += threads
-        self._room -= threads
-
-    def _work(self) -> None:
-        while self._do_next():
-            with self._lock:
-                self._free += 1
-
-    def _do_next(self) -> bool:
-        with self._lock:
-            self._changed.wait_for(lambda: self._jobs or self._is_closed, _IDLE_TIME)
-            if not self._jobs:
-                self._count(-1)
-                return False
-            job = self._jobs.popleft()
-            self._free -= 1
-        self._staff()
-        run_safely(job)
-        return True
+                self._free -= 1
+            self._timer.set(self._count, clock() + 0.05)

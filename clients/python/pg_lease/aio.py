@@ -7,14 +7,17 @@ import asyncio
 import functools
 import inspect
 import sys
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import suppress
 from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Self, Unpack
+from weakref import WeakKeyDictionary
 
-from ._clock import Job, Latch
+from ._clock import Job, Latch, after_round
 from ._errors import Error, Lost, NotAcquired
+from ._events import Event
 from ._fence import (
     is_async,
     is_in_transaction,
@@ -23,32 +26,68 @@ from ._fence import (
     require_transaction,
     unsuitable,
 )
-from ._holding import Holding, Names
 from ._lease import BaseLease
-from ._leases import BaseLeases, P, R, RunOptions, checked, naming, required
+from ._leases import (
+    BaseLeases,
+    P,
+    R,
+    RunOptions,
+    as_work,
+    checked,
+    naming,
+    not_acquired,
+    require_done,
+)
+from ._releases import Releases
 from ._runs import Run
 from ._statements import HAND_OVER, IS_HELD, RUN_FINISH, numbered, qualified
+from ._tenure import Names, Tenure
 from ._times import Seconds, Times
 
-__all__ = ["Error", "Lease", "Leases", "Lost", "NotAcquired"]
+__all__ = ["Error", "Event", "Lease", "Leases", "Lost", "NotAcquired"]
+
+
+class _Inbox:
+    """The jobs of other threads for one event loop. Many of them need only one wake-up."""
+
+    def __init__(self) -> None:
+        self._jobs: deque[Job] = deque()
+        self._is_due = False
+
+    def put(self, loop: asyncio.AbstractEventLoop, job: Job) -> None:
+        self._jobs.append(job)
+        if not self._is_due:
+            self._is_due = True
+            after_round(functools.partial(self._wake, loop))
+
+    def _wake(self, loop: asyncio.AbstractEventLoop) -> None:
+        try:
+            loop.call_soon_threadsafe(self._run)
+        except RuntimeError:  # the loop is closed
+            self._is_due = False
+            self._jobs.clear()
+
+    def _run(self) -> None:
+        self._is_due = False
+        while self._jobs:
+            self._jobs.popleft()()
+
+
+_inboxes: WeakKeyDictionary[asyncio.AbstractEventLoop, _Inbox] = WeakKeyDictionary()
 
 
 def _in_loop(job: Job) -> Job:
     """Returns a function with which any thread runs the job in the current event loop."""
     loop = asyncio.get_running_loop()
-
-    def schedule() -> None:
-        with suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(job)
-
-    return schedule
+    inbox = _inboxes.get(loop) or _inboxes.setdefault(loop, _Inbox())
+    return functools.partial(inbox.put, loop, job)
 
 
 async def _wait(latch: Latch) -> None:
     if not latch.is_set:
-        event = asyncio.Event()
-        latch.then(_in_loop(event.set))
-        await event.wait()
+        future = asyncio.get_running_loop().create_future()
+        latch.then(_in_loop(lambda: None if future.done() else future.set_result(None)))
+        await future
 
 
 def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
@@ -77,8 +116,8 @@ class Lease(BaseLease):
 
     _current = ContextVar("pg_lease.aio.Lease")
 
-    def __init__(self, holding: Holding) -> None:
-        super().__init__(holding)
+    def __init__(self, tenure: Tenure, releases: Releases) -> None:
+        super().__init__(tenure, releases)
         self._task: asyncio.Task[Any] | None = None
         self._cancels = 0  # requests to cancel the task that are not ours
         self._cancelled: asyncio.Task[Any] | None = None
@@ -88,7 +127,7 @@ class Lease(BaseLease):
         self._task = asyncio.current_task()
         assert self._task
         self._cancels = self._task.cancelling()
-        self._holding.lost.then(_in_loop(self._cancel))
+        self._tenure.lost.then(_in_loop(self._cancel))
         return self
 
     async def __aexit__(
@@ -117,7 +156,7 @@ class Lease(BaseLease):
             await bridge(self._fence)
         else:
             require_transaction(is_in_transaction(db), "fence")
-            await self._ask_driver(db, self._holding.statements.fence)
+            await self._ask_driver(db, self._tenure.statements.fence)
 
     async def finish(self, db: Any, detail: str | None = None) -> None:
         """Records the success of the run in the transaction, as `pg_lease.Lease.finish`."""
@@ -131,7 +170,7 @@ class Lease(BaseLease):
         """Sets a note, as `pg_lease.Lease.set_note`."""
         if bridge := _bridge(db):
             await bridge(self._set_note, note)
-        elif not await self._ask_driver(db, self._holding.statements.set_note, note=note):
+        elif not await self._ask_driver(db, self._tenure.statements.set_note, note=note):
             raise self._loss_of_claim()
 
     async def hand_over(self, db: Any, successor: str | None = None) -> bool:
@@ -150,13 +189,13 @@ class Lease(BaseLease):
         with self._time_limit(db):
             with self._handing_over():
                 self._note_hand_over(await self._ask_driver(db, HAND_OVER, successor=successor))
-            if not self._holding.is_handed_over and not await self._ask_driver(db, IS_HELD):
+            if not self._tenure.is_handed_over and not await self._ask_driver(db, IS_HELD):
                 raise self._loss_of_claim()
-        return self._holding.is_handed_over
+        return self._tenure.is_handed_over
 
     async def _leave(self, error: BaseException | None) -> None:
-        self._stop(error, in_this_thread=False)
-        await _wait(self._holding.left)
+        self._stop(error, may_block=False)
+        await _wait(self._tenure.left)
         self._report_loss(error)
 
     def _cancel(self) -> None:
@@ -177,12 +216,12 @@ class Lease(BaseLease):
 
     async def _ask_driver(self, db: Any, statement: str, **arguments: object) -> bool:
         """Returns whether the answer has a row."""
-        arguments |= self._holding.parameters
+        arguments |= self._tenure.parameters
         with self._asking():
             if hasattr(db, "fetchrow"):  # asyncpg
-                text, names = numbered(statement, self._holding.schema)
+                text, names = numbered(statement, self._tenure.schema)
                 return await db.fetchrow(text, *(arguments[name] for name in names)) is not None
-            cursor = await db.execute(qualified(statement, self._holding.schema), arguments)
+            cursor = await db.execute(qualified(statement, self._tenure.schema), arguments)
             return await cursor.fetchone() is not None
 
 
@@ -247,14 +286,14 @@ class Leases(BaseLeases):
         """Runs `await work(lease)` while this process holds the lease, as `pg_lease.Leases.run`."""
         if not callable(work):
             raise TypeError(f"the work must be an async function, not {type(work).__name__}")
-        holding = await self._take(name, *checked(ttl, wait, **options))
-        if not holding.is_held:
+        lease = await self._take(name, *checked(ttl, wait, **options))
+        if isinstance(lease, Tenure):
             return False
-        async with Lease(holding) as lease:
+        async with lease:
             lease.check()
             outer = Lease._current.set(lease)
             try:
-                await work(lease)
+                require_done(await work(lease))
             finally:
                 Lease._current.reset(outer)
         return True
@@ -278,8 +317,9 @@ class Leases(BaseLeases):
 
             @functools.wraps(function)
             async def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
-                async def work(_: Lease) -> None:
+                async def work(_: Lease) -> object:
                     results.append(await function(*args, **kwargs))
+                    return as_work(results[0])
 
                 results: list[R] = []
                 has_run = await self.run(name_of(*args, **kwargs), work, ttl, wait, **options)
@@ -298,8 +338,8 @@ class Leases(BaseLeases):
         grace: Seconds | None = None,
     ) -> Lease | None:
         """Takes the lease if it is available now. Else returns None."""
-        holding = await self._take(name, *checked(ttl, 0, keep, grace))
-        return Lease(holding) if holding.is_held else None
+        lease = await self._take(name, *checked(ttl, 0, keep, grace))
+        return lease if isinstance(lease, Lease) else None
 
     @_enterable
     async def acquire(
@@ -315,7 +355,10 @@ class Leases(BaseLeases):
 
         Await the result, or use it in `async with`.
         """
-        return Lease(required(await self._take(name, *checked(ttl, wait, keep, grace))))
+        lease = await self._take(name, *checked(ttl, wait, keep, grace))
+        if isinstance(lease, Tenure):
+            raise not_acquired(lease)
+        return lease
 
     async def release_all(self, owner: str) -> list[str]:
         """Releases all leases of an owner, as `pg_lease.Leases.release_all`."""
@@ -327,15 +370,20 @@ class Leases(BaseLeases):
         """Ends all waits and work, as `pg_lease.Leases.close`."""
         await asyncio.to_thread(self._close)
 
-    async def _take(self, name: Names, times: Times, run: Run | None) -> Holding:
-        await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
-        take = self._prepare(name, times, run, asyncio.current_task())
+    async def _take(self, name: Names, times: Times, run: Run | None) -> Lease | Tenure:
+        """Returns the tenure if the lease was not acquired."""
+        task = asyncio.current_task()
+        if task and task.cancelling():
+            await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
+        parts, acquisition = self._prepare(name, times, run, task)
+        tenure = acquisition.tenure
         try:
-            take.holding.parts.waits.enter(take, in_this_thread=False)
-            await _wait(take.done)
+            parts.start(acquisition, may_block=False)
+            await _wait(acquisition.done)
+            return Lease(tenure, parts.releases) if self._is_granted(parts, acquisition) else tenure
         except BaseException as error:
-            self._abandon(take)
+            if not tenure.is_releasing:
+                acquisition.abandon(error)
             if isinstance(error, asyncio.CancelledError):
-                await _wait(take.holding.left)
+                await _wait(tenure.left)
             raise
-        return self._outcome(take)

@@ -34,7 +34,7 @@ def free_all(leases: BaseLeases) -> None:
     def free(session: Session, until: float) -> None:
         while session.ask(_FREE, {}, until) != "0":
             pass
-        if session.is_1_2:
+        if "1.2" in session.server.features:
             session.ask(_FORGET, {}, until)
 
     if leases._source.needs_loop:
@@ -52,8 +52,8 @@ def lose(leases: BaseLeases, name: str) -> None:
 
     The lease is released when the work ends. Raises Error if `leases` does not hold it.
     """
-    holdings = [holding for holding in leases._parts().working() if name in holding.names]
-    if not holdings:
+    tenures = [tenure for tenure in leases._parts().working() if name in tenure.names]
+    if not tenures:
         raise Error(f'lease "{name}" is not held through this Leases object')
-    for holding in holdings:
-        holding.lose("a test has asked for the loss")
+    for tenure in tenures:
+        tenure.lose("a test has asked for the loss")

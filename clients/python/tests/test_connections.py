@@ -7,6 +7,7 @@ import socket
 import threading
 from contextlib import ExitStack, closing
 from types import SimpleNamespace
+from unittest import mock
 
 import asyncpg
 import psycopg
@@ -24,16 +25,29 @@ from pg_lease import Error, Leases, Lost, aio
 RENEWED = "SELECT FROM leases WHERE renewed_at > acquired_at"
 
 
-@pytest.fixture(params=["psycopg_pool", "psycopg2.pool", "+psycopg", "+psycopg2"])
+class Subclass(ConnectionPool):
+    """The library borrows from it."""
+
+
+class Subclass2(psycopg2.pool.ThreadedConnectionPool):
+    """The library borrows from it."""
+
+
+@pytest.fixture(
+    params=[
+        *(ConnectionPool, Subclass, psycopg2.pool.ThreadedConnectionPool, Subclass2),
+        *("+psycopg", "+psycopg2"),
+    ]
+)
 def pool(request):
     """A pool of four connections. In the end, each has to be back and unchanged."""
     with ExitStack() as stack:
-        if request.param == "psycopg_pool":
-            pool = ConnectionPool(TESTED, open=True, kwargs={"row_factory": dict_row})
+        if request.param in (ConnectionPool, Subclass):
+            pool = request.param(TESTED, open=True, kwargs={"row_factory": dict_row})
             stack.callback(pool.close)
             borrow, give_back = pool.getconn, pool.putconn
-        elif request.param == "psycopg2.pool":
-            pool = psycopg2.pool.ThreadedConnectionPool(4, 4, TESTED, cursor_factory=RealDictCursor)
+        elif not isinstance(request.param, str):
+            pool = request.param(4, 4, TESTED, cursor_factory=RealDictCursor)
             stack.callback(pool.closeall)
             borrow, give_back = pool.getconn, pool.putconn
         else:
@@ -74,11 +88,112 @@ def test_more_calls_than_the_pool_has_connections_take_turns(pool, background):
         assert all(call.result() for call in calls)
 
 
-def test_lease_is_renewed_while_the_application_exhausts_its_pool():
-    with ConnectionPool(DSN, min_size=2) as pool, Leases(pool) as leases:
-        with leases.acquire("k", ttl=3), pool.connection():
-            assert pool.get_stats()["pool_available"] == 0
+def test_borrowed_connection_serves_renewals_and_calls_beside_an_exhausted_pool(background):
+    sql("SELECT lease_try('busy', 'other', '1 h')")
+    with Subclass(DSN, min_size=4, open=True) as pool, Leases(pool) as leases, ExitStack() as app:
+        waiter = background(leases.acquire, "busy", 3)
+        until("SELECT FROM lease_waiters")
+        for _ in range(3):
+            app.enter_context(pool.connection())
+        assert leases.run("k", nothing)  # the waiter gives its connection up
+        sql("SELECT lease_release('busy', 'other')")
+        with waiter.result(60):
+            assert leases.run("k", nothing, once="key")
             until(RENEWED)
+        app.enter_context(pool.connection())
+
+
+def test_borrowed_connection_outlasts_a_slow_renewal_beside_an_exhausted_pool(db):
+    cut = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'relation'"
+    with Subclass(DSN, min_size=2, open=True) as pool, Leases(pool) as leases:
+        with leases.acquire("k", ttl=6, grace=0) as lease, pool.connection(), ExitStack() as app:
+            queued = threading.Thread(target=app.enter_context, args=[pool.connection()])
+            queued.start()
+            with db.transaction():
+                db.execute("LOCK TABLE dist_lock")
+                until(lambda: sql(cut))
+                db.execute("SELECT pg_sleep(1.5)")  # longer than a sixth of the ttl
+            until(RENEWED)
+            assert queued.is_alive()
+            lease.release()
+            queued.join()
+
+
+def test_own_connections_have_the_current_password_and_the_hooks_of_the_pool():
+    def configure(db, *_):
+        db.cursor().execute("SET ROLE app")
+        db.commit()
+
+    async def configure_async(db):
+        await db.execute("SET ROLE app")
+        await db.commit()
+
+    async def use_async_pool():
+        pool = AsyncConnectionPool(kwargs=login, configure=configure_async, open=False)
+        async with aio.Leases(pool) as leases:
+            assert await leases.run("async", lambda _: asyncio.sleep(0))
+
+    sql("GRANT app TO secret")
+    login = {"user": "secret", "password": "wrong"}
+    engine = sqlalchemy.create_engine("postgresql+psycopg://")
+    sqlalchemy.event.listen(engine, "do_connect", lambda *given: given[3].update(login))
+    sqlalchemy.event.listen(engine, "connect", configure)
+    pool = ConnectionPool(kwargs=login, configure=configure, open=False)
+    with Leases(engine) as of_engine, Leases(pool) as of_pool:
+        for leases in (of_engine, of_pool):
+            with pytest.raises(psycopg.OperationalError, match="password"):
+                leases.acquire("k")
+        login["password"] = "right"
+        assert of_engine.run("engine", nothing) and of_pool.run("pool", nothing)
+    asyncio.run(use_async_pool())
+    assert sql("SELECT array_agg(role::text) FROM leases") == ["app"] * 3
+    assert engine.pool.checkedin() == 0
+
+
+def test_objects_for_each_request_keep_no_connection_beside_the_pool():
+    pool = ConnectionPool(TESTED, open=False)
+    objects = [Leases(pool) for _ in range(120)]  # more than max_connections
+    assert all(leases.run("k", nothing) for leases in objects)
+    until(lambda: not sql(f"SELECT count(*) {OURS}"))
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql+asyncpg://secret:right@/jobs?ssl=disable&prepared_statement_cache_size=0",
+        "postgresql+psycopg2://secret:r%69ght@/jobs",
+    ],
+)
+def test_url_of_sqlalchemy_works(url):
+    assert Leases(url).run("k", nothing)
+    assert sql("SELECT role FROM leases") == "secret"
+
+
+@pytest.mark.parametrize(
+    "dsn",
+    [
+        "mysql://app:hidden@host/jobs",
+        "postgresql://app:hidden%@host/jobs",
+        "postgresql://app:hidden@[::1/jobs",
+        "postgresql+asyncpg://app:hid/den@host/jobs?colour=red",
+        "password=very hidden",
+    ],
+)
+def test_error_of_a_connection_string_shows_no_password(dsn):
+    with pytest.raises(psycopg.ProgrammingError) as caught:
+        Leases(dsn)
+    assert "hid" not in str(caught.value) and not caught.value.__context__
+
+
+def test_settings_of_the_user_win_also_in_a_service_file(tmp_path, monkeypatch):
+    (tmp_path / "services").write_text("[jobs]\nconnect_timeout=77\n")
+    monkeypatch.setenv("PGSERVICEFILE", str(tmp_path / "services"))
+    with mock.patch("psycopg.connect", wraps=psycopg.connect) as connect:
+        assert Leases("service=jobs keepalives_idle=66").run("k", nothing)
+    with psycopg.connect(*connect.call_args.args) as db:
+        settings = db.info.get_parameters()
+    assert [settings[key] for key in ("connect_timeout", "keepalives_idle")] == ["77", "66"]
+    assert settings["keepalives_count"] == "3"
 
 
 def test_lease_from_an_async_pool_is_renewed_while_the_loop_is_blocked():

@@ -8,7 +8,7 @@ import asyncpg
 import psycopg
 import pytest
 
-from helpers import database, nothing, sql, state, until
+from helpers import database, nothing, python, sql, state, until
 from pg_lease import Error, Lease, Leases, Lost, aio
 from pg_lease.testing import lose
 
@@ -55,12 +55,54 @@ def test_each_form_of_a_period_gives_the_servers_key(leases, week):
         ({"zone": "UTC"}, ValueError),
         ({"attempts": 3}, ValueError),
         ({"once": True}, TypeError),
-        ({"onceper": 60}, TypeError),
     ],
 )
 def test_bad_options_fail_before_the_lease_is_taken(leases, options, error):
     pytest.raises(error, leases.run, "k", pytest.fail, wait=None, **options)
     assert state("k") is None
+
+
+def test_first_example_takes_a_plain_lock():
+    assert python("-m", "lock").stdout == "shipping\n"
+    assert (state("order-42"), runs()) == ("free, released", None)
+
+
+def test_unknown_option_gets_its_spelling(leases):
+    with pytest.raises(TypeError, match="oncePer: did you mean once_per"):
+        leases.run("k", pytest.fail, oncePer=60)
+
+
+def test_success_that_is_not_on_record_is_a_loss(leases, db):
+    def finish_as_failure(lease):
+        sql("SELECT lease_run_finish('k', %s, false)", lease.token)
+
+    def roll_back(lease):
+        with db.transaction(force_rollback=True):
+            lease.finish(db)
+
+    def finish_in_sql(lease):
+        sql("SELECT lease_run_finish('k', %s)", lease.token)
+
+    for work in (finish_as_failure, roll_back):
+        with pytest.raises(Lost, match="not recorded"):
+            leases.run("k", work, once="key", attempts=3)
+    assert leases.run("k", finish_in_sql, once="key", attempts=3)
+    assert runs() == ["failed", "lost", "succeeded"]
+
+
+def test_work_that_returns_a_generator_is_no_success(leases):
+    def pages(lease):
+        yield
+
+    async def returns_pages(lease):
+        return pages(lease)
+
+    options = {"once": "key", "attempts": 3}
+    pytest.raises(TypeError, leases.run, "k", lambda lease: pages(lease), **options)
+    pytest.raises(TypeError, leases.exclusive("k", **options)(lambda: pages(None)))
+    pytest.raises(TypeError, asyncio.run, aio.Leases().run("k", returns_pages, **options))
+    assert all(run.startswith("failed: the work has returned a generator") for run in runs())
+    assert list(leases.exclusive("k")(lambda: (page for page in "ab"))()) == ["a", "b"]
 
 
 def test_waiter_does_not_repeat_the_run_that_it_has_waited_for(leases, background):

@@ -29,7 +29,7 @@ my $jars = join ':', "$built/java/probe.jar", map { "/usr/share/java/$_.jar" } q
 my %go = (has => [ 'test', '-x', "$built/go/probe" ], run => ["$built/go/probe"], pool => 1, borrows => 1, cancels => 'any', combines => 1);
 my %python = (
 	has => [ $python, '-c', 'import psycopg, psycopg_pool' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
-	forks => 1, pool => 1, borrows => 1, cancels => 'main');
+	forks => 1, pool => 1, borrows => 1, cancels => 'main', combines => 1);
 my %languages = (
 	cpp => { has => [ 'test', '-x', "$built/cpp/probe" ], run => ["$built/cpp/probe"], forks => 1 },
 	# The page of 1.2 passes a pgxpool in the way that hides its settings.

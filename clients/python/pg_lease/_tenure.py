@@ -6,19 +6,22 @@ counts from when the last renewal that succeeded was sent. A lease that is lost 
 
 import math
 import os
+import socket
 import threading
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import Any
 from uuid import UUID
 
-from ._clock import Job, Latch
-from ._errors import Error, log
+from ._calls import Call
+from ._clock import Clock, Job, Latch
+from ._errors import Error, log, one_line
+from ._events import Events, Kind
+from ._log import Log
 from ._runs import Run
 from ._statements import ONE, SEVERAL, elements
 from ._times import Times, clock, interval
-
-if TYPE_CHECKING:
-    from ._parts import Parts
+from ._workers import Workers
 
 Names = str | Iterable[str]
 
@@ -37,17 +40,28 @@ def checked_names(name: Names) -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
-class Holding:
-    def __init__(self, parts: "Parts", name: Names, times: Times, run: Run | None) -> None:
+class Process:
+    """What all tenures of a Leases object in one process need."""
+
+    def __init__(self, alarms: Clock, threads: Workers, log: Log, events: Events | None) -> None:
+        self.pid = os.getpid()
+        self.name = f"{socket.gethostname()}:{self.pid}"
+        self.clock = alarms
+        self.threads = threads
+        self.log = log
+        self.events = events
+
+
+class Tenure:
+    def __init__(self, name: Names, times: Times, run: Run | None, process: Process) -> None:
         self.names = checked_names(name)
         self.is_single = len(self.names) == 1
         if run and not self.is_single:
             raise ValueError("once and once_per need a single lease")
-        self.parts = parts
         self.times = times
         self.run = run
         self.statements = ONE if self.is_single else SEVERAL
-        self.owner = f"{parts.host}:{parts.pid}:{os.urandom(8).hex()}"
+        self.owner = f"{process.name}:{os.urandom(8).hex()}"
         self.parameters: dict[str, Any] = {  # that the statements have in common
             "name": self.names[0] if self.is_single else list(self.names),
             "owner": self.owner,
@@ -56,21 +70,29 @@ class Holding:
         }
         self.schema = ""
         self.taker: object = None  # the thread or task that has asked for the lease
-        self.threads: set[int] = set()  # that have used the lease
+        self.threads = {threading.get_ident()}  # that have used the lease
+        self.trouble: BaseException | None = None  # of the last try or renewal
 
         self.may_hold = False  # for all that the server has answered
+        self.unanswered: list[Call] = []  # tries that may still get the lease
         self.is_held = False  # or was, until the work ended
-        self.is_stopped = False  # the work has ended
+        self.has_work = False  # the caller has got the lease
         self.is_handed_over = False
+        self.is_stopped = False  # the work has ended
+        self.is_releasing = False
+        self.releases = 0  # more than one after a signal
         self.why = ""  # the lease was lost
         self.renewed = math.inf  # when the last renewal that succeeded was sent
         self.stop_work_at = math.inf
+        self.awaited_until = math.inf  # the release, by close() and at the exit
 
         self.lost = Latch()
         self.tellers: list[Latch] = []  # the ends of the functions that the loss has started
         self.left = Latch()  # the caller need not wait any longer for the release
         self.ended = Latch()  # the library sends no more statements
-        self._once = {"lose": True, "stop": True}  # pop() is atomic
+        self.on_end: Job | None = None
+        self._process = process
+        self._once = {"lose": True}  # pop() is atomic
         self._handing_over = threading.Lock()  # locked until the outcome is known
         self._is_refused = False  # a renewal has returned false
 
@@ -91,11 +113,16 @@ class Holding:
     @property
     def is_here(self) -> bool:
         """False in a child of fork(), which has a copy of the lease but no renewer."""
-        return self.parts.pid == os.getpid()
+        return self._process.pid == os.getpid()
+
+    def report(self, kind: Kind, since: float) -> None:
+        if self._process.events:
+            self._process.events.report(kind, self.tokens, clock() - since)
 
     def is_lost(self) -> bool:
         if not self.why and clock() >= self.stop_work_at:
-            self.lose(self.parts.renewer.outage.message or "it was not renewed in time")
+            trouble = self.trouble
+            self.lose(one_line(trouble) if trouble else "it was not renewed in time", True)
         return bool(self.why)
 
     def note_grant(self, answer: str, schema: str) -> None:
@@ -107,29 +134,43 @@ class Holding:
     def count_from(self, sent: float) -> None:
         self.renewed = sent
         if not self.is_lost() and not self.is_stopped:
+            self.trouble = None
             self.stop_work_at = sent + self.times.useful
-            self.parts.clock.set(self.is_lost, self.stop_work_at)
+            self._process.clock.set(self.is_lost, self.stop_work_at)
 
-    def stop(self) -> bool:
-        """Notes the end of the work, and ends the renewals. Returns false the second time."""
-        if not self._once.pop("stop", False):
-            return False
-        if self.is_lost():
-            self.lost.set()  # the thread that has noticed the loss may not be that far
-        self.lost = Latch()  # a loss that the release finds calls no function of the work
-        self.is_stopped = True
-        self.parts.renewer.remove(self)
+    def fail(self, error: BaseException) -> None:
+        """Notes why the work has not ended normally, for the record of its run."""
+        if self.run and not self.is_stopped:
+            self.run.fail(error)
+
+    def stop(self) -> None:
+        """Notes the end of the work. Takes no lock, and may be repeated."""
+        if not self.is_stopped:
+            if self.is_lost():
+                self.lost.set()  # the thread that has noticed the loss may not be that far
+            self.lost = Latch()  # a loss that the release finds calls no function of the work
+            self.is_stopped = True
         self.stop_work_at = math.inf
-        self.parts.clock.clear(self.is_lost)
-        return True
+        self._process.clock.clear(self.is_lost)
 
-    def lose(self, why: str) -> None:
-        """Tells the work. Does not wait, not even for the log."""
+    def end(self) -> None:
+        """Follows the last statement. May be repeated."""
+        if on_end := self.on_end:
+            on_end()
+        self.on_end = self.taker = None
+        self.ended.set()
+        self.left.set()
+
+    def lose(self, why: str, is_by_outage: bool = False) -> None:
+        """Tells the work. Takes no lock, starts no thread, and does not wait for the log."""
         if self.is_handed_over or not self.is_here:
             return
         self.why = self.why or why
         if self._once.pop("lose", False):
-            self._tell(lambda: log.warning("lost %s: %s", self.title, self.why))
+            message = f"lost {self.title}: {self.why}"
+            if not is_by_outage or self._process.log.admits("lose", message):
+                self._tell(lambda: log.warning("%s", message))
+            self.report("loss", self.renewed)
             self.lost.set()
 
     def on_lost(self, call: Job) -> None:
@@ -145,7 +186,7 @@ class Holding:
 
         done = Latch()
         self.tellers.append(done)
-        self.parts.threads.submit(job)
+        self._process.threads.submit(job)
 
     def note_refusal(self) -> None:
         """During a hand-over, only its answer tells whether a refused renewal is a loss."""
@@ -161,3 +202,12 @@ class Holding:
         self._handing_over.release()
         if self._is_refused:
             self.note_refusal()
+
+    @contextmanager
+    def time_limit(self, alarm: Job) -> Iterator[None]:
+        """Runs a job, which must not wait, if the block takes longer than an answer may."""
+        self._process.clock.set(alarm, clock() + self.times.answer)
+        try:
+            yield
+        finally:
+            self._process.clock.clear(alarm)

@@ -1,0 +1,303 @@
+"""The loop that takes a lease: a try, and then waits on the server or more tries.
+
+Invariant: `may_hold` of the tenure is true from before a statement that can grant the lease until
+the server has refused. So a caller that fails or gives up leaves no grant behind.
+"""
+
+import math
+import threading
+from collections.abc import Callable
+from typing import TypeVar
+
+from ._batches import Batches
+from ._calls import Call, Change
+from ._clock import Clock, Latch
+from ._errors import Error, Unanswered, Unconnected, for_caller, is_final, is_of_database, sqlstate
+from ._log import Log, Outage
+from ._releases import Releases
+from ._renewer import Renewer
+from ._session import CONFLICTS, Session
+from ._steps import Pause, Step, Steps, run
+from ._tenure import Tenure
+from ._times import clock, interval
+from ._waits import Waits
+
+AnyStep = TypeVar("AnyStep", bound=Step)
+
+_POLLS = 10  # in a second
+_SLACK = 5  # for the answer to a wait, after its end
+_CANCELED = "57014"
+# A wait that ends with one of these queues again. They include the three kinds of timeout.
+_INTERRUPTIONS = (_CANCELED, "55P03", "25P04", *CONFLICTS)
+
+
+class Acquisition:
+    def __init__(
+        self,
+        tenure: Tenure,
+        batches: Batches,
+        waits: Waits,
+        renewer: Renewer,
+        releases: Releases,
+        timer: Clock,
+        log: Log,
+    ) -> None:
+        self.tenure = tenure
+        self.done = Latch()
+        self.error: BaseException | None = None
+        self.is_given_up = False
+        self._batches = batches
+        self._waits = waits
+        self._renewer = renewer
+        self._releases = releases
+        self._timer = timer
+        self._log = log
+        self._began = clock()
+        self._until = self._began + tenure.times.wait
+        self._lock = threading.Lock()  # keeps the grant and the decision to give up apart
+        self._step: Step | None = None
+        self._is_checked = False
+        self._is_repeating = False  # the last try had no answer
+        self._not_before = 0.0  # the next attempt
+        self._poll_until = 0.0  # because a wait has got no connection
+        self._shortage: Outage | None = None
+
+    def start(self, may_block: bool) -> None:
+        """`done` tells the end. The lease is then held, or there may be an error."""
+        run(self._steps(), may_block)
+
+    def give_up(self) -> None:
+        """Ends the loop early, unless it has got the lease."""
+        with self._lock:
+            self.is_given_up = self.is_given_up or not self.tenure.is_held
+        self._abort()
+
+    def abandon(self, error: BaseException) -> None:
+        """Cleans up after an error in the caller's thread, which may have ended the loop, too.
+
+        Takes no lock. `tenure.left` tells the end.
+        """
+
+        def clean_up() -> None:
+            self.give_up()
+            self._end()
+
+        self.is_given_up = True
+        self.tenure.fail(error)
+        self.tenure.stop()
+        self._timer.set(clean_up, 0)
+
+    def _abort(self) -> None:
+        """Is repeated, because a cancel request can overtake its statement."""
+        step = self._step
+        if self.is_given_up and step and not step.is_set and not self.tenure.ended.is_set:
+            step.abort()
+            self._timer.set(self._abort, clock() + 0.3)
+
+    def _next(self, step: AnyStep) -> AnyStep:
+        """Precedes each step, so that the caller can end it."""
+        self._step = step
+        if self.is_given_up:
+            raise Error("the call was given up")
+        return step
+
+    def _steps(self) -> Steps[None]:
+        tenure, outage = self.tenure, None
+        if tenure.times.wait and not tenure.run:
+            self._waits.enter(tenure)
+        while True:
+            began = clock()
+            try:
+                yield from self._attempt()
+                break
+            except Exception as error:
+                if not outage or (not tenure.trouble and clock() > began + 1):
+                    outage = Outage(self._log, "wait for", 0.5)
+                tenure.trouble, limit = error, self._limit_after(error)
+                if is_final(error) or clock() >= limit or self.is_given_up:
+                    self.error = None if self.is_given_up else for_caller(error)
+                    break
+                self._not_before = min(outage.again(tenure.title, error, limit), limit)
+        self._step = None  # it refers to this object
+        self._end()
+
+    def _end(self) -> None:
+        """Lets the caller go on, and releases a grant that the caller does not get."""
+        tenure = self.tenure
+        if tenure.times.wait:
+            self._waits.leave(tenure)
+        if tenure.is_held and not self.error and not self.is_given_up:
+            self.done.set()
+            return
+        if self.error:
+            tenure.fail(self.error)
+        self._releases.start(tenure)
+        if self.error:
+            self.done.set()
+        else:
+            tenure.left.then(self.done.set)
+
+    def _limit_after(self, error: Exception) -> float:
+        """Returns the time until which another attempt may begin."""
+        is_unanswered = isinstance(error, Unanswered)
+        is_in_doubt = is_unanswered or self.tenure.may_hold
+        limit = self._until + (self.tenure.times.doubt if is_in_doubt else 0)
+        if is_unanswered and not self._is_repeating:  # the idle connection may have been dead
+            self._is_repeating = True
+            return max(limit, clock() + 1)
+        return limit
+
+    def _attempt(self) -> Steps[None]:
+        """Goes on until the outcome is known, or until an error."""
+        tenure, times = self.tenure, self.tenure.times
+        if self._not_before:
+            yield self._pause(self._not_before)
+        if not self._is_checked and (tenure.run or times.keep is not None):
+            if not (yield from self._call(self._check)):
+                return
+            self._is_checked = True
+        if times.wait and not (yield from self._await_turn()):
+            return
+        sent = yield from self._try()
+        while not (sent and (yield from self._confirm(sent))) and clock() < self._until:
+            if clock() >= self._poll_until and self._waits.may_use_server(tenure):
+                sent = yield from self._wait()
+            else:  # all polls of a moment share a statement
+                yield self._pause(min(math.floor(clock() * _POLLS + 1) / _POLLS, self._until))
+                sent = yield from self._try(is_poll=True)
+
+    def _await_turn(self) -> Steps[bool]:
+        """Returns false if the time to wait is up first."""
+        turn = self._waits.enter(self.tenure)
+        if not turn.is_set:
+            yield self._pause(self._until, turn)
+        trouble = None if turn.is_set else self._waits.first(self.tenure).trouble
+        if trouble and not self.is_given_up:  # in an outage, the lease is not known to be held
+            self.error = for_caller(trouble)
+        return turn.is_set
+
+    def _check(self, session: Session) -> str | None:
+        """Has the server check the options. Returns None if the run is not due."""
+        tenure = self.tenure
+        until = clock() + tenure.times.answer
+        if tenure.times.keep is not None:
+            # This renews nothing. The server checks the time as it does for a release.
+            arguments = tenure.parameters | {"ttl": interval(tenure.times.keep)}
+            session.ask(tenure.statements.renew, arguments, until)
+        is_due = not tenure.run or tenure.run.is_due(session, tenure.parameters, until)
+        return "t" if is_due else None
+
+    def _try(self, is_poll: bool = False) -> Steps[float | None]:
+        tenure, change = self.tenure, None
+        if tenure.is_single and not tenure.may_hold:
+            change = Change(tenure.names[0], tenure.owner, tenure.parameters["ttl"], False, is_poll)
+        return self._claim(self._call(self._ask_to_try, change))
+
+    def _ask_to_try(self, session: Session) -> str | None:
+        tenure = self.tenure
+        until = clock() + tenure.times.answer
+        try:
+            return session.ask(tenure.statements.take, tenure.parameters, until)
+        except Exception as error:
+            if not tenure.times.wait or sqlstate(error) != "42501":
+                raise
+        # A role may have the right to wait, but not to try.
+        return session.ask(tenure.statements.wait, tenure.parameters | {"wait": interval(0)}, until)
+
+    def _wait(self) -> Steps[float | None]:
+        """Waits on the server. Tries instead if it gets no connection, or is interrupted."""
+        tenure = self.tenure
+
+        def ask(session: Session) -> str | None:
+            arguments = tenure.parameters | {"wait": interval(max(0, self._until - clock()))}
+            return session.ask(tenure.statements.wait, arguments, self._until + _SLACK)
+
+        call = Call(self._waits.send, ask, tenure.times, None, self._patience())
+        try:
+            return (yield from self._claim(self._next(call)))
+        except Exception as error:
+            if sqlstate(error) in _INTERRUPTIONS:
+                self._shortage = None
+                yield self._pause(call.since + 0.1)
+            elif type(error) is Unconnected and not self.is_given_up:
+                self._shortage = self._shortage or Outage(self._log, "queue for", 0.5)
+                self._poll_until = self._shortage.again(tenure.title, error, math.inf)
+            else:
+                raise
+        return (yield from self._try())
+
+    def _claim(self, call: Call) -> Steps[float | None]:
+        """Returns when a call that has got the lease was sent, or else None."""
+        tenure = self.tenure
+        was_in_doubt, tenure.may_hold = tenure.may_hold, True
+        tenure.parameters["token"] = None
+        tenure.unanswered.append(call)
+        yield call
+        error = call.error
+        if not isinstance(error, Unanswered):
+            tenure.unanswered.remove(call)
+            # A hand-over can have reached a wait that is cancelled.
+            if error and (not call.sent or is_of_database(error) and sqlstate(error) != _CANCELED):
+                tenure.may_hold = was_in_doubt
+        if error:
+            raise error
+        tenure.trouble, self._is_repeating = None, False
+        if call.answer is None:
+            tenure.may_hold = False
+            return None
+        tenure.note_grant(call.answer, call.schema)
+        return call.sent
+
+    def _confirm(self, sent: float) -> Steps[bool]:
+        """Follows a grant. Returns false if the lease has expired already."""
+        tenure, times = self.tenure, self.tenure.times
+        if tenure.run and not (yield from self._call(self._start_run, is_urgent=True)):
+            return True
+        if clock() - sent > times.renewal:
+            # The grant came at an unknown time since then. A renewal has a better one.
+            renewal = self._call(self._renew, is_urgent=True)
+            if not (yield from renewal) or not renewal.sent:
+                tenure.may_hold = False
+                return False
+            sent = renewal.sent
+        with self._lock:
+            if self.is_given_up:
+                return True
+            tenure.count_from(sent)
+            tenure.report("grant", self._began)
+            self._renewer.add(tenure)
+            tenure.is_held = True
+        return True
+
+    def _start_run(self, session: Session) -> str | None:
+        tenure = self.tenure
+        assert tenure.run
+        until = clock() + tenure.times.answer
+        return "t" if tenure.run.start(session, tenure.parameters, until) else None
+
+    def _renew(self, session: Session) -> str | None:
+        tenure, times = self.tenure, self.tenure.times
+        claim = tenure.parameters
+        if session.ask(tenure.statements.renew, claim, clock() + times.ttl / 2) == "t":
+            return "t"
+        # Of several leases, some may be left.
+        statement = tenure.statements.release_for(session.server.features)
+        session.ask(statement, claim | {"keep": None}, clock() + times.answer)
+        return None
+
+    def _call(
+        self,
+        job: Callable[[Session], str | None],
+        change: Change | None = None,
+        is_urgent: bool = False,
+    ) -> Call:
+        times, patience = self.tenure.times, self._patience()
+        return self._next(Call(self._batches.send, job, times, change, patience, is_urgent))
+
+    def _pause(self, until: float, event: Latch | None = None) -> Pause:
+        return self._next(Pause(self._timer, until, event))
+
+    def _patience(self) -> float:
+        """A short wait must not turn the time for a connection into an error."""
+        left = self._until - clock()
+        return max(left, 2) if left > 0 else math.inf

@@ -1,0 +1,199 @@
+"""Connects with the settings and hooks of the application's pool, or else borrows from it.
+
+Only this file reads private attributes of pools. Without them, the library borrows.
+
+Invariant: a child of fork() never borrows a connection that its parent may have.
+"""
+
+import inspect
+import math
+import os
+import sys
+import time
+import weakref
+from collections.abc import Coroutine
+from typing import Any
+
+from ._errors import Error
+from ._settings import defaults, parse
+from ._sources import PATIENCE, Django, Dsn, Loan, Source
+from ._times import clock
+
+_pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
+
+
+def _stop_lending() -> None:
+    for pool in _pools:
+        pool.lends = pool.lends and pool.is_empty()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_stop_lending)
+
+
+def _is_plain(pool: Any, module: str, *private: str) -> bool:
+    """Returns false for a subclass or a proxy, which may connect in another way."""
+    is_of_module = type(pool).__module__.partition(".")[0] == module
+    return is_of_module and all(hasattr(pool, name) for name in private)
+
+
+class _Pool(Source):
+    def __init__(self, pool: Any, size: float, connects: bool) -> None:
+        super().__init__(pool)
+        self.pool_size = size
+        self.connects = connects
+        self.lends = size > 0
+        _pools.add(self)
+
+    def note_caller(self) -> None:
+        if not self.connects and not self.lends:
+            raise Error(
+                f"this {type(self.origin).__name__} has connections from before fork(): give"
+                " Leases a connection string, or make the pool and Leases after fork()"
+            )
+
+    def is_empty(self) -> bool:
+        """Returns true if the pool certainly keeps no connection."""
+        return getattr(self.origin, "closed", False) or getattr(self.origin, "minconn", 1) == 0
+
+
+class _PsycopgPool(_Pool):
+    def __init__(self, pool: Any) -> None:
+        super().__init__(
+            pool, pool.max_size or math.inf, _is_plain(pool, "psycopg_pool", "_configure")
+        )
+
+    def connect(self, timeout: int) -> Loan:
+        db = self._connect(timeout)
+        try:
+            if self.origin._configure:
+                self._call(self.origin._configure, db)
+        except BaseException:
+            db.pgconn.finish()
+            raise
+        return db, lambda _: db.pgconn.finish()
+
+    def borrow(self) -> Loan:
+        def end(is_good: bool) -> None:
+            if not is_good:
+                db.pgconn.finish()
+            self._put(db)
+
+        db = self._call(self.origin.getconn)
+        return db, end
+
+    def _connect(self, timeout: int) -> Any:
+        pool = self.origin
+        conninfo = (self._call(pool.conninfo) if callable(pool.conninfo) else pool.conninfo) or ""
+        options = (self._call(pool.kwargs) if callable(pool.kwargs) else pool.kwargs) or {}
+        options = defaults(parse(conninfo) | options, timeout) | options
+        return self._call(self._connection_class().connect, conninfo, **options)
+
+    def _connection_class(self) -> Any:
+        return self.origin.connection_class
+
+    def _call(self, function: Any, *arguments: Any, **options: Any) -> Any:
+        return function(*arguments, **options)
+
+    def _put(self, db: Any) -> None:
+        self.origin.putconn(db)
+
+
+class _AsyncPool(_PsycopgPool):
+    """Only the pool and its hooks need the event loop. Threads run the statements."""
+
+    needs_loop = True
+
+    def note_caller(self) -> None:
+        super().note_caller()
+        self._asyncio = sys.modules["asyncio"]
+        self._loop = self._asyncio.get_running_loop()
+
+    def _connection_class(self) -> Any:
+        psycopg, wanted = sys.modules["psycopg"], self.origin.connection_class
+        has_hooks = self.origin._configure or wanted is not psycopg.AsyncConnection
+        return wanted if has_hooks else psycopg.Connection
+
+    def _call(self, function: Any, *arguments: Any, **options: Any) -> Any:
+        result = function(*arguments, **options)
+        return self._in_loop(result).result() if inspect.iscoroutine(result) else result
+
+    def _put(self, db: Any) -> None:
+        if self._loop.is_closed():
+            db.pgconn.finish()
+        else:
+            self._in_loop(self.origin.putconn(db))
+
+    def _in_loop(self, call: Coroutine[Any, Any, Any]) -> Any:
+        return self._asyncio.run_coroutine_threadsafe(call, self._loop)
+
+
+class _Psycopg2Pool(_Pool):
+    def __init__(self, pool: Any) -> None:
+        if isinstance(pool, sys.modules["psycopg2.pool"].SimpleConnectionPool):
+            raise TypeError("Leases has threads, so it needs a ThreadedConnectionPool")
+        super().__init__(pool, pool.maxconn, _is_plain(pool, "psycopg2", "_args", "_kwargs"))
+
+    def borrow(self) -> Loan:
+        db = self._get(clock() + PATIENCE)
+        return db, lambda is_good: self.origin.putconn(db, close=not is_good)
+
+    def _get(self, until: float) -> Any:
+        """Waits for a free connection, which this pool does not do itself."""
+        while True:
+            try:
+                return self.origin.getconn()
+            except sys.modules["psycopg2.pool"].PoolError:
+                if self.origin.closed or clock() >= until:
+                    raise
+            time.sleep(0.005)
+
+    def _connect(self, timeout: int) -> Any:
+        arguments, options = self.origin._args, self.origin._kwargs
+        given = parse((arguments[0] if arguments else options.get("dsn")) or "") | options
+        return sys.modules["psycopg2"].connect(*arguments, **defaults(given, timeout), **options)
+
+
+class _Engine(_Pool):
+    """An Engine of SQLAlchemy."""
+
+    def __init__(self, engine: Any) -> None:
+        pools = sys.modules["sqlalchemy.pool"]
+        if engine.dialect.is_async or not engine.dialect.driver.startswith("psycopg"):
+            raise TypeError("Leases needs an engine from create_engine(), with psycopg or psycopg2")
+        if not isinstance(engine.pool, (pools.QueuePool, pools.NullPool)):
+            raise TypeError("Leases needs an engine that lends each connection to one user")
+        size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
+        super().__init__(engine, size, connects=True)
+
+    def borrow(self) -> Loan:
+        lent = self.origin.raw_connection()
+        return lent.driver_connection, lambda good: lent.close() if good else lent.invalidate()
+
+    def _connect(self, timeout: int) -> Any:
+        lent = self.origin.pool.recreate().connect()  # an empty pool with the same hooks
+        db = lent.driver_connection
+        lent.detach()
+        return db
+
+
+def source_for(origin: Any) -> Source:
+    """Raises TypeError for an unknown origin, and the driver's error for a wrong string."""
+    if isinstance(origin, str):
+        return Dsn(origin)
+    # An attribute of Django's proxy would read the settings, which may not be there yet.
+    if type(origin).__module__.startswith("django.") or hasattr(origin, "settings_dict"):
+        return Django(origin)
+    if hasattr(origin, "raw_connection"):
+        return _Engine(origin)
+    if hasattr(origin, "maxconn"):
+        return _Psycopg2Pool(origin)
+    if hasattr(origin, "getconn"):
+        is_async = inspect.iscoroutinefunction(origin.getconn)
+        return _AsyncPool(origin) if is_async else _PsycopgPool(origin)
+    if callable(origin) and not inspect.iscoroutinefunction(origin):
+        return Source(origin)
+    raise TypeError(
+        "Leases needs a connection string, a pool of psycopg, an engine, django.db.connection,"
+        f" or a plain function that connects, not {type(origin).__name__}"
+    )

@@ -1,0 +1,68 @@
+"""Loads the driver, and reads and completes connection strings.
+
+Invariant: each setting of the user wins over that of the library, and no error shows a password.
+"""
+
+import configparser
+import importlib
+import os
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+from urllib.parse import quote
+
+try:
+    driver = importlib.import_module("psycopg")
+    _parse, make_dsn = driver.conninfo.conninfo_to_dict, driver.conninfo.make_conninfo
+except ImportError as lack:
+    try:
+        driver = importlib.import_module("psycopg2")
+    except ImportError as other:
+        how = f"pip install 'psycopg[binary]' ({lack}; {other})"
+        raise type(other)(f"pg_lease needs psycopg or psycopg2: {how}") from None
+    _parse, make_dsn = driver.extensions.parse_dsn, driver.extensions.make_dsn
+
+# A connection ends within a minute after the server has vanished.
+_DEFAULTS = {
+    "keepalives_idle": 30,
+    "keepalives_interval": 10,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 60000,
+    "fallback_application_name": "pg_lease",
+}
+_URL_WITH_DRIVER = re.compile(r"postgres(?:ql)?\+\w+://(?:([^:/]*):([^@]*)@)?")
+
+
+def parse(dsn: str) -> dict[str, Any]:
+    """Reads a connection string of libpq, or a URL of SQLAlchemy. Raises the driver's error."""
+    if url := _URL_WITH_DRIVER.match(dsn):
+        login = "" if url[1] is None else f"{quote(url[1], safe='%')}:{quote(url[2], safe='%')}@"
+        rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", dsn[url.end() :])  # of asyncpg
+        rest = re.sub(r"(?<=[?&])(prepared_)?statement_cache_size=\d+&?", "", rest)
+        dsn = f"postgresql://{login}{rest.rstrip('?&')}"
+    try:
+        return dict(_parse(dsn))
+    except driver.ProgrammingError as error:
+        message = str(error).strip()
+    if re.search("password|://", dsn) and "invalid URI query parameter" not in message:
+        message = re.sub(r'(?s)"(?!=").*"', '"..."', message.replace('"="', "="))
+    raise driver.ProgrammingError(message)
+
+
+def defaults(given: Mapping[str, Any], timeout: int) -> dict[str, Any]:
+    """Returns the settings of this library that the user has not given in any way."""
+    wanted = {**_DEFAULTS, "connect_timeout": os.environ.get("PGCONNECT_TIMEOUT", timeout)}
+    service = given.get("service") or os.environ.get("PGSERVICE")
+    known = {*given, *(_keys_of(service) if service else ())}
+    return {key: value for key, value in wanted.items() if key not in known}
+
+
+def _keys_of(service: str) -> list[str]:
+    system = os.environ.get("PGSYSCONFDIR", "/etc/postgresql-common") + "/pg_service.conf"
+    for path in (os.environ.get("PGSERVICEFILE", os.path.expanduser("~/.pg_service.conf")), system):
+        services = configparser.RawConfigParser(strict=False, allow_no_value=True)
+        with suppress(configparser.Error, UnicodeError):  # also if the file lacks the service
+            services.read(path)
+            return services.options(service)
+    return []

@@ -1,0 +1,59 @@
+"""The function on_event."""
+
+import threading
+
+import metrics
+import pytest
+from prometheus_client import REGISTRY
+
+from helpers import DSN, nothing, sql, until
+from pg_lease import Leases, Lost, _events, aio
+
+
+def test_each_lease_reports_its_grant_renewals_and_end(background):
+    events = []
+    with Leases(DSN, on_event=events.append) as leases:
+        with Leases(DSN).acquire("a"):
+            waiter = background(leases.acquire, ["a", "b"], 3)
+            until("SELECT FROM lease_waiters")
+            sql("SELECT pg_sleep(0.2)")
+        with waiter.result() as lease:
+            until(lambda: len(events) >= 4)
+        with pytest.raises(Lost), leases.acquire("c") as broken:
+            sql("SELECT lease_break('c')")
+    tokens = lease.tokens | broken.tokens
+    assert all(event.token == tokens[event.name] and event.latency > 0 for event in events)
+    assert events[0].latency > 0.2
+    for name, kinds in {"a": "renewal release", "b": "renewal release", "c": "loss"}.items():
+        seen = dict.fromkeys(event.kind for event in events if event.name == name)
+        assert " ".join(seen) == f"grant {kinds}"
+
+
+def test_function_that_hangs_or_fails_costs_no_lease_and_few_lines(caplog, monkeypatch):
+    def on_event(event):
+        goes_on.wait()
+        raise RuntimeError("no exporter")
+
+    goes_on = threading.Event()
+    monkeypatch.setattr(_events, "_LONGEST_QUEUE", 10)
+    with Leases(DSN, on_event=on_event) as leases:
+        with leases.acquire("k", ttl=3):
+            assert all(leases.run("other", nothing) for _ in range(50))
+            until("SELECT FROM leases WHERE renewed_at > acquired_at")
+        goes_on.set()
+    assert 1 <= caplog.text.count("events are dropped") <= 4
+    assert 1 <= caplog.text.count("on_event has failed: no exporter") <= 4
+
+
+def test_function_that_would_never_run_is_refused():
+    async def on_event(event):
+        pass
+
+    pytest.raises(TypeError, aio.Leases, on_event=on_event)
+
+
+def test_example_counts_for_prometheus():
+    with metrics.leases as leases:
+        assert leases.run("k", nothing)
+    assert REGISTRY.get_sample_value("lease_events_total", {"kind": "grant"}) == 1
+    assert REGISTRY.get_sample_value("lease_latency_seconds_count", {"kind": "release"}) == 1

@@ -1,0 +1,171 @@
+"""Signals, fork() and the interpreter's lock."""
+
+import gc
+import itertools
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from helpers import DSN, ENVIRONMENT, nothing, program, sql, state, until
+from pg_lease import Leases
+
+POOLS = {
+    "psycopg_pool": "psycopg_pool.ConnectionPool(min_size=1, max_size=4, open=True)",
+    "psycopg2.pool": "psycopg2.pool.ThreadedConnectionPool(1, 4, '')",
+    "sqlalchemy": "sqlalchemy.create_engine('postgresql+psycopg2://')",
+}
+
+
+@pytest.mark.parametrize("module", POOLS)
+def test_children_of_fork_share_no_connection_of_a_pool(module):
+    program(f"""
+        import os, pg_lease, {module}
+        leases = pg_lease.Leases({POOLS[module]})
+        assert leases.run("import", lambda lease: None)
+        def check(lease):
+            answer = db.execute("SELECT lease_token(%s, %s)", [name, lease.owner]).fetchone()
+            assert answer == (lease.token,)
+        for child in range(3):
+            if not os.fork():
+                import psycopg
+                db, name = psycopg.connect(autocommit=True), f"child {{child}}"
+                os._exit(not all(leases.run(name, check) for _ in range(50)))
+        assert [os.wait()[1] for _ in range(3)] == [0, 0, 0]
+        assert leases.run("parent", lambda lease: None)
+    """)
+
+
+def test_child_of_fork_borrows_only_from_a_pool_that_was_closed():
+    result = program("""
+        import os, pg_lease, psycopg_pool
+        class Pool(psycopg_pool.ConnectionPool): pass
+        used, closed = Pool(min_size=2, open=True), Pool(min_size=2, open=False)
+        refused, fine = pg_lease.Leases(used), pg_lease.Leases(closed)
+        assert refused.run("k", id)
+        if not os.fork():
+            closed.open()
+            assert fine.run("k", id)
+            try:
+                refused.run("k", id)
+            except pg_lease.Error as error:
+                print(error, flush=True)
+            os._exit(0)
+        os.wait()
+    """)
+    assert "from before fork()" in result.stdout
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")  # a connection may be left to the collector
+@pytest.mark.parametrize("kind, is_run", [(ValueError, False), (KeyboardInterrupt, True)])
+def test_signal_handler_that_raises_anywhere_in_run_leaves_no_lease(kind, is_run, db, monkeypatch):
+    """Python runs a handler when a function begins, and after a function of C."""
+
+    def interrupt(frame, event, _):
+        if event in ("call", "c_return") and next(points) == point:
+            raised.append(f"{frame.f_code.co_qualname}:{frame.f_lineno}")
+            raise kind("signal")
+
+    def is_free():
+        return not db.execute("SELECT FROM leases WHERE state = 'held'").rowcount
+
+    monkeypatch.setattr(sys, "unraisablehook", lambda _: errors.append("in a finalizer"))
+    with Leases(DSN, connections=1) as leases:
+        for point in itertools.count():
+            assert leases.run("k", nothing, ttl=600, wait=60)
+            points, raised, errors = itertools.count(), [], []
+            options = {"wait": 60, "once": f"{point}"} if is_run else {}
+            try:
+                sys.setprofile(interrupt)
+                leases.run("k", nothing, ttl=600, **options)
+            except kind as caught:
+                errors.append(caught)  # keeps the garbage collector from the lease
+            finally:
+                sys.setprofile(None)
+            if not raised:
+                break
+            assert errors, raised
+            until(lambda: is_free() and not leases._parts()._tenures)
+    gc.collect()
+    assert point > 100
+
+
+@pytest.mark.parametrize("is_leader", [True, False])
+def test_leader_loop_ends_after_sigterm(is_leader):
+    text = """
+import recipes, signal
+signals = []
+signal.signal(signal.SIGTERM, lambda *_: signals.append(True))
+recipes.be_leader(lambda: None, lambda: signals)
+"""
+    if not is_leader:
+        sql("SELECT lease_try('leader', 'other', '1 h')")
+    with subprocess.Popen([sys.executable, "-c", text], env=ENVIRONMENT) as process:
+        try:
+            until(f"SELECT FROM {'leases' if is_leader else 'lease_waiters'}")
+            process.send_signal(signal.SIGTERM)
+            assert process.wait(60) == 0
+        finally:
+            process.kill()
+    assert state("leader") == ("free, released" if is_leader else "held")
+    assert not sql("SELECT count(*) FROM lease_waiters")
+
+
+def test_5000_tasks_are_cancelled_in_time_while_another_thread_computes():
+    result = program("""
+        import asyncio, logging, threading, time, psycopg
+        from pg_lease import Lost, aio
+
+        def compute():
+            while not is_over:
+                sum(range(100))
+
+        async def hold(name):
+            try:
+                async with leases.acquire(name, ttl=6) as lease:
+                    lease.on_lost(int)
+                    held.append(name)
+                    try:
+                        await asyncio.sleep(600)
+                    finally:
+                        stopped[name] = time.time()
+            except Lost:
+                pass
+
+        async def main():
+            tasks = [asyncio.create_task(hold(str(name))) for name in range(5000)]
+            while len(held) < len(tasks):
+                await asyncio.sleep(0.01)
+            db.execute("LOCK TABLE dist_lock")
+            threading.Thread(target=compute).start()
+            await asyncio.gather(*tasks)
+
+        leases, db, held, stopped, is_over = aio.Leases(), psycopg.connect(), [], {}, False
+        try:
+            asyncio.run(main())
+        finally:
+            is_over = True
+        expiries = db.execute("SELECT name, extract(epoch FROM expiry)::float8 FROM dist_lock")
+        print(min(expiry - stopped[name] for name, expiry in expiries))
+        db.execute("DELETE FROM dist_lock")
+        db.commit()
+    """)
+    assert float(result.stdout) > 0
+    assert result.stderr.count("\n") <= 5, result.stderr
+
+
+def test_library_needs_no_unix_sockets():
+    program("import socket, pg_lease; del socket.AF_UNIX; assert pg_lease.Leases().run('k', id)")
+
+
+def test_import_without_a_driver_says_what_to_install():
+    result = program("""
+        import sys
+        sys.modules["psycopg"] = sys.modules["psycopg2"] = None
+        try:
+            import pg_lease
+        except ImportError as error:
+            print(error)
+    """)
+    assert "needs psycopg or psycopg2: pip install" in result.stdout
