@@ -128,7 +128,8 @@ struct Options {
     OptionalDuration keep;
     // Time for the last step of the work, at most half of the ttl. Default: ttl / 4, at most 2 s.
     OptionalDuration grace;
-    // Gets a line about each trouble, from several threads. Default: writes to std::cerr.
+    // Gets lines about the troubles of this call, from several threads. Default: std::cerr, where
+    // the same trouble of many calls shares a line.
     std::function<void(const std::string &)> log;
 
     // For run(): does the work once in each period of this length, by the clock of the database.
@@ -145,13 +146,172 @@ struct Options {
 
 } // namespace pg_lease
 
-// These versions of libstdc++ take a class that derives from std::optional for a plain value. The
-// constraint of their operator<=> then depends on itself (LWG 3746).
-#if __cplusplus >= 202002L && defined(_GLIBCXX_RELEASE)
-#if _GLIBCXX_RELEASE >= 12 && _GLIBCXX_RELEASE <= 14
-template <> inline constexpr bool std::__is_optional_v<pg_lease::OptionalDuration> = true;
-#endif
-#endif
+// src/statements.hpp
+// The SQL of the library. "@." stands for the schema of the functions.
+// Invariant: no statement depends on search_path, or leaves anything in its session.
+
+#include <algorithm>
+#include <iomanip>
+
+namespace pg_lease::detail {
+
+// Values of parameters. Nothing is NULL.
+using Values = std::vector<std::optional<std::string>>;
+
+inline std::string interval(Duration duration) {
+    return std::to_string(duration.count()) + " microseconds";
+}
+
+// Replaces "@." by the schema of the functions.
+inline std::string qualified(std::string sql, const std::string &schema) {
+    for (std::size_t at = 0; (at = sql.find("@.", at)) != std::string::npos; at += schema.size())
+        sql.replace(at, 1, schema);
+    return sql;
+}
+
+inline std::string element(const std::string &text) {
+    std::string quoted = "\"";
+    for (const char byte : text) {
+        if (byte == '"' || byte == '\\')
+            quoted += '\\';
+        quoted += byte;
+    }
+    return quoted + '"';
+}
+inline std::string element(const std::optional<std::string> &text) {
+    return text ? element(*text) : "NULL";
+}
+
+// Returns "a", "b" as in an array of PostgreSQL.
+template <class Texts> std::string list_of(const Texts &texts) {
+    std::string list;
+    for (const auto &text : texts)
+        list += (list.empty() ? "" : ", ") + element(text);
+    return list;
+}
+template <class Texts> std::string array_of(const Texts &texts) {
+    return "{" + list_of(texts) + "}";
+}
+
+// Splits an array whose elements need no quotes.
+inline std::vector<std::string> elements(const std::string &array) {
+    std::vector<std::string> all;
+    for (std::size_t at = 1; at + 1 < array.size(); at += all.back().size() + 1)
+        all.push_back(array.substr(at, array.find_first_of(",}", at) - at));
+    return all;
+}
+
+// What a session has found. The database may be older, or the role may lack a right.
+struct Server {
+    std::string schema;       // of the functions, quoted
+    bool has_nowait = false;  // version 1.2
+    bool has_batches = false; // version 1.3
+    bool has_periods = false;
+};
+
+inline Server server_from(const std::string &schema, const std::vector<std::string> &functions) {
+    const auto has = [&](const char *function) {
+        return std::count(functions.begin(), functions.end(), function) > 0;
+    };
+    return {schema, has("lease_renew_each") && has("lease_release_nowait"),
+            has("lease_try_each") && has("lease_release_each"),
+            has("lease_run_check") && has("lease_run_start_per")};
+}
+
+// Returns the schema of either form, and those of these functions that the role may execute.
+inline constexpr const char *find_server =
+    "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
+    "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
+    "('{lease_renew_each,lease_release_nowait,lease_try_each,lease_release_each,lease_run_check,"
+    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')) FROM "
+    "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
+    "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
+    "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "
+    "i ON i.nspowner OPERATOR(pg_catalog.=) p.proowner WHERE i.nspname OPERATOR(pg_catalog.=) "
+    "'lease_internal' AND p.proname OPERATOR(pg_catalog.=) 'lease_try' AND "
+    "'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (p.proconfig) LIMIT 1), "
+    "(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p WHERE p.oid OPERATOR(pg_catalog.=) "
+    "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)'))"
+    ")";
+
+// The statements about one lease, or about several. $1 is a name or an array of names. The parser
+// qualifies UNNEST itself.
+struct Statements {
+    const char *take;
+    const char *wait;
+    const char *renew;
+    const char *release;
+    const char *fence;
+    const char *set_note;
+};
+
+inline constexpr Statements for_one_lease = {
+    "SELECT @.lease_token($1, $2) WHERE @.lease_try($1, $2, $3::pg_catalog.interval)",
+    "CALL @.lease_acquire($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)",
+    "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, $4)",
+    "SELECT @.lease_release_nowait($1, $2, $3::pg_catalog.interval, $4)",
+    "SELECT @.lease_fence($1, $2)",
+    "SELECT @.lease_set_note($1, $2, $3, $4)"};
+
+inline constexpr Statements for_several_leases = {
+    "SELECT @.lease_try_all($1, $2, $3::pg_catalog.interval)",
+    "CALL @.lease_acquire_all($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)",
+    "SELECT $1::pg_catalog.text[] OPERATOR(pg_catalog.<@)"
+    " @.lease_renew_all($1, $2, $3::pg_catalog.interval)",
+    "SELECT pg_catalog.bool_and(@.lease_release_nowait(l.name, $2, $3::pg_catalog.interval, "
+    "l.token))"
+    " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)",
+    "SELECT @.lease_fence(l.name, l.token)"
+    " FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.int8[]) AS l (name, token)",
+    "SELECT pg_catalog.bool_and(@.lease_set_note(l.name, $2, $3, l.token))"
+    " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)"};
+
+// Returns true if the lease was handed over, false if it is still held, and NULL if it had ended.
+inline constexpr const char *hand_over_statement =
+    "SELECT CASE WHEN @.lease_hand_over($1, $2, $3, $4) THEN true"
+    " WHEN @.lease_token($1, $2) OPERATOR(pg_catalog.=) $4 THEN false END";
+
+inline constexpr const char *renew_each_statement =
+    "SELECT pg_catalog.unnest(@.lease_renew_each($1, $2, $3, $4))";
+
+// Returns one array, with the answers to the releases first.
+inline const char *batch_statement(bool has_releases, bool has_tries) {
+    if (!has_tries)
+        return "SELECT @.lease_release_each($1, $2, $3)";
+    if (!has_releases)
+        return "SELECT @.lease_try_each($1, $2, $3)";
+    return "SELECT pg_catalog.array_cat(@.lease_release_each($1, $2, $3),"
+           " @.lease_try_each($4, $5, $6))";
+}
+
+// The first three return the same columns. Version 1.2 lacks `check` and `start_per`.
+inline constexpr struct RunStatements {
+    const char *check =
+        "SELECT due, key, warning, overlap FROM @.lease_run_check($1, $2, $3, $4, $5, $6)";
+    const char *period_is_due = "SELECT @.lease_run_due($1, key, $5), key, NULL, NULL"
+                                " FROM @.lease_period($2, $3, $4) AS key";
+    const char *key_is_due = "SELECT @.lease_run_due($1, $2, $3), $2, NULL, NULL";
+    const char *start_per = "SELECT @.lease_run_start_per($1, $2, $3, $4, $5, $6, $7)";
+    const char *start = "SELECT @.lease_run_start($1, $2, $3, $4)";
+    const char *finish = "SELECT @.lease_run_finish($1, $2, $3, $4)";
+    const char *state = "SELECT state FROM @.lease_runs WHERE name OPERATOR(pg_catalog.=) $1"
+                        " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3";
+} run_statements;
+
+// Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
+inline std::string without_waiting(const std::string &sql) {
+    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+}
+
+// Makes a renewal or release give up at a lock on a server before version 1.2.
+inline std::string for_old_server(std::string sql) {
+    const std::string suffix = "_nowait";
+    if (const std::size_t at = sql.find(suffix); at != std::string::npos)
+        sql.erase(at, suffix.size());
+    return without_waiting(sql);
+}
+
+} // namespace pg_lease::detail
 
 // src/times.hpp
 // The clock of the machine, and the times that follow from a ttl.
@@ -201,8 +361,9 @@ struct Times {
     Duration between_renewals() const { return ttl / 3; }
     Duration patience() const { return ttl / 6; } // then a silent connection is given up
     Duration call_limit() const { return std::min<Duration>(ttl, 10s); } // try, hand-over
-    std::chrono::seconds connect_timeout() const {
-        return std::clamp(std::chrono::ceil<std::chrono::seconds>(patience()), 2s, 10s);
+    std::chrono::seconds connect_timeout() const { return connect_timeout(patience()); }
+    static std::chrono::seconds connect_timeout(Duration patience) {
+        return std::clamp(std::chrono::ceil<std::chrono::seconds>(patience), 2s, 10s);
     }
 };
 
@@ -258,9 +419,40 @@ private:
 #include <utility>
 #include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <unistd.h>
 
 namespace pg_lease::detail {
+
+// Puts off a pthread_cancel() of this thread until the end of the scope.
+class Uninterrupted {
+public:
+    Uninterrupted() { pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &before_); }
+    ~Uninterrupted() { pthread_setcancelstate(before_, &before_); }
+    Uninterrupted(const Uninterrupted &) = delete;
+    Uninterrupted &operator=(const Uninterrupted &) = delete;
+
+private:
+    int before_ = 0;
+};
+
+// Calls a function at the end of the scope.
+template <class Function> class Finally {
+public:
+    explicit Finally(Function function) : function_(std::move(function)) {}
+    ~Finally() {
+        const Uninterrupted destructor;
+        try {
+            function_();
+        } catch (const std::exception &) { // without memory or threads: a lease expires by itself
+        }
+    }
+    Finally(const Finally &) = delete;
+    Finally &operator=(const Finally &) = delete;
+
+private:
+    Function function_;
+};
 
 // Ends the waits of other threads. A signal handler may call give().
 class Signal {
@@ -336,32 +528,25 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
         poll(fds, 2, static_cast<int>(pause.count()));
         if (fds[0].revents != 0)
             return true;
-        if (fds[1].revents != 0)
+        if (interrupt != nullptr && fds[1].revents != 0)
             interrupt->drain();
     }
 }
 
 // Starts a thread that handles no signals, so that the application's own threads do.
-inline std::thread start_thread(const std::function<void()> &work) {
-    struct Blocked {
-        Blocked() {
-            sigset_t all;
-            sigfillset(&all);
-            pthread_sigmask(SIG_SETMASK, &all, &before);
-        }
-        ~Blocked() { pthread_sigmask(SIG_SETMASK, &before, nullptr); }
-        Blocked(const Blocked &) = delete;
-        Blocked &operator=(const Blocked &) = delete;
-        sigset_t before = {};
-    };
-    const Blocked blocked;
-    return std::thread(work);
+inline std::thread start_thread(std::function<void()> work) {
+    sigset_t all;
+    sigset_t before;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const Finally unblock([&] { pthread_sigmask(SIG_SETMASK, &before, nullptr); });
+    return std::thread(std::move(work));
 }
 
 // Runs work that may block, in a detached thread. Returns false if the system has no thread left.
-inline bool run_apart(const std::function<void()> &work) {
+inline bool run_apart(std::function<void()> work) {
     try {
-        start_thread(work).detach();
+        start_thread(std::move(work)).detach();
         return true;
     } catch (const std::system_error &) {
         return false;
@@ -376,6 +561,8 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
         const Duration left = time_left(until, interrupt);
         if (left <= 0s)
             return false;
+        pthread_testcancel();
+        const Uninterrupted because_the_wait_is_noexcept;
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }
     return true;
@@ -389,6 +576,11 @@ public:
         const std::lock_guard guard(mutex_);
         jobs_.push_back(std::move(job));
         changed_.notify_one();
+    }
+
+    bool has_jobs() {
+        const std::lock_guard guard(mutex_);
+        return !jobs_.empty();
     }
 
     // Starts a thread if a job waits and none is free. Returns false if the system has none left.
@@ -489,6 +681,8 @@ public:
             is_over_ = true;
         }
         changed_.notify_one();
+        if (thread_.get_id() == std::this_thread::get_id())
+            thread_.detach(); // the step has called exit()
         if (thread_.joinable())
             thread_.join();
     }
@@ -497,6 +691,8 @@ public:
 
     // Plans a step for that time at the latest.
     void plan(Instant time) {
+        if (time == never)
+            return;
         const std::lock_guard guard(mutex_);
         if (!is_running_) {
             if (thread_.joinable())
@@ -562,24 +758,31 @@ inline std::string one_line(const char *message) {
 }
 
 struct Answer {
-    // none: the connection is lost, or the wait was interrupted.
-    // no_turn: other calls have occupied all connections.
-    enum class Kind { result, refusal, none, no_turn };
+    enum class Kind {
+        result,
+        refusal,
+        none,    // the connection is lost, or the wait was interrupted
+        unsent,  // no connection could be made
+        no_turn, // other calls have occupied all connections
+    };
     Kind kind = Kind::result;
     std::string value; // empty: NULL or no row
     std::string message;
     std::string sqlstate;
     std::vector<std::string> cells = {}; // all values, row by row
+    Instant sent = 0s;
 
     bool is_result() const { return kind == Kind::result; }
     bool is_true() const { return is_result() && value == "t"; }
     // Returns whether the same request would fail again, for example without a privilege. Only the
     // first connection can be refused with 28 or 3D.
     bool is_final() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
-    // Returns whether the statement has certainly changed nothing. Other errors can follow a
-    // commit.
-    bool is_rolled_back() const {
-        return has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"});
+    // Returns whether the statement has failed, but may have changed something. Most errors can
+    // follow a commit.
+    bool is_in_doubt() const {
+        return kind == Kind::none ||
+               (kind == Kind::refusal &&
+                !has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"}));
     }
     const Answer &or_throw() const {
         if (!is_result())
@@ -594,6 +797,10 @@ struct Answer {
 
 inline Answer no_answer(const std::string &why) {
     return {Answer::Kind::none, "", why, ""};
+}
+
+inline Answer unsent(const std::string &why, const std::string &sqlstate = "") {
+    return {Answer::Kind::unsent, "", why, sqlstate};
 }
 
 inline Answer read_result(const PGresult *result) {
@@ -612,11 +819,10 @@ inline Answer read_result(const PGresult *result) {
     std::string message = one_line(primary != nullptr ? primary : PQresultErrorMessage(result));
     if (detail != nullptr)
         message += ": " + one_line(detail);
+    if (const char *const hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT))
+        message += (detail != nullptr ? " " : ": ") + one_line(hint);
     return {Answer::Kind::refusal, "", message, sqlstate != nullptr ? sqlstate : ""};
 }
-
-// Values of parameters. Nothing is NULL.
-using Values = std::vector<std::optional<std::string>>;
 
 inline std::vector<const char *> pointers(const Values &values) {
     std::vector<const char *> texts;
@@ -627,19 +833,6 @@ inline std::vector<const char *> pointers(const Values &values) {
         texts.push_back(value ? value->c_str() : nullptr);
     }
     return texts;
-}
-
-inline void send_cancel(PGcancel *ticket) {
-    char error[256];
-    PQcancel(ticket, error, sizeof error);
-    PQfreeCancel(ticket);
-}
-
-// Asks the server to cancel the statement. Its answer comes all the same.
-inline void cancel_apart(PGconn *connection) {
-    PGcancel *const ticket = PQgetCancel(connection);
-    if (!run_apart([ticket] { send_cancel(ticket); }))
-        PQfreeCancel(ticket);
 }
 
 inline bool is_busy(const PGconn *connection) {
@@ -679,438 +872,98 @@ inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt
 
 inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
                       Instant until, const Signal *interrupt) {
+    const Instant sent = now();
     if (PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
                           pointers(values).data(), nullptr, nullptr, 0) == 0)
         return no_answer(one_line(PQerrorMessage(connection)));
-    return collect(connection, until, interrupt);
+    Answer answer = collect(connection, until, interrupt);
+    answer.sent = sent;
+    return answer;
 }
 
 } // namespace pg_lease::detail
 
-// src/statements.hpp
-// The SQL of the library. "@." stands for the schema of the functions.
-// Invariant: no statement depends on search_path, or leaves anything in its session.
+// src/log.hpp
+// Collects lines about troubles, and writes them to a function of the application or to std::cerr.
+// Invariant: note() never waits for the function. A topic gets one line in five seconds.
 
-#include <iomanip>
-#include <sstream>
-
-namespace pg_lease::detail {
-
-inline std::string interval(Duration duration) {
-    return std::to_string(duration.count()) + " microseconds";
-}
-
-// Replaces "@." by the schema of the functions.
-inline std::string qualified(std::string sql, const std::string &schema) {
-    for (std::size_t at = 0; (at = sql.find("@.", at)) != std::string::npos; at += schema.size())
-        sql.replace(at, 1, schema);
-    return sql;
-}
-
-// Returns "a", "b" as in an array of PostgreSQL.
-template <class Texts> std::string list_of(const Texts &texts) {
-    std::ostringstream list;
-    for (const std::string &text : texts)
-        list << (list.tellp() > 0 ? ", " : "") << std::quoted(text);
-    return list.str();
-}
-template <class Texts> std::string array_of(const Texts &texts) {
-    return "{" + list_of(texts) + "}";
-}
-
-// Returns the schema of either form, and whether the role may use the functions of version 1.2 that
-// do not wait.
-inline constexpr const char *find_schema =
-    "SELECT pg_catalog.quote_ident(n.nspname), (SELECT "
-    "pg_catalog.bool_and(pg_catalog.has_function_privilege(f.oid, 'EXECUTE')) FROM "
-    "pg_catalog.pg_proc AS f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname "
-    "OPERATOR(pg_catalog.=) ANY ('{lease_renew_each,lease_release_nowait}')) FROM "
-    "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
-    "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
-    "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "
-    "i ON i.nspowner OPERATOR(pg_catalog.=) p.proowner WHERE i.nspname OPERATOR(pg_catalog.=) "
-    "'lease_internal' AND p.proname OPERATOR(pg_catalog.=) 'lease_try' AND "
-    "'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (p.proconfig) LIMIT 1), "
-    "(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p WHERE p.oid OPERATOR(pg_catalog.=) "
-    "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)'))"
-    ")";
-
-// The statements about one lease, or about several. $1 is a name or an array of names. The parser
-// qualifies UNNEST itself.
-struct Statements {
-    const char *take;
-    const char *wait;
-    const char *renew;
-    const char *release;
-    const char *fence;
-    const char *set_note;
-};
-
-inline constexpr Statements for_one_lease = {
-    "SELECT @.lease_token($1, $2) WHERE @.lease_try($1, $2, $3::pg_catalog.interval)",
-    "CALL @.lease_acquire($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)",
-    "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, $4)",
-    "SELECT @.lease_release_nowait($1, $2, $3::pg_catalog.interval, $4)",
-    "SELECT @.lease_fence($1, $2)",
-    "SELECT @.lease_set_note($1, $2, $3, $4)"};
-
-inline constexpr Statements for_several_leases = {
-    "SELECT @.lease_try_all($1, $2, $3::pg_catalog.interval)",
-    "CALL @.lease_acquire_all($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)",
-    "SELECT $1::pg_catalog.text[] OPERATOR(pg_catalog.<@)"
-    " @.lease_renew_all($1, $2, $3::pg_catalog.interval)",
-    "SELECT pg_catalog.bool_and(@.lease_release_nowait(l.name, $2, $3::pg_catalog.interval, "
-    "l.token))"
-    " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)",
-    "SELECT @.lease_fence(l.name, l.token)"
-    " FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.int8[]) AS l (name, token)",
-    "SELECT pg_catalog.bool_and(@.lease_set_note(l.name, $2, $3, l.token))"
-    " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)"};
-
-// Returns true if the lease was handed over, false if it is still held, and NULL if it had ended.
-inline constexpr const char *hand_over_statement =
-    "SELECT CASE WHEN @.lease_hand_over($1, $2, $3, $4) THEN true"
-    " WHEN @.lease_token($1, $2) OPERATOR(pg_catalog.=) $4 THEN false END";
-
-inline constexpr const char *renew_each_statement =
-    "SELECT pg_catalog.unnest(@.lease_renew_each($1, $2, $3, $4))";
-
-inline constexpr const char *try_each_statement =
-    "SELECT CASE WHEN @.lease_try(l.name, l.owner, l.ttl) THEN @.lease_token(l.name, l.owner) END "
-    "FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.text[], $3::pg_catalog.interval[]) AS l "
-    "(name, owner, ttl)";
-
-// Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
-inline std::string without_waiting(const std::string &sql) {
-    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
-}
-
-// Makes a renewal or release give up at a lock on a server before version 1.2.
-inline std::string for_old_server(std::string sql) {
-    const std::string suffix = "_nowait";
-    if (const std::size_t at = sql.find(suffix); at != std::string::npos)
-        sql.erase(at, suffix.size());
-    return without_waiting(sql);
-}
-
-} // namespace pg_lease::detail
-
-// src/session.hpp
-// One connection of the library.
-// Invariant: each call ends in time, also if the network is silent.
-
-#include <memory>
+#include <iostream>
+#include <map>
 
 namespace pg_lease::detail {
 
-// Where to connect, and whether that has ever succeeded
-struct Target {
-    std::string settings;
-    std::function<PGconn *()> connect; // replaces the settings
-    std::atomic<bool> was_reached{false};
-};
-
-class Session {
+class Log {
 public:
-    explicit Session(std::shared_ptr<Target> target) : target_(std::move(target)) {}
-    ~Session() { close(); }
-    Session(const Session &) = delete;
-    Session &operator=(const Session &) = delete;
+    explicit Log(std::function<void(const std::string &)> function)
+        : is_of_one_call_(function), function_(std::move(function)) {}
 
-    bool is_open() const { return connection_ != nullptr; }
-    const std::string &schema() const { return schema_; } // of the functions, quoted
-
-    bool is_old = false; // lease_renew_each and lease_release_nowait cannot be used
-    Instant idle_since = 0s;
-
-    // Returns whether the session can take a statement. If the server has sent something, it has
-    // probably ended the session.
-    bool is_idle() const {
-        if (!is_open() || is_busy(connection_))
-            return false;
-        pollfd fd = {PQsocket(connection_), POLLIN, 0};
-        return poll(&fd, 1, 0) == 0;
+    void note(const std::string &topic, const std::string &line) {
+        const std::lock_guard guard(mutex_);
+        if (Topic &known = topics_[topic]; known.count++ == 0)
+            known.line = line;
     }
 
-    // Connects, unless the connection is open. The new session has to answer within `patience`.
-    Answer open(const Times &times, Duration patience, Instant until, const Signal *interrupt) {
-        if (is_open())
-            return {};
-        Answer answer = dial(times.connect_timeout(), until, interrupt);
-        if (!answer.is_result())
-            return answer;
-        target_->was_reached = true;
-        answer = ask(find_schema, {}, std::min(until, now() + patience), interrupt);
-        schema_ = answer.value;
-        is_old = answer.cells.empty() || answer.cells.back() != "t";
-        if (answer.is_result() && schema_.empty())
-            answer = {Answer::Kind::refusal, "",
-                      "the database has no leases: run CREATE EXTENSION lease, or the script"
-                      " lease-hosted.sql",
-                      "42704"};
-        if (!answer.is_result())
-            close();
-        return answer;
+    // Writes the lines that are due at that time. Returns when to go on.
+    Instant write(Instant time = now()) {
+        const std::lock_guard guard(writing_);
+        std::vector<std::string> lines;
+        const Instant next = take_lines(time, lines);
+        for (const std::string &line : lines)
+            put(line);
+        return next;
     }
 
-    // Sends a statement and waits for the answer. Closes the connection if that is late, or if a
-    // new connection may do better: it can reach another server, or find the functions elsewhere.
-    Answer ask(const std::string &sql, const Values &values, Instant until,
-               const Signal *interrupt) {
-        Answer answer = request(connection_, qualified(sql, schema_), values, until, interrupt);
-        const bool is_interrupted = interrupt != nullptr && interrupt->is_given();
-        if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
-            answer.has_sqlstate({"25006", "42883", "3F000"}))
-            close();
-        return answer;
-    }
-
-    // Cancels an interrupted statement, and waits for its end. A cancel request can overtake its
-    // statement, so it is repeated. It can also hit a later one, so the connection is closed.
-    void abandon() {
-        if (!is_busy(connection_))
+    // The application's function may refer to a scope that ends with the call.
+    void end_call() {
+        if (!is_of_one_call_)
             return;
-        for (int i = 0; i < 8 && is_busy(connection_); i++) {
-            cancel_apart(connection_);
-            collect(connection_, now() + 250ms, nullptr);
-        }
-        close();
-    }
-
-    void close() {
-        PGconn *const closed = std::exchange(connection_, nullptr);
-        const auto cancel_and_finish = [closed] {
-            send_cancel(PQgetCancel(closed));
-            PQfinish(closed);
-        };
-        if (!is_busy(closed) || !run_apart(cancel_and_finish))
-            PQfinish(closed);
+        const std::lock_guard guard(writing_);
+        write(never);
+        function_ = nullptr;
     }
 
 private:
-    struct Dialing {
-        std::mutex mutex;
-        PGconn *made = nullptr;
-        Answer answer;
-        bool is_given_up = false;
-        bool is_done = false;
-        std::condition_variable changed;
+    struct Topic {
+        std::string line; // the first that is not written yet
+        long count = 0;
+        Instant quiet_until = 0s;
     };
 
-    // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
-    // server may be silent, too.
-    Answer dial(std::chrono::seconds timeout, Instant until, const Signal *interrupt) {
-        if (target_->connect) // it may lack a time limit, and may try several hosts
-            until = std::min(until, now() + 3 * timeout);
-        const auto dialing = std::make_shared<Dialing>();
-        const bool is_started = run_apart([dialing, target = target_, timeout] {
-            Answer answer;
-            PGconn *const made = reach(*target, timeout, answer);
-            const std::lock_guard<std::mutex> guard(dialing->mutex);
-            dialing->answer = answer;
-            if (dialing->is_given_up)
-                PQfinish(made);
-            else
-                dialing->made = made;
-            dialing->is_done = true;
-            dialing->changed.notify_one();
-        });
-        if (!is_started)
-            return no_answer("no thread could be started to connect");
-        std::unique_lock lock(dialing->mutex);
-        await(dialing->changed, lock, until, interrupt, [&] { return dialing->is_done; });
-        dialing->is_given_up = true;
-        connection_ = dialing->made;
-        if (!dialing->is_done)
-            return no_answer("could not connect in time");
-        if (PQstatus(connection_) != CONNECTION_OK) {
-            close();
-            return dialing->answer;
-        }
-        PQsetnonblocking(connection_, 1);
-        // The server warns of a release that comes too late. The caller hears of it by the answer.
-        PQsetNoticeProcessor(
-            connection_, [](void *, const char *) {}, nullptr);
-        return {};
-    }
-
-    static PGconn *reach(const Target &target, std::chrono::seconds timeout, Answer &failure) {
-        try {
-            const Instant began = now();
-            PGconn *const made =
-                target.connect ? target.connect() : connect(target.settings, timeout);
-            if (PQstatus(made) != CONNECTION_OK) {
-                failure = no_answer(one_line(PQerrorMessage(made)));
-                // A server that refuses the connection answers at once.
-                if (!target.was_reached && now() - began < 1s)
-                    explain_refusal(made, failure);
+    Instant take_lines(Instant time, std::vector<std::string> &lines) {
+        const std::lock_guard guard(mutex_);
+        Instant next = never;
+        for (auto each = topics_.begin(); each != topics_.end();) {
+            Topic &topic = each->second;
+            if (time >= topic.quiet_until && topic.count == 0) {
+                each = topics_.erase(each);
+                continue;
             }
-            return made;
-        } catch (const std::exception &error) {
-            failure = no_answer(error.what());
-            return nullptr;
+            if (time >= topic.quiet_until) {
+                const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
+                lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
+                topic = {"", 0, now() + 5s};
+            }
+            if (topic.count > 0)
+                next = std::min(next, topic.quiet_until);
+            ++each;
         }
+        return next;
     }
 
-    // Of two values for a keyword libpq takes the last one, so the connection string wins.
-    static PGconn *connect(const std::string &settings, std::chrono::seconds timeout) {
-        // The message of libpq would quote the string, which can have a password.
-        PQconninfoOption *const parsed = PQconninfoParse(settings.c_str(), nullptr);
-        if (parsed == nullptr && settings.find("://") != std::string::npos)
-            throw Error("invalid connection URI");
-        PQconninfoFree(parsed);
-        const std::string seconds = std::to_string(timeout.count());
-        const char *const names[] = {"fallback_application_name",
-                                     "client_encoding",
-                                     "connect_timeout",
-                                     "keepalives_idle",
-                                     "keepalives_interval",
-                                     "keepalives_count",
-                                     "tcp_user_timeout",
-                                     "dbname",
-                                     nullptr};
-        const char *const values[] = {"pg_lease",
-                                      is_set_by_user("client_encoding") ? nullptr : "UTF8",
-                                      is_set_by_user("connect_timeout") ? nullptr : seconds.c_str(),
-                                      "30",
-                                      "10",
-                                      "3",
-                                      "60000",
-                                      settings.c_str(),
-                                      nullptr};
-        return PQconnectdbParams(names, values, 1);
-    }
-
-    // Connects once more, because libpq tells an SQLSTATE only in messages of this verbosity. Makes
-    // the answer a refusal if the role, its password or the database is wrong.
-    static void explain_refusal(PGconn *connection, Answer &answer) {
-        PQsetErrorVerbosity(connection, PQERRORS_SQLSTATE);
-        PQreset(connection);
-        PQsetErrorVerbosity(connection, PQERRORS_DEFAULT);
-        const std::string why = PQconnectionNeedsPassword(connection) != 0
-                                    ? "28P01"
-                                    : one_line(PQerrorMessage(connection));
-        for (const char *const sqlstate : {"28P01", "28000", "3D000"})
-            if (why.size() >= 5 && why.compare(why.size() - 5, 5, sqlstate) == 0)
-                answer = {Answer::Kind::refusal, "", answer.message, sqlstate};
-    }
-
-    // In the environment or in a service file
-    static bool is_set_by_user(const std::string &keyword) {
-        PQconninfoOption *const options = PQconndefaults();
-        const PQconninfoOption *option = options;
-        while (option != nullptr && option->keyword != nullptr && keyword != option->keyword)
-            option++;
-        const bool is_set = option != nullptr && option->val != nullptr;
-        PQconninfoFree(options);
-        return is_set;
-    }
-
-    const std::shared_ptr<Target> target_;
-    std::string schema_;
-    PGconn *connection_ = nullptr;
-};
-
-} // namespace pg_lease::detail
-
-// src/calls.hpp
-// Shares the connections of a Leases object.
-// Invariant: while a lease is held, no call or wait takes the connection that renewals need.
-
-namespace pg_lease::detail {
-
-class Calls {
-public:
-    Calls(std::shared_ptr<Target> target, int connections)
-        : target_(std::move(target)), queue_(connections) {}
-
-    enum class Use { call, wait, renewal };
-
-    // Borrows a session, connects if necessary, and returns talk(session). A call first waits for
-    // its turn.
-    template <class Talk>
-    Answer with(Use use, const Times &times, Instant until, const Signal *interrupt,
-                const Talk &talk) {
-        const Duration patience = use == Use::renewal ? times.patience() : times.call_limit();
-        std::optional<Queue::Turn> turn;
-        if (use == Use::call &&
-            !turn.emplace(queue_).comes(std::min(until, now() + patience), interrupt))
-            return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
-        std::unique_ptr<Session> session = take(use);
-        Answer answer = session->open(times, patience, until, interrupt);
-        const bool was_open = answer.is_result();
-        if (was_open)
-            answer = talk(*session);
-        give_back(use, std::move(session), was_open);
-        return answer;
-    }
-
-    Answer ask(const std::string &sql, const Values &values, const Times &times, Instant until) {
-        return with(Use::call, times, until, nullptr,
-                    [&](Session &session) { return session.ask(sql, values, until, nullptr); });
-    }
-
-    void count_tenures(int change) {
-        const std::lock_guard guard(mutex_);
-        tenures_ += change;
-    }
-
-    // Closes the connections that were idle for a minute, except the last one. Returns when to look
-    // again.
-    Instant trim() {
-        const std::lock_guard guard(mutex_);
-        return trim_locked();
-    }
-
-    void close() {
-        const std::lock_guard guard(mutex_);
-        is_closed_ = true;
-        trim_locked();
-    }
-
-private:
-    std::size_t reserved() const { return tenures_ > 0 && !is_renewing_ ? 1 : 0; }
-
-    Instant trim_locked() {
-        for (; idle_.size() > reserved() + (is_closed_ ? 0 : 1); idle_.pop_front())
-            if (const Instant end = idle_.front()->idle_since + 60s; !is_closed_ && now() < end)
-                return end;
-        return never;
-    }
-
-    std::unique_ptr<Session> take(Use use) {
-        for (;;) {
-            std::unique_lock lock(mutex_);
-            is_renewing_ = is_renewing_ || use == Use::renewal;
-            if (idle_.size() <= reserved())
-                return std::make_unique<Session>(target_);
-            std::unique_ptr<Session> session = std::move(idle_.back());
-            idle_.pop_back();
-            lock.unlock();
-            if (session->is_idle())
-                return session;
+    void put(const std::string &line) const {
+        try {
+            if (function_)
+                return function_(line);
+        } catch (const std::exception &) { // the line goes to std::cerr
         }
+        std::cerr << "pg_lease: " + line + "\n";
     }
 
-    void give_back(Use use, std::unique_ptr<Session> session, bool was_open) {
-        const std::lock_guard guard(mutex_);
-        is_renewing_ = is_renewing_ && use != Use::renewal;
-        if (session->is_open()) {
-            session->idle_since = now();
-            idle_.push_back(std::move(session));
-        } else if (was_open) {
-            idle_.clear(); // they probably have the same trouble
-        }
-        trim_locked();
-    }
-
-    const std::shared_ptr<Target> target_;
-    Queue queue_;
+    const bool is_of_one_call_;
+    std::recursive_mutex writing_; // for the function, which may call the library
+    std::function<void(const std::string &)> function_;
     std::mutex mutex_;
-    std::list<std::unique_ptr<Session>> idle_; // the oldest first
-    int tenures_ = 0;
-    bool is_renewing_ = false;
-    bool is_closed_ = false;
+    std::map<std::string, Topic> topics_;
 };
 
 } // namespace pg_lease::detail
@@ -1118,13 +971,11 @@ private:
 // src/claim.hpp
 // Describes a lease that is wanted or held, or several that belong together.
 
-#include <iostream>
-#include <map>
 #include <random>
 
 namespace pg_lease::detail {
 
-// An owner for each holding, so that two holdings of one process exclude each other.
+// An owner for each tenure, so that two calls of one process exclude each other.
 inline std::string unique_owner() {
     char host[65] = {};
     gethostname(host, sizeof host - 1);
@@ -1142,24 +993,16 @@ inline std::string title_of(const std::set<std::string> &names) {
     return (names.size() == 1 ? "lease " : "leases ") + list_of(names);
 }
 
-using Log = std::function<void(const std::string &)>;
-
-inline void write_log(const Log &log, const std::string &line) {
-    try {
-        if (log)
-            return log(line);
-    } catch (const std::exception &) { // the line goes to the default log
-    }
-    std::cerr << "pg_lease: " + line + "\n";
-}
-
 struct Claim {
-    Claim(const Names &its_names, const Options &options)
-        : names(its_names.all()), times(options), keep(options.keep) {
+    Claim(const Names &its_names, const Options &options, const std::shared_ptr<Log> &default_log)
+        : names(its_names.all()), times(options), keep(options.keep),
+          log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
+        pointers({name}); // refuses a zero byte, which would fail a whole batch
     }
 
+    Instant began = now();
     std::set<std::string> names;
     bool is_single = names.size() == 1;
     std::string title = title_of(names);
@@ -1169,17 +1012,14 @@ struct Claim {
     std::string token; // or an array of tokens; empty: not known
     Times times;
     std::optional<Duration> keep;
+    std::shared_ptr<Log> log;
     std::string schema; // of the functions, once it is known
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;
-        std::istringstream numbers(token);
-        numbers.imbue(std::locale::classic()); // a comma does not group digits
-        for (const std::string &each : names) {
-            if (!is_single)
-                numbers.ignore(); // a brace or a comma
-            numbers >> all[each];
-        }
+        const std::vector<std::string> numbers = is_single ? std::vector{token} : elements(token);
+        for (const std::string &each : names)
+            all.emplace(each, std::stoll(numbers.at(all.size())));
         return all;
     }
 
@@ -1189,9 +1029,8 @@ struct Claim {
             values.push_back(known_token());
         return values;
     }
-    Values for_release() const {
-        return {name, owner, keep ? std::make_optional(interval(*keep)) : std::nullopt,
-                known_token()};
+    std::optional<std::string> keep_text() const {
+        return keep ? std::make_optional(interval(*keep)) : std::nullopt;
     }
     std::optional<std::string> known_token() const {
         return token.empty() ? std::nullopt : std::make_optional(token);
@@ -1200,73 +1039,857 @@ struct Claim {
 
 } // namespace pg_lease::detail
 
+// src/cancel.hpp
+// Asks the server to cancel a statement.
+// Invariant: a request stays open until the server closes it, and exit() waits a second for that.
+// pgbouncer 1.18 crashes if the sender disconnects while it forwards the request.
+
+#include <cstdlib>
+#include <libpq-fe.h>
+
+namespace pg_lease::detail {
+
+inline std::atomic<int> cancels_under_way{0};
+inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
+
+inline void finish_canceling() {
+    for (const Instant until = now() + 1s; cancels_under_way > 0 && now() < until;)
+        std::this_thread::sleep_for(1ms);
+}
+
+// The destructor of a static object can cancel after this handler, and then registers it again.
+inline void finish_canceling_at_exit() {
+    if (canceling_process.exchange(0) == getpid())
+        finish_canceling();
+}
+
+// The statement's answer comes all the same. `kept` is not closed before the request has ended.
+inline void cancel_apart(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
+    const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
+    if (canceling_process.exchange(getpid()) != getpid() &&
+        std::atexit(finish_canceling_at_exit) != 0)
+        canceling_process = 0;
+    cancels_under_way++;
+    const bool is_started = run_apart([ticket, kept = std::move(kept)]() mutable {
+        char error[256];
+        PQcancel(ticket.get(), error, sizeof error);
+        kept.reset();
+        cancels_under_way--;
+    });
+    if (!is_started)
+        cancels_under_way--;
+}
+
+} // namespace pg_lease::detail
+
+// src/source.hpp
+// Connects with what the application has passed: settings, or a function.
+// Invariant: a setting of the application wins over a default of the library.
+
+#include <map>
+
+namespace pg_lease::detail {
+
+using Connection = std::shared_ptr<PGconn>;
+
+class Source : public std::enable_shared_from_this<Source> {
+public:
+    Source(std::string settings, std::function<PGconn *()> connect)
+        : settings_(std::move(settings)), connect_(std::move(connect)) {}
+
+    struct Dialed {
+        Connection connection; // or the failure
+        Answer failure;
+    };
+
+    // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
+    // server may be silent, too.
+    Dialed dial(std::chrono::seconds timeout, Instant until, const Signal *interrupt) {
+        if (connect_) // it may lack a time limit, and may try several hosts
+            until = std::min(until, now() + 3 * timeout);
+        const auto dialing = std::make_shared<Dialing>();
+        const bool is_started = run_apart([dialing, self = shared_from_this(), timeout] {
+            Dialed dialed = self->reach(timeout);
+            const std::lock_guard guard(dialing->mutex);
+            dialing->dialed = std::move(dialed);
+            dialing->changed.notify_one();
+        });
+        if (!is_started)
+            return {nullptr, unsent("no thread could be started to connect")};
+        std::unique_lock lock(dialing->mutex);
+        if (!await(dialing->changed, lock, until, interrupt, [&] { return dialing->dialed; }))
+            return {nullptr, unsent("could not connect in time")};
+        return std::move(*dialing->dialed);
+    }
+
+private:
+    struct Dialing {
+        std::mutex mutex;
+        std::condition_variable changed;
+        std::optional<Dialed> dialed;
+    };
+
+    Dialed reach(std::chrono::seconds timeout) {
+        try {
+            const Instant began = now();
+            const Connection made(connect_ ? connect_() : connect(timeout), PQfinish);
+            if (PQstatus(made.get()) == CONNECTION_OK) {
+                was_reached_ = true;
+                return {made, {}};
+            }
+            Answer failure = unsent(one_line(PQerrorMessage(made.get())));
+            if (!was_reached_ && now() - began < 1s) // a server that refuses answers at once
+                failure.sqlstate = wrong_login(made.get());
+            return {nullptr, failure};
+        } catch (const std::exception &error) {
+            return {nullptr, unsent(error.what())};
+        }
+    }
+
+    // Of two values for a keyword libpq takes the last one, so the connection string wins.
+    PGconn *connect(std::chrono::seconds timeout) const {
+        // The message of libpq would quote the string, which can have a password.
+        PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
+        if (parsed == nullptr && settings_.find("://") != std::string::npos)
+            throw Error("invalid connection URI");
+        PQconninfoFree(parsed);
+        const std::map<std::string, std::string> defaults = {
+            {"fallback_application_name", "pg_lease"},
+            {"client_encoding", "UTF8"},
+            {"connect_timeout", std::to_string(timeout.count())},
+            {"keepalives_idle", "30"},
+            {"keepalives_interval", "10"},
+            {"keepalives_count", "3"},
+            {"tcp_user_timeout", "60000"}};
+        const std::set<std::string> given = keywords_of_user();
+        std::vector<const char *> keywords;
+        std::vector<const char *> values;
+        for (const auto &[keyword, value] : defaults) {
+            keywords.push_back(keyword.c_str());
+            values.push_back(given.count(keyword) > 0 ? nullptr : value.c_str());
+        }
+        keywords.insert(keywords.end(), {"dbname", nullptr});
+        values.insert(values.end(), {settings_.c_str(), nullptr});
+        return PQconnectdbParams(keywords.data(), values.data(), 1);
+    }
+
+    // libpq reads the service of a connection string only when it connects. The invalid sslmode
+    // ends that before it uses the network.
+    std::set<std::string> keywords_of_user() const {
+        const char *const keywords[] = {"dbname", "sslmode", nullptr};
+        const char *const values[] = {settings_.c_str(), "invalid", nullptr};
+        const Connection refused(PQconnectStartParams(keywords, values, 1), PQfinish);
+        const std::shared_ptr<PQconninfoOption> options(PQconninfo(refused.get()), PQconninfoFree);
+        std::set<std::string> given;
+        for (const auto *each = options.get(); each != nullptr && each->keyword != nullptr; each++)
+            if (each->val != nullptr)
+                given.insert(each->keyword);
+        return given;
+    }
+
+    // Returns the SQLSTATE if the role, its password or the database is wrong. Connects once more,
+    // because libpq tells an SQLSTATE only in messages of this verbosity.
+    static std::string wrong_login(PGconn *connection) {
+        PQsetErrorVerbosity(connection, PQERRORS_SQLSTATE);
+        PQreset(connection);
+        if (PQconnectionNeedsPassword(connection) != 0)
+            return "28P01";
+        const std::string why = one_line(PQerrorMessage(connection));
+        for (const char *const sqlstate : {"28P01", "28000", "3D000"})
+            if (why.size() >= 5 && why.compare(why.size() - 5, 5, sqlstate) == 0)
+                return sqlstate;
+        return "";
+    }
+
+    const std::string settings_;
+    const std::function<PGconn *()> connect_; // replaces the settings
+    std::atomic<bool> was_reached_{false};
+};
+
+} // namespace pg_lease::detail
+
+// src/session.hpp
+// One connection of the library.
+// Invariant: each call ends in time, also if the network is silent.
+
+namespace pg_lease::detail {
+
+// What a caller needs a session for, and how long it waits for one.
+struct Demand {
+    enum class Use { call, wait, renewal };
+
+    Demand(const Times &times, Instant its_until, const Signal *its_interrupt = nullptr)
+        : patience(times.call_limit()), connect_timeout(times.connect_timeout()), until(its_until),
+          interrupt(its_interrupt) {}
+
+    Use use = Use::call;
+    Duration patience; // for an answer
+    std::chrono::seconds connect_timeout;
+    Instant until;
+    Instant turn_until = std::min(until, now() + patience); // behind other calls
+    const Signal *interrupt;
+};
+
+class Session {
+public:
+    Session() = default;
+    ~Session() { close(); }
+    Session(const Session &) = delete;
+    Session &operator=(const Session &) = delete;
+
+    Server server;
+    Instant idle_since = 0s;
+
+    bool is_open() const { return connection_ != nullptr; }
+    bool is_busy() const { return detail::is_busy(connection_.get()); }
+
+    // Returns whether the session can take a statement. If the server has sent something, it has
+    // probably ended the session.
+    bool is_idle() const {
+        pollfd fd = {PQsocket(connection_.get()), POLLIN, 0};
+        return poll(&fd, 1, 0) == 0;
+    }
+
+    Answer open(Source &source, const Demand &demand) {
+        Source::Dialed dialed = source.dial(demand.connect_timeout, demand.until, demand.interrupt);
+        connection_ = std::move(dialed.connection);
+        if (!is_open())
+            return dialed.failure;
+        PQsetnonblocking(connection_.get(), 1);
+        // The library reads from the answers what the server's warnings say.
+        PQsetNoticeProcessor(
+            connection_.get(), [](void *, const char *) {}, nullptr);
+        const Answer found =
+            ask(find_server, {}, std::min(demand.until, now() + demand.patience), demand.interrupt);
+        if (!found.is_result())
+            return unsent(found.message, found.sqlstate);
+        if (found.cells.empty())
+            return unsent("the database has no leases: run CREATE EXTENSION lease, or the script"
+                          " lease-hosted.sql",
+                          "42704");
+        server = server_from(found.cells.at(0), elements(found.cells.at(1)));
+        return {};
+    }
+
+    // Sends a statement and waits for the answer. Repeats it after a serialization failure.
+    Answer ask(const std::string &sql, const Values &values, Instant until,
+               const Signal *interrupt = nullptr) {
+        for (;;) {
+            Answer answer = ask_once(sql, values, until, interrupt);
+            if (answer.sqlstate != "40001" || time_left(until, interrupt) <= 0s)
+                return answer;
+        }
+    }
+
+    // Closes the connection if the answer is late, or if a new connection may do better: it can
+    // reach another server, or find the functions elsewhere. An interruption leaves it busy.
+    Answer ask_once(const std::string &sql, const Values &values, Instant until,
+                    const Signal *interrupt) {
+        Answer answer =
+            request(connection_.get(), qualified(sql, server.schema), values, until, interrupt);
+        const bool is_interrupted = interrupt != nullptr && interrupt->is_given() && is_busy();
+        if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
+            answer.has_sqlstate({"25006", "42883", "3F000"}))
+            close();
+        return answer;
+    }
+
+    // Waits on for the answer to an interrupted statement.
+    Answer resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
+
+    // Cancels an interrupted statement, and waits for its end. A cancel request can overtake its
+    // statement, so it is repeated. It can also hit a later one, so the connection is closed.
+    void abandon() {
+        if (!is_busy())
+            return;
+        for (int i = 0; i < 8 && is_busy(); i++) {
+            cancel_apart(connection_.get());
+            resume(now() + 250ms);
+        }
+        close();
+        finish_canceling(); // the process may be about to end by a signal
+    }
+
+private:
+    void close() {
+        const Uninterrupted for_the_destructor;
+        if (is_busy())
+            cancel_apart(connection_.get(), connection_);
+        connection_.reset();
+    }
+
+    Connection connection_;
+};
+
+} // namespace pg_lease::detail
+
+// src/connections.hpp
+// Shares the connections of a Leases object.
+// Invariant: while a lease is held, no call or wait takes the connection that renewals need.
+
+namespace pg_lease::detail {
+
+class Connections {
+public:
+    using Talk = std::function<Answer(Session &)>;
+
+    Connections(std::shared_ptr<Source> source, int limit)
+        : source_(std::move(source)), queue_(limit) {}
+
+    // Lends a session to `talk`, and connects if necessary. A call first waits for its turn.
+    Answer with(const Demand &demand, const Talk &talk) {
+        std::optional<Queue::Turn> turn;
+        if (demand.use == Use::call &&
+            (time_left(demand.until, demand.interrupt) <= 0s ||
+             !turn.emplace(queue_).comes(demand.turn_until, demand.interrupt)))
+            return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
+        std::unique_ptr<Session> session;
+        const Finally lent([&] { give_back(demand.use, std::move(session)); });
+        session = take_idle(demand.use);
+        if (!session) {
+            auto fresh = std::make_unique<Session>();
+            if (Answer answer = fresh->open(*source_, demand); !answer.is_result())
+                return answer;
+            session = std::move(fresh);
+            const std::lock_guard guard(mutex_);
+            schema_ = session->server.schema;
+        }
+        return talk(*session);
+    }
+
+    // Sends one statement. `until` includes the wait for a session.
+    Answer ask(const std::string &sql, const Values &values, const Times &times, Instant until) {
+        return with(Demand(times, until),
+                    [&](Session &session) { return session.ask(sql, values, until); });
+    }
+
+    // Returns where the last login has found the functions.
+    std::string schema() {
+        const std::lock_guard guard(mutex_);
+        return schema_;
+    }
+
+    void count_tenures(int change) {
+        const std::lock_guard guard(mutex_);
+        tenures_ += change;
+    }
+
+    // From now on keeps only the connection for renewals, and only while a lease is held.
+    void close() {
+        const std::lock_guard guard(mutex_);
+        idle_time_ = 0s;
+        trim();
+        timer_.plan(now());
+    }
+
+private:
+    using Use = Demand::Use;
+
+    std::size_t reserved() const { return tenures_ > 0 && !is_renewing_ ? 1 : 0; }
+
+    // Closes the connections that have been idle for long. Returns when to look again.
+    Instant trim() {
+        for (; idle_.size() > reserved(); idle_.pop_front())
+            if (const Instant end = idle_.front()->idle_since + idle_time_; now() < end)
+                return end;
+        return idle_.empty() ? never : now() + 1s;
+    }
+
+    std::unique_ptr<Session> take_idle(Use use) {
+        for (;;) {
+            std::unique_lock lock(mutex_);
+            is_renewing_ = is_renewing_ || use == Use::renewal;
+            if (idle_.size() <= reserved())
+                return nullptr;
+            std::unique_ptr<Session> session = std::move(idle_.back());
+            idle_.pop_back();
+            lock.unlock();
+            if (session->is_idle())
+                return session;
+        }
+    }
+
+    void give_back(Use use, std::unique_ptr<Session> session) {
+        const std::lock_guard guard(mutex_);
+        is_renewing_ = is_renewing_ && use != Use::renewal;
+        if (!session || session->is_busy())
+            return;
+        if (!session->is_open())
+            return idle_.clear(); // they probably have the same trouble
+        session->idle_since = now();
+        idle_.push_back(std::move(session));
+        timer_.plan(trim());
+    }
+
+    const std::shared_ptr<Source> source_;
+    Queue queue_;
+    std::mutex mutex_;
+    std::list<std::unique_ptr<Session>> idle_; // the oldest first
+    Duration idle_time_ = 10s;
+    std::string schema_;
+    int tenures_ = 0;
+    bool is_renewing_ = false;
+    Timer timer_{[this] {
+        const std::lock_guard guard(mutex_);
+        return trim();
+    }};
+};
+
+} // namespace pg_lease::detail
+
+// src/batches.hpp
+// Sends the tries and releases that arrive during a statement as the next one, with one commit.
+// Invariant: a call gets the answer that it would have got alone, or it then asks alone. The caller
+// with the longest time limit sends the batch, and only a release leaves it before its answer.
+
+namespace pg_lease::detail {
+
+class Batches {
+public:
+    enum class Kind { take, release };
+
+    explicit Batches(Connections &connections) : connections_(connections) {}
+
+    // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
+    // Repeat a call that is in doubt without this class: the batch may fail again.
+    Answer ask(Kind kind, const Claim &claim, const Demand &demand,
+               const Connections::Talk &alone) {
+        if (claim.is_single && now() >= singly_until_.load()) {
+            const Uninterrupted others_need_their_answers;
+            const auto time = kind == Kind::take ? interval(claim.times.ttl) : claim.keep_text();
+            if (auto answer = take_part({kind, claim.name, claim.owner, time}, demand, alone))
+                return std::move(*answer);
+        }
+        return connections_.with(demand, alone);
+    }
+
+private:
+    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
+    static constexpr Duration late = 20ms;     // then a statement no longer holds back the next one
+
+    struct Call {
+        Kind kind;
+        std::string name;
+        std::string owner;
+        std::optional<std::string> time;             // ttl or keep
+        std::optional<Answer> answer = std::nullopt; // nothing: ask alone
+    };
+
+    enum class State { gathering, connecting, sent, done };
+    struct Batch {
+        State state = State::gathering;
+        std::list<Call> calls;
+        const Call *sender = nullptr;
+        std::shared_ptr<Batch> before;
+        int callers = 0; // that have not left
+        std::condition_variable is_done;
+        std::condition_variable is_left;
+
+        // A try has more time than a release, so it has to become the sender.
+        bool has_room_for(Kind kind) const {
+            if (state == State::connecting && kind == Kind::take && sender->kind == Kind::release)
+                return false;
+            return state < State::sent && calls.size() < largest;
+        }
+    };
+
+    std::optional<Answer> take_part(Call wanted, const Demand &demand,
+                                    const Connections::Talk &alone) {
+        std::unique_lock lock(mutex_);
+        const std::shared_ptr<Batch> batch = open_batch(wanted.kind, demand.patience);
+        const auto call = batch->calls.insert(batch->calls.end(), std::move(wanted));
+        batch->callers++;
+        const Finally leaving([&] { leave(*batch, demand.patience, lock); });
+        if (batch->sender == nullptr ||
+            (call->kind == Kind::take && batch->sender->kind == Kind::release))
+            batch->sender = &*call;
+        if (const auto before = batch->before; before && batch->sender == &*call)
+            gather(*before, lock);
+        if (batch->sender != &*call)
+            return follow(*batch, call, demand, lock);
+
+        batch->before.reset();
+        batch->state = State::connecting;
+        lock.unlock();
+        const Finally answered([&] {
+            lock.lock();
+            batch->state = State::done;
+            lock.unlock(); // or each caller would wake twice
+            batch->is_done.notify_all();
+            lock.lock();
+        });
+        send(*batch, *call, demand, alone);
+        return std::move(call->answer);
+    }
+
+    std::shared_ptr<Batch> open_batch(Kind kind, Duration patience) {
+        std::shared_ptr<Batch> &latest = latest_[patience];
+        if (!latest || !latest->has_room_for(kind)) {
+            const auto before = std::exchange(latest, std::make_shared<Batch>());
+            latest->before = before;
+        }
+        return latest;
+    }
+
+    // Many callers of the batch before are about to ask again. The last one may have lost its
+    // processor to the thread that it has woken.
+    static void gather(Batch &before, std::unique_lock<std::mutex> &lock) {
+        await(before.is_left, lock, now() + late, nullptr, [&] { return before.callers == 0; });
+        lock.unlock();
+        std::this_thread::yield();
+        lock.lock();
+    }
+
+    void leave(Batch &batch, Duration patience, std::unique_lock<std::mutex> &lock) {
+        if (--batch.callers > 0)
+            return;
+        if (const auto latest = latest_.find(patience);
+            latest != latest_.end() && latest->second.get() == &batch)
+            latest_.erase(latest);
+        lock.unlock();
+        batch.is_left.notify_all();
+    }
+
+    static std::optional<Answer> follow(Batch &batch, std::list<Call>::iterator call,
+                                        const Demand &demand, std::unique_lock<std::mutex> &lock) {
+        const auto is_done = [&] { return batch.state == State::done; };
+        await(batch.is_done, lock, demand.turn_until, demand.interrupt, is_done);
+        if (batch.state < State::sent) {
+            batch.calls.erase(call);
+            return std::nullopt;
+        }
+        // All tries of a batch have the time limit and the interruption of its sender.
+        const Instant until = call->kind == Kind::take ? never : demand.until;
+        if (!await(batch.is_done, lock, until, nullptr, is_done))
+            return no_answer("the server did not answer in time");
+        return std::move(call->answer);
+    }
+
+    // If the sender gets no session, each other call asks for one itself.
+    void send(Batch &batch, Call &own, const Demand &demand, const Connections::Talk &alone) {
+        Answer failure = connections_.with(demand, [&](Session &session) {
+            std::unique_lock lock(mutex_);
+            batch.state = State::sent;
+            lock.unlock();
+            if (!session.server.has_batches)
+                singly_until_ = now() + 60s;
+            if (batch.calls.size() == 1)
+                own.answer = alone(session);
+            else if (session.server.has_batches)
+                ask_for_all(session, batch, demand);
+            return Answer();
+        });
+        if (!failure.is_result())
+            own.answer = std::move(failure);
+    }
+
+    void ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+        std::vector<Call *> calls;
+        Values values;
+        add_calls(batch, Kind::release, calls, values);
+        const bool has_releases = !calls.empty();
+        add_calls(batch, Kind::take, calls, values);
+        const bool has_tries = batch.sender->kind == Kind::take;
+        const Instant sent = now();
+        const Instant until = has_tries ? sent + demand.patience : demand.until;
+        for (Call *const call : calls)
+            call->answer = no_answer("the answer was lost"); // stays after an exception
+        Answer answer =
+            session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
+        if (session.is_busy()) // a cancel request would cost the releases their answers
+            answer = session.resume(std::min(until, now() + 2s));
+        // Behind a pooler, a session can have an older library. A role can lose its rights.
+        if (answer.has_sqlstate({"42883", "42501"}))
+            singly_until_ = now() + 60s;
+        const std::vector<std::string> verdicts = elements(answer.value);
+        for (std::size_t i = 0; i < calls.size(); i++)
+            if (answer.is_in_doubt())
+                calls[i]->answer = no_answer(answer.message);
+            else if (answer.is_result() && verdicts.at(i) != "NULL")
+                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent);
+            else
+                calls[i]->answer.reset();
+    }
+
+    static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {
+        Values names;
+        Values owners;
+        Values times;
+        for (Call &call : batch.calls)
+            if (call.kind == kind) {
+                calls.push_back(&call);
+                names.emplace_back(call.name);
+                owners.emplace_back(call.owner);
+                times.push_back(call.time);
+            }
+        if (!names.empty())
+            values.insert(values.end(), {array_of(names), array_of(owners), array_of(times)});
+    }
+
+    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent) {
+        Answer answer;
+        answer.sent = sent;
+        if (verdict != "0")
+            answer.value = kind == Kind::take ? verdict : "t";
+        return answer;
+    }
+
+    Connections &connections_;
+    std::atomic<Instant> singly_until_{0s};
+    std::mutex mutex_;                                  // also for each batch
+    std::map<Duration, std::shared_ptr<Batch>> latest_; // by the patience of its tries
+};
+
+} // namespace pg_lease::detail
+
+// src/events.hpp
+// Passes on to the application what happens: losses to listeners, lines to logs, events to
+// on_event. Invariant: while a lease is held, start(), note() and emit() only queue. The herald
+// starts threads.
+
+namespace pg_lease::detail {
+
+// Applications know it as Leases::Event.
+struct Event {
+    std::string kind; // "grant" and each "renewal", then "release" or "loss"
+    std::string name;
+    std::int64_t token = 0;
+    // Of a grant: since the call, with the wait. Of a loss: since the last renewal or the grant.
+    // Otherwise: of the statement.
+    Duration latency = 0s;
+};
+using OnEvent = std::function<void(const Event &)>;
+
+class Events {
+public:
+    explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
+    ~Events() {
+        drain();
+        const std::lock_guard guard(mutex_);
+        for (; queue_.size() > 1; queue_.pop_back())
+            default_log->note("dropped", too_slow);
+        default_log->write(never);
+    }
+    Events(const Events &) = delete;
+    Events &operator=(const Events &) = delete;
+
+    const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
+    const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
+
+    void count_tenures(int change) {
+        tenures_ += change;
+        if (change > 0)
+            herald_.plan(now() + 1s);
+    }
+
+    void start(std::function<void()> listener) {
+        workers->submit(std::move(listener));
+        herald_.plan(now());
+    }
+
+    // Lines of one topic are counted rather than repeated.
+    void note(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        keep_line(log, topic, line);
+        herald_.plan(now());
+    }
+    // For threads of the application, which may wait for the log.
+    void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        note(log, topic, line);
+        log->write();
+    }
+
+    void emit(const char *kind, const Claim &claim, Instant since) {
+        if (!on_event_)
+            return;
+        const Duration latency = now() - since;
+        for (const auto &[name, token] : claim.tokens())
+            if (!enqueue({kind, name, token, latency}))
+                note(default_log, "dropped", too_slow);
+    }
+
+    // Waits up to five seconds for on_event.
+    void drain() {
+        std::unique_lock lock(mutex_);
+        await(changed_, lock, now() + 5s, nullptr, [this] { return queue_.empty(); });
+    }
+
+private:
+    static constexpr std::size_t most_events = 50'000;
+    static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
+
+    void keep_line(const std::shared_ptr<Log> &log, const std::string &topic,
+                   const std::string &line) {
+        log->note(topic, line);
+        const std::lock_guard guard(mutex_);
+        logs_.insert(log);
+    }
+
+    bool enqueue(Event event) {
+        const std::lock_guard guard(mutex_);
+        if (queue_.size() == most_events)
+            return false;
+        queue_.push_back(std::move(event));
+        if (queue_.size() == 1)
+            herald_.plan(now() + 10ms); // a wake-up for each event would cost more than the event
+        return true;
+    }
+
+    Instant start_threads() {
+        workers->staff();
+        const std::lock_guard guard(mutex_);
+        if (!logs_.empty())
+            writer_.plan(now());
+        if (!queue_.empty())
+            deliverer_.plan(now());
+        if (workers->has_jobs()) // the system may have no thread for them yet
+            return now() + 5ms;
+        return tenures_ > 0 ? now() + 1s : never;
+    }
+
+    Instant write_lines() {
+        Instant next = never;
+        std::unique_lock lock(mutex_);
+        for (const auto &log : std::exchange(logs_, {})) {
+            lock.unlock();
+            const Instant due = log->write();
+            lock.lock();
+            if (due != never)
+                logs_.insert(log);
+            next = std::min(next, due);
+        }
+        return next;
+    }
+
+    // An event stays in the queue until its call has returned.
+    Instant deliver() {
+        std::unique_lock lock(mutex_);
+        if (queue_.empty())
+            return never;
+        for (; !queue_.empty(); queue_.pop_front()) {
+            const Event &event = queue_.front();
+            lock.unlock();
+            call(event);
+            lock.lock();
+        }
+        changed_.notify_all();
+        return now() + 1s; // keeps the thread for the next events
+    }
+
+    void call(const Event &event) {
+        std::string why = "unknown exception";
+        try {
+            return on_event_(event);
+        } catch (const std::exception &error) {
+            why = error.what();
+        } catch (...) {
+        }
+        keep_line(default_log, "on_event", "on_event failed: " + why);
+        writer_.plan(now());
+    }
+
+    const OnEvent &on_event_;
+    std::atomic<int> tenures_{0};
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::set<std::shared_ptr<Log>> logs_; // that have lines
+    std::deque<Event> queue_;
+    Timer writer_{[this] { return write_lines(); }};
+    Timer deliverer_{[this] { return deliver(); }};
+    Timer herald_{[this] { return start_threads(); }};
+};
+
+} // namespace pg_lease::detail
+
 // src/releases.hpp
-// Releases leases, in the background if a fence or other calls delay that.
+// Releases leases, in the background if a fence, other calls or an outage delay that.
 // Invariant: a release that waits occupies no connection.
 
 namespace pg_lease::detail {
 
+struct Release {
+    Claim claim;
+    Instant expiry;
+    bool is_event;            // the application has got the grant, and no loss
+    bool may_be_done = false; // by a request whose answer was lost
+    bool is_awaited = false;  // by drain(), because the server is there
+    Duration pause = 60ms;    // in the background
+};
+
 class Releases {
 public:
-    explicit Releases(Calls &calls) : calls_(calls) {}
+    Releases(Connections &connections, Batches &batches, Events &events)
+        : connections_(connections), batches_(batches), events_(events) {}
+    ~Releases() { interrupt_.give(); }
+    Releases(const Releases &) = delete;
+    Releases &operator=(const Releases &) = delete;
 
-    // Tries until `until`, or behind a fence until the expiry. Returns false if the tenure had
-    // ended before. Returns true if an answer was lost, because that request may have released the
-    // lease.
-    bool release(const Claim &claim, Instant until, Instant expiry, const Log &log) {
-        const Instant return_at = now() + 200ms;
-        for (bool may_be_done = false;;) {
-            const Answer answer = ask(claim, until, may_be_done);
+    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Returns
+    // false if the tenure had ended before.
+    bool release(Release release, Instant until) {
+        const Instant fence_until = std::min(until, now() + 200ms);
+        for (bool is_first = true;; is_first = false) {
+            const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
             if (answer.is_result())
-                return answer.is_true() || may_be_done;
+                return answer.is_true() || release.may_be_done;
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
-            if (answer.kind == Answer::Kind::no_turn ||
-                (is_fenced && now() + pause >= std::min(return_at, until))) {
-                postpone(claim, expiry);
-                return true;
+            if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
+                std::this_thread::sleep_for(pause);
+                continue;
             }
-            if (answer.is_final() || now() + pause >= until) {
-                report(log, claim, answer);
-                return true;
-            }
-            std::this_thread::sleep_for(pause);
+            release.is_awaited = is_fenced || answer.kind == Answer::Kind::no_turn;
+            if (!release.is_awaited)
+                report(release.claim.log, release, answer.message);
+            if (!answer.is_final())
+                postpone(std::move(release));
+            return true;
         }
     }
 
     // Waits up to five seconds for the releases in the background, and then gives them up.
     void drain() {
         std::unique_lock lock(mutex_);
-        if (await(changed_, lock, now() + 5s, nullptr, [this] { return pending_.empty(); }))
-            return;
-        for (auto &each : pending_)
-            each.second.until = 0s;
+        await(changed_, lock, now() + 5s, nullptr, [this] {
+            return std::none_of(pending_.begin(), pending_.end(),
+                                [](const auto &each) { return each.second.is_awaited; });
+        });
+        for (auto &[time, release] : pending_)
+            give_up(release, "its Leases object was closed");
     }
 
 private:
-    struct Pending {
-        Claim claim;
-        Instant until;
-        Duration pause;
-    };
-
-    static void report(const Log &log, const Claim &claim, const Answer &answer) {
-        write_log(log, "could not release " + claim.title + ": " + answer.message);
-    }
-
-    Answer ask(const Claim &claim, Instant until, bool &may_be_done) {
-        return calls_.with(Calls::Use::call, claim.times, until, nullptr, [&](Session &session) {
+    Answer ask(Release &release, const Demand &demand, bool is_first) {
+        const Claim &claim = release.claim;
+        const auto alone = [&](Session &session) {
             const std::string sql = claim.statements->release;
-            Answer answer = session.ask(session.is_old ? for_old_server(sql) : sql,
-                                        claim.for_release(), until, nullptr);
-            may_be_done = may_be_done || !(answer.is_result() || answer.is_rolled_back());
-            return answer;
-        });
+            return session.ask(session.server.has_nowait ? sql : for_old_server(sql),
+                               {claim.name, claim.owner, claim.keep_text(), claim.known_token()},
+                               demand.until, demand.interrupt);
+        };
+        Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
+                                 : connections_.with(demand, alone);
+        if (release.is_event && answer.is_result() && (answer.is_true() || release.may_be_done))
+            events_.emit("release", claim, answer.sent);
+        release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        return answer;
     }
 
-    void postpone(const Claim &claim, Instant expiry) {
+    void report(const std::shared_ptr<Log> &log, const Release &release, const std::string &why) {
+        events_.note(log, "release", "could not release " + release.claim.title + ": " + why);
+    }
+
+    // A release that is not awaited has had its line.
+    void give_up(Release &release, const std::string &why) {
+        if (std::exchange(release.is_awaited, false))
+            report(events_.default_log, release, why);
+        release.expiry = 0s;
+    }
+
+    void postpone(Release release) {
         const std::lock_guard guard(mutex_);
-        timer_.plan(pending_.emplace(now() + 60ms, Pending{claim, expiry, 60ms})->first);
+        const Instant time = now() + release.pause;
+        pending_.emplace(time, std::move(release));
+        timer_.plan(time);
     }
 
     // Repeats the release that is due first. Only this thread removes one.
@@ -1275,28 +1898,36 @@ private:
         if (pending_.empty())
             return never;
         const auto first = pending_.begin();
-        if (first->first > now())
-            return first->first;
+        if (const Instant due = std::max(first->first, resume_at_); due > now())
+            return due;
+        const Demand demand(first->second.claim.times, std::min(now() + 5s, first->second.expiry),
+                            &interrupt_);
         lock.unlock();
-        bool may_be_done = false;
-        const Answer answer = ask(first->second.claim, now() + 5s, may_be_done);
+        const Answer answer = ask(first->second, demand, false);
         lock.lock();
-        Pending pending = std::move(pending_.extract(first).mapped());
+        Release release = std::move(pending_.extract(first).mapped());
         changed_.notify_all();
+        if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
+            resume_at_ = now() + 500ms;
         if (answer.is_result())
             return now();
-        pending.pause = std::min<Duration>(2 * pending.pause, 500ms);
-        if (answer.is_final() || now() >= pending.until)
-            report(nullptr, pending.claim, answer);
+        release.pause = std::min<Duration>(2 * release.pause, 500ms);
+        const Instant next = now() + release.pause;
+        if (answer.is_final() || next >= release.expiry)
+            give_up(release, answer.message);
         else
-            pending_.emplace(now() + pending.pause, pending);
+            pending_.emplace(next, std::move(release));
         return now();
     }
 
-    Calls &calls_;
+    Connections &connections_;
+    Batches &batches_;
+    Events &events_;
     std::mutex mutex_;
     std::condition_variable changed_;
-    std::multimap<Instant, Pending> pending_; // by the time of the next try
+    std::multimap<Instant, Release> pending_; // by the time of the next try
+    Instant resume_at_ = 0s;
+    Signal interrupt_;
     Timer timer_{[this] { return repeat(); }};
 };
 
@@ -1310,15 +1941,16 @@ namespace pg_lease::detail {
 
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
-    Tenure(Claim its_claim, Log log, Instant granted, std::shared_ptr<Workers> workers)
+    Tenure(Claim its_claim, Instant granted, Events &events)
         : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
-          counted_from_(granted), log_(std::move(log)), workers_(std::move(workers)) {}
+          counted_from_(granted), events_(events) {}
 
     const Claim claim;
     const std::thread::id taken_by = std::this_thread::get_id();
     std::atomic<Instant> renew_at;
     std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
     std::atomic<bool> is_handing_over{false};
+    std::atomic<bool> is_released{false}; // or its release has begun
 
     bool is_of_this_process() const { return process_ == getpid(); }
     Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
@@ -1328,17 +1960,10 @@ public:
     bool is_lost() {
         if (!is_of_this_process())
             return true;
-        std::string why;
-        {
-            const std::lock_guard<std::mutex> guard(mutex_);
-            if (!loss_.empty() || has_ended_)
-                return true;
-            if (now() < deadline())
-                return false;
-            why = trouble_.empty() ? "it could not be renewed in time" : trouble_;
-        }
-        note_loss(why);
-        return true;
+        const std::lock_guard guard(mutex_);
+        if (!has_ended_ && loss_.empty() && now() >= deadline())
+            mark_lost(trouble_.empty() ? "it could not be renewed in time" : trouble_);
+        return has_ended_ || !loss_.empty();
     }
 
     void check() {
@@ -1360,44 +1985,31 @@ public:
     }
 
     void on_lost(const std::function<void()> &call) {
-        {
-            const std::lock_guard guard(mutex_);
-            if (has_ended_)
-                return;
-            listeners_.push_back(call);
-        }
-        tell();
-    }
-
-    // Starts the listeners after a loss. Returns false until all have begun, because the system
-    // may have no thread for them.
-    bool tell() {
-        std::unique_lock lock(mutex_);
-        for (; !loss_.empty() && submitted_ < listeners_.size(); submitted_++)
-            workers_->submit([self = shared_from_this()] { self->call_listener(); });
-        if (submitted_ == 0)
-            return true;
-        lock.unlock();
-        workers_->staff();
-        return false;
-    }
-
-    // Tells the work, and leaves a line for write_lines(). Only the release can find a loss after
-    // the end of the work.
-    void note_loss(const std::string &why, bool is_at_release = false) {
-        std::unique_lock lock(mutex_);
-        if (!loss_.empty() || (has_ended_ && !is_at_release))
+        const std::lock_guard guard(mutex_);
+        if (has_ended_)
             return;
-        loss_ = "lost " + claim.title + ": " + why;
-        lines_.push_back(loss_);
-        has_lines_ = true;
-        lock.unlock();
-        changed_.notify_all();
-        tell();
+        listeners_.push_back(call);
+        if (!loss_.empty())
+            start_listeners();
     }
+
+    // Tells the work, unless that has ended. Waits for nothing.
+    void note_loss(const std::string &why) {
+        const std::lock_guard guard(mutex_);
+        if (!has_ended_ && loss_.empty())
+            mark_lost(why);
+    }
+    // For threads of the application, which may wait for the log.
     void lose(const std::string &why) {
         note_loss(why);
-        write_lines();
+        if (is_of_this_process())
+            claim.log->write();
+    }
+    // Only the record of a run and the release can find a loss after the end of the work.
+    void note_late_loss(const std::string &why) {
+        const std::lock_guard guard(mutex_);
+        if (loss_.empty())
+            mark_lost(why);
     }
 
     bool has_loss() {
@@ -1410,11 +2022,12 @@ public:
         const std::lock_guard<std::mutex> guard(mutex_);
         counted_from_ = sent;
         trouble_.clear();
-        renew_at = sent + claim.times.between_renewals();
+        if (loss_.empty() && !is_handed_over_ && !is_released)
+            events_.emit("renewal", claim, sent);
     }
 
     // Ends the renewals without a loss. Returns false if the lease was lost before.
-    bool note_hand_over() {
+    bool note_hand_over(Instant sent) {
         const std::lock_guard<std::mutex> guard(mutex_);
         if (!loss_.empty())
             return false;
@@ -1422,6 +2035,7 @@ public:
         has_ended_ = true;
         is_over = true;
         changed_.notify_all();
+        events_.emit("release", claim, sent);
         return true;
     }
 
@@ -1440,53 +2054,35 @@ public:
         trouble_ = why;
     }
 
-    // Notes the end of the work, and waits for the listeners. Returns false if it was called
-    // before.
-    bool leave() {
+    // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
+    bool end_work() {
         is_lost();
-        tell();
         std::vector<std::function<void()>> unused;
         std::unique_lock lock(mutex_);
-        if (std::exchange(is_left_, true))
-            return false;
         has_ended_ = true;
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
-        while (listening_.size() > own || (submitted_ > 0 && workers_->staff()))
+        while (listening_.size() > own || (submitted_ > 0 && events_.workers->staff()))
             changed_.wait_for(lock, 100ms);
         unused.swap(listeners_);
         submitted_ = 0;
-        return true;
-    }
-
-    void note_line(const std::string &line) {
-        const std::lock_guard guard(mutex_);
-        lines_.push_back(line);
-        has_lines_ = true;
-    }
-    bool has_lines() const { return has_lines_.load(std::memory_order_relaxed); }
-    // The log can block, so neither the clock nor the renewer calls this.
-    void write_lines() {
-        const std::lock_guard guard(log_mutex_);
-        std::unique_lock lock(mutex_);
-        const std::vector<std::string> lines = std::exchange(lines_, {});
-        has_lines_ = false;
-        lock.unlock();
-        for (const std::string &line : lines)
-            write_log(log_, line);
-    }
-    void say(const std::string &line) {
-        note_line(line);
-        write_lines();
-    }
-    // The application's function may refer to a scope that ends with the lease.
-    void drop_log() {
-        const std::lock_guard guard(log_mutex_);
-        write_lines();
-        log_ = nullptr;
+        return loss_.empty();
     }
 
 private:
+    void mark_lost(const std::string &why) {
+        loss_ = "lost " + claim.title + ": " + why;
+        changed_.notify_all();
+        start_listeners();
+        events_.note(claim.log, "loss", loss_);
+        events_.emit("loss", claim, counted_from_);
+    }
+
+    void start_listeners() {
+        for (; submitted_ < listeners_.size(); submitted_++)
+            events_.start([self = shared_from_this()] { self->call_listener(); });
+    }
+
     void call_listener() {
         std::unique_lock lock(mutex_);
         if (submitted_ == 0)
@@ -1504,10 +2100,7 @@ private:
 
     const pid_t process_ = getpid();
     std::atomic<Instant> counted_from_;
-    std::atomic<bool> has_lines_{false};
-    std::recursive_mutex log_mutex_;
-    Log log_;
-    const std::shared_ptr<Workers> workers_;
+    Events &events_;
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
@@ -1515,11 +2108,9 @@ private:
     std::string loss_;       // empty: not lost
     bool has_ended_ = false; // the work has ended, or has handed the lease over
     bool is_handed_over_ = false;
-    bool is_left_ = false;
     std::vector<std::function<void()>> listeners_;
     std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
     std::set<std::thread::id> listening_; // the workers that run a listener
-    std::vector<std::string> lines_;      // for the log
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;
@@ -1527,8 +2118,8 @@ using Tenures = std::vector<std::shared_ptr<Tenure>>;
 } // namespace pg_lease::detail
 
 // src/clock.hpp
-// Knows the leases that are held, and tells each work of its loss.
-// Invariant: it calls neither libpq nor the log, so these cannot delay it.
+// Knows the leases that are held, and notes the loss of each at its deadline.
+// Invariant: it calls neither libpq nor the application, and starts no thread.
 
 namespace pg_lease::detail {
 
@@ -1551,36 +2142,17 @@ public:
     }
     void wake() { timer_.plan(now()); }
 
-    // Lets another thread write the lines that these tenures have for their logs.
-    void plan_lines(const Tenures &some) {
-        if (std::any_of(some.begin(), some.end(), std::mem_fn(&Tenure::has_lines)))
-            writer_.plan(now());
-    }
-    void write_lines() {
-        for (const auto &tenure : tenures())
-            if (tenure->has_lines())
-                tenure->write_lines();
-    }
-
 private:
     Instant look() {
         Instant next = never;
-        const Tenures all = tenures();
-        for (const auto &tenure : all)
+        for (const auto &tenure : tenures())
             if (!tenure->is_lost())
                 next = std::min(next, tenure->deadline());
-            else if (!tenure->tell())
-                next = now();
-        plan_lines(all);
         return std::max(next, now() + 5ms);
     }
 
     std::mutex mutex_;
     std::set<std::shared_ptr<Tenure>> tenures_;
-    Timer writer_{[this] {
-        write_lines();
-        return never;
-    }};
     Timer timer_{[this] { return look(); }};
 };
 
@@ -1595,7 +2167,8 @@ namespace pg_lease::detail {
 
 class Renewer {
 public:
-    Renewer(Calls &calls, Clock &clock) : calls_(calls), clock_(clock) {}
+    Renewer(Connections &connections, Clock &clock, Events &events)
+        : connections_(connections), clock_(clock), events_(events) {}
     ~Renewer() { interrupt_.give(); }
     Renewer(const Renewer &) = delete;
     Renewer &operator=(const Renewer &) = delete;
@@ -1603,7 +2176,7 @@ public:
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.
         if (tenure.claim.times.ttl < shortest_ttl_.load())
-            interrupt_.hurry(now() + tenure.claim.times.patience());
+            interrupt_.hurry(now() + std::max(tenure.claim.times.patience(), slowness_.load()));
         timer_.plan(tenure.renew_at);
     }
     void wake() { timer_.plan(now()); }
@@ -1627,11 +2200,11 @@ private:
             }))->claim.times;
         shortest_ttl_ = times.ttl;
         for (const Tenures &batch : batches(all)) {
-            const Answer answer =
-                calls_.with(Calls::Use::renewal, times, never, &interrupt_, [&](Session &session) {
-                    return send(session, batch, times.patience());
-                });
-            clock_.plan_lines(batch);
+            const Demand demand = demand_for(all, times);
+            const Instant began = now();
+            const Answer answer = connections_.with(
+                demand, [&](Session &session) { return send(session, batch, demand.patience); });
+            slowness_ = 2 * (now() - began);
             if (!answer.is_result())
                 return report(answer, times);
             outage_.end();
@@ -1644,16 +2217,29 @@ private:
         return next;
     }
 
+    // A silent connection is given up in time for the shortest lease. But the server may only be
+    // slow, and that must not cost the longer leases.
+    Demand demand_for(const Tenures &all, const Times &shortest) const {
+        Instant last = 0s;
+        for (const auto &tenure : all)
+            last = std::max(last, tenure->expiry());
+        Demand demand(shortest, never, &interrupt_);
+        demand.use = Demand::Use::renewal;
+        demand.patience = std::max(shortest.patience(), std::min(slowness_.load(), last - now()));
+        demand.connect_timeout = Times::connect_timeout(demand.patience);
+        return demand;
+    }
+
     // Returns when to try again.
     Instant report(const Answer &failure, const Times &times) {
         const Tenures all = clock_.tenures();
         for (const auto &tenure : all)
             tenure->note_trouble(failure.message);
         if (!all.empty() && outage_.is_news())
-            all[0]->note_line("could not renew " + all[0]->claim.title +
-                              (all.size() > 1 ? " and others" : "") +
-                              ", retrying: " + failure.message);
-        clock_.plan_lines(all);
+            events_.note(all[0]->claim.log, "renewal",
+                         "could not renew " + all[0]->claim.title +
+                             (all.size() > 1 ? " and others" : "") +
+                             ", retrying: " + failure.message);
         return now() + std::min(outage_.add(), std::max<Duration>(times.ttl / 10, 200ms));
     }
 
@@ -1679,7 +2265,7 @@ private:
     }
 
     Answer send(Session &session, const Tenures &batch, Duration patience) {
-        if (session.is_old || now() < is_old_until_)
+        if (!session.server.has_nowait || now() < is_old_until_)
             return send_singly(session, batch, patience);
         std::vector<std::string> names;
         std::vector<std::string> owners;
@@ -1730,17 +2316,23 @@ private:
     static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent) {
         if (verdicts.count("f") > 0)
             tenure.note_refusal();
-        if (verdicts.count("") == 0)
-            return tenure.note_renewal(sent);
-        tenure.note_trouble("its row is locked, or the server refuses its ttl");
-        tenure.renew_at = now() + 200ms;
+        if (verdicts.count("") > 0) {
+            tenure.note_trouble("its row is locked, or the server refuses its ttl");
+            tenure.renew_at = now() + 200ms;
+            return;
+        }
+        if (verdicts.count("t") > 0)
+            tenure.note_renewal(sent);
+        tenure.renew_at = sent + tenure.claim.times.between_renewals();
     }
 
-    Calls &calls_;
+    Connections &connections_;
     Clock &clock_;
+    Events &events_;
     Outage outage_{200ms, 30s};
     Instant is_old_until_ = 0s;
     std::atomic<Duration> shortest_ttl_{never}; // in the last round
+    std::atomic<Duration> slowness_{0s}; // twice what the last renewal took, or waited in vain
     Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };
@@ -1752,13 +2344,14 @@ private:
 // Invariant: of the waiters for one name, only the first one talks to the server.
 
 #include <limits>
+#include <map>
 
 namespace pg_lease::detail {
 
 class Waits {
 public:
-    Waits(Calls &calls, std::optional<int> limit)
-        : connections(limit.value_or(std::numeric_limits<int>::max())), calls_(calls) {}
+    explicit Waits(std::optional<int> limit)
+        : connections(limit.value_or(std::numeric_limits<int>::max())) {}
 
     Queue connections; // admits a name to the server's queue
 
@@ -1774,60 +2367,14 @@ public:
                 }};
     }
 
-    // Tries a single lease within 0.1 s, in one statement with those of other threads. The thread
-    // that comes first sends it.
-    Answer try_with_others(const Claim &claim, const Signal &stop) {
-        std::unique_lock lock(mutex_);
-        if (!round_ || round_->names.size() == 250)
-            round_ = std::make_shared<Round>();
-        const std::shared_ptr<Round> round = round_;
-        const std::size_t place = round->names.size();
-        round->names.push_back(claim.name);
-        round->owners.push_back(claim.owner);
-        round->ttls.push_back(interval(claim.times.ttl));
-        if (place == 0) {
-            await(round->changed, lock, now() + 100ms, &stop, [] { return false; });
-            if (round_ == round)
-                round_.reset();
-            lock.unlock();
-            Answer answer = send(*round, claim.times);
-            lock.lock();
-            round->answer = std::move(answer);
-            round->changed.notify_all();
-        }
-        round->changed.wait(lock, [&] { return round->answer.has_value(); });
-        if (!round->answer->is_result())
-            return *round->answer;
-        return {Answer::Kind::result, round->answer->cells.at(place), "", ""};
-    }
-
 private:
     struct Line {
         Queue queue{1};
         int waiters = 0;
     };
-    struct Round {
-        std::vector<std::string> names;
-        std::vector<std::string> owners;
-        std::vector<std::string> ttls;
-        std::optional<Answer> answer;
-        std::condition_variable changed;
-    };
 
-    Answer send(const Round &round, const Times &times) {
-        try {
-            return calls_.ask(try_each_statement,
-                              {array_of(round.names), array_of(round.owners), array_of(round.ttls)},
-                              times, now() + times.call_limit());
-        } catch (const std::exception &error) { // the other threads need an answer
-            return no_answer(error.what());
-        }
-    }
-
-    Calls &calls_;
     std::mutex mutex_;
     std::map<std::set<std::string>, Line> queues_;
-    std::shared_ptr<Round> round_; // not sent yet
 };
 
 } // namespace pg_lease::detail
@@ -1840,19 +2387,23 @@ namespace pg_lease::detail {
 
 class Parts {
 public:
-    Parts(const std::shared_ptr<Target> &target, const Limits &limits)
-        : calls(target, limits.connections), waits(calls, limits.waits) {}
+    Parts(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
+        : events(on_event), connections(source, limits.connections), waits(limits.waits) {}
 
     const pid_t process = getpid();
-    const std::shared_ptr<Workers> listeners = std::make_shared<Workers>();
-    Calls calls;
+    Events events;
+    Connections connections;
+    Batches batches{connections};
     Waits waits;
     Clock clock;
-    Renewer renewer{calls, clock};
-    Releases releases{calls};
+    Renewer renewer{connections, clock, events};
+    Releases releases{connections, batches, events};
 
     void begin(const std::shared_ptr<Tenure> &tenure) {
-        calls.count_tenures(1);
+        const Uninterrupted or_a_part_would_miss_it;
+        connections.count_tenures(1);
+        events.count_tenures(1);
+        events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
         if (is_closed_)
@@ -1861,63 +2412,66 @@ public:
 
     // Ends the renewals, then the tenure.
     void end(const std::shared_ptr<Tenure> &tenure, bool keeps) {
-        if (!tenure->leave())
+        const Uninterrupted or_the_lease_would_stay;
+        if (tenure->is_released.exchange(true))
             return;
+        const Finally last([&] { tenure->claim.log->end_call(); });
+        const bool is_held = tenure->end_work();
         clock.remove(tenure);
-        calls.count_tenures(-1);
+        connections.count_tenures(-1);
+        events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
-        const Instant until = std::min(now() + (tenure->has_loss() ? 1s : 5s), tenure->expiry());
-        Claim claim = tenure->claim;
+        const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
+        Release release = {tenure->claim, tenure->expiry(), is_held};
         if (!keeps)
-            claim.keep.reset();
-        if (!tenure->is_over && now() < until &&
-            !releases.release(claim, until, tenure->expiry(),
-                              [&](const std::string &line) { tenure->say(line); }))
-            tenure->note_loss("it was over before the work ended", true);
-        tenure->drop_log();
-        tidy();
-    }
-
-    // Lets connections and threads end that are no longer needed.
-    void tidy() {
-        trimmer_.plan(now() + (is_closed_ ? 0s : 60s));
-        if (is_closed_) {
-            clock.wake();
-            renewer.wake();
-        }
+            release.claim.keep.reset();
+        if (!tenure->is_over && now() < until && !releases.release(std::move(release), until))
+            tenure->note_late_loss("it was over before the work ended");
+        if (tenure->has_loss())
+            tenure->claim.log->write();
+        if (is_closed_)
+            rest();
     }
 
     void close() {
         is_closed_ = true;
-        for (const auto &tenure : clock.tenures())
+        const Tenures held = clock.tenures();
+        for (const auto &tenure : held)
             tenure->note_loss(closed);
-        clock.write_lines();
+        for (const auto &tenure : held)
+            tenure->claim.log->write();
         releases.drain();
-        calls.close();
-        tidy();
+        rest();
+        events.drain();
+        events.default_log->write(never);
     }
 
 private:
+    // Lets connections and threads end that are no longer needed.
+    void rest() {
+        connections.close();
+        clock.wake();
+        renewer.wake();
+    }
+
     static constexpr const char *closed = "its Leases object was closed";
     std::atomic<bool> is_closed_{false};
-    Timer trimmer_{[this] { return calls.trim(); }};
 };
 
 // What the copies of a Leases object and their leases share. It ends with the last of them.
 class Shared {
 public:
-    Shared(std::string settings, std::function<PGconn *()> connect, const Limits &limits)
-        : limits_(limits) {
+    Shared(std::shared_ptr<Source> source, const Limits &limits, OnEvent on_event)
+        : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
         if (limits.connections < 1 || limits.waits.value_or(0) < 0)
             throw Error("connections must be at least 1, and waits at least 0", "22023");
-        target_->settings = std::move(settings);
-        target_->connect = std::move(connect);
-        parts_ = new Parts(target_, limits_);
+        parts_ = new Parts(source_, limits_, on_event_);
     }
     ~Shared() {
         Parts *const last = parts_;
         if (last->process != getpid())
             return; // its threads do not exist in this child
+        const Uninterrupted destructor;
         last->releases.drain();
         delete last;
     }
@@ -1928,7 +2482,7 @@ public:
         Parts *known = parts_;
         if (known->process == getpid())
             return *known;
-        auto fresh = std::make_unique<Parts>(target_, limits_);
+        auto fresh = std::make_unique<Parts>(source_, limits_, on_event_);
         return parts_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;
     }
 
@@ -1936,209 +2490,10 @@ public:
     std::atomic<bool> is_closed{false};
 
 private:
-    const std::shared_ptr<Target> target_ = std::make_shared<Target>();
+    const std::shared_ptr<Source> source_;
     const Limits limits_;
+    const OnEvent on_event_;
     std::atomic<Parts *> parts_{nullptr};
-};
-
-} // namespace pg_lease::detail
-
-// src/acquisition.hpp
-// Takes a lease: tries, waits, and asks again after a lost answer.
-// Invariant: a grant that the caller does not get is released.
-
-namespace pg_lease::detail {
-
-class Acquisition {
-public:
-    Acquisition(Shared &shared, const Names &names, const Options &options, Instant until)
-        : parts_(shared.parts()), stop_(shared.stop), log_(options.log), claim_(names, options),
-          until_(until), may_wait_(until > now()), keep_is_checked_(!options.keep) {}
-
-    // Returns nothing if another owner has the lease, or if Leases::stop() has ended the wait.
-    std::shared_ptr<Tenure> run() {
-        parts_.tidy();
-        if (may_wait_ && !becomes_first())
-            return nullptr;
-        while (!stop_.is_given()) {
-            const Answer answer = confirmed(ask());
-            if (stop_.is_given())
-                break;
-            if (!answer.is_result())
-                prepare_retry(answer);
-            else if (may_be_held_)
-                return std::make_shared<Tenure>(std::move(claim_), log_, sent_, parts_.listeners);
-            else if (now() >= until_)
-                return nullptr;
-            else
-                prepare_wait();
-        }
-        if (may_be_held_)
-            release();
-        return nullptr;
-    }
-
-private:
-    bool becomes_first() {
-        queue_ = parts_.waits.queue_for(claim_.names);
-        if (!turn_.emplace(*queue_).has_come())
-            warn_of_own_lease();
-        return turn_->comes(until_, &stop_);
-    }
-
-    void prepare_wait() {
-        outage_.end();
-        warn_of_own_lease();
-        if (!wait_connection_)
-            wait_connection_.emplace(parts_.waits.connections);
-    }
-
-    void warn_of_own_lease() {
-        if (std::exchange(has_looked_for_own_, true))
-            return;
-        for (const auto &tenure : parts_.clock.tenures()) {
-            if (tenure->taken_by != std::this_thread::get_id() || tenure->is_over)
-                continue;
-            for (const std::string &name : tenure->claim.names)
-                if (claim_.names.count(name) > 0)
-                    return write_log(log_,
-                                     "this thread waits for " + title_of({name}) +
-                                         ", which it has taken itself: leases are not reentrant");
-        }
-    }
-
-    // Tries first. Then waits in the server's queue, or tries again while no connection is free for
-    // that.
-    Answer ask() {
-        const bool waits = wait_connection_ && now() < until_;
-        if (waits && !wait_connection_->has_come() && claim_.is_single) {
-            sent_ = now();
-            // A refusal may concern only another name, or only lease_try.
-            if (Answer answer = parts_.waits.try_with_others(claim_, stop_); !answer.is_final())
-                return noted(std::move(answer));
-        }
-        const bool queues =
-            waits && wait_connection_->comes(std::min(until_, now() + 100ms), &stop_);
-        return parts_.calls.with(queues ? Calls::Use::wait : Calls::Use::call, claim_.times,
-                                 until_ > now() ? std::max(until_, now() + 1s) : never, &stop_,
-                                 [&](Session &session) {
-                                     Answer answer = ask_over(session, queues);
-                                     // A grant after the release would keep the lease from all
-                                     // others until its expiry.
-                                     session.abandon();
-                                     return answer;
-                                 });
-    }
-
-    Answer ask_over(Session &session, bool queues) {
-        claim_.schema = session.schema();
-        // The server would refuse a wrong `keep` only at the release. This renews nothing, because
-        // the owner holds nothing yet.
-        if (!keep_is_checked_) {
-            Answer answer = session.ask(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
-                                        now() + claim_.times.call_limit(), &stop_);
-            if (answer.kind == Answer::Kind::none)
-                allow_retries();
-            if (!answer.is_result())
-                return answer;
-            keep_is_checked_ = true;
-        }
-        sent_ = now();
-        if (!queues || until_ <= sent_)
-            return noted(try_over(session));
-        const Answer answer = until_ == never
-                                  ? wait_over(session, std::nullopt, never)
-                                  : wait_over(session, interval(until_ - sent_), until_ + 5s);
-        // A time limit of the server for statements or locks is no outage.
-        return noted(answer.has_sqlstate({"57014", "55P03"}) ? try_over(session) : answer);
-    }
-
-    Answer try_over(Session &session) const {
-        const Instant limit = now() + claim_.times.call_limit();
-        Answer answer =
-            session.ask(claim_.statements->take,
-                        {claim_.name, claim_.owner, interval(claim_.times.ttl)}, limit, &stop_);
-        // A role may have the right to wait, but not to try.
-        if (may_wait_ && answer.sqlstate == "42501")
-            return wait_over(session, interval(0s), limit);
-        return answer;
-    }
-
-    Answer wait_over(Session &session, const std::optional<std::string> &wait,
-                     Instant limit) const {
-        return session.ask(claim_.statements->wait,
-                           {claim_.name, claim_.owner, interval(claim_.times.ttl), wait}, limit,
-                           &stop_);
-    }
-
-    Answer noted(Answer answer) {
-        if (answer.is_result()) {
-            claim_.token = answer.value;
-            may_be_held_ = !claim_.token.empty();
-        } else if (answer.kind == Answer::Kind::none) {
-            may_be_held_ = true;
-            allow_retries(); // the same owner asks again, and gets the same token
-        }
-        return answer;
-    }
-
-    void allow_retries() {
-        if (now() >= until_ && until_retries_ == 0s)
-            until_retries_ = now() + std::min<Duration>(claim_.times.ttl, 5s);
-    }
-
-    // The grant came at some time between the request and its answer. After a long wait only a
-    // renewal tells how much time is left.
-    Answer confirmed(Answer answer) {
-        if (!answer.is_result() || !may_be_held_ ||
-            now() - sent_ <= claim_.times.between_renewals())
-            return answer;
-        sent_ = now();
-        answer = parts_.calls.ask(claim_.statements->renew, claim_.for_renewal(claim_.times.ttl),
-                                  claim_.times, sent_ + claim_.times.between_renewals());
-        if (answer.value == "f")
-            release(); // of several leases, some may be left
-        return answer;
-    }
-
-    // Throws the error if it is final, or if the time to wait is over. Else pauses.
-    void prepare_retry(const Answer &answer) {
-        const Instant last = std::max(until_, until_retries_);
-        if (answer.is_final() || now() >= last) {
-            if (may_be_held_)
-                release();
-            answer.or_throw();
-        }
-        if (outage_.is_news())
-            write_log(log_, "could not acquire " + claim_.title + ", retrying: " + answer.message);
-        wait_for(-1, std::min(last, now() + outage_.add()), &stop_);
-    }
-
-    // Changes the owner, because the release can go on in the background.
-    void release() {
-        claim_.token.clear(); // it may be that of an earlier tenure
-        Claim ended = claim_;
-        ended.keep.reset();
-        parts_.releases.release(ended, now() + 1s, after(claim_.times.ttl), log_);
-        claim_.owner = unique_owner();
-        may_be_held_ = false;
-    }
-
-    Parts &parts_;
-    const Signal &stop_;
-    const Log &log_;
-    Claim claim_;
-    std::shared_ptr<Queue> queue_;
-    std::optional<Queue::Turn> turn_;
-    std::optional<Queue::Turn> wait_connection_;
-    Outage outage_{500ms, 30s};
-    Instant until_;              // end of the wait
-    Instant until_retries_ = 0s; // end of the retries after a lost answer
-    Instant sent_ = 0s;
-    bool may_wait_;
-    bool keep_is_checked_;
-    bool has_looked_for_own_ = false;
-    bool may_be_held_ = false;
 };
 
 } // namespace pg_lease::detail
@@ -2198,17 +2553,17 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     const Answer answer = request(connection, qualified(hand_over_statement, claim.schema),
                                   {claim.name, claim.owner, successor, claim.token},
                                   now() + claim.times.call_limit(), nullptr);
-    if (is_busy(
-            connection)) { // leaves the connection as after a network failure, ready for PQreset
+    // Leaves the connection as after a network failure, ready for PQreset.
+    if (is_busy(connection)) {
         cancel_apart(connection);
         shutdown(PQsocket(connection), SHUT_RDWR);
         collect(connection, now() + 1s, nullptr);
     }
-    const bool is_done = answer.is_true() && tenure.note_hand_over();
+    const bool is_done = answer.is_true() && tenure.note_hand_over(answer.sent);
     tenure.is_handing_over = false;
     if (is_done)
         return true;
-    if (!answer.is_result() && !answer.is_rolled_back())
+    if (answer.is_in_doubt())
         tenure.lose("it may have been handed over: " + answer.message);
     else if (answer.is_result() && answer.value.empty())
         tenure.lose("it has ended, or belongs to another role");
@@ -2216,6 +2571,392 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     answer.or_throw();
     return false;
 }
+
+} // namespace pg_lease::detail
+
+// src/runs.hpp
+// Records a work that is done once for a key or period.
+// Invariant: each statement can be repeated after a lost answer.
+
+namespace pg_lease::detail {
+
+class Run {
+public:
+    // Returns whether the options ask for a run. Throws if they contradict each other.
+    static bool is_wanted(const Options &options) {
+        if (options.once && options.once_per)
+            throw Error("once and once_per exclude each other", "22023");
+        if ((options.zone || options.start) && !options.once_per)
+            throw Error("zone and start need once_per", "22023");
+        if (options.attempts != 1 && !options.once && !options.once_per)
+            throw Error("attempts needs once or once_per", "22023");
+        return options.once || options.once_per;
+    }
+
+    Run(Connections &connections, Events &events, const Names &names, const Options &options)
+        : key(options.once), connections_(connections), events_(events),
+          attempts_(std::to_string(options.attempts)), zone_(options.zone),
+          start_(interval(options.start.value_or(0s))) {
+        if (names.all().size() != 1)
+            throw Error("a run needs a single lease", "22023");
+        if (options.once_per)
+            every_ = interval(*options.once_per);
+    }
+
+    std::optional<std::string> key;
+
+    // Fixes the key. The answer is true if the key is due.
+    Answer check(const Claim &claim, const Demand &demand) {
+        Answer answer = connections_.with(demand, [&](Session &session) {
+            const auto send = [&](const char *sql, const Values &values) {
+                return session.ask(sql, values, now() + demand.patience, demand.interrupt);
+            };
+            if (session.server.has_periods)
+                return send(run_statements.check,
+                            {claim.name, every_, zone_, start_, attempts_, key});
+            if (every_)
+                return send(run_statements.period_is_due,
+                            {claim.name, every_, zone_, start_, attempts_});
+            return send(run_statements.key_is_due, {claim.name, key, attempts_});
+        });
+        if (answer.sqlstate == "42883")
+            throw Error("runs need version 1.2 of lease in the database", "0A000");
+        if (!answer.is_result())
+            return answer;
+        key = answer.cells.at(1);
+        if (const std::string &warning = answer.cells.at(2); !warning.empty())
+            events_.say(claim.log, warning, warning);
+        overlap_ = answer.cells.at(3);
+        return answer;
+    }
+
+    // Returns the number of the attempt, or 0 if the key is no longer due.
+    int start(Tenure &tenure) {
+        const Claim &claim = tenure.claim;
+        const auto talk = [&](Session &session) {
+            if (!session.server.has_periods)
+                return ask(session, tenure, run_statements.start,
+                           {claim.name, claim.owner, key, attempts_});
+            return ask(session, tenure, run_statements.start_per,
+                       {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
+        };
+        const auto until = [&] { return tenure.is_lost() ? now() : tenure.deadline(); };
+        const Answer answer = checked(tenure, persist(tenure, talk, until));
+        if (answer.value.empty())
+            return 0;
+        if (!overlap_.empty())
+            events_.say(claim.log, overlap_, overlap_);
+        return std::stoi(answer.value);
+    }
+
+    // Records the success as long as the lease lasts, or throws. Returns false after a loss. A work
+    // that was told to stop may have left out a part, so its end is no success.
+    bool succeed(Tenure &tenure) {
+        const Uninterrupted or_the_work_would_run_again;
+        if (tenure.is_lost() || !tenure.end_work())
+            return false;
+        const auto talk = [&](Session &session) {
+            Answer answer = ask(session, tenure, run_statements.finish,
+                                {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
+            // A statement whose answer was lost may have recorded it. But these errors have other
+            // causes, too.
+            if (answer.has_sqlstate({"55000", "LEASE"}))
+                if (Answer state = ask_state(session, tenure);
+                    !state.is_result() || state.value == "succeeded")
+                    return state;
+            return answer;
+        };
+        const Answer answer = persist(tenure, talk, [&] { return tenure.expiry(); });
+        if (answer.is_result())
+            return true;
+        const std::string why = "its success could not be recorded: " + answer.message;
+        if (answer.sqlstate != "LEASE" && now() < tenure.expiry())
+            throw Error("the work of " + tenure.claim.title + " is done, but " + why,
+                        answer.sqlstate);
+        tenure.note_late_loss(why);
+        return false;
+    }
+
+    // 55000 means that the run is finished already. After the work's own finish(), a transaction
+    // that is still open decides.
+    void fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
+        if (tenure.is_lost())
+            return;
+        const std::string sql =
+            is_finished_by_work ? without_waiting(run_statements.finish) : run_statements.finish;
+        const auto talk = [&](Session &session) {
+            return ask(session, tenure, sql, {tenure.claim.name, tenure.claim.token, "f", detail});
+        };
+        Answer answer = persist(tenure, talk, now);
+        if (answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
+            std::replace_if(
+                detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
+            answer = persist(tenure, talk, now);
+        }
+        if (!answer.is_result() && answer.sqlstate != "55000" &&
+            !(is_finished_by_work && answer.sqlstate == "55P03"))
+            events_.say(tenure.claim.log, "failure",
+                        "could not record the failed run of " + tenure.claim.title + ": " +
+                            answer.message);
+    }
+
+    // The work may have rolled its finish() back, or handed the lease over. Call this after the
+    // release, which shows that the work's transaction has ended.
+    void warn_without_success(const Tenure &tenure, Log log) {
+        const Answer state =
+            connections_.with(Demand(tenure.claim.times, after(5s)),
+                              [&](Session &session) { return ask_state(session, tenure); });
+        if (state.value == "lost")
+            log.note("lost", "the run of " + tenure.claim.title +
+                                 " has not succeeded: the work has rolled finish() back, or handed "
+                                 "the lease over");
+        log.write();
+    }
+
+private:
+    static Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
+                      const Values &values) {
+        return session.ask(sql, values, now() + tenure.claim.times.call_limit());
+    }
+
+    Answer ask_state(Session &session, const Tenure &tenure) const {
+        return ask(session, tenure, run_statements.state,
+                   {tenure.claim.name, key, tenure.claim.token});
+    }
+
+    // Repeats a statement at least once, and through an outage. Renewals can move `until` on for
+    // ever, so the server's errors are accepted after one ttl.
+    Answer persist(const Tenure &tenure, const Connections::Talk &talk,
+                   const std::function<Instant()> &until) {
+        const Claim &claim = tenure.claim;
+        const Instant errors_until = after(claim.times.ttl);
+        for (Outage outage(200ms, claim.times.ttl / 10);;) {
+            Answer answer = connections_.with(Demand(claim.times, never), talk);
+            if (answer.is_result() || answer.is_final() || answer.has_sqlstate({"LEASE", "55000"}))
+                return answer;
+            const Duration pause = outage.add();
+            const Instant last =
+                std::min(until(), answer.kind == Answer::Kind::refusal ? errors_until : never);
+            if (pause > 0s && now() >= last)
+                return answer;
+            if (pause > 0s && outage.is_news())
+                events_.say(claim.log, "record",
+                            "could not record the run of " + claim.title +
+                                ", retrying: " + answer.message);
+            wait_for(-1, std::min(last, now() + pause), nullptr);
+        }
+    }
+
+    Connections &connections_;
+    Events &events_;
+    const std::string attempts_;
+    std::optional<std::string> every_;
+    const std::optional<std::string> zone_;
+    const std::string start_;
+    std::string overlap_; // tells of a success in a period that overlaps this one
+};
+
+} // namespace pg_lease::detail
+
+// src/acquisition.hpp
+// Takes a lease: tries, waits, and asks again after a lost answer.
+// Invariant: a grant that the caller does not get is released, also if its thread is cancelled.
+
+namespace pg_lease::detail {
+
+class Acquisition {
+public:
+    Acquisition(Shared &shared, const Names &names, const Options &options, Duration wait)
+        : parts_(shared.parts()), stop_(shared.stop),
+          claim_(names, options, parts_.events.default_log), until_(after(wait)),
+          may_wait_(wait > 0s) {}
+
+    // Returns nothing if another owner has the lease, if the run is not due, or after
+    // Leases::stop().
+    std::shared_ptr<Tenure> take(Run *run) {
+        std::shared_ptr<Tenure> tenure;
+        const Finally unless_granted([&] {
+            if (!tenure)
+                give_up();
+        });
+        if ((run != nullptr && !is_due(*run)) || (may_wait_ && !becomes_first()))
+            return nullptr;
+        if (claim_.keep)
+            check_keep();
+        if (!is_granted())
+            return nullptr;
+        claim_.schema = parts_.connections.schema();
+        tenure = std::make_shared<Tenure>(std::move(claim_), sent_, parts_.events);
+        return {tenure};
+    }
+
+private:
+    bool is_due(Run &run) {
+        return persist([&] { return run.check(claim_, demand()); }).is_true();
+    }
+
+    bool becomes_first() {
+        queue_ = parts_.waits.queue_for(claim_.names);
+        if (!turn_.emplace(*queue_).has_come())
+            warn_of_own_lease();
+        return turn_->comes(until_, &stop_);
+    }
+
+    // The server would refuse a wrong `keep` only at the release. This renews nothing, because the
+    // owner holds nothing yet.
+    void check_keep() {
+        const auto check = [this](Session &session) {
+            return session.ask(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
+                               now() + claim_.times.call_limit(), &stop_);
+        };
+        persist([&] { return parts_.connections.with(demand(), check); });
+    }
+
+    bool is_granted() {
+        for (;;) {
+            persist([this] { return confirmed(ask()); });
+            if (stop_.is_given())
+                return false;
+            if (may_be_held_ || now() >= until_)
+                return may_be_held_;
+            warn_of_own_lease();
+            if (!wait_connection_)
+                wait_connection_.emplace(parts_.waits.connections);
+        }
+    }
+
+    // Repeats a step through an outage until the end of the wait. A call whose answer was lost gets
+    // some more time: the same owner asks again, and gets the same token.
+    Answer persist(const std::function<Answer()> &step) {
+        Instant last = until_;
+        while (!stop_.is_given()) {
+            const Instant began = now();
+            Answer answer = step();
+            // The end of a long wait is a new outage.
+            if (answer.is_result() || (answer.kind == Answer::Kind::none && now() > began + 1s))
+                outage_.end();
+            if (answer.is_result() || stop_.is_given())
+                return answer;
+            if (answer.kind == Answer::Kind::none && last == until_ && now() >= last)
+                last = now() + std::min<Duration>(claim_.times.ttl, 5s);
+            if (answer.is_final() || now() >= last)
+                answer.or_throw();
+            if (outage_.is_news())
+                parts_.events.say(claim_.log, "acquire",
+                                  "could not acquire " + claim_.title +
+                                      ", retrying: " + answer.message);
+            wait_for(-1, std::min(last, now() + outage_.add()), &stop_);
+        }
+        return {};
+    }
+
+    Demand demand() const {
+        return {claim_.times, until_ > now() ? std::max(until_, now() + 1s) : never, &stop_};
+    }
+
+    // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
+    // free for that. All such names have the same ticks, so that they share a statement.
+    Answer ask() {
+        const Instant tick = now() / 100ms * 100ms + 100ms;
+        const bool queues = wait_connection_ && now() < until_ &&
+                            wait_connection_->comes(std::min(until_, tick), &stop_);
+        Demand wanted = demand();
+        wanted.use = queues ? Demand::Use::wait : Demand::Use::call;
+        const auto alone = [&](Session &session) {
+            // A grant after the release would keep the lease from all others until its expiry.
+            const Finally if_interrupted([&] { session.abandon(); });
+            return queues && now() < until_ ? queue_over(session) : try_over(session);
+        };
+        const bool was_in_doubt = std::exchange(may_be_held_, true);
+        Answer answer = queues || was_in_doubt
+                            ? parts_.connections.with(wanted, alone)
+                            : parts_.batches.ask(Batches::Kind::take, claim_, wanted, alone);
+        if (answer.is_result())
+            claim_.token = answer.value;
+        may_be_held_ =
+            answer.is_result() ? !answer.value.empty() : was_in_doubt || answer.is_in_doubt();
+        return answer;
+    }
+
+    Answer try_over(Session &session) const {
+        const Instant limit = now() + claim_.times.call_limit();
+        Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl)};
+        Answer answer = session.ask(claim_.statements->take, values, limit, &stop_);
+        if (!may_wait_ || answer.sqlstate != "42501")
+            return answer;
+        values.emplace_back(interval(0s)); // a role may have the right to wait, but not to try
+        return session.ask(claim_.statements->wait, values, limit, &stop_);
+    }
+
+    Answer queue_over(Session &session) const {
+        Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl), std::nullopt};
+        if (until_ != never)
+            values.back() = interval(std::max<Duration>(until_ - now(), 0s));
+        const Answer answer = session.ask_once(claim_.statements->wait, values,
+                                               until_ == never ? never : until_ + 5s, &stop_);
+        // A time limit of the server for statements or locks is no outage, nor is an old snapshot.
+        return answer.has_sqlstate({"57014", "55P03", "40001"}) ? try_over(session) : answer;
+    }
+
+    // The grant came at some time between the request and its answer. After a long wait only a
+    // renewal tells how much time is left.
+    Answer confirmed(Answer answer) {
+        const Times &times = claim_.times;
+        if (answer.is_result() && may_be_held_ && now() - answer.sent > times.between_renewals()) {
+            answer = parts_.connections.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
+                                            times, now() + times.between_renewals());
+            if (answer.value == "f")
+                release(); // of several leases, some may be left
+        }
+        sent_ = answer.sent;
+        return answer;
+    }
+
+    void warn_of_own_lease() {
+        if (std::exchange(has_looked_for_own_, true))
+            return;
+        for (const auto &tenure : parts_.clock.tenures()) {
+            if (tenure->taken_by != std::this_thread::get_id() || tenure->is_over)
+                continue;
+            for (const std::string &name : tenure->claim.names)
+                if (claim_.names.count(name) > 0) {
+                    const std::string line =
+                        "this thread waits for " + title_of({name}) +
+                        ", which it has taken itself: leases are not reentrant";
+                    return parts_.events.say(claim_.log, line, line);
+                }
+        }
+    }
+
+    void give_up() {
+        const Finally last([this] { claim_.log->end_call(); });
+        if (may_be_held_)
+            release();
+    }
+
+    // Changes the owner, because the release can go on in the background.
+    void release() {
+        claim_.token.clear(); // it may be that of an earlier tenure
+        Release release = {claim_, after(claim_.times.ttl), false};
+        release.claim.keep.reset();
+        parts_.releases.release(std::move(release), now() + 1s);
+        claim_.owner = unique_owner();
+        may_be_held_ = false;
+    }
+
+    Parts &parts_;
+    const Signal &stop_;
+    Claim claim_;
+    const Instant until_; // end of the wait
+    const bool may_wait_;
+    std::shared_ptr<Queue> queue_;
+    std::optional<Queue::Turn> turn_;
+    std::optional<Queue::Turn> wait_connection_;
+    Outage outage_{500ms, 30s};
+    Instant sent_ = 0s; // the ttl counts from then
+    bool has_looked_for_own_ = false;
+    bool may_be_held_ = false;
+};
 
 } // namespace pg_lease::detail
 
@@ -2235,9 +2976,14 @@ namespace detail {
 struct Access;
 
 // Keeps a tenure renewed as long as it exists.
-struct Holding {
-    Holding(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
+struct Scope {
+    Scope(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
         : shared(std::move(its_shared)), tenure(std::move(its_tenure)) {}
+    ~Scope() {
+        const Finally without_exceptions([this] { end(); });
+    }
+    Scope(const Scope &) = delete;
+    Scope &operator=(const Scope &) = delete;
 
     const std::shared_ptr<Shared> shared;
     const std::shared_ptr<Tenure> tenure;
@@ -2258,16 +3004,6 @@ struct Holding {
             throw Error("finish() needs the option once or once_per", "55000");
         is_finished = true;
         return "SELECT @.lease_run_finish($1, $2)";
-    }
-};
-
-struct EndHolding {
-    void operator()(Holding *holding) const noexcept {
-        try {
-            holding->end();
-        } catch (const std::exception &) { // without memory: the lease expires by itself
-        }
-        delete holding;
     }
 };
 
@@ -2312,14 +3048,14 @@ public:
     }
 
     // The key of the run and the number of this attempt, from 1. Empty and 0 without a run.
-    const std::string &run_key() const { return holding_->run_key; }
-    int run_attempt() const { return holding_->run_attempt; }
+    const std::string &run_key() const { return scope_->run_key; }
+    int run_attempt() const { return scope_->run_attempt; }
 
     // Fences the open transaction, and records the success of the run in it. So its writes commit
-    // at most once for the key. If it rolls back, the run counts as lost.
+    // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
     void finish(PGconn *connection) const {
         detail::need_transaction(connection, "finish()");
-        detail::execute(tenure(), connection, holding_->finish_statement(),
+        detail::execute(tenure(), connection, scope_->finish_statement(),
                         {claim().name, claim().token});
     }
 
@@ -2350,9 +3086,9 @@ public:
     // after 0.2 s, and goes on in the background.
     // In a run it throws Error before finish(), because only the holder can record the outcome.
     void release() const {
-        if (run_attempt() > 0 && !holding_->is_finished && !lost())
+        if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");
-        holding_->end();
+        scope_->end();
         if (tenure().is_of_this_process() && !tenure().has_loss())
             return;
         const bool has_cause = std::current_exception() != nullptr;
@@ -2372,14 +3108,14 @@ private:
     friend struct detail::Access;
     Lease(const std::shared_ptr<detail::Shared> &shared,
           const std::shared_ptr<detail::Tenure> &granted)
-        : holding_(new detail::Holding(shared, granted)) {
+        : scope_(std::make_unique<detail::Scope>(shared, granted)) {
         shared->parts().begin(granted);
     }
 
-    detail::Tenure &tenure() const { return *holding_->tenure; }
+    detail::Tenure &tenure() const { return *scope_->tenure; }
     const detail::Claim &claim() const { return tenure().claim; }
 
-    std::unique_ptr<detail::Holding, detail::EndHolding> holding_;
+    std::unique_ptr<detail::Scope> scope_;
 };
 
 // The result of a try. The compiler warns if it is tested without being kept in a variable.
@@ -2410,110 +3146,17 @@ inline std::stop_token stop_token(const Lease &lease) {
 
 } // namespace pg_lease
 
-// src/runs.hpp
-// Records a work that is done once for a key or period.
-// Invariant: each statement can be repeated after a lost answer.
+// src/libstdcxx.hpp
+// Uses a private name of libstdc++, as no other file does.
+// Invariant: only <, >, <=, >= and <=> between an OptionalDuration and another optional need this.
 
-namespace pg_lease::detail {
-
-class Run {
-public:
-    // Returns whether the options ask for a run. Throws if they contradict each other.
-    static bool is_wanted(const Options &options) {
-        if (options.once && options.once_per)
-            throw Error("once and once_per exclude each other", "22023");
-        if ((options.zone || options.start) && !options.once_per)
-            throw Error("zone and start need once_per", "22023");
-        if (options.attempts != 1 && !options.once && !options.once_per)
-            throw Error("attempts needs once or once_per", "22023");
-        return options.once || options.once_per;
-    }
-
-    Run(Shared &shared, const Names &names, const Options &options)
-        : shared_(shared), options_(options), times_(options) {
-        if (names.all().size() != 1)
-            throw Error("a run needs a single lease", "22023");
-        name_ = *names.all().begin();
-    }
-
-    std::string key;
-
-    // Fixes the key. Outlasts an outage until the end of the wait.
-    bool is_due(Instant until) {
-        Answer answer = {Answer::Kind::result, options_.once.value_or(""), "", ""};
-        if (options_.once_per)
-            answer = insist("SELECT @.lease_period($1, $2, $3)",
-                            {interval(*options_.once_per), options_.zone,
-                             interval(options_.start.value_or(0s))},
-                            until, &shared_.stop);
-        key = answer.value;
-        if (answer.is_result())
-            answer = insist("SELECT @.lease_run_due($1, $2, $3)",
-                            {name_, key, std::to_string(options_.attempts)}, until, &shared_.stop);
-        if (answer.sqlstate == "42883")
-            throw Error("runs need version 1.2 of lease in the database", "0A000");
-        return !shared_.stop.is_given() && answer.or_throw().is_true();
-    }
-
-    // Returns the number of the attempt, or 0 if the key is no longer due.
-    int start(Tenure &tenure) {
-        const Answer answer = checked(
-            tenure, insist("SELECT @.lease_run_start($1, $2, $3, $4)",
-                           {name_, tenure.claim.owner, key, std::to_string(options_.attempts)},
-                           tenure.deadline(), nullptr));
-        return answer.value.empty() ? 0 : std::stoi(answer.value);
-    }
-
-    // Records a success, or the error. 55000 means that the run is finished already.
-    // After the work's own finish(), a transaction that is still open decides.
-    void finish(Tenure &tenure, const std::optional<std::string> &error, bool is_by_work) {
-        if (tenure.is_lost() || (is_by_work && !error))
-            return;
-        const std::string sql = "SELECT @.lease_run_finish($1, $2, $3, $4)";
-        const auto record = [&](const std::optional<std::string> &detail) {
-            return insist(is_by_work ? without_waiting(sql) : sql,
-                          {name_, tenure.claim.token, error ? "f" : "t", detail},
-                          error ? now() : tenure.deadline(), nullptr);
-        };
-        Answer answer = record(error);
-        if (error && answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
-            std::string plain = *error;
-            std::replace_if(
-                plain.begin(), plain.end(), [](unsigned char byte) { return byte > 127; }, '?');
-            answer = record(plain);
-        }
-        if (answer.is_result() || answer.sqlstate == "55000" ||
-            (is_by_work && answer.sqlstate == "55P03"))
-            return;
-        if (!error)
-            checked(tenure, answer);
-        tenure.say("could not record the failed run of " + tenure.claim.title + ": " +
-                   answer.message);
-    }
-
-private:
-    Answer insist(const std::string &sql, const Values &values, Instant until,
-                  const Signal *interrupt) {
-        for (Outage outage(200ms, 30s);;) {
-            Answer answer =
-                shared_.parts().calls.ask(sql, values, times_, now() + times_.call_limit());
-            const Duration pause = outage.add();
-            if (answer.is_result() || answer.is_final() ||
-                answer.has_sqlstate({"LEASE", "55000"}) || (pause > 0s && now() >= until))
-                return answer;
-            wait_for(-1, std::min(until, now() + pause), interrupt);
-            if (interrupt != nullptr && interrupt->is_given())
-                return answer;
-        }
-    }
-
-    Shared &shared_;
-    const Options &options_;
-    const Times times_;
-    std::string name_;
-};
-
-} // namespace pg_lease::detail
+// In C++20, these versions take a class that derives from std::optional for a plain value. The
+// constraint of their operator<=> then depends on itself (LWG 3746), and no overload prevents that.
+#if __cplusplus >= 202002L && defined(_GLIBCXX_RELEASE)
+#if _GLIBCXX_RELEASE >= 12 && _GLIBCXX_RELEASE <= 14
+template <> inline constexpr bool std::__is_optional_v<pg_lease::OptionalDuration> = true;
+#endif
+#endif
 
 // src/leases.hpp
 // The object with which an application takes leases.
@@ -2523,19 +3166,30 @@ namespace pg_lease {
 // Takes leases. One object serves all threads of a process.
 class Leases {
 public:
+    // `on_event` gets each Event, one after the other, in a thread of its own. Beyond 50,000 that
+    // wait, events are dropped, and std::cerr says so. It must not destroy the last Leases or
+    // Lease.
+    using Event = detail::Event;
+    using OnEvent = detail::OnEvent;
+
     // A connection string or URI, as for PQconnectdb. Empty: PGHOST, PGDATABASE and so on.
-    explicit Leases(std::string connection = "", const Limits &limits = {})
-        : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits)) {}
+    explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
+        : shared_(std::make_shared<detail::Shared>(
+              std::make_shared<detail::Source>(std::move(connection), nullptr), limits,
+              std::move(on_event))) {}
 
     // Calls the function for each new connection, so that a password may change. The library owns
     // the result. Other threads call it, and a slow call can outlast this object.
     template <class Connect, class = std::enable_if_t<std::is_invocable_r_v<PGconn *, Connect>>>
-    explicit Leases(Connect connect, const Limits &limits = {})
-        : shared_(std::make_shared<detail::Shared>("", std::move(connect), limits)) {}
+    explicit Leases(Connect connect, const Limits &limits = {}, OnEvent on_event = {})
+        : shared_(std::make_shared<detail::Shared>(
+              std::make_shared<detail::Source>("", std::move(connect)), limits,
+              std::move(on_event))) {}
 
     // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
+    // It repeats the record of a success as long as the lease lasts, and throws if that fails.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))
@@ -2573,8 +3227,8 @@ public:
     void stop() const noexcept { shared_->stop.give(); }
 
     // Ends all waits, and tells each work that its lease is lost. Such a lease stays held until its
-    // scope ends. Waits up to five seconds for releases in the background. Later calls for a lease
-    // throw Error.
+    // scope ends. Waits up to five seconds for releases in the background, and as long for
+    // on_event. Later calls for a lease throw Error.
     void close() const {
         shared_->is_closed = true;
         stop();
@@ -2585,8 +3239,8 @@ private:
     friend struct detail::Access;
 
     detail::Answer ask(const std::string &sql, const detail::Values &values) const {
-        return shared_->parts().calls.ask(sql, values, detail::Times(Options()),
-                                          detail::after(std::chrono::seconds(5)));
+        return shared_->parts().connections.ask(sql, values, detail::Times(Options()),
+                                                detail::after(std::chrono::seconds(5)));
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.
@@ -2599,49 +3253,41 @@ private:
     std::optional<Lease> take(const Names &names, const Options &options, Duration wait) const {
         if (detail::Run::is_wanted(options))
             throw Error("once and once_per need run()", "22023");
-        return take_until(names, options, detail::after(wait));
-    }
-
-    std::optional<Lease> take_until(const Names &names, const Options &options,
-                                    detail::Instant until) const {
         const auto shared = open();
-        detail::Acquisition acquisition(*shared, names, options, until);
-        if (const auto tenure = acquisition.run())
+        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).take(nullptr))
             return Lease(shared, tenure);
         return std::nullopt;
     }
 
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
-        const detail::Instant until = detail::after(options.wait.value_or(Duration::zero()));
         const auto shared = open();
-        detail::Run record(*shared, names, options);
-        if (!record.is_due(until))
+        detail::Run record(shared->parts().connections, shared->parts().events, names, options);
+        const Duration wait = options.wait.value_or(Duration::zero());
+        const auto tenure = detail::Acquisition(*shared, names, options, wait).take(&record);
+        if (!tenure)
             return false;
-        std::optional<Lease> lease = take_until(names, options, until);
-        if (!lease)
+        Lease lease(shared, tenure);
+        detail::Scope &scope = *lease.scope_;
+        scope.keeps = false;
+        scope.run_key = *record.key;
+        scope.run_attempt = record.start(*tenure);
+        if (scope.run_attempt == 0)
             return false;
-        detail::Holding &holding = *lease->holding_;
-        holding.keeps = false;
-        holding.run_key = record.key;
-        holding.run_attempt = record.start(*holding.tenure);
-        if (holding.run_attempt == 0)
-            return false;
-        holding.keeps = true;
-        const auto finish = [&](const std::optional<std::string> &error) {
-            record.finish(*holding.tenure, error, holding.is_finished.exchange(true));
-        };
+        scope.keeps = true;
         try {
-            work(*lease);
+            work(lease);
         } catch (const std::exception &error) {
-            finish(error.what());
+            record.fail(*tenure, error.what(), scope.is_finished.exchange(true));
             throw;
         } catch (...) {
-            finish("unknown exception");
+            record.fail(*tenure, "unknown exception", scope.is_finished.exchange(true));
             throw;
         }
-        finish(std::nullopt);
-        lease->release();
+        const bool is_recorded = !scope.is_finished.exchange(true) && record.succeed(*tenure);
+        lease.release();
+        if (!is_recorded)
+            record.warn_without_success(*tenure, detail::Log(options.log));
         return true;
     }
 
@@ -2650,7 +3296,7 @@ private:
 
 // Opens the classes to the aids for tests, and to the functions for other drivers.
 struct detail::Access {
-    static Holding &holding(const Lease &lease) { return *lease.holding_; }
+    static Scope &scope(const Lease &lease) { return *lease.scope_; }
     static Parts &parts(const Leases &leases) { return leases.shared_->parts(); }
     static Answer ask(const Leases &leases, const std::string &sql) { return leases.ask(sql, {}); }
 };
@@ -2664,7 +3310,7 @@ namespace pg_lease::testing {
 
 // Tells the work that its lease is lost, as a failure of the network would.
 inline void lose(const Lease &lease) {
-    detail::Access::holding(lease).tenure->lose("a test has asked for the loss");
+    detail::Access::scope(lease).tenure->lose("a test has asked for the loss");
 }
 
 // The same for a lease inside the code under test. Returns false if this object does not hold it.

@@ -30,14 +30,14 @@ inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char
 
 // As Lease::fence(). Errors other than a loss are those of libpqxx.
 inline void fence(const Lease &lease, pqxx::dbtransaction &transaction) {
-    detail::Tenure &tenure = *detail::Access::holding(lease).tenure;
+    detail::Tenure &tenure = *detail::Access::scope(lease).tenure;
     detail::execute(tenure, transaction, tenure.claim.statements->fence);
 }
 
 // As Lease::finish()
 inline void finish(const Lease &lease, pqxx::dbtransaction &transaction) {
-    detail::Holding &holding = detail::Access::holding(lease);
-    detail::execute(*holding.tenure, transaction, holding.finish_statement());
+    detail::Scope &scope = detail::Access::scope(lease);
+    detail::execute(*scope.tenure, transaction, scope.finish_statement());
 }
 
 } // namespace pg_lease

@@ -1,94 +1,169 @@
-// The program of ../README.md for C++.
+// The program of ../README.md for C++. The Redis lock is the usual recipe over hiredis: SET NX PX,
+// and compare and delete. A waiter tries again after 50 to 150 ms.
 #include <pg_lease.hpp>
 
-#include <array>
+#include <hiredis/hiredis.h>
 
 namespace {
 
 using namespace std::chrono_literals;
+using Clock = std::chrono::steady_clock;
 using Body = std::function<void()>;
-using Locked = std::function<bool(int worker, const std::string &name, const Body &)>;
-constexpr int main_thread = 4;
+// Belongs to one worker. Returns whether it got the lock.
+using Locked = std::function<bool(const std::string &name, bool waits, const Body &)>;
 
-class Sql {
+const pg_lease::Leases &leases() {
+    static const pg_lease::Leases all;
+    return all;
+}
+
+bool by_library(const std::string &name, bool waits, const Body &body) {
+    pg_lease::Options options;
+    if (waits)
+        options.wait = pg_lease::Options::forever;
+    return leases().run(name, options, [&](pg_lease::Lease &) { body(); });
+}
+
+class Redis {
 public:
-    bool locked(const std::string &name, const Body &body) {
-        if (!ask("SELECT lease_try($1, $2, '30 s')", name))
-            return false;
+    Redis() {
+        // NOLINTNEXTLINE(concurrency-mt-unsafe): no thread changes the environment
+        const std::string url = std::getenv("REDIS_URL"); // redis://:PASSWORD@HOST:PORT
+        const std::size_t password = url.find("//:") + 3;
+        const std::size_t at = url.rfind('@');
+        const std::size_t colon = url.rfind(':');
+        context_.reset(redisConnect(url.substr(at + 1, colon - at - 1).c_str(),
+                                    std::stoi(url.substr(colon + 1))),
+                       redisFree);
+        command("AUTH %s", url.substr(password, at - password).c_str());
+        script_ = command("SCRIPT LOAD %s", "if redis.call('GET', KEYS[1]) ~= ARGV[1] then"
+                                            " return 0 end return redis.call('DEL', KEYS[1])")
+                      ->str;
+    }
+
+    bool operator()(const std::string &name, bool waits, const Body &body) {
+        const std::string owner = std::to_string(random_());
+        while (command("SET %s %s NX PX 30000", name.c_str(), owner.c_str())->type !=
+               REDIS_REPLY_STATUS) {
+            if (!waits)
+                return false;
+            std::this_thread::sleep_for(50ms + random_() % 100 * 1ms);
+        }
         body();
-        return ask("SELECT lease_release($1, $2)", name);
+        return command("EVALSHA %s 1 %s %s", script_.c_str(), name.c_str(), owner.c_str())
+                   ->integer == 1;
     }
 
 private:
-    bool ask(const char *sql, const std::string &name) {
-        if (!connection_)
-            connection_.reset(PQconnectdb(""), PQfinish);
-        const char *const values[] = {name.c_str(), owner_.c_str()};
-        PGresult *const result =
-            PQexecParams(connection_.get(), sql, 2, nullptr, values, nullptr, nullptr, 0);
-        if (PQntuples(result) != 1)
-            throw std::runtime_error(PQerrorMessage(connection_.get()));
-        const bool is_true = *PQgetvalue(result, 0, 0) == 't';
-        PQclear(result);
-        return is_true;
+    template <class... Texts>
+    std::shared_ptr<redisReply> command(const char *format, Texts... texts) {
+        std::shared_ptr<redisReply> reply(
+            static_cast<redisReply *>(redisCommand(context_.get(), format, texts...)),
+            freeReplyObject);
+        if (!reply || reply->type == REDIS_REPLY_ERROR)
+            throw std::runtime_error(reply ? reply->str : context_->errstr);
+        return reply;
     }
 
-    std::shared_ptr<PGconn> connection_;
-    std::string owner_ = pg_lease::detail::unique_owner();
+    std::shared_ptr<redisContext> context_;
+    std::string script_;
+    std::mt19937_64 random_{std::random_device()()};
 };
 
-std::string measure(const Locked &locked, bool nests, int workers, double seconds) {
-    const auto elapsed = [start = std::chrono::steady_clock::now()] {
-        return std::chrono::duration<double>(std::chrono::steady_clock::now() - start).count();
+class ShedLock {
+public:
+    explicit ShedLock(int worker) : owner_("worker " + std::to_string(worker)) {}
+
+    bool operator()(const std::string &name, bool, const Body &body) const {
+        if (!updates("UPDATE shedlock SET lock_until = clock_timestamp() + '30 s', locked_at = "
+                     "clock_timestamp(), locked_by = $2 WHERE name = $1 AND lock_until <= "
+                     "clock_timestamp()",
+                     name))
+            return false;
+        body();
+        return updates("UPDATE shedlock SET lock_until = clock_timestamp()"
+                       " WHERE name = $1 AND locked_by = $2",
+                       name);
+    }
+
+private:
+    bool updates(const char *sql, const std::string &name) const {
+        const char *const values[] = {name.c_str(), owner_.c_str()};
+        const std::shared_ptr<PGresult> result(
+            PQexecParams(connection_.get(), sql, 2, nullptr, values, nullptr, nullptr, 0), PQclear);
+        if (PQresultStatus(result.get()) != PGRES_COMMAND_OK)
+            throw std::runtime_error(PQerrorMessage(connection_.get()));
+        return *PQcmdTuples(result.get()) == '1';
+    }
+
+    std::shared_ptr<PGconn> connection_{PQconnectdb(""), PQfinish};
+    std::string owner_;
+};
+
+Locked lock_of(const std::string &contender, int worker) {
+    if (contender == "redis")
+        return Redis();
+    if (contender == "shedlock")
+        return ShedLock(worker);
+    return by_library;
+}
+
+double seconds_since(Clock::time_point time) {
+    return std::chrono::duration<double>(Clock::now() - time).count();
+}
+
+// Makes one call. Returns its wait in seconds.
+double call(const std::string &order, const Locked &locked, std::size_t worker) {
+    static std::atomic<long> orders{0};
+    static const std::string prefix = "order " + std::to_string(getpid()) + " ";
+    const bool waits = order == "queue";
+    std::string name = "turn";
+    if (!waits)
+        name = order == "new" ? prefix + std::to_string(orders++) : "job " + std::to_string(worker);
+    const Clock::time_point called = Clock::now();
+    double waited = 0;
+    const auto body = [&] {
+        if (!waits)
+            return;
+        waited = seconds_since(called);
+        std::this_thread::sleep_for(1ms);
     };
+    if (!locked(name, waits, body))
+        throw std::runtime_error("a call got no lock");
+    return waited;
+}
+
+void measure(const std::string &order, const std::vector<Locked> &workers, double seconds) {
+    const Clock::time_point began = Clock::now();
     std::atomic<long> calls{0};
-    std::atomic<long> granted{0};
+    std::vector<double> longest(workers.size());
     std::list<std::thread> threads;
-    for (int i = 0; i < workers; i++)
+    for (std::size_t i = 0; i < workers.size(); i++)
         threads.emplace_back([&, i] {
-            const Body body = [&] {
-                if (nests)
-                    locked(i, "b" + std::to_string(i), [] {});
-            };
-            for (; elapsed() < seconds; calls++)
-                granted += locked(i, "a" + std::to_string(i), body) ? 1 : 0;
+            for (; seconds_since(began) < seconds; calls++)
+                longest[i] = std::max(longest[i], call(order, workers[i], i));
         });
     for (std::thread &thread : threads)
         thread.join();
-    return std::to_string(calls) + " " + std::to_string(granted) + " " + std::to_string(elapsed());
+    std::cout << calls << ' ' << seconds_since(began) << ' '
+              << *std::max_element(longest.begin(), longest.end()) << std::endl;
 }
 
 } // namespace
 
-int main() {
-    const pg_lease::Leases leases;
-    std::array<Sql, main_thread + 1> sessions;
-    const Locked library = [&](int, const std::string &name, const Body &body) {
-        return leases.run(name, 30s, [&](pg_lease::Lease &) { body(); });
-    };
-    const Locked sql = [&](int worker, const std::string &name, const Body &body) {
-        return sessions.at(worker).locked(name, body);
-    };
+int main(int, char **argv) {
+    std::vector<Locked> workers(std::stoi(argv[2]));
+    for (std::size_t i = 0; i < workers.size(); i++)
+        workers[i] = lock_of(argv[1], static_cast<int>(i));
     std::list<pg_lease::Lease> held;
-    std::cout << getpid() << " library sql" << std::endl;
-    for (std::string order, argument; std::cin >> order >> argument;) {
-        std::string answer = "held";
-        if (order == "hold") {
-            for (int i = 0; i < std::stoi(argument); i++)
-                held.push_back(leases.acquire("held" + std::to_string(i)));
-        } else {
-            int workers = 0;
-            double seconds = 0;
-            std::cin >> workers >> seconds;
-            const Locked &locked = argument == "sql" ? sql : library;
-            const Body body = [&] {
-                answer = measure(locked, order == "nested", workers, seconds);
-            };
-            if (order != "failed")
-                body();
-            else if (!locked(main_thread, "a0", body))
-                return 1;
+    double amount = 0;
+    for (std::string order; std::cin >> order >> amount;) {
+        if (order != "hold") {
+            measure(order, workers, amount);
+            continue;
         }
-        std::cout << answer << std::endl;
+        for (int i = 0; i < amount; i++)
+            held.push_back(leases().acquire("held" + std::to_string(i)));
+        std::cout << "held" << std::endl;
     }
 }

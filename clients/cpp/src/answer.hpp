@@ -1,6 +1,7 @@
 // Sends statements with libpq, and reads their answers within a time limit.
 #pragma once
 
+#include "statements.hpp"
 #include "threads.hpp"
 
 #include <libpq-fe.h>
@@ -17,24 +18,31 @@ inline std::string one_line(const char *message) {
 }
 
 struct Answer {
-    // none: the connection is lost, or the wait was interrupted.
-    // no_turn: other calls have occupied all connections.
-    enum class Kind { result, refusal, none, no_turn };
+    enum class Kind {
+        result,
+        refusal,
+        none,    // the connection is lost, or the wait was interrupted
+        unsent,  // no connection could be made
+        no_turn, // other calls have occupied all connections
+    };
     Kind kind = Kind::result;
     std::string value; // empty: NULL or no row
     std::string message;
     std::string sqlstate;
     std::vector<std::string> cells = {}; // all values, row by row
+    Instant sent = 0s;
 
     bool is_result() const { return kind == Kind::result; }
     bool is_true() const { return is_result() && value == "t"; }
     // Returns whether the same request would fail again, for example without a privilege. Only the
     // first connection can be refused with 28 or 3D.
     bool is_final() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
-    // Returns whether the statement has certainly changed nothing. Other errors can follow a
-    // commit.
-    bool is_rolled_back() const {
-        return has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"});
+    // Returns whether the statement has failed, but may have changed something. Most errors can
+    // follow a commit.
+    bool is_in_doubt() const {
+        return kind == Kind::none ||
+               (kind == Kind::refusal &&
+                !has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"}));
     }
     const Answer &or_throw() const {
         if (!is_result())
@@ -49,6 +57,10 @@ struct Answer {
 
 inline Answer no_answer(const std::string &why) {
     return {Answer::Kind::none, "", why, ""};
+}
+
+inline Answer unsent(const std::string &why, const std::string &sqlstate = "") {
+    return {Answer::Kind::unsent, "", why, sqlstate};
 }
 
 inline Answer read_result(const PGresult *result) {
@@ -67,11 +79,10 @@ inline Answer read_result(const PGresult *result) {
     std::string message = one_line(primary != nullptr ? primary : PQresultErrorMessage(result));
     if (detail != nullptr)
         message += ": " + one_line(detail);
+    if (const char *const hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT))
+        message += (detail != nullptr ? " " : ": ") + one_line(hint);
     return {Answer::Kind::refusal, "", message, sqlstate != nullptr ? sqlstate : ""};
 }
-
-// Values of parameters. Nothing is NULL.
-using Values = std::vector<std::optional<std::string>>;
 
 inline std::vector<const char *> pointers(const Values &values) {
     std::vector<const char *> texts;
@@ -82,19 +93,6 @@ inline std::vector<const char *> pointers(const Values &values) {
         texts.push_back(value ? value->c_str() : nullptr);
     }
     return texts;
-}
-
-inline void send_cancel(PGcancel *ticket) {
-    char error[256];
-    PQcancel(ticket, error, sizeof error);
-    PQfreeCancel(ticket);
-}
-
-// Asks the server to cancel the statement. Its answer comes all the same.
-inline void cancel_apart(PGconn *connection) {
-    PGcancel *const ticket = PQgetCancel(connection);
-    if (!run_apart([ticket] { send_cancel(ticket); }))
-        PQfreeCancel(ticket);
 }
 
 inline bool is_busy(const PGconn *connection) {
@@ -134,10 +132,13 @@ inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt
 
 inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
                       Instant until, const Signal *interrupt) {
+    const Instant sent = now();
     if (PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
                           pointers(values).data(), nullptr, nullptr, 0) == 0)
         return no_answer(one_line(PQerrorMessage(connection)));
-    return collect(connection, until, interrupt);
+    Answer answer = collect(connection, until, interrupt);
+    answer.sent = sent;
+    return answer;
 }
 
 } // namespace pg_lease::detail

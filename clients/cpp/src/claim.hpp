@@ -2,15 +2,13 @@
 #pragma once
 
 #include "answer.hpp"
-#include "statements.hpp"
+#include "log.hpp"
 
-#include <iostream>
-#include <map>
 #include <random>
 
 namespace pg_lease::detail {
 
-// An owner for each holding, so that two holdings of one process exclude each other.
+// An owner for each tenure, so that two calls of one process exclude each other.
 inline std::string unique_owner() {
     char host[65] = {};
     gethostname(host, sizeof host - 1);
@@ -28,24 +26,16 @@ inline std::string title_of(const std::set<std::string> &names) {
     return (names.size() == 1 ? "lease " : "leases ") + list_of(names);
 }
 
-using Log = std::function<void(const std::string &)>;
-
-inline void write_log(const Log &log, const std::string &line) {
-    try {
-        if (log)
-            return log(line);
-    } catch (const std::exception &) { // the line goes to the default log
-    }
-    std::cerr << "pg_lease: " + line + "\n";
-}
-
 struct Claim {
-    Claim(const Names &its_names, const Options &options)
-        : names(its_names.all()), times(options), keep(options.keep) {
+    Claim(const Names &its_names, const Options &options, const std::shared_ptr<Log> &default_log)
+        : names(its_names.all()), times(options), keep(options.keep),
+          log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
+        pointers({name}); // refuses a zero byte, which would fail a whole batch
     }
 
+    Instant began = now();
     std::set<std::string> names;
     bool is_single = names.size() == 1;
     std::string title = title_of(names);
@@ -55,17 +45,14 @@ struct Claim {
     std::string token; // or an array of tokens; empty: not known
     Times times;
     std::optional<Duration> keep;
+    std::shared_ptr<Log> log;
     std::string schema; // of the functions, once it is known
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;
-        std::istringstream numbers(token);
-        numbers.imbue(std::locale::classic()); // a comma does not group digits
-        for (const std::string &each : names) {
-            if (!is_single)
-                numbers.ignore(); // a brace or a comma
-            numbers >> all[each];
-        }
+        const std::vector<std::string> numbers = is_single ? std::vector{token} : elements(token);
+        for (const std::string &each : names)
+            all.emplace(each, std::stoll(numbers.at(all.size())));
         return all;
     }
 
@@ -75,9 +62,8 @@ struct Claim {
             values.push_back(known_token());
         return values;
     }
-    Values for_release() const {
-        return {name, owner, keep ? std::make_optional(interval(*keep)) : std::nullopt,
-                known_token()};
+    std::optional<std::string> keep_text() const {
+        return keep ? std::make_optional(interval(*keep)) : std::nullopt;
     }
     std::optional<std::string> known_token() const {
         return token.empty() ? std::nullopt : std::make_optional(token);

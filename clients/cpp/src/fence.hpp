@@ -2,6 +2,7 @@
 // Invariant: an answer that shows the end of the tenure, or leaves it open, is a loss.
 #pragma once
 
+#include "cancel.hpp"
 #include "tenure.hpp"
 
 #include <sys/socket.h>
@@ -55,17 +56,17 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     const Answer answer = request(connection, qualified(hand_over_statement, claim.schema),
                                   {claim.name, claim.owner, successor, claim.token},
                                   now() + claim.times.call_limit(), nullptr);
-    if (is_busy(
-            connection)) { // leaves the connection as after a network failure, ready for PQreset
+    // Leaves the connection as after a network failure, ready for PQreset.
+    if (is_busy(connection)) {
         cancel_apart(connection);
         shutdown(PQsocket(connection), SHUT_RDWR);
         collect(connection, now() + 1s, nullptr);
     }
-    const bool is_done = answer.is_true() && tenure.note_hand_over();
+    const bool is_done = answer.is_true() && tenure.note_hand_over(answer.sent);
     tenure.is_handing_over = false;
     if (is_done)
         return true;
-    if (!answer.is_result() && !answer.is_rolled_back())
+    if (answer.is_in_doubt())
         tenure.lose("it may have been handed over: " + answer.message);
     else if (answer.is_result() && answer.value.empty())
         tenure.lose("it has ended, or belongs to another role");

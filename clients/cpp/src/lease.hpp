@@ -17,9 +17,14 @@ namespace detail {
 struct Access;
 
 // Keeps a tenure renewed as long as it exists.
-struct Holding {
-    Holding(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
+struct Scope {
+    Scope(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
         : shared(std::move(its_shared)), tenure(std::move(its_tenure)) {}
+    ~Scope() {
+        const Finally without_exceptions([this] { end(); });
+    }
+    Scope(const Scope &) = delete;
+    Scope &operator=(const Scope &) = delete;
 
     const std::shared_ptr<Shared> shared;
     const std::shared_ptr<Tenure> tenure;
@@ -40,16 +45,6 @@ struct Holding {
             throw Error("finish() needs the option once or once_per", "55000");
         is_finished = true;
         return "SELECT @.lease_run_finish($1, $2)";
-    }
-};
-
-struct EndHolding {
-    void operator()(Holding *holding) const noexcept {
-        try {
-            holding->end();
-        } catch (const std::exception &) { // without memory: the lease expires by itself
-        }
-        delete holding;
     }
 };
 
@@ -94,14 +89,14 @@ public:
     }
 
     // The key of the run and the number of this attempt, from 1. Empty and 0 without a run.
-    const std::string &run_key() const { return holding_->run_key; }
-    int run_attempt() const { return holding_->run_attempt; }
+    const std::string &run_key() const { return scope_->run_key; }
+    int run_attempt() const { return scope_->run_attempt; }
 
     // Fences the open transaction, and records the success of the run in it. So its writes commit
-    // at most once for the key. If it rolls back, the run counts as lost.
+    // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
     void finish(PGconn *connection) const {
         detail::need_transaction(connection, "finish()");
-        detail::execute(tenure(), connection, holding_->finish_statement(),
+        detail::execute(tenure(), connection, scope_->finish_statement(),
                         {claim().name, claim().token});
     }
 
@@ -132,9 +127,9 @@ public:
     // after 0.2 s, and goes on in the background.
     // In a run it throws Error before finish(), because only the holder can record the outcome.
     void release() const {
-        if (run_attempt() > 0 && !holding_->is_finished && !lost())
+        if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");
-        holding_->end();
+        scope_->end();
         if (tenure().is_of_this_process() && !tenure().has_loss())
             return;
         const bool has_cause = std::current_exception() != nullptr;
@@ -154,14 +149,14 @@ private:
     friend struct detail::Access;
     Lease(const std::shared_ptr<detail::Shared> &shared,
           const std::shared_ptr<detail::Tenure> &granted)
-        : holding_(new detail::Holding(shared, granted)) {
+        : scope_(std::make_unique<detail::Scope>(shared, granted)) {
         shared->parts().begin(granted);
     }
 
-    detail::Tenure &tenure() const { return *holding_->tenure; }
+    detail::Tenure &tenure() const { return *scope_->tenure; }
     const detail::Claim &claim() const { return tenure().claim; }
 
-    std::unique_ptr<detail::Holding, detail::EndHolding> holding_;
+    std::unique_ptr<detail::Scope> scope_;
 };
 
 // The result of a try. The compiler warns if it is tested without being kept in a variable.

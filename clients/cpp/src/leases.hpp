@@ -3,26 +3,37 @@
 
 #include "acquisition.hpp"
 #include "lease.hpp"
-#include "runs.hpp"
+#include "libstdcxx.hpp"
 
 namespace pg_lease {
 
 // Takes leases. One object serves all threads of a process.
 class Leases {
 public:
+    // `on_event` gets each Event, one after the other, in a thread of its own. Beyond 50,000 that
+    // wait, events are dropped, and std::cerr says so. It must not destroy the last Leases or
+    // Lease.
+    using Event = detail::Event;
+    using OnEvent = detail::OnEvent;
+
     // A connection string or URI, as for PQconnectdb. Empty: PGHOST, PGDATABASE and so on.
-    explicit Leases(std::string connection = "", const Limits &limits = {})
-        : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits)) {}
+    explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
+        : shared_(std::make_shared<detail::Shared>(
+              std::make_shared<detail::Source>(std::move(connection), nullptr), limits,
+              std::move(on_event))) {}
 
     // Calls the function for each new connection, so that a password may change. The library owns
     // the result. Other threads call it, and a slow call can outlast this object.
     template <class Connect, class = std::enable_if_t<std::is_invocable_r_v<PGconn *, Connect>>>
-    explicit Leases(Connect connect, const Limits &limits = {})
-        : shared_(std::make_shared<detail::Shared>("", std::move(connect), limits)) {}
+    explicit Leases(Connect connect, const Limits &limits = {}, OnEvent on_event = {})
+        : shared_(std::make_shared<detail::Shared>(
+              std::make_shared<detail::Source>("", std::move(connect)), limits,
+              std::move(on_event))) {}
 
     // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
+    // It repeats the record of a success as long as the lease lasts, and throws if that fails.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))
@@ -60,8 +71,8 @@ public:
     void stop() const noexcept { shared_->stop.give(); }
 
     // Ends all waits, and tells each work that its lease is lost. Such a lease stays held until its
-    // scope ends. Waits up to five seconds for releases in the background. Later calls for a lease
-    // throw Error.
+    // scope ends. Waits up to five seconds for releases in the background, and as long for
+    // on_event. Later calls for a lease throw Error.
     void close() const {
         shared_->is_closed = true;
         stop();
@@ -72,8 +83,8 @@ private:
     friend struct detail::Access;
 
     detail::Answer ask(const std::string &sql, const detail::Values &values) const {
-        return shared_->parts().calls.ask(sql, values, detail::Times(Options()),
-                                          detail::after(std::chrono::seconds(5)));
+        return shared_->parts().connections.ask(sql, values, detail::Times(Options()),
+                                                detail::after(std::chrono::seconds(5)));
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.
@@ -86,49 +97,41 @@ private:
     std::optional<Lease> take(const Names &names, const Options &options, Duration wait) const {
         if (detail::Run::is_wanted(options))
             throw Error("once and once_per need run()", "22023");
-        return take_until(names, options, detail::after(wait));
-    }
-
-    std::optional<Lease> take_until(const Names &names, const Options &options,
-                                    detail::Instant until) const {
         const auto shared = open();
-        detail::Acquisition acquisition(*shared, names, options, until);
-        if (const auto tenure = acquisition.run())
+        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).take(nullptr))
             return Lease(shared, tenure);
         return std::nullopt;
     }
 
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
-        const detail::Instant until = detail::after(options.wait.value_or(Duration::zero()));
         const auto shared = open();
-        detail::Run record(*shared, names, options);
-        if (!record.is_due(until))
+        detail::Run record(shared->parts().connections, shared->parts().events, names, options);
+        const Duration wait = options.wait.value_or(Duration::zero());
+        const auto tenure = detail::Acquisition(*shared, names, options, wait).take(&record);
+        if (!tenure)
             return false;
-        std::optional<Lease> lease = take_until(names, options, until);
-        if (!lease)
+        Lease lease(shared, tenure);
+        detail::Scope &scope = *lease.scope_;
+        scope.keeps = false;
+        scope.run_key = *record.key;
+        scope.run_attempt = record.start(*tenure);
+        if (scope.run_attempt == 0)
             return false;
-        detail::Holding &holding = *lease->holding_;
-        holding.keeps = false;
-        holding.run_key = record.key;
-        holding.run_attempt = record.start(*holding.tenure);
-        if (holding.run_attempt == 0)
-            return false;
-        holding.keeps = true;
-        const auto finish = [&](const std::optional<std::string> &error) {
-            record.finish(*holding.tenure, error, holding.is_finished.exchange(true));
-        };
+        scope.keeps = true;
         try {
-            work(*lease);
+            work(lease);
         } catch (const std::exception &error) {
-            finish(error.what());
+            record.fail(*tenure, error.what(), scope.is_finished.exchange(true));
             throw;
         } catch (...) {
-            finish("unknown exception");
+            record.fail(*tenure, "unknown exception", scope.is_finished.exchange(true));
             throw;
         }
-        finish(std::nullopt);
-        lease->release();
+        const bool is_recorded = !scope.is_finished.exchange(true) && record.succeed(*tenure);
+        lease.release();
+        if (!is_recorded)
+            record.warn_without_success(*tenure, detail::Log(options.log));
         return true;
     }
 
@@ -137,7 +140,7 @@ private:
 
 // Opens the classes to the aids for tests, and to the functions for other drivers.
 struct detail::Access {
-    static Holding &holding(const Lease &lease) { return *lease.holding_; }
+    static Scope &scope(const Lease &lease) { return *lease.scope_; }
     static Parts &parts(const Leases &leases) { return leases.shared_->parts(); }
     static Answer ask(const Leases &leases, const std::string &sql) { return leases.ask(sql, {}); }
 };

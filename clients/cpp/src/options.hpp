@@ -124,7 +124,8 @@ struct Options {
     OptionalDuration keep;
     // Time for the last step of the work, at most half of the ttl. Default: ttl / 4, at most 2 s.
     OptionalDuration grace;
-    // Gets a line about each trouble, from several threads. Default: writes to std::cerr.
+    // Gets lines about the troubles of this call, from several threads. Default: std::cerr, where
+    // the same trouble of many calls shares a line.
     std::function<void(const std::string &)> log;
 
     // For run(): does the work once in each period of this length, by the clock of the database.
@@ -140,11 +141,3 @@ struct Options {
 };
 
 } // namespace pg_lease
-
-// These versions of libstdc++ take a class that derives from std::optional for a plain value. The
-// constraint of their operator<=> then depends on itself (LWG 3746).
-#if __cplusplus >= 202002L && defined(_GLIBCXX_RELEASE)
-#if _GLIBCXX_RELEASE >= 12 && _GLIBCXX_RELEASE <= 14
-template <> inline constexpr bool std::__is_optional_v<pg_lease::OptionalDuration> = true;
-#endif
-#endif

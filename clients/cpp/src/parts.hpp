@@ -10,19 +10,23 @@ namespace pg_lease::detail {
 
 class Parts {
 public:
-    Parts(const std::shared_ptr<Target> &target, const Limits &limits)
-        : calls(target, limits.connections), waits(calls, limits.waits) {}
+    Parts(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
+        : events(on_event), connections(source, limits.connections), waits(limits.waits) {}
 
     const pid_t process = getpid();
-    const std::shared_ptr<Workers> listeners = std::make_shared<Workers>();
-    Calls calls;
+    Events events;
+    Connections connections;
+    Batches batches{connections};
     Waits waits;
     Clock clock;
-    Renewer renewer{calls, clock};
-    Releases releases{calls};
+    Renewer renewer{connections, clock, events};
+    Releases releases{connections, batches, events};
 
     void begin(const std::shared_ptr<Tenure> &tenure) {
-        calls.count_tenures(1);
+        const Uninterrupted or_a_part_would_miss_it;
+        connections.count_tenures(1);
+        events.count_tenures(1);
+        events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
         if (is_closed_)
@@ -31,63 +35,66 @@ public:
 
     // Ends the renewals, then the tenure.
     void end(const std::shared_ptr<Tenure> &tenure, bool keeps) {
-        if (!tenure->leave())
+        const Uninterrupted or_the_lease_would_stay;
+        if (tenure->is_released.exchange(true))
             return;
+        const Finally last([&] { tenure->claim.log->end_call(); });
+        const bool is_held = tenure->end_work();
         clock.remove(tenure);
-        calls.count_tenures(-1);
+        connections.count_tenures(-1);
+        events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
-        const Instant until = std::min(now() + (tenure->has_loss() ? 1s : 5s), tenure->expiry());
-        Claim claim = tenure->claim;
+        const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
+        Release release = {tenure->claim, tenure->expiry(), is_held};
         if (!keeps)
-            claim.keep.reset();
-        if (!tenure->is_over && now() < until &&
-            !releases.release(claim, until, tenure->expiry(),
-                              [&](const std::string &line) { tenure->say(line); }))
-            tenure->note_loss("it was over before the work ended", true);
-        tenure->drop_log();
-        tidy();
-    }
-
-    // Lets connections and threads end that are no longer needed.
-    void tidy() {
-        trimmer_.plan(now() + (is_closed_ ? 0s : 60s));
-        if (is_closed_) {
-            clock.wake();
-            renewer.wake();
-        }
+            release.claim.keep.reset();
+        if (!tenure->is_over && now() < until && !releases.release(std::move(release), until))
+            tenure->note_late_loss("it was over before the work ended");
+        if (tenure->has_loss())
+            tenure->claim.log->write();
+        if (is_closed_)
+            rest();
     }
 
     void close() {
         is_closed_ = true;
-        for (const auto &tenure : clock.tenures())
+        const Tenures held = clock.tenures();
+        for (const auto &tenure : held)
             tenure->note_loss(closed);
-        clock.write_lines();
+        for (const auto &tenure : held)
+            tenure->claim.log->write();
         releases.drain();
-        calls.close();
-        tidy();
+        rest();
+        events.drain();
+        events.default_log->write(never);
     }
 
 private:
+    // Lets connections and threads end that are no longer needed.
+    void rest() {
+        connections.close();
+        clock.wake();
+        renewer.wake();
+    }
+
     static constexpr const char *closed = "its Leases object was closed";
     std::atomic<bool> is_closed_{false};
-    Timer trimmer_{[this] { return calls.trim(); }};
 };
 
 // What the copies of a Leases object and their leases share. It ends with the last of them.
 class Shared {
 public:
-    Shared(std::string settings, std::function<PGconn *()> connect, const Limits &limits)
-        : limits_(limits) {
+    Shared(std::shared_ptr<Source> source, const Limits &limits, OnEvent on_event)
+        : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
         if (limits.connections < 1 || limits.waits.value_or(0) < 0)
             throw Error("connections must be at least 1, and waits at least 0", "22023");
-        target_->settings = std::move(settings);
-        target_->connect = std::move(connect);
-        parts_ = new Parts(target_, limits_);
+        parts_ = new Parts(source_, limits_, on_event_);
     }
     ~Shared() {
         Parts *const last = parts_;
         if (last->process != getpid())
             return; // its threads do not exist in this child
+        const Uninterrupted destructor;
         last->releases.drain();
         delete last;
     }
@@ -98,7 +105,7 @@ public:
         Parts *known = parts_;
         if (known->process == getpid())
             return *known;
-        auto fresh = std::make_unique<Parts>(target_, limits_);
+        auto fresh = std::make_unique<Parts>(source_, limits_, on_event_);
         return parts_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;
     }
 
@@ -106,8 +113,9 @@ public:
     std::atomic<bool> is_closed{false};
 
 private:
-    const std::shared_ptr<Target> target_ = std::make_shared<Target>();
+    const std::shared_ptr<Source> source_;
     const Limits limits_;
+    const OnEvent on_event_;
     std::atomic<Parts *> parts_{nullptr};
 };
 

@@ -1,73 +1,96 @@
-// Releases leases, in the background if a fence or other calls delay that.
+// Releases leases, in the background if a fence, other calls or an outage delay that.
 // Invariant: a release that waits occupies no connection.
 #pragma once
 
-#include "calls.hpp"
-#include "claim.hpp"
+#include "batches.hpp"
+#include "events.hpp"
 
 namespace pg_lease::detail {
 
+struct Release {
+    Claim claim;
+    Instant expiry;
+    bool is_event;            // the application has got the grant, and no loss
+    bool may_be_done = false; // by a request whose answer was lost
+    bool is_awaited = false;  // by drain(), because the server is there
+    Duration pause = 60ms;    // in the background
+};
+
 class Releases {
 public:
-    explicit Releases(Calls &calls) : calls_(calls) {}
+    Releases(Connections &connections, Batches &batches, Events &events)
+        : connections_(connections), batches_(batches), events_(events) {}
+    ~Releases() { interrupt_.give(); }
+    Releases(const Releases &) = delete;
+    Releases &operator=(const Releases &) = delete;
 
-    // Tries until `until`, or behind a fence until the expiry. Returns false if the tenure had
-    // ended before. Returns true if an answer was lost, because that request may have released the
-    // lease.
-    bool release(const Claim &claim, Instant until, Instant expiry, const Log &log) {
-        const Instant return_at = now() + 200ms;
-        for (bool may_be_done = false;;) {
-            const Answer answer = ask(claim, until, may_be_done);
+    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Returns
+    // false if the tenure had ended before.
+    bool release(Release release, Instant until) {
+        const Instant fence_until = std::min(until, now() + 200ms);
+        for (bool is_first = true;; is_first = false) {
+            const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
             if (answer.is_result())
-                return answer.is_true() || may_be_done;
+                return answer.is_true() || release.may_be_done;
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
-            if (answer.kind == Answer::Kind::no_turn ||
-                (is_fenced && now() + pause >= std::min(return_at, until))) {
-                postpone(claim, expiry);
-                return true;
+            if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
+                std::this_thread::sleep_for(pause);
+                continue;
             }
-            if (answer.is_final() || now() + pause >= until) {
-                report(log, claim, answer);
-                return true;
-            }
-            std::this_thread::sleep_for(pause);
+            release.is_awaited = is_fenced || answer.kind == Answer::Kind::no_turn;
+            if (!release.is_awaited)
+                report(release.claim.log, release, answer.message);
+            if (!answer.is_final())
+                postpone(std::move(release));
+            return true;
         }
     }
 
     // Waits up to five seconds for the releases in the background, and then gives them up.
     void drain() {
         std::unique_lock lock(mutex_);
-        if (await(changed_, lock, now() + 5s, nullptr, [this] { return pending_.empty(); }))
-            return;
-        for (auto &each : pending_)
-            each.second.until = 0s;
+        await(changed_, lock, now() + 5s, nullptr, [this] {
+            return std::none_of(pending_.begin(), pending_.end(),
+                                [](const auto &each) { return each.second.is_awaited; });
+        });
+        for (auto &[time, release] : pending_)
+            give_up(release, "its Leases object was closed");
     }
 
 private:
-    struct Pending {
-        Claim claim;
-        Instant until;
-        Duration pause;
-    };
-
-    static void report(const Log &log, const Claim &claim, const Answer &answer) {
-        write_log(log, "could not release " + claim.title + ": " + answer.message);
-    }
-
-    Answer ask(const Claim &claim, Instant until, bool &may_be_done) {
-        return calls_.with(Calls::Use::call, claim.times, until, nullptr, [&](Session &session) {
+    Answer ask(Release &release, const Demand &demand, bool is_first) {
+        const Claim &claim = release.claim;
+        const auto alone = [&](Session &session) {
             const std::string sql = claim.statements->release;
-            Answer answer = session.ask(session.is_old ? for_old_server(sql) : sql,
-                                        claim.for_release(), until, nullptr);
-            may_be_done = may_be_done || !(answer.is_result() || answer.is_rolled_back());
-            return answer;
-        });
+            return session.ask(session.server.has_nowait ? sql : for_old_server(sql),
+                               {claim.name, claim.owner, claim.keep_text(), claim.known_token()},
+                               demand.until, demand.interrupt);
+        };
+        Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
+                                 : connections_.with(demand, alone);
+        if (release.is_event && answer.is_result() && (answer.is_true() || release.may_be_done))
+            events_.emit("release", claim, answer.sent);
+        release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        return answer;
     }
 
-    void postpone(const Claim &claim, Instant expiry) {
+    void report(const std::shared_ptr<Log> &log, const Release &release, const std::string &why) {
+        events_.note(log, "release", "could not release " + release.claim.title + ": " + why);
+    }
+
+    // A release that is not awaited has had its line.
+    void give_up(Release &release, const std::string &why) {
+        if (std::exchange(release.is_awaited, false))
+            report(events_.default_log, release, why);
+        release.expiry = 0s;
+    }
+
+    void postpone(Release release) {
         const std::lock_guard guard(mutex_);
-        timer_.plan(pending_.emplace(now() + 60ms, Pending{claim, expiry, 60ms})->first);
+        const Instant time = now() + release.pause;
+        pending_.emplace(time, std::move(release));
+        timer_.plan(time);
     }
 
     // Repeats the release that is due first. Only this thread removes one.
@@ -76,28 +99,36 @@ private:
         if (pending_.empty())
             return never;
         const auto first = pending_.begin();
-        if (first->first > now())
-            return first->first;
+        if (const Instant due = std::max(first->first, resume_at_); due > now())
+            return due;
+        const Demand demand(first->second.claim.times, std::min(now() + 5s, first->second.expiry),
+                            &interrupt_);
         lock.unlock();
-        bool may_be_done = false;
-        const Answer answer = ask(first->second.claim, now() + 5s, may_be_done);
+        const Answer answer = ask(first->second, demand, false);
         lock.lock();
-        Pending pending = std::move(pending_.extract(first).mapped());
+        Release release = std::move(pending_.extract(first).mapped());
         changed_.notify_all();
+        if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
+            resume_at_ = now() + 500ms;
         if (answer.is_result())
             return now();
-        pending.pause = std::min<Duration>(2 * pending.pause, 500ms);
-        if (answer.is_final() || now() >= pending.until)
-            report(nullptr, pending.claim, answer);
+        release.pause = std::min<Duration>(2 * release.pause, 500ms);
+        const Instant next = now() + release.pause;
+        if (answer.is_final() || next >= release.expiry)
+            give_up(release, answer.message);
         else
-            pending_.emplace(now() + pending.pause, pending);
+            pending_.emplace(next, std::move(release));
         return now();
     }
 
-    Calls &calls_;
+    Connections &connections_;
+    Batches &batches_;
+    Events &events_;
     std::mutex mutex_;
     std::condition_variable changed_;
-    std::multimap<Instant, Pending> pending_; // by the time of the next try
+    std::multimap<Instant, Release> pending_; // by the time of the next try
+    Instant resume_at_ = 0s;
+    Signal interrupt_;
     Timer timer_{[this] { return repeat(); }};
 };
 

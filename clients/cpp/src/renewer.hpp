@@ -3,14 +3,15 @@
 // owners out.
 #pragma once
 
-#include "calls.hpp"
 #include "clock.hpp"
+#include "connections.hpp"
 
 namespace pg_lease::detail {
 
 class Renewer {
 public:
-    Renewer(Calls &calls, Clock &clock) : calls_(calls), clock_(clock) {}
+    Renewer(Connections &connections, Clock &clock, Events &events)
+        : connections_(connections), clock_(clock), events_(events) {}
     ~Renewer() { interrupt_.give(); }
     Renewer(const Renewer &) = delete;
     Renewer &operator=(const Renewer &) = delete;
@@ -18,7 +19,7 @@ public:
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.
         if (tenure.claim.times.ttl < shortest_ttl_.load())
-            interrupt_.hurry(now() + tenure.claim.times.patience());
+            interrupt_.hurry(now() + std::max(tenure.claim.times.patience(), slowness_.load()));
         timer_.plan(tenure.renew_at);
     }
     void wake() { timer_.plan(now()); }
@@ -42,11 +43,11 @@ private:
             }))->claim.times;
         shortest_ttl_ = times.ttl;
         for (const Tenures &batch : batches(all)) {
-            const Answer answer =
-                calls_.with(Calls::Use::renewal, times, never, &interrupt_, [&](Session &session) {
-                    return send(session, batch, times.patience());
-                });
-            clock_.plan_lines(batch);
+            const Demand demand = demand_for(all, times);
+            const Instant began = now();
+            const Answer answer = connections_.with(
+                demand, [&](Session &session) { return send(session, batch, demand.patience); });
+            slowness_ = 2 * (now() - began);
             if (!answer.is_result())
                 return report(answer, times);
             outage_.end();
@@ -59,16 +60,29 @@ private:
         return next;
     }
 
+    // A silent connection is given up in time for the shortest lease. But the server may only be
+    // slow, and that must not cost the longer leases.
+    Demand demand_for(const Tenures &all, const Times &shortest) const {
+        Instant last = 0s;
+        for (const auto &tenure : all)
+            last = std::max(last, tenure->expiry());
+        Demand demand(shortest, never, &interrupt_);
+        demand.use = Demand::Use::renewal;
+        demand.patience = std::max(shortest.patience(), std::min(slowness_.load(), last - now()));
+        demand.connect_timeout = Times::connect_timeout(demand.patience);
+        return demand;
+    }
+
     // Returns when to try again.
     Instant report(const Answer &failure, const Times &times) {
         const Tenures all = clock_.tenures();
         for (const auto &tenure : all)
             tenure->note_trouble(failure.message);
         if (!all.empty() && outage_.is_news())
-            all[0]->note_line("could not renew " + all[0]->claim.title +
-                              (all.size() > 1 ? " and others" : "") +
-                              ", retrying: " + failure.message);
-        clock_.plan_lines(all);
+            events_.note(all[0]->claim.log, "renewal",
+                         "could not renew " + all[0]->claim.title +
+                             (all.size() > 1 ? " and others" : "") +
+                             ", retrying: " + failure.message);
         return now() + std::min(outage_.add(), std::max<Duration>(times.ttl / 10, 200ms));
     }
 
@@ -94,7 +108,7 @@ private:
     }
 
     Answer send(Session &session, const Tenures &batch, Duration patience) {
-        if (session.is_old || now() < is_old_until_)
+        if (!session.server.has_nowait || now() < is_old_until_)
             return send_singly(session, batch, patience);
         std::vector<std::string> names;
         std::vector<std::string> owners;
@@ -145,17 +159,23 @@ private:
     static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent) {
         if (verdicts.count("f") > 0)
             tenure.note_refusal();
-        if (verdicts.count("") == 0)
-            return tenure.note_renewal(sent);
-        tenure.note_trouble("its row is locked, or the server refuses its ttl");
-        tenure.renew_at = now() + 200ms;
+        if (verdicts.count("") > 0) {
+            tenure.note_trouble("its row is locked, or the server refuses its ttl");
+            tenure.renew_at = now() + 200ms;
+            return;
+        }
+        if (verdicts.count("t") > 0)
+            tenure.note_renewal(sent);
+        tenure.renew_at = sent + tenure.claim.times.between_renewals();
     }
 
-    Calls &calls_;
+    Connections &connections_;
     Clock &clock_;
+    Events &events_;
     Outage outage_{200ms, 30s};
     Instant is_old_until_ = 0s;
     std::atomic<Duration> shortest_ttl_{never}; // in the last round
+    std::atomic<Duration> slowness_{0s}; // twice what the last renewal took, or waited in vain
     Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };

@@ -2,8 +2,8 @@
 // Invariant: each statement can be repeated after a lost answer.
 #pragma once
 
+#include "connections.hpp"
 #include "fence.hpp"
-#include "parts.hpp"
 
 namespace pg_lease::detail {
 
@@ -20,88 +20,167 @@ public:
         return options.once || options.once_per;
     }
 
-    Run(Shared &shared, const Names &names, const Options &options)
-        : shared_(shared), options_(options), times_(options) {
+    Run(Connections &connections, Events &events, const Names &names, const Options &options)
+        : key(options.once), connections_(connections), events_(events),
+          attempts_(std::to_string(options.attempts)), zone_(options.zone),
+          start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
             throw Error("a run needs a single lease", "22023");
-        name_ = *names.all().begin();
+        if (options.once_per)
+            every_ = interval(*options.once_per);
     }
 
-    std::string key;
+    std::optional<std::string> key;
 
-    // Fixes the key. Outlasts an outage until the end of the wait.
-    bool is_due(Instant until) {
-        Answer answer = {Answer::Kind::result, options_.once.value_or(""), "", ""};
-        if (options_.once_per)
-            answer = insist("SELECT @.lease_period($1, $2, $3)",
-                            {interval(*options_.once_per), options_.zone,
-                             interval(options_.start.value_or(0s))},
-                            until, &shared_.stop);
-        key = answer.value;
-        if (answer.is_result())
-            answer = insist("SELECT @.lease_run_due($1, $2, $3)",
-                            {name_, key, std::to_string(options_.attempts)}, until, &shared_.stop);
+    // Fixes the key. The answer is true if the key is due.
+    Answer check(const Claim &claim, const Demand &demand) {
+        Answer answer = connections_.with(demand, [&](Session &session) {
+            const auto send = [&](const char *sql, const Values &values) {
+                return session.ask(sql, values, now() + demand.patience, demand.interrupt);
+            };
+            if (session.server.has_periods)
+                return send(run_statements.check,
+                            {claim.name, every_, zone_, start_, attempts_, key});
+            if (every_)
+                return send(run_statements.period_is_due,
+                            {claim.name, every_, zone_, start_, attempts_});
+            return send(run_statements.key_is_due, {claim.name, key, attempts_});
+        });
         if (answer.sqlstate == "42883")
             throw Error("runs need version 1.2 of lease in the database", "0A000");
-        return !shared_.stop.is_given() && answer.or_throw().is_true();
+        if (!answer.is_result())
+            return answer;
+        key = answer.cells.at(1);
+        if (const std::string &warning = answer.cells.at(2); !warning.empty())
+            events_.say(claim.log, warning, warning);
+        overlap_ = answer.cells.at(3);
+        return answer;
     }
 
     // Returns the number of the attempt, or 0 if the key is no longer due.
     int start(Tenure &tenure) {
-        const Answer answer = checked(
-            tenure, insist("SELECT @.lease_run_start($1, $2, $3, $4)",
-                           {name_, tenure.claim.owner, key, std::to_string(options_.attempts)},
-                           tenure.deadline(), nullptr));
-        return answer.value.empty() ? 0 : std::stoi(answer.value);
+        const Claim &claim = tenure.claim;
+        const auto talk = [&](Session &session) {
+            if (!session.server.has_periods)
+                return ask(session, tenure, run_statements.start,
+                           {claim.name, claim.owner, key, attempts_});
+            return ask(session, tenure, run_statements.start_per,
+                       {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
+        };
+        const auto until = [&] { return tenure.is_lost() ? now() : tenure.deadline(); };
+        const Answer answer = checked(tenure, persist(tenure, talk, until));
+        if (answer.value.empty())
+            return 0;
+        if (!overlap_.empty())
+            events_.say(claim.log, overlap_, overlap_);
+        return std::stoi(answer.value);
     }
 
-    // Records a success, or the error. 55000 means that the run is finished already.
-    // After the work's own finish(), a transaction that is still open decides.
-    void finish(Tenure &tenure, const std::optional<std::string> &error, bool is_by_work) {
-        if (tenure.is_lost() || (is_by_work && !error))
-            return;
-        const std::string sql = "SELECT @.lease_run_finish($1, $2, $3, $4)";
-        const auto record = [&](const std::optional<std::string> &detail) {
-            return insist(is_by_work ? without_waiting(sql) : sql,
-                          {name_, tenure.claim.token, error ? "f" : "t", detail},
-                          error ? now() : tenure.deadline(), nullptr);
+    // Records the success as long as the lease lasts, or throws. Returns false after a loss. A work
+    // that was told to stop may have left out a part, so its end is no success.
+    bool succeed(Tenure &tenure) {
+        const Uninterrupted or_the_work_would_run_again;
+        if (tenure.is_lost() || !tenure.end_work())
+            return false;
+        const auto talk = [&](Session &session) {
+            Answer answer = ask(session, tenure, run_statements.finish,
+                                {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
+            // A statement whose answer was lost may have recorded it. But these errors have other
+            // causes, too.
+            if (answer.has_sqlstate({"55000", "LEASE"}))
+                if (Answer state = ask_state(session, tenure);
+                    !state.is_result() || state.value == "succeeded")
+                    return state;
+            return answer;
         };
-        Answer answer = record(error);
-        if (error && answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
-            std::string plain = *error;
-            std::replace_if(
-                plain.begin(), plain.end(), [](unsigned char byte) { return byte > 127; }, '?');
-            answer = record(plain);
-        }
-        if (answer.is_result() || answer.sqlstate == "55000" ||
-            (is_by_work && answer.sqlstate == "55P03"))
+        const Answer answer = persist(tenure, talk, [&] { return tenure.expiry(); });
+        if (answer.is_result())
+            return true;
+        const std::string why = "its success could not be recorded: " + answer.message;
+        if (answer.sqlstate != "LEASE" && now() < tenure.expiry())
+            throw Error("the work of " + tenure.claim.title + " is done, but " + why,
+                        answer.sqlstate);
+        tenure.note_late_loss(why);
+        return false;
+    }
+
+    // 55000 means that the run is finished already. After the work's own finish(), a transaction
+    // that is still open decides.
+    void fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
+        if (tenure.is_lost())
             return;
-        if (!error)
-            checked(tenure, answer);
-        tenure.say("could not record the failed run of " + tenure.claim.title + ": " +
-                   answer.message);
+        const std::string sql =
+            is_finished_by_work ? without_waiting(run_statements.finish) : run_statements.finish;
+        const auto talk = [&](Session &session) {
+            return ask(session, tenure, sql, {tenure.claim.name, tenure.claim.token, "f", detail});
+        };
+        Answer answer = persist(tenure, talk, now);
+        if (answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
+            std::replace_if(
+                detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
+            answer = persist(tenure, talk, now);
+        }
+        if (!answer.is_result() && answer.sqlstate != "55000" &&
+            !(is_finished_by_work && answer.sqlstate == "55P03"))
+            events_.say(tenure.claim.log, "failure",
+                        "could not record the failed run of " + tenure.claim.title + ": " +
+                            answer.message);
+    }
+
+    // The work may have rolled its finish() back, or handed the lease over. Call this after the
+    // release, which shows that the work's transaction has ended.
+    void warn_without_success(const Tenure &tenure, Log log) {
+        const Answer state =
+            connections_.with(Demand(tenure.claim.times, after(5s)),
+                              [&](Session &session) { return ask_state(session, tenure); });
+        if (state.value == "lost")
+            log.note("lost", "the run of " + tenure.claim.title +
+                                 " has not succeeded: the work has rolled finish() back, or handed "
+                                 "the lease over");
+        log.write();
     }
 
 private:
-    Answer insist(const std::string &sql, const Values &values, Instant until,
-                  const Signal *interrupt) {
-        for (Outage outage(200ms, 30s);;) {
-            Answer answer =
-                shared_.parts().calls.ask(sql, values, times_, now() + times_.call_limit());
+    static Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
+                      const Values &values) {
+        return session.ask(sql, values, now() + tenure.claim.times.call_limit());
+    }
+
+    Answer ask_state(Session &session, const Tenure &tenure) const {
+        return ask(session, tenure, run_statements.state,
+                   {tenure.claim.name, key, tenure.claim.token});
+    }
+
+    // Repeats a statement at least once, and through an outage. Renewals can move `until` on for
+    // ever, so the server's errors are accepted after one ttl.
+    Answer persist(const Tenure &tenure, const Connections::Talk &talk,
+                   const std::function<Instant()> &until) {
+        const Claim &claim = tenure.claim;
+        const Instant errors_until = after(claim.times.ttl);
+        for (Outage outage(200ms, claim.times.ttl / 10);;) {
+            Answer answer = connections_.with(Demand(claim.times, never), talk);
+            if (answer.is_result() || answer.is_final() || answer.has_sqlstate({"LEASE", "55000"}))
+                return answer;
             const Duration pause = outage.add();
-            if (answer.is_result() || answer.is_final() ||
-                answer.has_sqlstate({"LEASE", "55000"}) || (pause > 0s && now() >= until))
+            const Instant last =
+                std::min(until(), answer.kind == Answer::Kind::refusal ? errors_until : never);
+            if (pause > 0s && now() >= last)
                 return answer;
-            wait_for(-1, std::min(until, now() + pause), interrupt);
-            if (interrupt != nullptr && interrupt->is_given())
-                return answer;
+            if (pause > 0s && outage.is_news())
+                events_.say(claim.log, "record",
+                            "could not record the run of " + claim.title +
+                                ", retrying: " + answer.message);
+            wait_for(-1, std::min(last, now() + pause), nullptr);
         }
     }
 
-    Shared &shared_;
-    const Options &options_;
-    const Times times_;
-    std::string name_;
+    Connections &connections_;
+    Events &events_;
+    const std::string attempts_;
+    std::optional<std::string> every_;
+    const std::optional<std::string> zone_;
+    const std::string start_;
+    std::string overlap_; // tells of a success in a period that overlaps this one
 };
 
 } // namespace pg_lease::detail

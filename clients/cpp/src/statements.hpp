@@ -4,10 +4,13 @@
 
 #include "options.hpp"
 
+#include <algorithm>
 #include <iomanip>
-#include <sstream>
 
 namespace pg_lease::detail {
+
+// Values of parameters. Nothing is NULL.
+using Values = std::vector<std::optional<std::string>>;
 
 inline std::string interval(Duration duration) {
     return std::to_string(duration.count()) + " microseconds";
@@ -20,24 +23,61 @@ inline std::string qualified(std::string sql, const std::string &schema) {
     return sql;
 }
 
+inline std::string element(const std::string &text) {
+    std::string quoted = "\"";
+    for (const char byte : text) {
+        if (byte == '"' || byte == '\\')
+            quoted += '\\';
+        quoted += byte;
+    }
+    return quoted + '"';
+}
+inline std::string element(const std::optional<std::string> &text) {
+    return text ? element(*text) : "NULL";
+}
+
 // Returns "a", "b" as in an array of PostgreSQL.
 template <class Texts> std::string list_of(const Texts &texts) {
-    std::ostringstream list;
-    for (const std::string &text : texts)
-        list << (list.tellp() > 0 ? ", " : "") << std::quoted(text);
-    return list.str();
+    std::string list;
+    for (const auto &text : texts)
+        list += (list.empty() ? "" : ", ") + element(text);
+    return list;
 }
 template <class Texts> std::string array_of(const Texts &texts) {
     return "{" + list_of(texts) + "}";
 }
 
-// Returns the schema of either form, and whether the role may use the functions of version 1.2 that
-// do not wait.
-inline constexpr const char *find_schema =
-    "SELECT pg_catalog.quote_ident(n.nspname), (SELECT "
-    "pg_catalog.bool_and(pg_catalog.has_function_privilege(f.oid, 'EXECUTE')) FROM "
-    "pg_catalog.pg_proc AS f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname "
-    "OPERATOR(pg_catalog.=) ANY ('{lease_renew_each,lease_release_nowait}')) FROM "
+// Splits an array whose elements need no quotes.
+inline std::vector<std::string> elements(const std::string &array) {
+    std::vector<std::string> all;
+    for (std::size_t at = 1; at + 1 < array.size(); at += all.back().size() + 1)
+        all.push_back(array.substr(at, array.find_first_of(",}", at) - at));
+    return all;
+}
+
+// What a session has found. The database may be older, or the role may lack a right.
+struct Server {
+    std::string schema;       // of the functions, quoted
+    bool has_nowait = false;  // version 1.2
+    bool has_batches = false; // version 1.3
+    bool has_periods = false;
+};
+
+inline Server server_from(const std::string &schema, const std::vector<std::string> &functions) {
+    const auto has = [&](const char *function) {
+        return std::count(functions.begin(), functions.end(), function) > 0;
+    };
+    return {schema, has("lease_renew_each") && has("lease_release_nowait"),
+            has("lease_try_each") && has("lease_release_each"),
+            has("lease_run_check") && has("lease_run_start_per")};
+}
+
+// Returns the schema of either form, and those of these functions that the role may execute.
+inline constexpr const char *find_server =
+    "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
+    "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
+    "('{lease_renew_each,lease_release_nowait,lease_try_each,lease_release_each,lease_run_check,"
+    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')) FROM "
     "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
     "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
     "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "
@@ -88,10 +128,29 @@ inline constexpr const char *hand_over_statement =
 inline constexpr const char *renew_each_statement =
     "SELECT pg_catalog.unnest(@.lease_renew_each($1, $2, $3, $4))";
 
-inline constexpr const char *try_each_statement =
-    "SELECT CASE WHEN @.lease_try(l.name, l.owner, l.ttl) THEN @.lease_token(l.name, l.owner) END "
-    "FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.text[], $3::pg_catalog.interval[]) AS l "
-    "(name, owner, ttl)";
+// Returns one array, with the answers to the releases first.
+inline const char *batch_statement(bool has_releases, bool has_tries) {
+    if (!has_tries)
+        return "SELECT @.lease_release_each($1, $2, $3)";
+    if (!has_releases)
+        return "SELECT @.lease_try_each($1, $2, $3)";
+    return "SELECT pg_catalog.array_cat(@.lease_release_each($1, $2, $3),"
+           " @.lease_try_each($4, $5, $6))";
+}
+
+// The first three return the same columns. Version 1.2 lacks `check` and `start_per`.
+inline constexpr struct RunStatements {
+    const char *check =
+        "SELECT due, key, warning, overlap FROM @.lease_run_check($1, $2, $3, $4, $5, $6)";
+    const char *period_is_due = "SELECT @.lease_run_due($1, key, $5), key, NULL, NULL"
+                                " FROM @.lease_period($2, $3, $4) AS key";
+    const char *key_is_due = "SELECT @.lease_run_due($1, $2, $3), $2, NULL, NULL";
+    const char *start_per = "SELECT @.lease_run_start_per($1, $2, $3, $4, $5, $6, $7)";
+    const char *start = "SELECT @.lease_run_start($1, $2, $3, $4)";
+    const char *finish = "SELECT @.lease_run_finish($1, $2, $3, $4)";
+    const char *state = "SELECT state FROM @.lease_runs WHERE name OPERATOR(pg_catalog.=) $1"
+                        " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3";
+} run_statements;
 
 // Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
 inline std::string without_waiting(const std::string &sql) {

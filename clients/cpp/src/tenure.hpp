@@ -2,21 +2,22 @@
 // Invariant: a loss is final. The time counts from when the last successful request was sent.
 #pragma once
 
-#include "claim.hpp"
+#include "events.hpp"
 
 namespace pg_lease::detail {
 
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
-    Tenure(Claim its_claim, Log log, Instant granted, std::shared_ptr<Workers> workers)
+    Tenure(Claim its_claim, Instant granted, Events &events)
         : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
-          counted_from_(granted), log_(std::move(log)), workers_(std::move(workers)) {}
+          counted_from_(granted), events_(events) {}
 
     const Claim claim;
     const std::thread::id taken_by = std::this_thread::get_id();
     std::atomic<Instant> renew_at;
     std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
     std::atomic<bool> is_handing_over{false};
+    std::atomic<bool> is_released{false}; // or its release has begun
 
     bool is_of_this_process() const { return process_ == getpid(); }
     Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
@@ -26,17 +27,10 @@ public:
     bool is_lost() {
         if (!is_of_this_process())
             return true;
-        std::string why;
-        {
-            const std::lock_guard<std::mutex> guard(mutex_);
-            if (!loss_.empty() || has_ended_)
-                return true;
-            if (now() < deadline())
-                return false;
-            why = trouble_.empty() ? "it could not be renewed in time" : trouble_;
-        }
-        note_loss(why);
-        return true;
+        const std::lock_guard guard(mutex_);
+        if (!has_ended_ && loss_.empty() && now() >= deadline())
+            mark_lost(trouble_.empty() ? "it could not be renewed in time" : trouble_);
+        return has_ended_ || !loss_.empty();
     }
 
     void check() {
@@ -58,44 +52,31 @@ public:
     }
 
     void on_lost(const std::function<void()> &call) {
-        {
-            const std::lock_guard guard(mutex_);
-            if (has_ended_)
-                return;
-            listeners_.push_back(call);
-        }
-        tell();
-    }
-
-    // Starts the listeners after a loss. Returns false until all have begun, because the system
-    // may have no thread for them.
-    bool tell() {
-        std::unique_lock lock(mutex_);
-        for (; !loss_.empty() && submitted_ < listeners_.size(); submitted_++)
-            workers_->submit([self = shared_from_this()] { self->call_listener(); });
-        if (submitted_ == 0)
-            return true;
-        lock.unlock();
-        workers_->staff();
-        return false;
-    }
-
-    // Tells the work, and leaves a line for write_lines(). Only the release can find a loss after
-    // the end of the work.
-    void note_loss(const std::string &why, bool is_at_release = false) {
-        std::unique_lock lock(mutex_);
-        if (!loss_.empty() || (has_ended_ && !is_at_release))
+        const std::lock_guard guard(mutex_);
+        if (has_ended_)
             return;
-        loss_ = "lost " + claim.title + ": " + why;
-        lines_.push_back(loss_);
-        has_lines_ = true;
-        lock.unlock();
-        changed_.notify_all();
-        tell();
+        listeners_.push_back(call);
+        if (!loss_.empty())
+            start_listeners();
     }
+
+    // Tells the work, unless that has ended. Waits for nothing.
+    void note_loss(const std::string &why) {
+        const std::lock_guard guard(mutex_);
+        if (!has_ended_ && loss_.empty())
+            mark_lost(why);
+    }
+    // For threads of the application, which may wait for the log.
     void lose(const std::string &why) {
         note_loss(why);
-        write_lines();
+        if (is_of_this_process())
+            claim.log->write();
+    }
+    // Only the record of a run and the release can find a loss after the end of the work.
+    void note_late_loss(const std::string &why) {
+        const std::lock_guard guard(mutex_);
+        if (loss_.empty())
+            mark_lost(why);
     }
 
     bool has_loss() {
@@ -108,11 +89,12 @@ public:
         const std::lock_guard<std::mutex> guard(mutex_);
         counted_from_ = sent;
         trouble_.clear();
-        renew_at = sent + claim.times.between_renewals();
+        if (loss_.empty() && !is_handed_over_ && !is_released)
+            events_.emit("renewal", claim, sent);
     }
 
     // Ends the renewals without a loss. Returns false if the lease was lost before.
-    bool note_hand_over() {
+    bool note_hand_over(Instant sent) {
         const std::lock_guard<std::mutex> guard(mutex_);
         if (!loss_.empty())
             return false;
@@ -120,6 +102,7 @@ public:
         has_ended_ = true;
         is_over = true;
         changed_.notify_all();
+        events_.emit("release", claim, sent);
         return true;
     }
 
@@ -138,53 +121,35 @@ public:
         trouble_ = why;
     }
 
-    // Notes the end of the work, and waits for the listeners. Returns false if it was called
-    // before.
-    bool leave() {
+    // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
+    bool end_work() {
         is_lost();
-        tell();
         std::vector<std::function<void()>> unused;
         std::unique_lock lock(mutex_);
-        if (std::exchange(is_left_, true))
-            return false;
         has_ended_ = true;
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
-        while (listening_.size() > own || (submitted_ > 0 && workers_->staff()))
+        while (listening_.size() > own || (submitted_ > 0 && events_.workers->staff()))
             changed_.wait_for(lock, 100ms);
         unused.swap(listeners_);
         submitted_ = 0;
-        return true;
-    }
-
-    void note_line(const std::string &line) {
-        const std::lock_guard guard(mutex_);
-        lines_.push_back(line);
-        has_lines_ = true;
-    }
-    bool has_lines() const { return has_lines_.load(std::memory_order_relaxed); }
-    // The log can block, so neither the clock nor the renewer calls this.
-    void write_lines() {
-        const std::lock_guard guard(log_mutex_);
-        std::unique_lock lock(mutex_);
-        const std::vector<std::string> lines = std::exchange(lines_, {});
-        has_lines_ = false;
-        lock.unlock();
-        for (const std::string &line : lines)
-            write_log(log_, line);
-    }
-    void say(const std::string &line) {
-        note_line(line);
-        write_lines();
-    }
-    // The application's function may refer to a scope that ends with the lease.
-    void drop_log() {
-        const std::lock_guard guard(log_mutex_);
-        write_lines();
-        log_ = nullptr;
+        return loss_.empty();
     }
 
 private:
+    void mark_lost(const std::string &why) {
+        loss_ = "lost " + claim.title + ": " + why;
+        changed_.notify_all();
+        start_listeners();
+        events_.note(claim.log, "loss", loss_);
+        events_.emit("loss", claim, counted_from_);
+    }
+
+    void start_listeners() {
+        for (; submitted_ < listeners_.size(); submitted_++)
+            events_.start([self = shared_from_this()] { self->call_listener(); });
+    }
+
     void call_listener() {
         std::unique_lock lock(mutex_);
         if (submitted_ == 0)
@@ -202,10 +167,7 @@ private:
 
     const pid_t process_ = getpid();
     std::atomic<Instant> counted_from_;
-    std::atomic<bool> has_lines_{false};
-    std::recursive_mutex log_mutex_;
-    Log log_;
-    const std::shared_ptr<Workers> workers_;
+    Events &events_;
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
@@ -213,11 +175,9 @@ private:
     std::string loss_;       // empty: not lost
     bool has_ended_ = false; // the work has ended, or has handed the lease over
     bool is_handed_over_ = false;
-    bool is_left_ = false;
     std::vector<std::function<void()>> listeners_;
     std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
     std::set<std::thread::id> listening_; // the workers that run a listener
-    std::vector<std::string> lines_;      // for the log
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;

@@ -7,7 +7,7 @@ namespace pg_lease::testing {
 
 // Tells the work that its lease is lost, as a failure of the network would.
 inline void lose(const Lease &lease) {
-    detail::Access::holding(lease).tenure->lose("a test has asked for the loss");
+    detail::Access::scope(lease).tenure->lose("a test has asked for the loss");
 }
 
 // The same for a lease inside the code under test. Returns false if this object does not hold it.

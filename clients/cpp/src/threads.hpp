@@ -17,9 +17,40 @@
 #include <utility>
 #include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <unistd.h>
 
 namespace pg_lease::detail {
+
+// Puts off a pthread_cancel() of this thread until the end of the scope.
+class Uninterrupted {
+public:
+    Uninterrupted() { pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &before_); }
+    ~Uninterrupted() { pthread_setcancelstate(before_, &before_); }
+    Uninterrupted(const Uninterrupted &) = delete;
+    Uninterrupted &operator=(const Uninterrupted &) = delete;
+
+private:
+    int before_ = 0;
+};
+
+// Calls a function at the end of the scope.
+template <class Function> class Finally {
+public:
+    explicit Finally(Function function) : function_(std::move(function)) {}
+    ~Finally() {
+        const Uninterrupted destructor;
+        try {
+            function_();
+        } catch (const std::exception &) { // without memory or threads: a lease expires by itself
+        }
+    }
+    Finally(const Finally &) = delete;
+    Finally &operator=(const Finally &) = delete;
+
+private:
+    Function function_;
+};
 
 // Ends the waits of other threads. A signal handler may call give().
 class Signal {
@@ -95,32 +126,25 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
         poll(fds, 2, static_cast<int>(pause.count()));
         if (fds[0].revents != 0)
             return true;
-        if (fds[1].revents != 0)
+        if (interrupt != nullptr && fds[1].revents != 0)
             interrupt->drain();
     }
 }
 
 // Starts a thread that handles no signals, so that the application's own threads do.
-inline std::thread start_thread(const std::function<void()> &work) {
-    struct Blocked {
-        Blocked() {
-            sigset_t all;
-            sigfillset(&all);
-            pthread_sigmask(SIG_SETMASK, &all, &before);
-        }
-        ~Blocked() { pthread_sigmask(SIG_SETMASK, &before, nullptr); }
-        Blocked(const Blocked &) = delete;
-        Blocked &operator=(const Blocked &) = delete;
-        sigset_t before = {};
-    };
-    const Blocked blocked;
-    return std::thread(work);
+inline std::thread start_thread(std::function<void()> work) {
+    sigset_t all;
+    sigset_t before;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const Finally unblock([&] { pthread_sigmask(SIG_SETMASK, &before, nullptr); });
+    return std::thread(std::move(work));
 }
 
 // Runs work that may block, in a detached thread. Returns false if the system has no thread left.
-inline bool run_apart(const std::function<void()> &work) {
+inline bool run_apart(std::function<void()> work) {
     try {
-        start_thread(work).detach();
+        start_thread(std::move(work)).detach();
         return true;
     } catch (const std::system_error &) {
         return false;
@@ -135,6 +159,8 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
         const Duration left = time_left(until, interrupt);
         if (left <= 0s)
             return false;
+        pthread_testcancel();
+        const Uninterrupted because_the_wait_is_noexcept;
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }
     return true;
@@ -148,6 +174,11 @@ public:
         const std::lock_guard guard(mutex_);
         jobs_.push_back(std::move(job));
         changed_.notify_one();
+    }
+
+    bool has_jobs() {
+        const std::lock_guard guard(mutex_);
+        return !jobs_.empty();
     }
 
     // Starts a thread if a job waits and none is free. Returns false if the system has none left.
@@ -248,6 +279,8 @@ public:
             is_over_ = true;
         }
         changed_.notify_one();
+        if (thread_.get_id() == std::this_thread::get_id())
+            thread_.detach(); // the step has called exit()
         if (thread_.joinable())
             thread_.join();
     }
@@ -256,6 +289,8 @@ public:
 
     // Plans a step for that time at the latest.
     void plan(Instant time) {
+        if (time == never)
+            return;
         const std::lock_guard guard(mutex_);
         if (!is_running_) {
             if (thread_.joinable())

@@ -48,8 +48,9 @@ struct Times {
     Duration between_renewals() const { return ttl / 3; }
     Duration patience() const { return ttl / 6; } // then a silent connection is given up
     Duration call_limit() const { return std::min<Duration>(ttl, 10s); } // try, hand-over
-    std::chrono::seconds connect_timeout() const {
-        return std::clamp(std::chrono::ceil<std::chrono::seconds>(patience()), 2s, 10s);
+    std::chrono::seconds connect_timeout() const { return connect_timeout(patience()); }
+    static std::chrono::seconds connect_timeout(Duration patience) {
+        return std::clamp(std::chrono::ceil<std::chrono::seconds>(patience), 2s, 10s);
     }
 };
 

@@ -176,15 +176,23 @@ BOOST_AUTO_TEST_CASE(a_lease_needs_no_thread_or_descriptor_and_close_ends_all_th
     BOOST_CHECK_EQUAL(entries("/proc/self/fd"), files);
 }
 
-BOOST_AUTO_TEST_CASE(a_forked_child_renews_its_own_leases) {
-    const Leases leases;
+// Returns whether a child renews its own lease over its own connection, and gets its own events.
+bool works_in_child(const Leases &leases, const Lease &parent, const std::atomic<pid_t> &told) {
+    const bool has_run = leases.run("child", 9s, [](Lease &) {
+        until("SELECT FROM leases WHERE name = 'child' AND renewed_at > acquired_at");
+        until("SELECT FROM pg_stat_activity WHERE datname = current_database()"
+              " AND application_name = 'family' HAVING count(*) > 1");
+    });
+    leases.close();
+    return has_run && told == getpid() && throws<Lost>("parent process", [&] { parent.release(); });
+}
+
+BOOST_AUTO_TEST_CASE(a_forked_child_shares_nothing_with_its_parent) {
+    std::atomic<pid_t> told{0};
+    const Leases leases("application_name=family", {}, [&](const auto &) { told = getpid(); });
     const Lease parent = leases.acquire("parent");
-    if (fork() == 0) {
-        const bool has_run = leases.run("child", 9s, [](Lease &) {
-            until("SELECT FROM leases WHERE name = 'child' AND renewed_at > acquired_at");
-        });
-        std::_Exit(has_run && throws<Lost>("parent process", [&] { parent.release(); }) ? 0 : 1);
-    }
+    if (fork() == 0)
+        std::_Exit(works_in_child(leases, parent, told) ? 0 : 1);
     int status = -1;
     wait(&status);
     BOOST_CHECK_EQUAL(status, 0);

@@ -31,7 +31,7 @@ my %python = (
 	has => [ $python, '-c', 'import psycopg, psycopg_pool' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
 	forks => 1, pool => 1, borrows => 1, cancels => 'main', combines => 1);
 my %languages = (
-	cpp => { has => [ 'test', '-x', "$built/cpp/probe" ], run => ["$built/cpp/probe"], forks => 1 },
+	cpp => { has => [ 'test', '-x', "$built/cpp/probe" ], run => ["$built/cpp/probe"], forks => 1, combines => 1 },
 	# The page of 1.2 passes a pgxpool in the way that hides its settings.
 	go => { %go, env => { $ENV{LIBRARIES} ? (PROBE_HIDDEN => 1) : () } },
 	go_pq => { %go, variant => 1, env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },

@@ -1,0 +1,207 @@
+// Sends the tries and releases that arrive during a statement as the next one, with one commit.
+// Invariant: a call gets the answer that it would have got alone, or it then asks alone. The caller
+// with the longest time limit sends the batch, and only a release leaves it before its answer.
+#pragma once
+
+#include "claim.hpp"
+#include "connections.hpp"
+
+namespace pg_lease::detail {
+
+class Batches {
+public:
+    enum class Kind { take, release };
+
+    explicit Batches(Connections &connections) : connections_(connections) {}
+
+    // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
+    // Repeat a call that is in doubt without this class: the batch may fail again.
+    Answer ask(Kind kind, const Claim &claim, const Demand &demand,
+               const Connections::Talk &alone) {
+        if (claim.is_single && now() >= singly_until_.load()) {
+            const Uninterrupted others_need_their_answers;
+            const auto time = kind == Kind::take ? interval(claim.times.ttl) : claim.keep_text();
+            if (auto answer = take_part({kind, claim.name, claim.owner, time}, demand, alone))
+                return std::move(*answer);
+        }
+        return connections_.with(demand, alone);
+    }
+
+private:
+    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
+    static constexpr Duration late = 20ms;     // then a statement no longer holds back the next one
+
+    struct Call {
+        Kind kind;
+        std::string name;
+        std::string owner;
+        std::optional<std::string> time;             // ttl or keep
+        std::optional<Answer> answer = std::nullopt; // nothing: ask alone
+    };
+
+    enum class State { gathering, connecting, sent, done };
+    struct Batch {
+        State state = State::gathering;
+        std::list<Call> calls;
+        const Call *sender = nullptr;
+        std::shared_ptr<Batch> before;
+        int callers = 0; // that have not left
+        std::condition_variable is_done;
+        std::condition_variable is_left;
+
+        // A try has more time than a release, so it has to become the sender.
+        bool has_room_for(Kind kind) const {
+            if (state == State::connecting && kind == Kind::take && sender->kind == Kind::release)
+                return false;
+            return state < State::sent && calls.size() < largest;
+        }
+    };
+
+    std::optional<Answer> take_part(Call wanted, const Demand &demand,
+                                    const Connections::Talk &alone) {
+        std::unique_lock lock(mutex_);
+        const std::shared_ptr<Batch> batch = open_batch(wanted.kind, demand.patience);
+        const auto call = batch->calls.insert(batch->calls.end(), std::move(wanted));
+        batch->callers++;
+        const Finally leaving([&] { leave(*batch, demand.patience, lock); });
+        if (batch->sender == nullptr ||
+            (call->kind == Kind::take && batch->sender->kind == Kind::release))
+            batch->sender = &*call;
+        if (const auto before = batch->before; before && batch->sender == &*call)
+            gather(*before, lock);
+        if (batch->sender != &*call)
+            return follow(*batch, call, demand, lock);
+
+        batch->before.reset();
+        batch->state = State::connecting;
+        lock.unlock();
+        const Finally answered([&] {
+            lock.lock();
+            batch->state = State::done;
+            lock.unlock(); // or each caller would wake twice
+            batch->is_done.notify_all();
+            lock.lock();
+        });
+        send(*batch, *call, demand, alone);
+        return std::move(call->answer);
+    }
+
+    std::shared_ptr<Batch> open_batch(Kind kind, Duration patience) {
+        std::shared_ptr<Batch> &latest = latest_[patience];
+        if (!latest || !latest->has_room_for(kind)) {
+            const auto before = std::exchange(latest, std::make_shared<Batch>());
+            latest->before = before;
+        }
+        return latest;
+    }
+
+    // Many callers of the batch before are about to ask again. The last one may have lost its
+    // processor to the thread that it has woken.
+    static void gather(Batch &before, std::unique_lock<std::mutex> &lock) {
+        await(before.is_left, lock, now() + late, nullptr, [&] { return before.callers == 0; });
+        lock.unlock();
+        std::this_thread::yield();
+        lock.lock();
+    }
+
+    void leave(Batch &batch, Duration patience, std::unique_lock<std::mutex> &lock) {
+        if (--batch.callers > 0)
+            return;
+        if (const auto latest = latest_.find(patience);
+            latest != latest_.end() && latest->second.get() == &batch)
+            latest_.erase(latest);
+        lock.unlock();
+        batch.is_left.notify_all();
+    }
+
+    static std::optional<Answer> follow(Batch &batch, std::list<Call>::iterator call,
+                                        const Demand &demand, std::unique_lock<std::mutex> &lock) {
+        const auto is_done = [&] { return batch.state == State::done; };
+        await(batch.is_done, lock, demand.turn_until, demand.interrupt, is_done);
+        if (batch.state < State::sent) {
+            batch.calls.erase(call);
+            return std::nullopt;
+        }
+        // All tries of a batch have the time limit and the interruption of its sender.
+        const Instant until = call->kind == Kind::take ? never : demand.until;
+        if (!await(batch.is_done, lock, until, nullptr, is_done))
+            return no_answer("the server did not answer in time");
+        return std::move(call->answer);
+    }
+
+    // If the sender gets no session, each other call asks for one itself.
+    void send(Batch &batch, Call &own, const Demand &demand, const Connections::Talk &alone) {
+        Answer failure = connections_.with(demand, [&](Session &session) {
+            std::unique_lock lock(mutex_);
+            batch.state = State::sent;
+            lock.unlock();
+            if (!session.server.has_batches)
+                singly_until_ = now() + 60s;
+            if (batch.calls.size() == 1)
+                own.answer = alone(session);
+            else if (session.server.has_batches)
+                ask_for_all(session, batch, demand);
+            return Answer();
+        });
+        if (!failure.is_result())
+            own.answer = std::move(failure);
+    }
+
+    void ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+        std::vector<Call *> calls;
+        Values values;
+        add_calls(batch, Kind::release, calls, values);
+        const bool has_releases = !calls.empty();
+        add_calls(batch, Kind::take, calls, values);
+        const bool has_tries = batch.sender->kind == Kind::take;
+        const Instant sent = now();
+        const Instant until = has_tries ? sent + demand.patience : demand.until;
+        for (Call *const call : calls)
+            call->answer = no_answer("the answer was lost"); // stays after an exception
+        Answer answer =
+            session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
+        if (session.is_busy()) // a cancel request would cost the releases their answers
+            answer = session.resume(std::min(until, now() + 2s));
+        // Behind a pooler, a session can have an older library. A role can lose its rights.
+        if (answer.has_sqlstate({"42883", "42501"}))
+            singly_until_ = now() + 60s;
+        const std::vector<std::string> verdicts = elements(answer.value);
+        for (std::size_t i = 0; i < calls.size(); i++)
+            if (answer.is_in_doubt())
+                calls[i]->answer = no_answer(answer.message);
+            else if (answer.is_result() && verdicts.at(i) != "NULL")
+                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent);
+            else
+                calls[i]->answer.reset();
+    }
+
+    static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {
+        Values names;
+        Values owners;
+        Values times;
+        for (Call &call : batch.calls)
+            if (call.kind == kind) {
+                calls.push_back(&call);
+                names.emplace_back(call.name);
+                owners.emplace_back(call.owner);
+                times.push_back(call.time);
+            }
+        if (!names.empty())
+            values.insert(values.end(), {array_of(names), array_of(owners), array_of(times)});
+    }
+
+    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent) {
+        Answer answer;
+        answer.sent = sent;
+        if (verdict != "0")
+            answer.value = kind == Kind::take ? verdict : "t";
+        return answer;
+    }
+
+    Connections &connections_;
+    std::atomic<Instant> singly_until_{0s};
+    std::mutex mutex_;                                  // also for each batch
+    std::map<Duration, std::shared_ptr<Batch>> latest_; // by the patience of its tries
+};
+
+} // namespace pg_lease::detail

@@ -1,0 +1,159 @@
+// Passes on to the application what happens: losses to listeners, lines to logs, events to
+// on_event. Invariant: while a lease is held, start(), note() and emit() only queue. The herald
+// starts threads.
+#pragma once
+
+#include "claim.hpp"
+
+namespace pg_lease::detail {
+
+// Applications know it as Leases::Event.
+struct Event {
+    std::string kind; // "grant" and each "renewal", then "release" or "loss"
+    std::string name;
+    std::int64_t token = 0;
+    // Of a grant: since the call, with the wait. Of a loss: since the last renewal or the grant.
+    // Otherwise: of the statement.
+    Duration latency = 0s;
+};
+using OnEvent = std::function<void(const Event &)>;
+
+class Events {
+public:
+    explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
+    ~Events() {
+        drain();
+        const std::lock_guard guard(mutex_);
+        for (; queue_.size() > 1; queue_.pop_back())
+            default_log->note("dropped", too_slow);
+        default_log->write(never);
+    }
+    Events(const Events &) = delete;
+    Events &operator=(const Events &) = delete;
+
+    const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
+    const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
+
+    void count_tenures(int change) {
+        tenures_ += change;
+        if (change > 0)
+            herald_.plan(now() + 1s);
+    }
+
+    void start(std::function<void()> listener) {
+        workers->submit(std::move(listener));
+        herald_.plan(now());
+    }
+
+    // Lines of one topic are counted rather than repeated.
+    void note(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        keep_line(log, topic, line);
+        herald_.plan(now());
+    }
+    // For threads of the application, which may wait for the log.
+    void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        note(log, topic, line);
+        log->write();
+    }
+
+    void emit(const char *kind, const Claim &claim, Instant since) {
+        if (!on_event_)
+            return;
+        const Duration latency = now() - since;
+        for (const auto &[name, token] : claim.tokens())
+            if (!enqueue({kind, name, token, latency}))
+                note(default_log, "dropped", too_slow);
+    }
+
+    // Waits up to five seconds for on_event.
+    void drain() {
+        std::unique_lock lock(mutex_);
+        await(changed_, lock, now() + 5s, nullptr, [this] { return queue_.empty(); });
+    }
+
+private:
+    static constexpr std::size_t most_events = 50'000;
+    static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
+
+    void keep_line(const std::shared_ptr<Log> &log, const std::string &topic,
+                   const std::string &line) {
+        log->note(topic, line);
+        const std::lock_guard guard(mutex_);
+        logs_.insert(log);
+    }
+
+    bool enqueue(Event event) {
+        const std::lock_guard guard(mutex_);
+        if (queue_.size() == most_events)
+            return false;
+        queue_.push_back(std::move(event));
+        if (queue_.size() == 1)
+            herald_.plan(now() + 10ms); // a wake-up for each event would cost more than the event
+        return true;
+    }
+
+    Instant start_threads() {
+        workers->staff();
+        const std::lock_guard guard(mutex_);
+        if (!logs_.empty())
+            writer_.plan(now());
+        if (!queue_.empty())
+            deliverer_.plan(now());
+        if (workers->has_jobs()) // the system may have no thread for them yet
+            return now() + 5ms;
+        return tenures_ > 0 ? now() + 1s : never;
+    }
+
+    Instant write_lines() {
+        Instant next = never;
+        std::unique_lock lock(mutex_);
+        for (const auto &log : std::exchange(logs_, {})) {
+            lock.unlock();
+            const Instant due = log->write();
+            lock.lock();
+            if (due != never)
+                logs_.insert(log);
+            next = std::min(next, due);
+        }
+        return next;
+    }
+
+    // An event stays in the queue until its call has returned.
+    Instant deliver() {
+        std::unique_lock lock(mutex_);
+        if (queue_.empty())
+            return never;
+        for (; !queue_.empty(); queue_.pop_front()) {
+            const Event &event = queue_.front();
+            lock.unlock();
+            call(event);
+            lock.lock();
+        }
+        changed_.notify_all();
+        return now() + 1s; // keeps the thread for the next events
+    }
+
+    void call(const Event &event) {
+        std::string why = "unknown exception";
+        try {
+            return on_event_(event);
+        } catch (const std::exception &error) {
+            why = error.what();
+        } catch (...) {
+        }
+        keep_line(default_log, "on_event", "on_event failed: " + why);
+        writer_.plan(now());
+    }
+
+    const OnEvent &on_event_;
+    std::atomic<int> tenures_{0};
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::set<std::shared_ptr<Log>> logs_; // that have lines
+    std::deque<Event> queue_;
+    Timer writer_{[this] { return write_lines(); }};
+    Timer deliverer_{[this] { return deliver(); }};
+    Timer herald_{[this] { return start_threads(); }};
+};
+
+} // namespace pg_lease::detail

@@ -1,0 +1,86 @@
+// Collects lines about troubles, and writes them to a function of the application or to std::cerr.
+// Invariant: note() never waits for the function. A topic gets one line in five seconds.
+#pragma once
+
+#include "threads.hpp"
+
+#include <iostream>
+#include <map>
+
+namespace pg_lease::detail {
+
+class Log {
+public:
+    explicit Log(std::function<void(const std::string &)> function)
+        : is_of_one_call_(function), function_(std::move(function)) {}
+
+    void note(const std::string &topic, const std::string &line) {
+        const std::lock_guard guard(mutex_);
+        if (Topic &known = topics_[topic]; known.count++ == 0)
+            known.line = line;
+    }
+
+    // Writes the lines that are due at that time. Returns when to go on.
+    Instant write(Instant time = now()) {
+        const std::lock_guard guard(writing_);
+        std::vector<std::string> lines;
+        const Instant next = take_lines(time, lines);
+        for (const std::string &line : lines)
+            put(line);
+        return next;
+    }
+
+    // The application's function may refer to a scope that ends with the call.
+    void end_call() {
+        if (!is_of_one_call_)
+            return;
+        const std::lock_guard guard(writing_);
+        write(never);
+        function_ = nullptr;
+    }
+
+private:
+    struct Topic {
+        std::string line; // the first that is not written yet
+        long count = 0;
+        Instant quiet_until = 0s;
+    };
+
+    Instant take_lines(Instant time, std::vector<std::string> &lines) {
+        const std::lock_guard guard(mutex_);
+        Instant next = never;
+        for (auto each = topics_.begin(); each != topics_.end();) {
+            Topic &topic = each->second;
+            if (time >= topic.quiet_until && topic.count == 0) {
+                each = topics_.erase(each);
+                continue;
+            }
+            if (time >= topic.quiet_until) {
+                const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
+                lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
+                topic = {"", 0, now() + 5s};
+            }
+            if (topic.count > 0)
+                next = std::min(next, topic.quiet_until);
+            ++each;
+        }
+        return next;
+    }
+
+    void put(const std::string &line) const {
+        try {
+            if (function_)
+                return function_(line);
+        } catch (const std::exception &) { // the line goes to std::cerr
+        }
+        std::cerr << "pg_lease: " + line + "\n";
+    }
+
+    const bool is_of_one_call_;
+    std::recursive_mutex writing_; // for the function, which may call the library
+    std::function<void(const std::string &)> function_;
+    std::mutex mutex_;
+    std::map<std::string, Topic> topics_;
+};
+
+} // namespace pg_lease::detail

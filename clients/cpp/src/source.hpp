@@ -1,0 +1,127 @@
+// Connects with what the application has passed: settings, or a function.
+// Invariant: a setting of the application wins over a default of the library.
+#pragma once
+
+#include "answer.hpp"
+
+#include <map>
+
+namespace pg_lease::detail {
+
+using Connection = std::shared_ptr<PGconn>;
+
+class Source : public std::enable_shared_from_this<Source> {
+public:
+    Source(std::string settings, std::function<PGconn *()> connect)
+        : settings_(std::move(settings)), connect_(std::move(connect)) {}
+
+    struct Dialed {
+        Connection connection; // or the failure
+        Answer failure;
+    };
+
+    // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
+    // server may be silent, too.
+    Dialed dial(std::chrono::seconds timeout, Instant until, const Signal *interrupt) {
+        if (connect_) // it may lack a time limit, and may try several hosts
+            until = std::min(until, now() + 3 * timeout);
+        const auto dialing = std::make_shared<Dialing>();
+        const bool is_started = run_apart([dialing, self = shared_from_this(), timeout] {
+            Dialed dialed = self->reach(timeout);
+            const std::lock_guard guard(dialing->mutex);
+            dialing->dialed = std::move(dialed);
+            dialing->changed.notify_one();
+        });
+        if (!is_started)
+            return {nullptr, unsent("no thread could be started to connect")};
+        std::unique_lock lock(dialing->mutex);
+        if (!await(dialing->changed, lock, until, interrupt, [&] { return dialing->dialed; }))
+            return {nullptr, unsent("could not connect in time")};
+        return std::move(*dialing->dialed);
+    }
+
+private:
+    struct Dialing {
+        std::mutex mutex;
+        std::condition_variable changed;
+        std::optional<Dialed> dialed;
+    };
+
+    Dialed reach(std::chrono::seconds timeout) {
+        try {
+            const Instant began = now();
+            const Connection made(connect_ ? connect_() : connect(timeout), PQfinish);
+            if (PQstatus(made.get()) == CONNECTION_OK) {
+                was_reached_ = true;
+                return {made, {}};
+            }
+            Answer failure = unsent(one_line(PQerrorMessage(made.get())));
+            if (!was_reached_ && now() - began < 1s) // a server that refuses answers at once
+                failure.sqlstate = wrong_login(made.get());
+            return {nullptr, failure};
+        } catch (const std::exception &error) {
+            return {nullptr, unsent(error.what())};
+        }
+    }
+
+    // Of two values for a keyword libpq takes the last one, so the connection string wins.
+    PGconn *connect(std::chrono::seconds timeout) const {
+        // The message of libpq would quote the string, which can have a password.
+        PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
+        if (parsed == nullptr && settings_.find("://") != std::string::npos)
+            throw Error("invalid connection URI");
+        PQconninfoFree(parsed);
+        const std::map<std::string, std::string> defaults = {
+            {"fallback_application_name", "pg_lease"},
+            {"client_encoding", "UTF8"},
+            {"connect_timeout", std::to_string(timeout.count())},
+            {"keepalives_idle", "30"},
+            {"keepalives_interval", "10"},
+            {"keepalives_count", "3"},
+            {"tcp_user_timeout", "60000"}};
+        const std::set<std::string> given = keywords_of_user();
+        std::vector<const char *> keywords;
+        std::vector<const char *> values;
+        for (const auto &[keyword, value] : defaults) {
+            keywords.push_back(keyword.c_str());
+            values.push_back(given.count(keyword) > 0 ? nullptr : value.c_str());
+        }
+        keywords.insert(keywords.end(), {"dbname", nullptr});
+        values.insert(values.end(), {settings_.c_str(), nullptr});
+        return PQconnectdbParams(keywords.data(), values.data(), 1);
+    }
+
+    // libpq reads the service of a connection string only when it connects. The invalid sslmode
+    // ends that before it uses the network.
+    std::set<std::string> keywords_of_user() const {
+        const char *const keywords[] = {"dbname", "sslmode", nullptr};
+        const char *const values[] = {settings_.c_str(), "invalid", nullptr};
+        const Connection refused(PQconnectStartParams(keywords, values, 1), PQfinish);
+        const std::shared_ptr<PQconninfoOption> options(PQconninfo(refused.get()), PQconninfoFree);
+        std::set<std::string> given;
+        for (const auto *each = options.get(); each != nullptr && each->keyword != nullptr; each++)
+            if (each->val != nullptr)
+                given.insert(each->keyword);
+        return given;
+    }
+
+    // Returns the SQLSTATE if the role, its password or the database is wrong. Connects once more,
+    // because libpq tells an SQLSTATE only in messages of this verbosity.
+    static std::string wrong_login(PGconn *connection) {
+        PQsetErrorVerbosity(connection, PQERRORS_SQLSTATE);
+        PQreset(connection);
+        if (PQconnectionNeedsPassword(connection) != 0)
+            return "28P01";
+        const std::string why = one_line(PQerrorMessage(connection));
+        for (const char *const sqlstate : {"28P01", "28000", "3D000"})
+            if (why.size() >= 5 && why.compare(why.size() - 5, 5, sqlstate) == 0)
+                return sqlstate;
+        return "";
+    }
+
+    const std::string settings_;
+    const std::function<PGconn *()> connect_; // replaces the settings
+    std::atomic<bool> was_reached_{false};
+};
+
+} // namespace pg_lease::detail

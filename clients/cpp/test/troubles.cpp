@@ -1,0 +1,270 @@
+// Tests events, batches and troubles of threads, beyond what clients/conformance shows.
+#include "pooler.hpp"
+
+#include <future>
+
+namespace {
+
+void eventually(const std::function<bool()> &condition) {
+    while (!condition())
+        std::this_thread::sleep_for(10ms);
+}
+
+void until_blocked(const std::string &pattern) {
+    until("SELECT FROM pg_stat_activity WHERE datname = current_database()"
+          " AND wait_event_type = 'Lock' AND query ~ '" +
+          pattern + "'");
+}
+
+// Returns what the library writes to std::cerr. Its threads have to end within the call.
+std::string default_log_of(const std::function<void()> &call) {
+    const std::ostringstream text;
+    std::streambuf *const before = std::cerr.rdbuf(text.rdbuf());
+    call();
+    std::cerr.rdbuf(before);
+    return text.str();
+}
+
+std::vector<std::string> numbers(int count) {
+    std::vector<std::string> names(count);
+    for (int i = 0; i < count; i++)
+        names[i] = std::to_string(i);
+    return names;
+}
+
+pg_lease::Options once(pg_lease::Duration ttl) {
+    pg_lease::Options options(ttl);
+    options.once = "key";
+    return options;
+}
+
+} // namespace
+
+BOOST_AUTO_TEST_CASE(each_name_has_a_grant_and_then_a_release_or_a_loss) {
+    const Database db;
+    std::map<std::string, std::string> kinds;
+    std::map<std::string, Leases::Event> last;
+    {
+        const Leases leases("", {}, [&](const Leases::Event &event) {
+            if (last[event.name].kind != event.kind)
+                kinds[event.name] += event.kind + " ";
+            last[event.name] = last[event.kind + " " + event.name] = event;
+        });
+        db.sql("SELECT lease_try('a', 'other', '1 min')");
+        BOOST_CHECK(!leases.run("a", 30s, nothing));
+        auto late = std::async(std::launch::async, [&] { return leases.acquire({"a", "b"}, 6s); });
+        until("SELECT FROM lease_waiters WHERE kind = 'acquire'");
+        db.sql("SELECT pg_sleep(0.2), lease_release('a', 'other')");
+        const Lease both = late.get();
+        until("SELECT FROM leases WHERE name = 'b' AND renewed_at > acquired_at + '3 s'");
+        both.release();
+        BOOST_CHECK(leases.acquire("handed").hand_over(db.get(), "next"));
+        pg_lease::testing::lose(leases.acquire("lost"));
+        db.sql("BEGIN");
+        leases.acquire("fenced").fence(db.get());
+        db.sql("COMMIT");
+    }
+    const decltype(kinds) expected = {{"a", "grant renewal release "},
+                                      {"b", "grant renewal release "},
+                                      {"fenced", "grant release "},
+                                      {"handed", "grant release "},
+                                      {"lost", "grant loss "}};
+    BOOST_CHECK(kinds == expected);
+    BOOST_CHECK_EQUAL(std::to_string(last["b"].token),
+                      db.sql("SELECT token FROM dist_lock WHERE name = 'b'"));
+    BOOST_CHECK(last["grant a"].latency >= 200ms && last["renewal a"].latency > 0s);
+}
+
+BOOST_AUTO_TEST_CASE(an_on_event_that_blocks_or_throws_delays_nothing_and_floods_no_log) {
+    std::promise<void> is_told;
+    int events = 0;
+    const std::string log = default_log_of([&] {
+        const Leases leases("", {}, [&, told = is_told.get_future().share()](const auto &) {
+            told.wait();
+            events++;
+            throw std::logic_error("broken");
+        });
+        const Lease lease = leases.acquire("job", 6s);
+        lease.on_lost([&] { is_told.set_value(); });
+        for (int i = 0; i < 51; i++)
+            BOOST_CHECK(leases.run(numbers(500), 600s, nothing));
+        until("SELECT FROM leases WHERE name = 'job' AND renewed_at > acquired_at");
+        Database().sql("SELECT lease_break('job')");
+        BOOST_CHECK(throws<Lost>("it is over", [&] { lease.sleep(1min); }));
+    });
+    BOOST_CHECK_EQUAL(events, 50'000);
+    BOOST_CHECK(log.find("dropped an event") != std::string::npos);
+    BOOST_CHECK(log.find("on_event failed: broken") != std::string::npos);
+    BOOST_CHECK_LE(std::count(log.begin(), log.end(), '\n'), 10);
+}
+
+BOOST_AUTO_TEST_CASE(the_losses_of_an_outage_share_their_lines) {
+    const Database db;
+    const std::string log = default_log_of([&] {
+        const Leases leases;
+        std::atomic<int> told{0};
+        std::list<Lease> held;
+        for (const std::string &name : numbers(300))
+            held.emplace_back(leases.acquire(name, 6s)).on_lost([&] { told++; });
+        db.sql("BEGIN; LOCK dist_lock");
+        eventually([&] { return told == 300; });
+        db.sql("COMMIT");
+    });
+    BOOST_TEST_INFO_SCOPE(log);
+    BOOST_CHECK_LE(std::count(log.begin(), log.end(), '\n'), 6);
+    BOOST_CHECK(log.find("more like it") != std::string::npos);
+}
+
+BOOST_AUTO_TEST_CASE(a_success_is_recorded_as_long_as_renewals_keep_the_lease) {
+    const Database db;
+    auto run = std::async(std::launch::async, [&] {
+        return Leases().run("job", once(4s), [&](Lease &) { db.sql("BEGIN; LOCK dist_lock_run"); });
+    });
+    until("SELECT FROM leases WHERE renewed_at > acquired_at + '8.5 s' OR state <> 'held'");
+    db.sql("COMMIT");
+    BOOST_CHECK(run.get());
+    BOOST_CHECK_EQUAL(db.sql("SELECT state FROM lease_runs"), "succeeded");
+}
+
+BOOST_AUTO_TEST_CASE(a_run_with_another_outcome_on_record_is_no_success) {
+    const auto run = [](const std::string &name, const std::string &outcome) {
+        return Leases().run(name, once(30s), [&](Lease &) {
+            Database().sql("SELECT lease_run_finish(name, token, " + outcome +
+                           ") FROM leases WHERE state = 'held'");
+        });
+    };
+    BOOST_CHECK(throws("success could not be recorded", [&] { run("failed", "false"); }));
+    BOOST_CHECK(run("succeeded", "true"));
+}
+
+BOOST_AUTO_TEST_CASE(a_release_outlasts_an_outage_in_the_background) {
+    std::atomic<bool> is_away{false};
+    const Leases leases([&] { return PQconnectdb(is_away ? "dbname=missing" : ""); });
+    const Lease lease = leases.acquire("job", 600s);
+    is_away = true;
+    Database().sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity"
+                   " WHERE datname = current_database() AND query ~ 'lease_try'"
+                   " AND pid <> pg_backend_pid()");
+    lease.release();
+    BOOST_CHECK_EQUAL(column("state", "job"), "held");
+    is_away = false;
+    until("SELECT FROM leases WHERE last_end = 'released'");
+}
+
+BOOST_AUTO_TEST_CASE(a_cancelled_thread_leaves_no_lease_and_no_place_in_the_queue) {
+    const Database db;
+    const Leases leases;
+    const auto take = [&] { leases.acquire("job", 600s).sleep(1min); };
+    db.sql("BEGIN; LOCK dist_lock");
+    std::thread trying(take);
+    until_blocked("lease_try");
+    pthread_cancel(trying.native_handle());
+    db.sql("COMMIT");
+    trying.join();
+    BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
+
+    db.sql("SELECT lease_try('job', 'other', '1 h')");
+    std::thread waiting(take);
+    until("SELECT FROM lease_waiters WHERE kind = 'acquire'");
+    pthread_cancel(waiting.native_handle());
+    db.sql("SELECT lease_release('job', 'other')");
+    waiting.join();
+    BOOST_CHECK(leases.run("job", 30s, nothing));
+}
+
+BOOST_AUTO_TEST_CASE(stop_ends_a_wait_on_a_standby_and_a_run_whose_check_hangs) {
+    const Leases standby("options='-c default_transaction_read_only=on'");
+    pg_lease::Options options;
+    options.log = [&](const std::string &) { standby.stop(); };
+    BOOST_CHECK(
+        throws<pg_lease::NotAcquired>("", [&] { standby.acquire("job", options).check(); }));
+
+    const Database db;
+    const Leases leases;
+    db.sql("BEGIN; LOCK dist_lock_run");
+    auto run =
+        std::async(std::launch::async, [&] { return leases.run("job", once(30s), nothing); });
+    until_blocked("lease_run_check");
+    leases.stop();
+    BOOST_CHECK(run.wait_for(9s) == std::future_status::ready); // before the statement's own limit
+    BOOST_CHECK(!run.get());
+}
+
+// The only connection is occupied while the calls gather. The batch then waits for the table.
+BOOST_AUTO_TEST_CASE(stop_costs_no_release_of_a_batch_its_answer_and_leaves_no_grant) {
+    const Database db;
+    const Database other;
+    const Leases leases("", {1});
+    const Lease broken = leases.acquire("broken", 600s);
+    db.sql("SELECT lease_break('broken')");
+    other.sql("BEGIN; LOCK dist_lock_run");
+    auto ahead = std::async(std::launch::async, [&] { leases.run("run", once(30s), nothing); });
+    until_blocked("lease_run_check");
+    std::list<std::future<bool>> tries;
+    for (const std::string &name : numbers(8))
+        tries.push_back(std::async(std::launch::async,
+                                   [&leases, name] { return leases.run(name, 600s, nothing); }));
+    std::this_thread::sleep_for(300ms);
+    auto release = std::async(std::launch::async,
+                              [&] { return throws<Lost>("was over", [&] { broken.release(); }); });
+    std::this_thread::sleep_for(300ms);
+    db.sql("BEGIN; LOCK dist_lock IN SHARE MODE");
+    other.sql("COMMIT");
+    until_blocked("lease_release_each.*lease_try_each");
+    leases.stop();
+    db.sql("COMMIT");
+    BOOST_CHECK(release.get());
+    for (auto &each : tries)
+        BOOST_CHECK(!each.get());
+    BOOST_CHECK_EQUAL(db.sql("SELECT count(last_end) FROM leases WHERE name ~ '[0-7]'"), "8");
+}
+
+BOOST_AUTO_TEST_CASE(an_idle_object_keeps_no_connection) {
+    const Leases leases("application_name=idle");
+    BOOST_CHECK(leases.run("job", 30s, nothing));
+    until("SELECT FROM pg_stat_activity WHERE application_name = 'idle' HAVING count(*) = 0");
+    BOOST_CHECK(leases.run("job", 30s, nothing));
+}
+
+BOOST_AUTO_TEST_CASE(a_service_wins_over_the_defaults_of_the_library) {
+    const std::string file = "/tmp/services." + std::to_string(getpid());
+    std::ofstream(file) << "[latin]\nclient_encoding=LATIN1\n";
+    setenv("PGSERVICEFILE", file.c_str(), 1); // NOLINT(concurrency-mt-unsafe): no thread runs yet
+    BOOST_CHECK_NO_THROW(Leases("service=latin").run("\xe9", 30s, nothing));
+    std::filesystem::remove(file);
+    BOOST_CHECK_EQUAL(Database().sql("SELECT ascii(name) FROM leases"), "233");
+}
+
+// Returns the process, which exits soon after a call that has sent a cancel request.
+pid_t exit_after(const std::function<void()> &call) {
+    const pid_t child = fork();
+    if (child != 0)
+        return child;
+    const bool has_failed = throws("", call);
+    std::this_thread::sleep_for(100ms);
+    std::exit(has_failed ? 0 : 1); // NOLINT(concurrency-mt-unsafe): that is the subject
+}
+
+BOOST_AUTO_TEST_CASE(pgbouncer_survives_an_exit_during_a_cancel_request) {
+    const Pooler pooler;
+    const Database db;
+    db.sql("SELECT lease_try('held', 'other', '1 h'), lease_try('fenced', 'dead', '1 h')");
+    db.sql("BEGIN; SELECT lease_fence('fenced', lease_token('fenced', 'dead'))");
+    const Leases leases(pooler.settings());
+    const auto stopped = [&] {
+        const auto stopper = std::async(std::launch::async, [&] {
+            until("SELECT FROM lease_waiters WHERE name = 'held'");
+            leases.stop();
+        });
+        leases.acquire("held").check();
+    };
+    const auto timed_out = [&] { leases.release_all("dead"); };
+    const pid_t children[] = {exit_after(stopped), exit_after(timed_out)};
+    pooler.relay_to(std::stoi(PQport(db.get())));
+    for (const pid_t child : children) {
+        int status = -1;
+        waitpid(child, &status, 0);
+        BOOST_CHECK_EQUAL(status, 0);
+    }
+    BOOST_CHECK(leases.run("job", 30s, nothing));
+}
