@@ -46,6 +46,7 @@ func TestBatchesGiveEachCallItsOwnAnswer(t *testing.T) {
 
 func TestGrantOfABatchIsReleasedAfterItsCallerHasLeft(t *testing.T) {
 	test(t, func(s *stage) {
+		s.needsExtension() // a batch of the hosted script does not wait for the table
 		s.is(s.run("first"), nil)
 		tx := s.begin()
 		must(tx.Exec("LOCK dist_lock"))
