@@ -73,6 +73,12 @@ for my $form (qw(extension hosted))
 	$me->must('COMMIT');
 
 	is(durable($me, q{SELECT lease_release_each('{job}', '{me}', '{2 h}')}), 't', "$form: a release with a long keep is durable");
+	if (!$ENV{HOSTED})    # another process may flush at the same moment, so one commit of three is enough
+	{
+		$me->must(q{SET lease.recovery_grace = '1 h'});
+		ok((grep { durable($me, tries("a$_,b$_")) eq 'f' } 1 .. 3), 'with lease.recovery_grace, a batch does not wait for the disk');
+		is(durable($me, tries('short') . ';' . tries('long', '2 h')), 't', 'one longer ttl makes the whole transaction durable');
+	}
 
 	Lease::Node::unhurt($node);
 	$node->stop;
