@@ -32,7 +32,16 @@ def state(name):
 
 
 def fences():
-    return sql("SELECT count(*) FROM lease_waiters WHERE kind = 'fence'")
+    """Counts the leases that cannot end now. Hosted, lease_waiters has no row for each."""
+    count = 0
+    with psycopg.connect(DSN, autocommit=True) as db:
+        for claim in db.execute("SELECT name, owner FROM leases WHERE state = 'held'").fetchall():
+            try:
+                with db.transaction(force_rollback=True):
+                    db.execute("SELECT lease_release_nowait(%s, %s)", claim)
+            except psycopg.errors.LockNotAvailable:
+                count += 1
+    return count
 
 
 def until(condition):

@@ -21,7 +21,7 @@ import psycopg
 from psycopg.rows import dict_row
 
 import recipes
-from helpers import DSN, FOLDER, python, sql, state, until
+from helpers import DSN, FOLDER, fences, python, sql, state, until
 from pg_lease import Error, Lease, Leases, Lost, NotAcquired, aio
 
 BLOCKED_RENEWAL = "FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'lease_renew'"
@@ -61,16 +61,16 @@ class Examples(unittest.TestCase):
         self.assertEqual(sql("SELECT grants FROM leases WHERE name = 'leader'"), 2)
 
     def test_4_several(self) -> None:
-        fences = []
+        fenced = []
 
         def transfer(db: psycopg.Connection[Any], *accounts: int) -> None:
-            fences.append(sql("SELECT count(*) FROM lease_waiters WHERE kind = 'fence'"))
+            fenced.append(fences())
 
         with Leases(DSN).acquire("account-42"):
             recipes.lock_both_accounts(transfer)
-        self.assertEqual(fences, [])
+        self.assertEqual(fenced, [])
         recipes.lock_both_accounts(transfer)
-        self.assertEqual(fences, [2])
+        self.assertEqual(fenced, [2])
         self.assertEqual(state("account-17"), "free, released")
 
     def test_5_asyncio(self) -> None:
@@ -299,8 +299,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             async with await aio.Leases(DSN).acquire("asyncpg") as lease:
                 async with db.transaction():
                     await lease.fence(db)
-                    kind = sql("SELECT kind FROM lease_waiters WHERE name = 'asyncpg'")
-                    self.assertEqual(kind, "fence")
+                    self.assertEqual(fences(), 1)
                 await lease.set_note(db, "here")
                 self.assertEqual(sql("SELECT note FROM leases WHERE name = 'asyncpg'"), "here")
                 sql("SELECT lease_break('asyncpg')")
