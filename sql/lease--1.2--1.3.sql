@@ -499,7 +499,8 @@ BEGIN
         RAISE object_in_use USING MESSAGE = pg_catalog.format('key "%s" of lease "%s" is still running', key, name);
     END IF;
     RAISE insufficient_privilege USING
-        MESSAGE = pg_catalog.format('key "%s" of lease "%s" was run by another role', key, name);
+        MESSAGE = pg_catalog.format('key "%s" of lease "%s" was run by another role', key, name),
+        DETAIL = 'This needs the privileges of the role in "lease_runs", or DELETE on "dist_lock_run".';
 END $$;
 COMMENT ON FUNCTION lease_run_forget(text, text) IS
 'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
