@@ -7,6 +7,7 @@ use lib "$FindBin::Bin/../harness/lib";
 use JSON::PP;
 use Lease::Ctl;
 use Lease::Node;
+use Lease::Session;
 use Lease::Relay;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -108,6 +109,13 @@ is(leasectl(qw(run hung --once k --timeout 300ms), handler('exit 0')) . history(
 	"124|on\n|leasectl: timed out after 300 ms, ending the command\nfailed: timed out, exit status 0", '--timeout is a failure, even with status 0');
 like(leasectl(qw(run hung --timeout 300ms --grace 100ms), handler('')), qr/^124\|/, '--timeout kills a deaf command, also without a run');
 is(leasectl(qw(run hung --timeout 1h true)), '0||', 'after a timeout the lease is free, and a quick command is not delayed');
+
+$first = holder(qw(fenced --once k), Lease::Ctl::until_file("$dir/fenced"));
+my $query = Lease::Session->connect($node);
+$query->must(q{BEGIN; SELECT lease_fence(name, token) FROM leases WHERE name = 'fenced'});
+append_to_file("$dir/fenced", '');
+like($first->status . $first->err, qr/^0.*could not release.*open transaction.*leasectl waiters$/s, 'a release that waits for a fence names the way on');
+$query->quit;
 
 # The last process of the group begins its work when the command has ended.
 my @late_gzip = ('bash', '-c', 'seq 1000 > >(while kill -0 $$ 2>/dev/null; do sleep 0.02; done; sleep 0.1; gzip >"$0")', "$dir/archive.gz");

@@ -14,6 +14,9 @@ std::optional<bool> release(Session &session, const Tenure &tenure, std::optiona
     if (!answer.fine)
         say("could not release " + tenure.label() +
             ", so it stays held until the end of the TTL: " + answer.error);
+    // The query of a command that was killed goes on, and keeps its fence.
+    if (!answer.fine && session.state() == Session::State::busy)
+        say("an open transaction may keep the lease; to see it, run: leasectl waiters");
     if (!answer.fine || (may_be_done && !answer.is_true()))
         return std::nullopt;
     return answer.is_true();
