@@ -44,7 +44,7 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 	Does the job once in each period of the database clock, or once for a key of at most 255 bytes. See *RUNS*.
 
 *--zone* _zone_, *--start* _time_
-	A period above an hour needs a time zone, such as Europe/Berlin. Days begin at midnight, and weeks on Monday. *--start* moves the
+	A period above an hour needs a time zone, such as Europe/Berlin. Others count in UTC. Days begin at midnight, and weeks on Monday. *--start* moves the
 	beginning, for example by *03:00* or *2d3h*.
 
 *--within* _duration_
@@ -58,7 +58,7 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 	*--wait* covers the pause.
 
 *--timeout* _duration_
-	Ends the command after this time, by TERM and KILL. The run has failed.
+	Ends the command after this time, by TERM and KILL, but not its database queries. The run has failed.
 
 *--keep* _duration_
 	After the run, even a failed one, the lease is _cooling_: no owner gets it until this time has passed since it was acquired.
@@ -93,12 +93,12 @@ Its key is fixed before the wait. The command gets *LEASE_RUN_KEY* and *LEASE_RU
 
 - Exit status 0 is a success. Later starts for the key exit with 0.
 - Another status is a failure. So is TERM or INT to *leasectl*, as at a reboot. If the command then exits with 0, *leasectl* ends by that signal.
-- After a failure or a lost lease, a waiting machine or the next start tries again, if attempts are left.
+- After a failure, a loss or a hand-over, a waiting machine or the next start tries again, if attempts are left.
 - A program that is missing uses no attempt.
 - The command may call *lease_run_finish()* itself, in the transaction of its writes. That record stays. After a recorded failure, status 0 becomes 1.
 - During an outage, *leasectl* tries to record a success until the lease expires, and then exits with 76.
 - A start warns of a run that has lasted for two periods and at least an hour, and of a key that an unrelated role has used. Without *--within*, it
-  also names a success whose period overlaps its own.
+  also names a success whose equally long period overlaps its own.
 - A key that was recorded with another length of period is refused.
 
 # CONNECTION OPTIONS
@@ -166,8 +166,7 @@ A second process, *lease-guard*, ends the group if *leasectl* cannot:
 - If *leasectl* is killed, the guard sends TERM at once, and KILL after the time of *--grace*.
 - If *leasectl* is stopped or stuck, the guard sends both signals before the lease expires.
 
-*pkill*(1) with the name *leasectl* does not find the guard. A search for the program's path finds both processes, for example *pidof
-/usr/bin/leasectl*. If both get KILL, the command continues without a lease.
+*pkill leasectl* does not find the guard, but *pidof /usr/bin/leasectl* finds both processes. If both get KILL, the command continues without a lease.
 
 ## Processes that leasectl cannot end
 
@@ -182,8 +181,8 @@ Use *lease_fence()* to refuse the writes of such processes.
 
 The first process of a container inherits processes whose parents have ended. *leasectl* reaps them, so *docker run* does not need *--init*.
 
-Without a */proc* of its own PID namespace, *leasectl* cannot distinguish zombies from running processes. If another process leaves
-zombies in the group, the release takes longer, by twice the time of *--grace* and one second.
+Without a */proc* of its own PID namespace, *leasectl* takes zombies for running processes. Zombies in the group then delay the release
+by twice the time of *--grace* and one second.
 
 # ROLLING DEPLOYMENTS
 

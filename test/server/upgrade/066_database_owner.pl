@@ -54,7 +54,7 @@ my $file = $node->basedir . '/app.dump';
 $user->must(q{SELECT lease_set_note('kept', 'b', 'here')});
 command_ok([ 'pg_dump', @as_owner, '-Fc', '-f', $file, 'app' ], 'he dumps his database');
 $node->safe_psql('copy', 'CREATE EXTENSION lease;' . $grants =~ s/\bapp_owner\b/regress_lease_owner/gr);
-command_ok([ 'pg_restore', @as_owner, '-d', 'copy', '-t', 'dist_lock', '-t', 'dist_lock_note', '--data-only', $file ], 'he restores the leases into another');
+command_ok([ 'pg_restore', @as_owner, '-d', 'copy', '--no-comments', '--exit-on-error', $file ], 'he restores the leases into another');
 is($node->safe_psql('copy', q{SELECT owner, note FROM leases WHERE state = 'held'}), 'b|here', 'which are held there, with their notes');
 
 # The owner drops the database. With FORCE, the owner may end his own sessions, but not the keeper.
