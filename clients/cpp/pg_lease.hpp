@@ -466,6 +466,7 @@ public:
         }
     }
     ~Signal() {
+        const Uninterrupted destructor;
         for (const int end : ends_)
             close(end);
     }
@@ -490,7 +491,7 @@ public:
     Instant limit() const noexcept { return limit_; }
 
     // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
-    void drain() const noexcept {
+    void drain() const {
         char byte = 0;
         while (!is_given_ && read(ends_[0], &byte, 1) > 0) {
         }
@@ -1456,8 +1457,7 @@ public:
                const Connections::Talk &alone) {
         if (claim.is_single && now() >= singly_until_.load()) {
             const Uninterrupted others_need_their_answers;
-            const auto time = kind == Kind::take ? interval(claim.times.ttl) : claim.keep_text();
-            if (auto answer = take_part({kind, claim.name, claim.owner, time}, demand, alone))
+            if (auto answer = take_part(call_for(kind, claim, demand), demand, alone))
                 return std::move(*answer);
         }
         return connections_.with(demand, alone);
@@ -1471,9 +1471,19 @@ private:
         Kind kind;
         std::string name;
         std::string owner;
-        std::optional<std::string> time;             // ttl or keep
+        std::optional<std::string> time; // ttl or keep
+        Instant until; // never for a try, which has the time limit and interruption of its sender
         std::optional<Answer> answer = std::nullopt; // nothing: ask alone
+
+        // Without the margin, each release would take the batch from the one before.
+        bool outlasts(const Call &other) const { return until - 100ms > other.until; }
     };
+
+    static Call call_for(Kind kind, const Claim &claim, const Demand &demand) {
+        if (kind == Kind::take)
+            return {kind, claim.name, claim.owner, interval(claim.times.ttl), never};
+        return {kind, claim.name, claim.owner, claim.keep_text(), demand.until};
+    }
 
     enum class State { gathering, connecting, sent, done };
     struct Batch {
@@ -1485,9 +1495,9 @@ private:
         std::condition_variable is_done;
         std::condition_variable is_left;
 
-        // A try has more time than a release, so it has to become the sender.
-        bool has_room_for(Kind kind) const {
-            if (state == State::connecting && kind == Kind::take && sender->kind == Kind::release)
+        // The sender can change only while the batch gathers.
+        bool has_room_for(const Call &call) const {
+            if (state == State::connecting && call.outlasts(*sender))
                 return false;
             return state < State::sent && calls.size() < largest;
         }
@@ -1496,12 +1506,11 @@ private:
     std::optional<Answer> take_part(Call wanted, const Demand &demand,
                                     const Connections::Talk &alone) {
         std::unique_lock lock(mutex_);
-        const std::shared_ptr<Batch> batch = open_batch(wanted.kind, demand.patience);
+        const std::shared_ptr<Batch> batch = open_batch(wanted, demand.patience);
         const auto call = batch->calls.insert(batch->calls.end(), std::move(wanted));
         batch->callers++;
         const Finally leaving([&] { leave(*batch, demand.patience, lock); });
-        if (batch->sender == nullptr ||
-            (call->kind == Kind::take && batch->sender->kind == Kind::release))
+        if (batch->sender == nullptr || call->outlasts(*batch->sender))
             batch->sender = &*call;
         if (const auto before = batch->before; before && batch->sender == &*call)
             gather(*before, lock);
@@ -1522,9 +1531,9 @@ private:
         return std::move(call->answer);
     }
 
-    std::shared_ptr<Batch> open_batch(Kind kind, Duration patience) {
+    std::shared_ptr<Batch> open_batch(const Call &call, Duration patience) {
         std::shared_ptr<Batch> &latest = latest_[patience];
-        if (!latest || !latest->has_room_for(kind)) {
+        if (!latest || !latest->has_room_for(call)) {
             const auto before = std::exchange(latest, std::make_shared<Batch>());
             latest->before = before;
         }
@@ -1558,9 +1567,7 @@ private:
             batch.calls.erase(call);
             return std::nullopt;
         }
-        // All tries of a batch have the time limit and the interruption of its sender.
-        const Instant until = call->kind == Kind::take ? never : demand.until;
-        if (!await(batch.is_done, lock, until, nullptr, is_done))
+        if (!await(batch.is_done, lock, call->until, nullptr, is_done))
             return no_answer("the server did not answer in time");
         return std::move(call->answer);
     }
@@ -1971,7 +1978,7 @@ public:
             return;
         if (!is_of_this_process())
             throw Lost("the parent process holds " + claim.title);
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         const char *const why = is_handed_over_ ? ": it was handed over" : ": it was released";
         throw Lost(loss_.empty() ? "lost " + claim.title + why : loss_);
     }
@@ -2013,13 +2020,13 @@ public:
     }
 
     bool has_loss() {
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         return !loss_.empty();
     }
 
     void note_renewal(Instant sent) {
         is_lost(); // a loss is final, also if no call has noticed it yet
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         counted_from_ = sent;
         trouble_.clear();
         if (loss_.empty() && !is_handed_over_ && !is_released)
@@ -2028,7 +2035,7 @@ public:
 
     // Ends the renewals without a loss. Returns false if the lease was lost before.
     bool note_hand_over(Instant sent) {
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         if (!loss_.empty())
             return false;
         is_handed_over_ = true;
@@ -2050,7 +2057,7 @@ public:
     }
 
     void note_trouble(const std::string &why) {
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         trouble_ = why;
     }
 

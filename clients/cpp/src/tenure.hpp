@@ -38,7 +38,7 @@ public:
             return;
         if (!is_of_this_process())
             throw Lost("the parent process holds " + claim.title);
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         const char *const why = is_handed_over_ ? ": it was handed over" : ": it was released";
         throw Lost(loss_.empty() ? "lost " + claim.title + why : loss_);
     }
@@ -80,13 +80,13 @@ public:
     }
 
     bool has_loss() {
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         return !loss_.empty();
     }
 
     void note_renewal(Instant sent) {
         is_lost(); // a loss is final, also if no call has noticed it yet
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         counted_from_ = sent;
         trouble_.clear();
         if (loss_.empty() && !is_handed_over_ && !is_released)
@@ -95,7 +95,7 @@ public:
 
     // Ends the renewals without a loss. Returns false if the lease was lost before.
     bool note_hand_over(Instant sent) {
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         if (!loss_.empty())
             return false;
         is_handed_over_ = true;
@@ -117,7 +117,7 @@ public:
     }
 
     void note_trouble(const std::string &why) {
-        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::lock_guard guard(mutex_);
         trouble_ = why;
     }
 

@@ -64,6 +64,7 @@ public:
         }
     }
     ~Signal() {
+        const Uninterrupted destructor;
         for (const int end : ends_)
             close(end);
     }
@@ -88,7 +89,7 @@ public:
     Instant limit() const noexcept { return limit_; }
 
     // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
-    void drain() const noexcept {
+    void drain() const {
         char byte = 0;
         while (!is_given_ && read(ends_[0], &byte, 1) > 0) {
         }

@@ -170,6 +170,11 @@ BOOST_AUTO_TEST_CASE(a_cancelled_thread_leaves_no_lease_and_no_place_in_the_queu
     db.sql("SELECT lease_release('job', 'other')");
     waiting.join();
     BOOST_CHECK(leases.run("job", 30s, nothing));
+
+    std::thread([] {
+        const Leases last;
+        pthread_cancel(pthread_self()); // its destructor must not terminate the process
+    }).join();
 }
 
 BOOST_AUTO_TEST_CASE(stop_ends_a_wait_on_a_standby_and_a_run_whose_check_hangs) {
@@ -217,6 +222,34 @@ BOOST_AUTO_TEST_CASE(stop_costs_no_release_of_a_batch_its_answer_and_leaves_no_g
     for (auto &each : tries)
         BOOST_CHECK(!each.get());
     BOOST_CHECK_EQUAL(db.sql("SELECT count(last_end) FROM leases WHERE name ~ '[0-7]'"), "8");
+}
+
+// After a loss, a release has only one second. It comes first, while the connection is occupied.
+BOOST_AUTO_TEST_CASE(a_release_that_gives_up_costs_no_other_release_its_answer) {
+    const Database db;
+    const Database other;
+    const Leases leases("", {1});
+    const Lease lost = leases.acquire("lost", 600s);
+    const Lease broken = leases.acquire("broken", 600s);
+    pg_lease::testing::lose(lost);
+    db.sql("SELECT lease_break('broken')");
+    other.sql("BEGIN; LOCK dist_lock_run");
+    auto ahead = std::async(std::launch::async, [&] { leases.run("run", once(30s), nothing); });
+    until_blocked("lease_run_check");
+    db.sql("BEGIN; LOCK dist_lock IN SHARE MODE");
+    const auto release = [](const Lease &lease, const std::string &why) {
+        auto is_lost = std::async(std::launch::async, [&lease, why] {
+            return throws<Lost>(why, [&] { lease.release(); });
+        });
+        std::this_thread::sleep_for(200ms);
+        return is_lost;
+    };
+    auto first = release(lost, "a test");
+    auto second = release(broken, "was over");
+    other.sql("COMMIT");
+    BOOST_CHECK(first.get());
+    db.sql("COMMIT");
+    BOOST_CHECK(second.get());
 }
 
 BOOST_AUTO_TEST_CASE(an_idle_object_keeps_no_connection) {
