@@ -131,7 +131,7 @@ my %scenarios = (
 		$s->used_connections(2);
 		$s->expect_is($s->logged('connection authorized'), $logins, 'logins');
 		$s->expect_is($s->calls('(?:set_config|lease_acquire)'), 0, 'calls of set_config and lease_acquire');
-	}, load => 0.5 ],
+	}, load => 0.5, since => 1.2 ],
 	62 => [ 'a wait needs no right to try', 4, sub {
 		my ($s) = @_;
 		my %functions = (job => 'lease_try', 'job,other' => 'lease_try_all');
