@@ -6,8 +6,10 @@ counts from when the last renewal that succeeded was sent. A lease that is lost 
 
 import math
 import os
+import random
 import socket
 import threading
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -45,11 +47,18 @@ class Process:
 
     def __init__(self, alarms: Clock, threads: Workers, log: Log, events: Events | None) -> None:
         self.pid = os.getpid()
-        self.name = f"{socket.gethostname()}:{self.pid}"
         self.clock = alarms
         self.threads = threads
         self.log = log
         self.events = events
+        self._name = f"{socket.gethostname()}:{self.pid}"
+        # os.urandom lets go of the interpreter's lock so briefly that no other thread gets it,
+        # but all begin their wait anew. A burst of calls would starve the clock and the renewer.
+        self._random = random.Random()
+
+    def new_owner(self) -> str:
+        """The time keeps apart the copies of a process that were restored from one snapshot."""
+        return f"{self._name}:{self._random.getrandbits(64) ^ time.time_ns():016x}"
 
 
 class Tenure:
@@ -61,7 +70,7 @@ class Tenure:
         self.times = times
         self.run = run
         self.statements = ONE if self.is_single else SEVERAL
-        self.owner = f"{process.name}:{os.urandom(8).hex()}"
+        self.owner = process.new_owner()
         self.parameters: dict[str, Any] = {  # that the statements have in common
             "name": self.names[0] if self.is_single else list(self.names),
             "owner": self.owner,

@@ -2,6 +2,7 @@
 
 import gc
 import itertools
+import random
 import signal
 import subprocess
 import sys
@@ -55,6 +56,12 @@ def test_child_of_fork_borrows_only_from_a_pool_that_was_closed():
         os.wait()
     """)
     assert "from before fork()" in result.stdout
+
+
+def test_copies_of_a_process_from_one_snapshot_have_different_owners(leases, monkeypatch):
+    monkeypatch.setattr(random.Random, "getrandbits", lambda *_: 7)
+    with leases.acquire("k"):
+        assert not leases.run("k", pytest.fail)
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # a connection may be left to the collector
