@@ -254,11 +254,11 @@ sub break_it { my ($self, $name) = @_; $self->sql(sprintf "SELECT 1/lease_break(
 # The next renewal notices that the lease is broken. A busy machine can delay it, so this does not look at the time.
 sub loses_by_next_renewal
 {
-	my ($self, $probe, $name) = @_;
+	my ($self, $probe, $name, $statements) = @_;
 	$self->break_it($name);
 	my $renewals = $self->calls('lease_renew\w*');
 	$self->ends($probe, 'lost');
-	return $self->expect($self->calls('lease_renew\w*') <= $renewals + 1, 'the next renewal notices');
+	return $self->expect($self->calls('lease_renew\w*') <= $renewals + ($statements // 1), 'the next renewal notices');
 }
 
 sub await_renewal
