@@ -139,6 +139,11 @@ class Lease(BaseLease):
         self._task = None
         if self._withdraw_cancel() and kind is asyncio.CancelledError:
             error = None
+            try:
+                await asyncio.sleep(0)  # all tasks of an outage stop before their releases begin
+            except BaseException:
+                self._stop(None, may_block=False)
+                raise
         await self._leave(error)
 
     async def release(self) -> None:

@@ -209,6 +209,21 @@ def test_loss_in_a_task_group_is_lost():
     asyncio.run(main())
 
 
+def test_cancel_just_after_that_of_a_loss_passes_through_and_releases():
+    async def main():
+        async with aio.Leases(DSN) as leases, leases.acquire("k", ttl=600) as lease:
+            lose(leases, "k")
+            try:
+                await asyncio.sleep(600)
+            finally:
+                kept.append(lease)
+                asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+
+    kept = []  # from the garbage collector, which would release it
+    pytest.raises(asyncio.CancelledError, asyncio.run, main())
+    assert state("k") == "free, released"
+
+
 def test_errors_that_no_loss_has_caused_are_not_lost(leases, db):
     with pytest.raises(psycopg.Error) as other_fence, leases.acquire("k"):
         db.execute("SELECT lease_fence('other', 1)")
