@@ -2,8 +2,6 @@ package pg_lease;
 
 import java.lang.reflect.Method;
 import java.sql.Connection;
-import java.sql.Driver;
-import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Objects;
@@ -21,6 +19,7 @@ import org.postgresql.ds.PGSimpleDataSource;
 final class Pool extends Source {
   // A subclass or another proxy may choose the database or the password itself.
   private static final String HIKARI = "com.zaxxer.hikari.HikariDataSource";
+  private static final String HIKARI_DRIVER = "com.zaxxer.hikari.util.DriverDataSource";
   private static final Set<String> PLAIN_PROXIES = Set.of(
       "org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy",
       "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
@@ -112,13 +111,22 @@ final class Pool extends Source {
       return null;
     }
     Properties given = (Properties) get(pool, "getDataSourceProperties");
-    Driver driver;
+    DataSource driver = driverOf(pool, url, settings(given, user, password, seconds));
+    return driver == null ? null : driver.getConnection();
+  }
+
+  /**
+   * Returns HikariCP's own way to the driver, or null. Its versions differ in whether a property
+   * counts that is no String, such as true for "ssl". The driver would ignore that property.
+   */
+  private static DataSource driverOf(DataSource pool, String url, Properties settings) {
     try {
-      driver = DriverManager.getDriver(url);
-    } catch (SQLException error) { // only the pool's class loader has it
+      return (DataSource) Class.forName(HIKARI_DRIVER, true, pool.getClass().getClassLoader())
+          .getConstructor(String.class, String.class, Properties.class, String.class, String.class)
+          .newInstance(url, get(pool, "getDriverClassName"), settings, null, null);
+    } catch (ReflectiveOperationException absent) {
       return null;
     }
-    return driver.connect(url, settings(given, user, password, seconds));
   }
 
   /** Returns an object with the user and the password. Older versions have fewer places for it. */

@@ -85,6 +85,23 @@ final class HikariTest extends Fixture {
     eventually(() -> sessions("requests") == 0);
   }
 
+  @Test
+  void propertyThatIsNoStringCountsAsInOlderPool() throws Exception {
+    String path = "/usr/share/java/HikariCP.jar:" + CLASS_PATH;
+    assertEquals("2\n", output(java(path, NumberAsName.class.getName(), URL)));
+  }
+
+  static final class NumberAsName {
+    public static void main(String[] arguments) throws Exception {
+      HikariDataSource pool = new HikariDataSource();
+      pool.setJdbcUrl(arguments[0]);
+      pool.setMaximumPoolSize(1);
+      pool.addDataSourceProperty("ApplicationName", 42);
+      pool.getConnection();
+      new Leases(pool).run("number", TTL, lease -> System.out.println(sessions("42")));
+    }
+  }
+
   private static long sessions(String application) throws SQLException {
     return (Long) sql(
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = '" + application + "'");
