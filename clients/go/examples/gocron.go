@@ -2,6 +2,8 @@ package examples
 
 import (
 	"context"
+	"errors"
+	"log"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -19,6 +21,9 @@ type Locker struct {
 func (locker Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	l, err := locker.Leases.Acquire(ctx, job, 30*time.Second, lease.Wait(0), lease.Keep(locker.Keep))
 	if err != nil {
+		if !errors.Is(err, lease.ErrNotAcquired) { // gocron logs no error of a Locker
+			log.Printf("skipping job %q: %v", job, err)
+		}
 		return nil, err
 	}
 	return lock{l}, nil

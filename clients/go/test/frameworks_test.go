@@ -3,6 +3,9 @@ package test
 import (
 	"context"
 	"fmt"
+	"log"
+	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -85,6 +88,17 @@ func TestOneOfThreeSchedulersOfGocronRunsAJob(t *testing.T) {
 		s.until(func() bool { return ran.Load()+skipped.Load() == 3 && s.state("job") == "cooling" })
 		s.equal(ran.Load(), "1")
 	}, "pgx/v5")
+}
+
+// The test is not parallel, because it redirects the package log.
+func TestLockerOfGocronLogsAJobThatAnErrorSkips(t *testing.T) {
+	var written strings.Builder
+	log.SetOutput(&written)
+	defer log.SetOutput(os.Stderr)
+	_, err := examples.Locker{Leases: must(lease.Open("pgx/v5", "dbname=missing"))}.Lock(background, "job")
+	if sqlstate(err) != "3D000" || !strings.Contains(written.String(), `skipping job "job": `+err.Error()) {
+		t.Errorf("got %v, and the log has %q", err, written.String())
+	}
 }
 
 func TestTransactionOfGormIsFencedAndFinishesARun(t *testing.T) {
