@@ -89,10 +89,7 @@ final class Connections {
 
   /** Returns the error for a call that has waited for a session in vain. */
   Crowded shortage() {
-    return new Crowded("no connection became available in time: " + (source.isBorrowing
-        ? "the application's pool has none free, or cannot connect. With a URL or a plain"
-            + " HikariDataSource, Leases needs no connection of the pool"
-        : "the server does not answer, or other calls occupy all connections"), null);
+    return new Crowded("no connection became available in time: " + source.shortage(), null);
   }
 
   /** Serves a request if a session is free. Otherwise the request waits in the queue. */

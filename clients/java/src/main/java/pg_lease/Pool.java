@@ -30,6 +30,7 @@ final class Pool extends Source {
   private final DataSource source;
   private final Log.Topic refusals = new Log.Topic();
   private volatile long borrowsUntil = Long.MIN_VALUE;
+  private volatile String refusal; // of the last login, or null
 
   Pool(DataSource source) {
     super(source, false);
@@ -55,6 +56,7 @@ final class Pool extends Source {
   /** Returns null if the library has to borrow. */
   private Session connectLike(DataSource pool, int seconds) throws SQLException {
     Connection db;
+    refusal = null;
     try {
       db = logIn(pool, seconds);
     } catch (SQLException error) {
@@ -63,8 +65,8 @@ final class Pool extends Source {
         throw error;
       }
       borrowsUntil = Clock.now() + REFUSAL_TIME;
-      refusals.warn("borrowing from the pool, because a connection of the library's own failed: "
-          + Errors.oneLine(error), null);
+      refusal = "a connection of the library's own failed: " + Errors.oneLine(error);
+      refusals.warn("borrowing from the pool, because " + refusal, null);
       return null;
     }
     if (db == null) {
@@ -145,6 +147,12 @@ final class Pool extends Source {
       }
     }
     return super.usualWaits();
+  }
+
+  @Override
+  String shortage() {
+    String why = refusal;
+    return why == null ? super.shortage() : "the application's pool has none free, and " + why;
   }
 
   /** Returns whether Spring has bound a transaction to this thread. */

@@ -25,6 +25,14 @@ abstract class Source {
     return Integer.MAX_VALUE;
   }
 
+  /** Returns why a call may have got no connection. */
+  String shortage() {
+    return isBorrowing
+        ? "the application's pool has none free, or cannot connect. With a URL or a plain"
+            + " HikariDataSource, Leases needs no connection of the pool"
+        : "the server does not answer, or other calls occupy all connections";
+  }
+
   /** Takes a connection of unknown origin. A wrapper around the driver's is taken for a pool's. */
   final Session adopt(Connection db) throws SQLException {
     Session session = Session.of(db, true);

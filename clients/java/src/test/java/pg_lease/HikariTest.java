@@ -1,12 +1,14 @@
 package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import com.zaxxer.hikari.util.Credentials;
 import example.LeaseBeans;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.locks.Lock;
 import javax.sql.DataSource;
@@ -83,6 +85,18 @@ final class HikariTest extends Fixture {
     }
     assertTrue(sessions("requests") <= 1);
     eventually(() -> sessions("requests") == 0);
+  }
+
+  @Test
+  void callWithoutConnectionNamesTheRefusalOfTheServer() throws Exception {
+    sql("CREATE ROLE single LOGIN CONNECTION LIMIT 1");
+    pool.setJdbcUrl(url("jobs", "single"));
+    pool.setMaximumPoolSize(1);
+    closing(pool.getConnection());
+    Leases others = closing(new Leases(pool));
+    String message = assertThrows(SQLException.class,
+        () -> others.acquire("refused", SHORT_TTL, Duration.ofMillis(1))).getMessage();
+    assertTrue(message.matches(".*pool has none free.*too many connections.*"), message);
   }
 
   @Test
