@@ -112,7 +112,7 @@ class Acquisition:
                 break
             except Exception as error:
                 if not outage or (not tenure.trouble and clock() > began + 1):
-                    outage = Outage(self._log, "wait for", 0.5)
+                    outage = Outage(self._log, "wait for" if tenure.times.wait else "take", 0.5)
                 tenure.trouble, limit = error, self._limit_after(error)
                 if is_final(error) or clock() >= limit or self.is_given_up:
                     self.error = None if self.is_given_up else for_caller(error)

@@ -195,7 +195,7 @@ class Connections:
                 return
             is_short = bool(errors) or (not source.connects and clock() >= began + _MOMENT)
             if is_wait and (is_short or clock() < self._shortage_until):
-                raise errors.get(ways[0]) or Unconnected("no connection is free for a wait")
+                raise errors.get(ways[0]) or Unconnected("no connection is free, so it is polled")
             if len(errors) == len(ways) and not self._open:
                 raise errors[ways[0]]
             if clock() >= until:
