@@ -5,12 +5,11 @@ other lease. A silent connection is given up only when another one is at hand.
 Renewals go on after a loss by the clock, so no other owner starts beside work that stops slowly.
 """
 
-import heapq
 import math
 import threading
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 
 from ._clock import Clock, Job, Latch
 from ._connections import Connections, Purpose
@@ -170,12 +169,14 @@ class Renewer:
 
 
 def _choose(due: dict[Tenure, float], locked: set[Tenure], size: int) -> list[Tenure]:
-    """Returns the most urgent leases, then locked ones."""
+    """Returns the most urgent leases, then locked ones, then those that will soon be due."""
     now = clock()
     soon = [t for t, at in due.items() if at <= now + t.times.ttl / 12 and t not in locked]
-    batch = heapq.nsmallest(size, soon, key=lambda tenure: tenure.stop_work_at)
-    again = [tenure for tenure in locked if due[tenure] <= now]
-    return batch + heapq.nsmallest(size - len(batch), again, key=due.__getitem__)
+    soon.sort(key=lambda tenure: tenure.stop_work_at)
+    again = sorted((tenure for tenure in locked if due[tenure] <= now), key=due.__getitem__)
+    urgent = (tenure for tenure in soon if due[tenure] <= now)
+    early = (tenure for tenure in soon if due[tenure] > now)
+    return list(islice(chain(urgent, again, early), size))
 
 
 def _ask(session: Session, batch: list[Tenure], until: float) -> list[str | None]:
