@@ -8,7 +8,7 @@ import jdk.net.ExtendedSocketOptions;
 import org.postgresql.PGConnection;
 
 /**
- * Does the two things for which the driver has no public interface, by reflection.
+ * Does what the driver has no public interface for, by reflection.
  *
  * <p>Invariant: if the driver changes, only that feature is missing.
  */
@@ -20,16 +20,25 @@ final class Internals {
   private Internals() {
   }
 
-  /**
-   * Lets a silent connection notice within a minute that the machine of the server has vanished.
-   * The system's default is two hours. A socket factory would not reach the connections of a pool.
-   */
-  static void keepAlive(PGConnection driver) {
+  /** Returns the socket of a connection, or null if the driver hides it. */
+  static Socket socketOf(PGConnection driver) {
     try {
       Object executor = call(driver, "getQueryExecutor");
       Field stream = executor.getClass().getSuperclass().getDeclaredField("pgStream");
       stream.setAccessible(true);
-      Socket socket = (Socket) call(stream.get(executor), "getSocket");
+      return (Socket) call(stream.get(executor), "getSocket");
+    } catch (ReflectiveOperationException | RuntimeException error) {
+      warnOfKeepAlive(error);
+      return null;
+    }
+  }
+
+  /**
+   * Lets a silent connection notice within a minute that the machine of the server has vanished.
+   * The system's default is two hours. A socket factory would not reach the connections of a pool.
+   */
+  static void keepAlive(Socket socket) {
+    try {
       socket.setKeepAlive(true);
       if (socket.getOption(ExtendedSocketOptions.TCP_KEEPIDLE) > KEEPALIVE_SECONDS) {
         socket.setOption(ExtendedSocketOptions.TCP_KEEPIDLE, KEEPALIVE_SECONDS);
@@ -38,12 +47,16 @@ final class Internals {
       }
     } catch (IOException expected) {
       // The connection is broken, as its next statement will show.
-    } catch (ReflectiveOperationException | RuntimeException | LinkageError error) {
-      if (!HAS_WARNED.getAndSet(true)) {
-        Log.warn("TCP keepalive has the system's times, so a wait notices a vanished server late: "
-            + (ModuleLayer.boot().findModule("jdk.net").isPresent() ? error
-                : "add \"requires jdk.net\" to module-info.java, or --add-modules jdk.net"), null);
-      }
+    } catch (RuntimeException | LinkageError error) {
+      warnOfKeepAlive(error);
+    }
+  }
+
+  private static void warnOfKeepAlive(Throwable error) {
+    if (!HAS_WARNED.getAndSet(true)) {
+      Log.warn("TCP keepalive has the system's times, so a wait notices a vanished server late: "
+          + (ModuleLayer.boot().findModule("jdk.net").isPresent() ? error
+              : "add \"requires jdk.net\" to module-info.java, or --add-modules jdk.net"), null);
     }
   }
 

@@ -1,5 +1,7 @@
 package pg_lease;
 
+import java.io.IOException;
+import java.net.Socket;
 import java.sql.Array;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
@@ -23,7 +25,7 @@ final class Session {
   static final Exit CANCELS = new Exit(Times.SECOND);
 
   private static final int BUSY = 50; // after so many statements, it pays to prepare them
-  private static final long FRESH = Times.MILLISECOND; // after the last use
+  private static final long FRESH = 100 * Times.MILLISECOND; // after the last use
   private static final long CUT_TIME = 50 * Times.MILLISECOND; // for the cancel request before it
 
   final boolean isBorrowed; // from a pool of the application
@@ -33,6 +35,7 @@ final class Session {
 
   private final Connection db;
   private final PGConnection driver; // null if a wrapper hides it
+  private final Socket socket; // null if the driver hides it
   private final int networkTimeout; // of the pool
   private final boolean isAutoCommit;
   private volatile boolean isSpoiled;
@@ -46,6 +49,7 @@ final class Session {
   private Session(Connection db, boolean mayBePooled) throws SQLException {
     this.db = db;
     driver = driverOf(db);
+    socket = driver == null ? null : Internals.socketOf(driver);
     isBorrowed = mayBePooled && driver != db;
     isAutoCommit = db.getAutoCommit();
     networkTimeout = db.getNetworkTimeout();
@@ -231,8 +235,8 @@ final class Session {
   }
 
   void keepAlive() {
-    if (driver != null) {
-      Internals.keepAlive(driver);
+    if (socket != null) {
+      Internals.keepAlive(socket);
     }
   }
 
@@ -249,12 +253,13 @@ final class Session {
   /** Returns whether the server or the program has ended this idle connection. Sends nothing. */
   boolean hasEnded() {
     try {
-      if (driver != null && Clock.now() - lastUse > FRESH) {
-        // Reads the last message of the server. Once a second, this waits for a millisecond.
+      boolean hasInput = socket != null && socket.getInputStream().available() > 0;
+      if (driver != null && (hasInput || Clock.now() - lastUse > FRESH)) {
+        // Reads the last message of the server. Without one, this waits for a millisecond.
         Interruption.shield(driver::getNotifications);
       }
       isSpoiled = db.isClosed();
-    } catch (SQLException error) {
+    } catch (IOException | SQLException error) {
       isSpoiled = true;
     }
     return isSpoiled;
