@@ -9,9 +9,10 @@ const { isRefusal, isRolledBack } = require('./errors.js');
 const { array } = require('./statements.js');
 
 /** @import { Tenure } from './tenure.js' */
-/** @typedef {{times: Tenure['times'], releases: Call[], tries: Call[]}} Queue */
+/** @typedef {{times: Tenure['times'], releases: Call[], tries: Call[], isRest?: boolean}} Queue */
 
 const LARGEST = 64; // a transaction's usual share of the lock table
+const SMALLEST_HALVED = 12;
 
 /** A try or a release of one name. */
 class Call {
@@ -37,6 +38,7 @@ class Call {
 
 class Batches {
   #connections;
+  #senders = 0;
   /** @type {Map<number, Queue>} the calls that are not sent yet, by their limit for an answer */
   #queues = new Map();
 
@@ -81,8 +83,9 @@ class Batches {
   #take(queue, count) {
     const releases = queue.releases.splice(0, count); // first, because their leases are no longer renewed
     const tries = queue.tries.splice(0, count - releases.length).filter(({ tenure }) => !tenure.stop.isSet);
-    if (sizeOf(queue) === 0) this.#queues.delete(queue.times.answer);
-    else setImmediate(() => void this.#send(queue));
+    queue.isRest = sizeOf(queue) > 0;
+    if (queue.isRest) setImmediate(() => void this.#send(queue));
+    else this.#queues.delete(queue.times.answer);
     return { times: queue.times, releases, tries };
   }
 
@@ -90,16 +93,30 @@ class Batches {
   async #send(queue) {
     /** @type {Queue | undefined} */
     let batch;
+    this.#senders++;
     try {
       await this.#connections.use(queue, (session, until) =>
-        ask(session, (batch ??= this.#take(queue, LARGEST)), until),
+        ask(session, (batch ??= this.#take(queue, this.#sizeOfNext(queue))), until),
       );
     } catch (error) {
       const mayConcernOne = batch && isRefusal(error);
       batch ??= this.#take(queue, Infinity);
       if (!mayConcernOne) for (const call of callsOf(batch)) call.error = error;
     }
+    this.#senders--;
     if (batch) end(batch);
+  }
+
+  /**
+   * Callers of one batch stay in step, so this process and the server would wait for each other in turn. With two
+   * halves, both work at the same time.
+   *
+   * @param {Queue} queue
+   */
+  #sizeOfNext(queue) {
+    const size = sizeOf(queue);
+    const isHalved = size >= SMALLEST_HALVED && !queue.isRest && this.#senders === 1 && this.#connections.hasFree;
+    return Math.min(isHalved ? Math.ceil(size / 2) : size, LARGEST);
   }
 }
 

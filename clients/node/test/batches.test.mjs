@@ -9,12 +9,26 @@ import { database, db, fail, leases, open, sql, state, until } from './server.mj
 
 const namesOf = (prefix, length) => Array.from({ length }, (_, i) => `${prefix} ${i}`);
 
-test('the calls of one turn share a commit, 64 at most, and each gets its own token', async () => {
+test('the calls of one turn share a commit, 64 at most, and each gets its own token', async (t) => {
   const held = await Promise.all(namesOf('"{turn},\\ €', 100).map((name) => leases.acquire(name, { wait: 0 })));
+  t.after(() => Promise.all(held.map((lease) => lease.release())));
   assert.equal(await sql("SELECT count(DISTINCT xmin::text) FROM dist_lock WHERE name ~ 'turn'"), '2');
   for (const { name, owner, token } of held) assert.equal(await sql('SELECT lease_token($1, $2)', name, owner), token);
   await Promise.all(held.map((lease) => lease.release()));
   assert.equal(await sql("SELECT count(*) FROM leases WHERE name ~ 'turn' AND last_end = 'released'"), '100');
+});
+
+test('many calls of one turn go as two halves, and a few as one', async (t) => {
+  const [own] = open(t, { database });
+  for (const [prefix, count, commits] of [
+    ['few', 11, '1'],
+    ['half', 40, '2'],
+  ]) {
+    const held = await Promise.all(namesOf(prefix, count).map((name) => own.acquire(name, { wait: 0 })));
+    const found = await sql('SELECT count(DISTINCT xmin::text) FROM dist_lock WHERE name ~ $1', `^${prefix}`);
+    await Promise.all(held.map((lease) => lease.release()));
+    assert.equal(found, commits);
+  }
 });
 
 test('a caller that gives up is not sent, or leaves before the answer, and its late grant is released', async (t) => {
