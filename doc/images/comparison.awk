@@ -1,4 +1,4 @@
-# Draws lease beside other locks, for the README. Picture: `make pictures`.
+# Draws lease beside other locks, for performance.md. Picture: `make pictures`.
 # Invariant: a lock gets a bar only if the range of its rounds does not overlap that of lease.
 
 # Adds text, with attributes such as the anchor.
