@@ -171,8 +171,7 @@ BOOST_AUTO_TEST_CASE(a_lease_needs_no_thread_or_descriptor_and_close_ends_all_th
     BOOST_CHECK_LE(entries("/proc/self/fd"), files + 2);
     held.clear();
     leases.close();
-    while (entries("/proc/self/task") > 1)
-        std::this_thread::sleep_for(10ms);
+    eventually([&] { return entries("/proc/self/task") <= 1; });
     BOOST_CHECK_EQUAL(entries("/proc/self/fd"), files);
 }
 

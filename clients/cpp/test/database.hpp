@@ -28,11 +28,15 @@ private:
     std::shared_ptr<PGconn> connection_{PQconnectdb(""), PQfinish};
 };
 
+inline void eventually(const std::function<bool()> &condition) {
+    while (!condition())
+        std::this_thread::sleep_for(10ms);
+}
+
 // Waits until the query returns a row.
 inline void until(const std::string &query) {
     const Database db;
-    while (db.sql("SELECT EXISTS (" + query + ")") != "t")
-        std::this_thread::sleep_for(10ms);
+    eventually([&] { return db.sql("SELECT EXISTS (" + query + ")") == "t"; });
 }
 
 inline std::string column(const std::string &expression, const std::string &name) {

@@ -7,6 +7,7 @@
 #include <fstream>
 
 #include <arpa/inet.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 
 class Pooler {
@@ -28,8 +29,7 @@ public:
         process_ = fork();
         if (process_ == 0)
             std::_Exit(execl("/usr/sbin/pgbouncer", "pgbouncer", settings.c_str(), nullptr));
-        while (!std::filesystem::exists(folder_ + "/.s.PGSQL.6432"))
-            std::this_thread::sleep_for(10ms);
+        eventually([this] { return listens(); });
     }
     ~Pooler() {
         kill(process_, SIGKILL);
@@ -48,6 +48,16 @@ public:
     }
 
 private:
+    // The socket's file is there before pgbouncer listens.
+    bool listens() const {
+        sockaddr_un pooler = {AF_UNIX, {}};
+        (folder_ + "/.s.PGSQL.6432").copy(pooler.sun_path, sizeof pooler.sun_path - 1);
+        const int own = socket(AF_UNIX, SOCK_STREAM, 0);
+        const int result = connect(own, reinterpret_cast<sockaddr *>(&pooler), sizeof pooler);
+        close(own);
+        return result == 0;
+    }
+
     static sockaddr_in address(int port) {
         return {AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}, {}};
     }

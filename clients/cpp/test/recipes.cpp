@@ -99,8 +99,7 @@ BOOST_AUTO_TEST_CASE(a_leader_steps_down_only_for_a_successor) {
     std::atomic<int> steps{0};
     auto old = std::async(std::launch::async,
                           [&] { step_down(Leases(), Database().get(), true, [&] { steps++; }); });
-    while (steps == 0)
-        std::this_thread::sleep_for(10ms);
+    eventually([&] { return steps != 0; });
     BOOST_CHECK(column("state", "leader") == "held");
     BOOST_CHECK(!Database().sql("CALL lease_acquire('leader', 'new', '1 min', '30 s')").empty());
     BOOST_CHECK_NO_THROW(old.get());

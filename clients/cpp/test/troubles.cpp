@@ -5,11 +5,6 @@
 
 namespace {
 
-void eventually(const std::function<bool()> &condition) {
-    while (!condition())
-        std::this_thread::sleep_for(10ms);
-}
-
 void until_blocked(const std::string &pattern) {
     until("SELECT FROM pg_stat_activity WHERE datname = current_database()"
           " AND wait_event_type = 'Lock' AND query ~ '" +
