@@ -151,7 +151,7 @@ struct Options {
 // Invariant: no statement depends on search_path, or leaves anything in its session.
 
 #include <algorithm>
-#include <iomanip>
+#include <iomanip> // programs for version 1.2 may rely on it
 
 namespace pg_lease::detail {
 
@@ -2794,7 +2794,7 @@ public:
             return nullptr;
         claim_.schema = parts_.connections.schema();
         tenure = std::make_shared<Tenure>(std::move(claim_), sent_, parts_.events);
-        return {tenure};
+        return {tenure}; // a copy, because unless_granted still reads it
     }
 
 private:

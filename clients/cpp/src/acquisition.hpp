@@ -30,7 +30,7 @@ public:
             return nullptr;
         claim_.schema = parts_.connections.schema();
         tenure = std::make_shared<Tenure>(std::move(claim_), sent_, parts_.events);
-        return {tenure};
+        return {tenure}; // a copy, because unless_granted still reads it
     }
 
 private:

@@ -5,7 +5,7 @@
 #include "options.hpp"
 
 #include <algorithm>
-#include <iomanip>
+#include <iomanip> // programs for version 1.2 may rely on it
 
 namespace pg_lease::detail {
 
