@@ -53,7 +53,7 @@ sub mute
 	my $pid = fork // die $!;
 	return bless { pid => $pid, began => time }, 'Lease::Ctl' if $pid;
 	setpgrp; # what does not end is killed as a group
-	@ENV{qw(PGHOST PGPORT PGDATABASE PGAPPNAME)} = ($node->host, $node->port, 'moved', 'mute');
+	@ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'moved');
 	open STDERR, '>&', $output or die $!;
 	exec 'leasectl', 'run', @args or POSIX::_exit(99);
 }
@@ -84,9 +84,9 @@ if (eval { require IO::Pty; 1 })
 # A full pipe. leasectl loses its session, and the server sends a warning to the next one.
 pipe my $reader, my $writer or die $!;
 fill($writer, 'x' x 4096);
-my $mute = mute($writer, 'mute', '--ttl', '3s', 'sh', '-c', 'sleep 4; exit 7');
-ok(Lease::Ctl::wait_for(sub { $node->safe_psql('moved', q{SELECT state FROM leases WHERE name = 'mute'}) eq 'held' }), 'a full pipe');
-sql(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'mute'});
+my $mute = mute($writer, 'mute', '-d', 'dbname=moved application_name=piped', '--ttl', '3s', 'sh', '-c', ': >"$0"; sleep 4; exit 7', "$dir/piped");
+ok(Lease::Ctl::wait_for(sub { -e "$dir/piped" }), 'a full pipe: the command starts');
+is(sql(q{SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'piped'}), 1, 'its session is terminated');
 is($mute->status(15), 7, 'the lease is renewed over a new connection');
 close $_ for $reader, $writer;
 

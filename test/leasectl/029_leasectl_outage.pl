@@ -22,8 +22,8 @@ sub reports { my ($run) = @_; return scalar(() = $run->err =~ /retrying/g) }
 sub logged { my ($node, $pattern) = @_; return scalar(() = slurp_file($node->logfile) =~ /$pattern/g) }
 
 # The server refuses the renewals of a run, which has most of an hour left.
-my $refused = Lease::Ctl::start($primary, 'run', 'refused', '--ttl', '1h', 'sleep', '600', { PGAPPNAME => 'refused' });
-$primary->poll_query_until('postgres', q{SELECT state = 'held' FROM leases WHERE name = 'refused'});
+my $refused = Lease::Ctl::start($primary, 'run', 'refused', '--ttl', '1h', 'sh', '-c', 'echo on; exec sleep 600', { PGAPPNAME => 'refused' });
+$refused->prints(qr/on/) or die $refused->err;
 sql(q{ALTER DATABASE postgres SET lease.max_ttl = '10 min'});
 sql(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'refused'});
 ok($primary->wait_for_log(qr/ttl exceeds/), 'a renewal is refused');
