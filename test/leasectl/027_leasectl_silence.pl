@@ -1,5 +1,5 @@
-# leasectl run with a server that does not answer: the report about renewals, a wait behind a pooler, and a
-# grant whose answer is lost.
+# leasectl run with a server that does not answer: the report about renewals, a wait behind a pooler, a grant
+# whose answer is lost, and a slow first query.
 use strict;
 use warnings;
 use FindBin;
@@ -60,6 +60,17 @@ is($lost{unsure}->status, 69, 'with --owner, and without --wait, it ends with st
 is(sql(q{SELECT state FROM leases WHERE name = 'unsure'}), 'held', 'and does not end a tenure that may be of another run');
 is($lost{shared}->status, 0, 'with both the run gets the lease');
 is($lost{shared}->out, sql(q{SELECT token FROM leases WHERE name = 'shared' AND grants = 2 AND takeovers = 1}) . "\n", 'in the tenure after it');
+
+# Before the grant, no deadline is near. So the first query may take longer than a renewal, which has a sixth of the TTL.
+sql('CREATE DATABASE slow');
+Lease::Node::install($node, 'slow');
+my $locking = $node->background_psql('slow');
+$locking->query_safe('BEGIN; LOCK pg_extension');
+my $slow = Lease::Ctl::start($node, 'run', 'slow', '--ttl', '9s', 'true', { PGDATABASE => 'slow' });
+my $has_waited = q{SELECT count(*) FROM pg_stat_activity WHERE datname = 'slow' AND wait_event_type = 'Lock' AND query_start < now() - interval '2 s'};
+Lease::Ctl::wait_for(sub { $slow->ends(0) || sql($has_waited) });
+$locking->quit;
+is($slow->status, 0, 'a slow answer to the first query does not cost the job');
 
 is($frozen->status, 76, 'a server that is silent from the first renewal on: status 76');
 like($frozen->err, qr/^leasectl: no renewal succeeded, \d+ attempts? had no answer\n\z/m, 'and no figures about renewals');

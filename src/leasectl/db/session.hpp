@@ -58,6 +58,9 @@ public:
     Session(const Session &) = delete;
     Session &operator=(const Session &) = delete;
 
+    Usec patience() const { return patience_; }
+    void set_patience(Usec patience) { patience_ = patience; }
+
     State state() const { return state_; }
     bool is_pooled() const { return is_pooled_; }
     // Returns true if opening needs a password, and leasectl may ask for it.

@@ -64,7 +64,7 @@ void Requests::open(Usec limit) {
 }
 
 Answer Requests::ask(const Statement &statement) {
-    return ask(statement, std::min(options_.ttl, longest_silence));
+    return ask(statement, session_.patience());
 }
 
 Answer Requests::ask_and_wait(Statement statement) {

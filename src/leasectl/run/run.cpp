@@ -44,7 +44,7 @@ int run_command(const CommandLine &line) {
         return status_of_exec_error(error);
     }
     Signals signals;
-    Session session(options.connection, std::min(options.ttl / 6, longest_silence));
+    Session session(options.connection, std::min(options.ttl, longest_silence));
     Attempt attempt(options, session);
     Acquisition acquisition(options, session, signals, attempt);
     try {
@@ -60,6 +60,8 @@ int run_command(const CommandLine &line) {
     }
     if (options.verbose)
         tell_grant(acquisition.tenure(), attempt);
+    // A holder needs time to try several connections before its deadline.
+    session.set_patience(std::min(acquisition.tenure().patience(), longest_silence));
     return supervise(options, session, signals, acquisition.tenure(), attempt);
 }
 
