@@ -27,6 +27,10 @@ class Connections {
   keepsIdle = true;
   #source;
   #slots;
+  /** The number of calls that have a session, or log in. */
+  #active = 0;
+  /** Has no slots: calls that a full server has refused wait here until another call ends. */
+  #refused = new Slots(0);
   /** @type {Session[]} the longest idle first */
   #idle = [];
   /** @type {NodeJS.Timeout | undefined} */
@@ -58,11 +62,12 @@ class Connections {
    */
   async use({ times, mayHold, stop, until = Infinity }, action) {
     if (!this.#slots.take()) await this.#queue(times, until, stop, mayHold);
+    this.#active++;
     try {
       for (let isLast = false, end = 0; ;) {
         /** @type {Session | undefined} */
         const idle = this.reuse();
-        const session = idle ?? (await this.open(times, until, stop));
+        const session = idle ?? (await this.#openOrShare(times, until, stop));
         end ||= Math.min(until, now() + times.answer);
         try {
           const result = await action(session, end);
@@ -81,7 +86,34 @@ class Connections {
       if (error instanceof NoAnswer) this.#slots.dismiss();
       throw error;
     } finally {
+      this.#active--;
+      this.#refused.dismiss();
       this.#slots.giveBack();
+    }
+  }
+
+  /**
+   * If the server has no room for a further session, waits for that of another call.
+   *
+   * @param {Limits} times
+   * @param {number} until
+   * @param {Stop} [stop]
+   */
+  async #openOrShare(times, until, stop) {
+    try {
+      return await this.open(times, until, stop);
+    } catch (/** @type {any} */ error) {
+      if (error?.code !== '53300') throw error;
+      const end = Math.min(until, now() + times.answer);
+      for (;;) {
+        const session = this.reuse();
+        if (session) return session;
+        if (this.#active === 1 || now() >= end) throw error;
+        this.#active--;
+        await this.#refused.wait(end, stop);
+        this.#active++;
+        stop?.throwIfSet();
+      }
     }
   }
 

@@ -15,6 +15,7 @@ import { Leases } from 'pg-lease';
 import {
   breakLease,
   database,
+  db,
   fail,
   holdElsewhere,
   open,
@@ -157,6 +158,23 @@ test('a burst of 1,000 calls keeps to the limit of connections, and close() ends
   await until(`${sessionsOf('burst')} = 0`);
   await assert.rejects(own.run('burst', fail), /closed/);
   assert.deepEqual(lines, []);
+});
+
+test('at a full server, a call waits for the connection of another, and fails if there is none', async (t) => {
+  await sql('CREATE ROLE scarce LOGIN CONNECTION LIMIT 1');
+  const clients = [];
+  const source = () => clients[clients.push(new pg.Client({ database, user: 'scarce' })) - 1];
+  const [own] = open(t, source);
+  await db.query('BEGIN; LOCK dist_lock');
+  const first = own.run('first at a full server', () => {});
+  await until("EXISTS (SELECT FROM pg_stat_activity WHERE usename = 'scarce' AND wait_event_type = 'Lock')");
+  const second = own.run('second at a full server', () => {}).catch((error) => error);
+  while (!clients[1]?.connection.stream.destroyed) await setTimeout(10);
+  await db.query('COMMIT');
+  assert.deepEqual([await first, await second], [true, true]);
+
+  const [late] = open(t, source);
+  await Promise.all([1000, 2000].map((ttl) => assert.rejects(late.run('late', { ttl }, fail), { code: '53300' })));
 });
 
 test('the oldest name beyond the limit of waits gets the next free connection', async (t) => {
