@@ -55,7 +55,10 @@ BOOST_AUTO_TEST_CASE(several_leases_are_taken_and_fenced_together) {
     const auto transfer = [&](Lease &lease) {
         db.sql("BEGIN");
         lease.fence(db.get());
-        BOOST_CHECK(db.sql("SELECT count(*) FROM lease_waiters WHERE kind = 'fence'") == "2");
+        // Both releases would have to wait, so they change nothing.
+        BOOST_CHECK_EQUAL(Database().sql("SELECT lease_release_each(array_agg(name),"
+                                         " array_agg(owner), '{NULL,NULL}') FROM leases"),
+                          "{NULL,NULL}");
         db.sql("COMMIT");
     };
     const Lease other = leases.acquire("account-42");

@@ -11,6 +11,21 @@ void until_blocked(const std::string &pattern) {
           pattern + "'");
 }
 
+// Starts a call, and returns when its thread sleeps. So calls join a batch in a known order.
+std::future<bool> queued(const std::function<bool()> &call) {
+    std::atomic<pid_t> thread{0};
+    auto result = std::async(std::launch::async, [&thread, call] {
+        thread = gettid();
+        return call();
+    });
+    eventually([&] {
+        std::string status;
+        std::getline(std::ifstream("/proc/self/task/" + std::to_string(thread) + "/stat"), status);
+        return status.find(") S ") != std::string::npos;
+    });
+    return result;
+}
+
 // Returns what the library writes to std::cerr. Its threads have to end within the call.
 std::string default_log_of(const std::function<void()> &call) {
     const std::ostringstream text;
@@ -202,12 +217,8 @@ BOOST_AUTO_TEST_CASE(stop_costs_no_release_of_a_batch_its_answer_and_leaves_no_g
     until_blocked("lease_run_check");
     std::list<std::future<bool>> tries;
     for (const std::string &name : numbers(8))
-        tries.push_back(std::async(std::launch::async,
-                                   [&leases, name] { return leases.run(name, 600s, nothing); }));
-    std::this_thread::sleep_for(300ms);
-    auto release = std::async(std::launch::async,
-                              [&] { return throws<Lost>("was over", [&] { broken.release(); }); });
-    std::this_thread::sleep_for(300ms);
+        tries.push_back(queued([&leases, name] { return leases.run(name, 600s, nothing); }));
+    auto release = queued([&] { return throws<Lost>("was over", [&] { broken.release(); }); });
     db.sql("BEGIN; LOCK dist_lock IN SHARE MODE");
     other.sql("COMMIT");
     until_blocked("lease_release_each.*lease_try_each");
@@ -232,15 +243,8 @@ BOOST_AUTO_TEST_CASE(a_release_that_gives_up_costs_no_other_release_its_answer) 
     auto ahead = std::async(std::launch::async, [&] { leases.run("run", once(30s), nothing); });
     until_blocked("lease_run_check");
     db.sql("BEGIN; LOCK dist_lock IN SHARE MODE");
-    const auto release = [](const Lease &lease, const std::string &why) {
-        auto is_lost = std::async(std::launch::async, [&lease, why] {
-            return throws<Lost>(why, [&] { lease.release(); });
-        });
-        std::this_thread::sleep_for(200ms);
-        return is_lost;
-    };
-    auto first = release(lost, "a test");
-    auto second = release(broken, "was over");
+    auto first = queued([&] { return throws<Lost>("a test", [&] { lost.release(); }); });
+    auto second = queued([&] { return throws<Lost>("was over", [&] { broken.release(); }); });
     other.sql("COMMIT");
     BOOST_CHECK(first.get());
     db.sql("COMMIT");
