@@ -21,6 +21,9 @@ $look->must($_)
   'CREATE TABLE jobs AS SELECT generate_series(1, 20) AS id', q{SELECT create_distributed_table('jobs', 'id')};
 is($look->query($try), 't', 'the coordinator grants a lease after an update of the extension');
 is(error_of(Lease::Session->connect($_), $try), $refusal, $_->name . ' refuses a try') for @workers;
+my @batches = (q{SELECT lease_try_each('{a,b}', '{me,me}', '{1 h,1 h}')}, q{SELECT lease_release_each('{a,b}', '{me,me}', '{NULL,NULL}')});
+like(join('', map { $look->query($_) } @batches), qr/^\{\d{16},\d{16}\}\{1,1\}$/, 'the coordinator answers batches');
+is(error_of(Lease::Session->connect($workers[0]), $_), $refusal, "a worker refuses $_") for @batches;
 is(error_of($look, q{SELECT lease_try(id::text, 'me', '1 h') FROM jobs}), $refusal, 'a try that Citus sends to the workers is refused');
 like(join('', run_command([ 'leasectl', 'doctor', '-d', $workers[0]->connstr('postgres') ])), qr/Citus worker/, 'leasectl doctor reports a worker');
 
