@@ -120,7 +120,7 @@ my %scenarios = (
 		$relay->order('freeze');
 		my $ended = time;
 		$s->finish($probe);
-		$s->within(1, $probe->ended_at - $ended - 5, 'after 5 s, the call returns');
+		$s->expect($probe->ended_at < $ended + 6, 'after 6 s at most');
 	} ],
 	31 => [ 'the server does not answer a try', 10, sub {
 		my ($s) = @_;

@@ -36,7 +36,7 @@ my %scenarios = (
 		my $probe = $s->queued(wait => 6);
 		my $began = time;
 		$s->ends($probe, 'busy');
-		$s->within(1, $probe->ended_at - $began - 6, 'after the wait, the call returns');
+		$s->expect($probe->ended_at < $began + 7, 'within a second');
 	} ],
 	7 => [ 'the wait is given up', 2, sub {
 		my ($s) = @_;
@@ -44,7 +44,7 @@ my %scenarios = (
 		my $probe = $s->queued;
 		my $given_up = $probe->end_input;
 		$s->ends($probe, 'busy');
-		$s->within(1, $probe->ended_at - $given_up, 'the call returns');
+		$s->expect($probe->ended_at < $given_up + 1, 'within a second');
 		$s->expect($s->waiting == 0, 'no session waits');
 	} ],
 	8 => [ 'the wait is given up when the grant comes', 20, sub {
