@@ -187,19 +187,8 @@ like($slow->err, qr/warning: the TTL of 6 s is less than ten times the latency o
 
 # No program reads its messages, as after ^S. The pipe is full, but leasectl renews the lease.
 pipe my $reader, my $writer or die $!;
-$writer->blocking(0);
-1 while syswrite $writer, 'x' x 4096;
-$writer->blocking(1);
-sub mute
-{
-	my @args = @_;
-	my $pid = fork // die $!;
-	return bless { pid => $pid, began => time }, 'Lease::Ctl' if $pid;
-	setpgrp; # what does not end is killed as a group
-	@ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
-	open STDERR, '>&', $writer or die $!;
-	exec 'leasectl', 'run', 'unheard', @args or POSIX::_exit(99);
-}
+Lease::Ctl::fill($writer, 'x' x 4096);
+sub mute { return Lease::Ctl::start($node, 'run', 'unheard', @_, { stderr => $writer }) }
 is(mute('-v', '--ttl', '3s', 'sh', '-c', 'sleep 3.2; exit 7')->status(10), 7,
 	'a full pipe for its messages does not delay it');
 sysread $reader, my $page, 4096;

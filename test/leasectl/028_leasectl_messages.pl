@@ -10,7 +10,6 @@ use Lease::Ctl;
 use Lease::Node;
 use PostgreSQL::Test::Utils;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
 my $node = Lease::Node::make('messages');
 my $dir = $node->basedir;
@@ -50,22 +49,7 @@ is_deeply([ leasectl('run', '-w', '-U', 'typist', 'job', 'true', { PGPASSFILE =>
 sub mute
 {
 	my ($output, @args) = @_;
-	my $pid = fork // die $!;
-	return bless { pid => $pid, began => time }, 'Lease::Ctl' if $pid;
-	setpgrp; # what does not end is killed as a group
-	@ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'moved');
-	open STDERR, '>&', $output or die $!;
-	exec 'leasectl', 'run', @args or POSIX::_exit(99);
-}
-
-# Fills a pipe or terminal that no process reads.
-sub fill
-{
-	my ($output, $piece) = @_;
-	$output->blocking(0);
-	1 while syswrite $output, $piece;
-	$output->blocking(1);
-	return;
+	return Lease::Ctl::start($node, 'run', @args, { PGDATABASE => 'moved', stderr => $output });
 }
 
 # A terminal has some room, but less than the line needs, because leasectl prints four characters for each
@@ -76,14 +60,14 @@ if (eval { require IO::Pty; 1 })
 	$pty = IO::Pty->new;
 	my $slave = $pty->slave;
 	$slave->set_raw;
-	fill($slave, 'x' x 64);
+	Lease::Ctl::fill($slave, 'x' x 64);
 	sysread $pty, my $byte, 1 while !IO::Select->new($slave)->can_write(0.01);
 	$narrow = mute($slave, "\x01" x 255, '-v', '--ttl', '3s', 'sh', '-c', 'sleep 4; exit 7');
 }
 
 # A full pipe. leasectl loses its session, and the server sends a warning to the next one.
 pipe my $reader, my $writer or die $!;
-fill($writer, 'x' x 4096);
+Lease::Ctl::fill($writer, 'x' x 4096);
 my $mute = mute($writer, 'mute', '-d', 'dbname=moved application_name=piped', '--ttl', '3s', 'sh', '-c', ': >"$0"; sleep 4; exit 7', "$dir/piped");
 ok(Lease::Ctl::wait_for(sub { -e "$dir/piped" }), 'a full pipe: the command starts');
 is(sql(q{SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'piped'}), 1, 'its session is terminated');

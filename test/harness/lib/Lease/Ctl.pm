@@ -15,7 +15,8 @@ our $count = 0;
 $SIG{HUP} = 'DEFAULT';
 
 # start($node, argument, ...): leasectl in a process group of its own. A hash
-# as the last argument sets variables of its environment.
+# as the last argument sets variables of its environment. Its key `stderr` is a
+# handle that replaces the file for messages.
 sub start
 {
 	my ($node, @args) = @_;
@@ -24,6 +25,7 @@ sub start
 		PGPORT     => $node->port,
 		PGDATABASE => 'postgres',
 		%{ ref $args[-1] ? pop @args : {} });
+	my $stderr = delete $env{stderr};
 	my $base = $node->basedir . '/leasectl' . ++$count;
 	my $self = { base => $base, began => time };
 
@@ -35,10 +37,10 @@ sub start
 		setpgid(0, 0);
 		# A harness in the background of a shell has these ignored.
 		$SIG{$_} = 'DEFAULT' for qw(INT QUIT);
+		open STDERR, $stderr ? '>&' : '>', $stderr // "$base.err" or die $!;
 		POSIX::close($_) for 3 .. 1023;
 		open STDIN, '<', '/dev/null' or die $!;
 		open STDOUT, '>', "$base.out" or die $!;
-		open STDERR, '>', "$base.err" or die $!;
 		exec 'leasectl', @args or POSIX::_exit(99);
 	}
 	setpgid($self->{pid}, $self->{pid});
@@ -114,6 +116,16 @@ sub until_file
 	my ($file) = @_;
 	unlink $file;
 	return ('sh', '-c', 'echo on; until [ -e "$0" ]; do sleep 0.05; done', $file);
+}
+
+# Fills a pipe or terminal that no process reads.
+sub fill
+{
+	my ($output, $piece) = @_;
+	$output->blocking(0);
+	1 while syswrite $output, $piece;
+	$output->blocking(1);
+	return;
 }
 
 # Waits until its standard output matches.
