@@ -7,7 +7,6 @@
 #include <fstream>
 
 #include <arpa/inet.h>
-#include <sys/un.h>
 #include <sys/wait.h>
 
 class Pooler {
@@ -29,7 +28,8 @@ public:
         process_ = fork();
         if (process_ == 0)
             std::_Exit(execl("/usr/sbin/pgbouncer", "pgbouncer", settings.c_str(), nullptr));
-        eventually([this] { return listens(); });
+        const std::string console = this->settings() + " dbname=pgbouncer"; // needs no server
+        eventually([&] { return PQping(console.c_str()) == PQPING_OK; });
     }
     ~Pooler() {
         kill(process_, SIGKILL);
@@ -48,16 +48,6 @@ public:
     }
 
 private:
-    // The socket's file is there before pgbouncer listens.
-    bool listens() const {
-        sockaddr_un pooler = {AF_UNIX, {}};
-        (folder_ + "/.s.PGSQL.6432").copy(pooler.sun_path, sizeof pooler.sun_path - 1);
-        const int own = socket(AF_UNIX, SOCK_STREAM, 0);
-        const int result = connect(own, reinterpret_cast<sockaddr *>(&pooler), sizeof pooler);
-        close(own);
-        return result == 0;
-    }
-
     static sockaddr_in address(int port) {
         return {AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}, {}};
     }
