@@ -26,7 +26,7 @@ sub install
 }
 my $update = 'ALTER EXTENSION lease UPDATE';
 
-unlike(slurp_file("$top/sql/lease--1.3.sql"), qr/(?:INSERT INTO|UPDATE|DELETE FROM) (?:pg_catalog\.)?pg_/, 'the script of a new database writes no catalog');
+unlike(slurp_file("$top/sql/lease--1.4.sql"), qr/(?:INSERT INTO|UPDATE|DELETE FROM) (?:pg_catalog\.)?pg_/, 'the script of a new database writes no catalog');
 
 my $objects = slurp_file("$top/test/upgrade/objects.sql");
 my %defaults = (
@@ -38,7 +38,7 @@ for my $case (sort keys %defaults)
 	$admin->must("ALTER DEFAULT PRIVILEGES $_") for @{ $defaults{$case} };
 	# A new database records default privileges as initial privileges, as each extension does. The updates remove them.
 	my $lines = sub { [ grep { !@{ $defaults{$case} } || !/^rights at first/ } split /\n/, $node->safe_psql('db', $objects) ] };
-	install('1.3');
+	install('1.4');
 	my $new = $lines->();
 	for my $path ([ '1.0' ], [ '1.1' ], [ '1.2' ], [ '1.0', map { "$update TO '$_'" } '1.1', '1.2' ])
 	{
@@ -49,7 +49,7 @@ for my $case (sort keys %defaults)
 }
 
 my @dump_by_owner = ('pg_dump', '-U', 'boss', '-f', $dump, $node->connstr('db'));
-for my $version ('1.3', '1.0', '1.2')
+for my $version ('1.4', '1.0', '1.2')
 {
 	install($version, $update);
 	command_ok(\@dump_by_owner, "$version: the owner of the database dumps it without a grant");

@@ -1,0 +1,461 @@
+-- Updates lease from 1.3 to 1.4.
+\echo Use "ALTER EXTENSION lease UPDATE TO '1.4'" to load this file. \quit
+
+-- Begin of the copy of sql/runs, which sql/runs/embed renews.
+
+-- Tells whether a key is due.
+-- Invariant: it only reads.
+--
+-- A schema can be renamed, so no body of a function names it. Each function that users call puts the schema's current
+-- name into its own search_path. Other roles may create objects in that schema. So each call of a function or operator
+-- has exactly the types of the one that it means, or names pg_catalog. test/sql/runs_search_path.sql checks this.
+
+-- Returns the results of lease_run_check(), and the last attempt. `unfinished` is its token, if it has no outcome.
+CREATE OR REPLACE FUNCTION dist_lock_check_run(
+    name text, every interval, zone text, start interval, attempts integer, INOUT key text,
+    OUT due boolean, OUT succeeded boolean, OUT period_start timestamptz, OUT period_end timestamptz,
+    OUT warning text, OUT overlap text, OUT attempt integer, OUT unfinished bigint)
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+DECLARE
+    current_key text;
+    run record;
+BEGIN
+    IF every IS NOT NULL THEN
+        current_key := lease_period(every, zone, start, clock_timestamp());
+        key := COALESCE(key, current_key);
+    END IF;
+    IF name IS NULL OR key IS NULL OR attempts IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'name, key and attempts must not be null';
+    ELSIF octet_length(name) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'name must have 1 to 255 bytes';
+    ELSIF octet_length(key) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'key must have 1 to 255 bytes';
+    ELSIF attempts < 1 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'attempts must be at least 1';
+    END IF;
+
+    SELECT r.attempt, r.token, r.succeeded, r.role, r.period, r.state INTO run FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
+    succeeded := run.succeeded IS TRUE;
+    attempt := COALESCE(run.attempt, 0);
+    due := NOT succeeded AND (attempt < attempts OR run.state = 'running');
+
+    -- As intervals, a month equals 30 days.
+    IF run.period <> every OR date_trunc('month', run.period) <> date_trunc('month', every) THEN
+        RAISE invalid_parameter_value USING
+            MESSAGE = pg_catalog.format('key "%s" of lease "%s" was recorded with a period of %s, not %s',
+                                        key, name, run.period, justify_hours(every)),
+            DETAIL = 'Periods of different lengths have the same key if they begin at the same time.',
+            HINT = 'Give each schedule its own lease name. If the schedule has changed, wait for the next period, '
+                   'or forget this key.';
+    END IF;
+    IF NOT due THEN
+        IF run.role <> current_user THEN
+            -- A superuser has the privileges of all roles, which does not relate it to them.
+            PERFORM FROM pg_roles AS caller, pg_roles AS other
+              WHERE caller.rolname = current_user AND other.rolname = run.role
+                AND (pg_catalog.pg_has_role(other.oid, caller.oid, 'USAGE')
+                     OR (pg_catalog.pg_has_role(caller.oid, other.oid, 'USAGE') AND NOT caller.rolsuper));
+            IF NOT FOUND THEN
+                warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because the unrelated role "%s" %s',
+                    key, name, run.role, CASE WHEN succeeded THEN 'recorded its success' ELSE 'used its last attempt' END);
+                RAISE WARNING USING MESSAGE = warning;
+            END IF;
+        END IF;
+        RETURN;
+    END IF;
+    unfinished := CASE WHEN run.succeeded IS NULL THEN run.token END;
+    IF every IS NULL THEN
+        RETURN;
+    END IF;
+
+    IF key <> current_key THEN
+        IF key <> lease_period(every, 'UTC'::text, start, key::timestamp AT TIME ZONE 'UTC') THEN
+            RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('key "%s" is not the beginning of a period', key),
+                HINT = pg_catalog.format('The key of the current period is "%s".', current_key);
+        END IF;
+    END IF;
+    IF every <= '1 h' THEN
+        zone := 'UTC';
+    END IF;
+    -- If the clocks are set back, a period begins at the first of two equal times. AT TIME ZONE returns the second.
+    SELECT min(instant), max(instant) INTO period_start, period_end
+      FROM (VALUES (key::timestamp), (key::timestamp + every)) AS bound (wall),
+           LATERAL (SELECT (wall - interval '3 h') AT TIME ZONE zone + interval '3 h') AS e (earlier),
+           LATERAL (SELECT CASE WHEN earlier AT TIME ZONE zone = wall THEN earlier ELSE wall AT TIME ZONE zone END)
+               AS i (instant);
+
+    SELECT pg_catalog.format('the run of key "%s" of lease "%s" has lasted for %s, which is two periods or more',
+                             r.key, r.name, date_trunc('second', clock_timestamp() - r.started_at))
+      INTO warning
+      FROM (SELECT l.name, l.key, l.started_at, l.state, COALESCE(l.period, every) AS period FROM lease_runs AS l
+             WHERE l.name = name COLLATE "C" AND l.succeeded IS NULL ORDER BY l.token DESC LIMIT 1) AS r
+     WHERE r.state = 'running' AND clock_timestamp() - r.started_at >= GREATEST(r.period + r.period, interval '1 h');
+    IF FOUND THEN
+        RAISE WARNING USING MESSAGE = warning;
+    END IF;
+
+    SELECT pg_catalog.format('key "%s" of lease "%s" runs although key "%s" has succeeded, whose period overlaps it',
+                             key, name, r.key)
+      INTO overlap FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.started_at > period_start - every - interval '3 h' AND r.succeeded
+       AND r.period = every AND r.period_start < period_end AND r.period_end > period_start
+     ORDER BY r.started_at DESC LIMIT 1;
+END $$;
+COMMENT ON FUNCTION dist_lock_check_run(text, interval, text, interval, integer, text) IS
+'Internal. Tells whether a key is due.';
+
+CREATE OR REPLACE FUNCTION lease_run_check(
+    name text, every interval, zone text DEFAULT NULL, start interval DEFAULT '0', attempts integer DEFAULT 1,
+    INOUT key text DEFAULT NULL,
+    OUT due boolean, OUT succeeded boolean, OUT period_start timestamptz, OUT warning text, OUT overlap text)
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    SELECT c.key, c.due, c.succeeded, c.period_start, c.warning, c.overlap
+      INTO key, due, succeeded, period_start, warning, overlap
+      FROM dist_lock_check_run(name, every, zone, start, attempts, key) AS c;
+END $$;
+COMMENT ON FUNCTION lease_run_check(text, interval, text, interval, integer, text) IS
+'Returns the key of the current period, unless "key" is given, and whether the key is due. Without "every", "key" is any text. Fails if the key was recorded with another length of period. Only reads.';
+
+CREATE OR REPLACE FUNCTION lease_run_due(name text, key text, attempts integer DEFAULT 1) RETURNS boolean
+COST 10000 RETURN (lease_run_check(name, NULL::interval, NULL::text, NULL::interval, attempts, key)).due;
+COMMENT ON FUNCTION lease_run_due(text, text, integer) IS
+'Returns false if the key has succeeded, or if all of its attempts have ended. Only reads.';
+
+-- Starts and finishes runs.
+-- Invariant: a key starts at most "attempts" times, and never after a success.
+
+CREATE OR REPLACE FUNCTION dist_lock_prepare_write(name text, token bigint) RETURNS void
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+BEGIN
+    -- A grant or fence of the extension can succeed although a fixed snapshot does not show this tenure.
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+           FROM pg_extension WHERE extname = 'lease';
+        PERFORM FROM leases AS l WHERE l.name = name COLLATE "C" AND l.token = token;
+        IF NOT FOUND THEN
+            RAISE serialization_failure USING
+                MESSAGE = pg_catalog.format('lease "%s" has changed after the transaction''s snapshot', name);
+        END IF;
+    END IF;
+    IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply') THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+END $$;
+COMMENT ON FUNCTION dist_lock_prepare_write(text, bigint) IS
+'Internal. Checks that the snapshot shows the tenure, and makes this transaction wait for the disk.';
+
+-- Returns the number of the attempt, or NULL. The caller has passed the fence, or has just taken the lease.
+CREATE OR REPLACE FUNCTION dist_lock_start_run(
+    name text, owner text, token bigint, every interval, zone text, start interval, attempts integer, key text)
+RETURNS integer
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+DECLARE
+    run record := dist_lock_check_run(name, every, zone, start, attempts, key);
+    numbers integer[];
+    started record;
+BEGIN
+    PERFORM dist_lock_prepare_write(name, token);
+    -- The last attempt may have an outcome that this call cannot see. A conflict with its row waits for an uncommitted
+    -- outcome, and raises 40001 for one that a fixed snapshot lacks.
+    IF run.unfinished IS NOT NULL THEN
+        numbers := ARRAY[run.attempt];
+    END IF;
+    -- If the unfinished attempt belongs to this tenure, the call is a repetition.
+    IF run.due AND run.attempt < attempts AND run.unfinished IS DISTINCT FROM token THEN
+        numbers := pg_catalog.array_append(numbers, run.attempt + 1);
+    END IF;
+    INSERT INTO dist_lock_new_run (name, key, attempt, token, owner, period, period_start, period_end)
+    SELECT name, run.key, n.attempt, token, owner, justify_hours(every), run.period_start, run.period_end
+      FROM pg_catalog.unnest(numbers) AS n (attempt)
+        ON CONFLICT DO NOTHING;
+    IF FOUND AND run.overlap IS NOT NULL THEN
+        RAISE WARNING USING MESSAGE = run.overlap;
+    END IF;
+
+    SELECT r.key, r.attempt INTO started FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.token = token AND r.succeeded IS NULL;
+    IF started.key <> run.key COLLATE "C" THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = pg_catalog.format('lease "%s" has an unfinished run of key "%s"', name, started.key);
+    END IF;
+    RETURN started.attempt;
+END $$;
+COMMENT ON FUNCTION dist_lock_start_run(text, text, bigint, interval, text, interval, integer, text) IS
+'Internal. Records a start.';
+
+CREATE OR REPLACE FUNCTION lease_run_start_per(
+    name text, owner text, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
+    attempts integer DEFAULT 1, key text DEFAULT NULL)
+RETURNS integer
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    token bigint;
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    token := lease_token(name, owner);
+    IF token IS NULL THEN
+        RAISE SQLSTATE 'LEASE' USING MESSAGE = pg_catalog.format('owner "%s" does not hold lease "%s"', owner, name);
+    END IF;
+    PERFORM lease_fence(name, token);
+    RETURN dist_lock_start_run(name, owner, token, every, zone, start, attempts, key);
+END $$;
+COMMENT ON FUNCTION lease_run_start_per(text, text, interval, text, interval, integer, text) IS
+'Begins a run of the current period, or of "key", in the tenure of "owner". Returns the number of the attempt, or NULL if the key has succeeded or its attempts are used up. A repeated call returns the same number.';
+
+CREATE OR REPLACE FUNCTION lease_try_once_per(
+    name text, owner text, ttl interval, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
+    attempts integer DEFAULT 1, key text DEFAULT NULL)
+RETURNS bigint
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    earlier_token bigint;
+    token bigint;
+    run record;
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    -- Most calls find a success of their own role. If there is no period to compare, this saves half of their time.
+    PERFORM FROM lease_runs AS r
+      WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" AND r.succeeded AND r.role = current_user;
+    IF FOUND AND every IS NULL AND attempts > 0 AND octet_length(owner) BETWEEN 1 AND 255 THEN
+        RETURN NULL;
+    END IF;
+
+    earlier_token := lease_token(name, owner);
+    run := dist_lock_check_run(name, every, zone, start, attempts, key);
+    IF NOT run.due THEN
+        RETURN NULL;
+    ELSIF lease_try(name, owner, ttl) THEN
+        token := lease_token(name, owner);
+    END IF;
+    IF token IS NULL THEN
+        RETURN NULL;
+    ELSIF dist_lock_start_run(name, owner, token, every, zone, start, attempts, run.key) IS NOT NULL THEN
+        RETURN token;
+    ELSIF token IS DISTINCT FROM earlier_token THEN -- another run has ended just before the try
+        PERFORM lease_release(name, owner, NULL::interval, token);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION lease_try_once_per(text, text, interval, interval, text, interval, integer, text) IS
+'Takes the lease and begins a run of the current period, or of "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
+
+CREATE OR REPLACE FUNCTION lease_run_start(name text, owner text, key text, attempts integer DEFAULT 1) RETURNS integer
+COST 10000 RETURN lease_run_start_per(name, owner, NULL::interval, NULL::text, NULL::interval, attempts, key);
+COMMENT ON FUNCTION lease_run_start(text, text, text, integer) IS
+'Does the same as lease_run_start_per(), for a key without a period.';
+
+CREATE OR REPLACE FUNCTION lease_try_once(name text, owner text, ttl interval, key text, attempts integer DEFAULT 1)
+RETURNS bigint
+COST 10000 RETURN lease_try_once_per(name, owner, ttl, NULL::interval, NULL::text, NULL::interval, attempts, key);
+COMMENT ON FUNCTION lease_try_once(text, text, interval, text, integer) IS
+'Does the same as lease_try_once_per(), for a key without a period.';
+
+CREATE OR REPLACE FUNCTION dist_lock_add_run(name text, owner text, key text, attempts integer, token bigint)
+RETURNS integer
+COST 10000 RETURN lease_run_start(name, owner, key, attempts);
+COMMENT ON FUNCTION dist_lock_add_run(text, text, text, integer, bigint) IS
+'Internal. For calls of version 1.2 that wait for the update, and for dumps with grants on this function.';
+
+CREATE OR REPLACE FUNCTION lease_run_finish(
+    name text, token bigint, succeeded boolean DEFAULT true, detail text DEFAULT NULL)
+RETURNS void
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    IF succeeded IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'succeeded must not be null';
+    END IF;
+    PERFORM lease_fence(name, token);
+    PERFORM dist_lock_prepare_write(name, token);
+    UPDATE dist_lock_held_run AS r SET finished_at = clock_timestamp(), succeeded = succeeded, detail = left(detail, 1000)
+     WHERE r.name = name COLLATE "C" AND r.token = token AND r.succeeded IS NULL;
+    IF NOT FOUND THEN -- a repeated transaction must not commit its writes twice
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = pg_catalog.format('lease "%s" has no unfinished run with token %s', name, token);
+    END IF;
+END $$;
+COMMENT ON FUNCTION lease_run_finish(text, bigint, boolean, text) IS
+'Passes the fence, and records the end of the run of this tenure, with the first 1000 characters of "detail". Fails if the tenure has no unfinished run.';
+
+-- Deletes runs.
+-- Invariant: a purge keeps each key that is running, and each period that has not ended.
+
+CREATE OR REPLACE FUNCTION lease_run_forget(name text, key text) RETURNS boolean
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    has_deleted boolean;
+    may_delete boolean;
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    IF name IS NULL OR key IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'name and key must not be null';
+    ELSIF octet_length(name) NOT BETWEEN 1 AND 255 OR octet_length(key) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'name and key must have 1 to 255 bytes';
+    END IF;
+    DELETE FROM dist_lock_own_run AS r WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C";
+    has_deleted := FOUND;
+
+    SELECT bool_and(pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE') IS TRUE
+                    OR pg_catalog.has_table_privilege('dist_lock_run', 'DELETE'))
+      INTO may_delete FROM lease_runs AS r WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C";
+    IF may_delete IS NULL THEN -- no run is left
+        RETURN has_deleted;
+    ELSIF may_delete THEN
+        RAISE object_in_use USING MESSAGE = pg_catalog.format('key "%s" of lease "%s" is still running', key, name);
+    END IF;
+    RAISE insufficient_privilege USING
+        MESSAGE = pg_catalog.format('key "%s" of lease "%s" was run by another role', key, name),
+        DETAIL = 'This needs the privileges of the role in "lease_runs", or DELETE on "dist_lock_run".';
+END $$;
+COMMENT ON FUNCTION lease_run_forget(text, text) IS
+'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
+
+-- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
+-- `refused` tells whether runs of other roles had to stay.
+CREATE OR REPLACE FUNCTION dist_lock_purge_runs(older_than interval, name text, keep_last boolean, INOUT after timestamptz,
+                                                OUT deleted bigint, OUT refused boolean)
+LANGUAGE plpgsql COST 10000 SET jit = off SET plan_cache_mode = force_custom_plan AS $$
+#variable_conflict use_variable
+DECLARE
+    cutoff timestamptz;
+    until timestamptz;
+BEGIN
+    IF older_than IS NULL OR keep_last IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'older_than and keep_last must not be null';
+    ELSIF older_than < '0' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'older_than must not be negative';
+    END IF;
+    cutoff := clock_timestamp() - date_part('epoch', LEAST(older_than, interval '1000 years')) * interval '1 s';
+    SELECT r.started_at INTO until FROM lease_runs AS r
+     WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= cutoff
+     ORDER BY r.started_at OFFSET 4999 LIMIT 1;
+
+    WITH batch AS (
+        SELECT DISTINCT r.name, r.key FROM lease_runs AS r
+         WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= COALESCE(until, cutoff)
+    ), last_success AS (
+        SELECT n.name, (SELECT r.key FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > after AND r.succeeded
+                         ORDER BY r.started_at DESC LIMIT 1)
+          FROM (SELECT DISTINCT b.name FROM batch AS b) AS n
+         WHERE keep_last OR (SELECT true FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > cutoff LIMIT 1)
+    ), ended AS (
+        SELECT k.name, k.key FROM (TABLE batch EXCEPT TABLE last_success) AS k
+         WHERE (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff AND r.state <> 'running'
+                                AND (r.period_end IS NULL OR r.period_end <= clock_timestamp()))
+                  FROM lease_runs AS r WHERE r.name = k.name AND r.key = k.key)
+    ), gone AS (
+        DELETE FROM dist_lock_own_run AS r USING ended AS k WHERE r.name = k.name AND r.key = k.key RETURNING r.name, r.key
+    )
+    SELECT (SELECT pg_catalog.count(*) FROM gone), EXISTS (TABLE ended EXCEPT TABLE gone) INTO deleted, refused;
+    after := until;
+END $$;
+COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) IS
+'Internal. Purges one batch of runs.';
+
+CREATE OR REPLACE FUNCTION lease_run_purge(older_than interval, name text DEFAULT NULL) RETURNS bigint
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    after timestamptz := timestamptz '-infinity';
+    deleted bigint;
+    runs bigint := 0;
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    WHILE after IS NOT NULL LOOP
+        SELECT b.after, b.deleted INTO after, deleted FROM dist_lock_purge_runs(older_than, name, true, after) AS b;
+        runs := runs + deleted;
+    END LOOP;
+    RETURN runs;
+END $$;
+COMMENT ON FUNCTION lease_run_purge(interval, text) IS
+'Forgets the keys whose runs are all older than "older_than", of one lease or of all. Keeps periods that have not ended, the last success of each lease, and the runs of other roles. Returns the number of deleted runs.';
+
+-- A procedure that commits cannot have a SET clause. So each of its transactions sets search_path.
+CREATE OR REPLACE PROCEDURE lease_purge_all(older_than interval, name text DEFAULT NULL, keep_last boolean DEFAULT true,
+                                            INOUT leases bigint DEFAULT NULL, INOUT runs bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+    after pg_catalog.timestamptz := pg_catalog.timestamptz '-infinity';
+    batch pg_catalog.record;
+    was_refused boolean := false;
+BEGIN
+    COMMIT; -- fails inside a transaction block
+    leases := 0;
+    runs := 0;
+    IF name IS NULL THEN
+        SET LOCAL search_path = pg_catalog, pg_temp;
+        PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+           FROM pg_extension WHERE extname = 'lease';
+        CALL lease_purge_batches(older_than, leases);
+    END IF;
+    WHILE after IS NOT NULL LOOP
+        SET LOCAL search_path = pg_catalog, pg_temp;
+        PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+           FROM pg_extension WHERE extname = 'lease';
+        batch := dist_lock_purge_runs(older_than, name, keep_last, after);
+        after := batch.after;
+        runs := runs + batch.deleted;
+        was_refused := was_refused OR batch.refused;
+        COMMIT;
+    END LOOP;
+    IF was_refused THEN
+        RAISE WARNING 'old runs of other roles were not purged' USING
+            HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';
+    END IF;
+END $$;
+COMMENT ON PROCEDURE lease_purge_all(interval, text, boolean, bigint, bigint) IS
+'Purges leases as lease_purge_batches(), and runs as lease_run_purge(), and commits after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease that has no younger run.';
+
+-- End of the copy.
+
+-- Rights. This part comes last.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
+-- An update opens nothing that an administrator has closed. So each new routine gets the rights of an old one, its model.
+DO LANGUAGE plpgsql $$
+DECLARE
+    models CONSTANT jsonb := '{
+    }'; -- "new routine": "its model"
+    heir record;
+    command text;
+BEGIN
+    FOR heir IN
+        WITH member AS (
+            SELECT p.oid::regprocedure, p.proname::text, p.proowner, COALESCE(p.proacl, acldefault('f', p.proowner)) AS acl
+              FROM pg_extension AS e JOIN pg_depend AS d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
+                   JOIN pg_proc AS p ON (p.tableoid, p.oid) = (d.classid, d.objid)
+             WHERE e.extname = 'lease')
+        SELECT n.*, m.oid AS model, m.acl AS model_acl FROM member AS n JOIN member AS m ON m.proname = models ->> n.proname
+    LOOP
+        FOR command IN
+            SELECT format('REVOKE ALL ON ROUTINE %s FROM %s', heir.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+              FROM aclexplode(heir.acl)
+             WHERE grantee <> heir.proowner AND grantee NOT IN (SELECT grantee FROM aclexplode(heir.model_acl))
+            UNION ALL
+            SELECT format('GRANT EXECUTE ON ROUTINE %s TO %s %s', heir.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
+                          CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END)
+              FROM aclexplode(heir.model_acl)
+             WHERE grantee <> heir.proowner AND (is_grantable OR grantee NOT IN (SELECT grantee FROM aclexplode(heir.acl)))
+        LOOP
+            EXECUTE command;
+        END LOOP;
+        DELETE FROM pg_init_privs WHERE (classoid, objoid) = ('pg_proc'::regclass, heir.oid);
+        INSERT INTO pg_init_privs
+        SELECT heir.oid, classoid, objsubid, privtype, initprivs FROM pg_init_privs
+         WHERE (classoid, objoid) = ('pg_proc'::regclass, heir.model);
+    END LOOP;
+END $$;
