@@ -25,8 +25,11 @@ dist:
 	mkdir -p $(TOP)/build
 	git -C $(TOP) archive --format=zip --prefix=$(DIST)/ --output=build/$(DIST).zip HEAD
 
+# Keeps the checksums of released scripts, so that a change of such a script still fails the tests.
 freeze:
-	cd $(TOP) && sha256sum sql/lease--*.sql >sql/released.sha256
+	@! grep -qF '## [$(EXTVERSION).' $(TOP)/CHANGELOG.md || { echo "Version $(EXTVERSION) is released. Open the next version first." >&2; exit 1; }
+	cd $(TOP) && { grep -vF -e '--$(EXTVERSION).sql' sql/released.sha256; sha256sum sql/lease*--$(EXTVERSION).sql; } | \
+		LC_ALL=C sort -k 2 -o sql/released.sha256
 
 include $(TOP)/test/harness/targets.mk
 

@@ -9,7 +9,7 @@ scripts_are_as_released() {
     sha256sum --check --quiet --strict sql/released.sha256 || {
         echo 'A script that was released must not change: servers have it, and no update would'
         echo 'bring them the change. Write a script from that version to the next instead.'
-        echo '(For a version without a tag: make freeze. See "Scripts and versions" in CONTRIBUTING.md.)'
+        echo '(For the unreleased version: make freeze. See "Scripts and versions" in CONTRIBUTING.md.)'
         return 1
     }
 }
@@ -18,6 +18,19 @@ every_script_is_guarded() { diff <(printf '%s\n' sql/lease--*.sql) <(cut -c 67- 
 ok 'META.json keeps to the rules' perl test/pgxs/meta.pl
 ok 'scripts are as they were released' scripts_are_as_released
 ok 'each script is guarded' every_script_is_guarded
+
+# Changes all scripts in a copy, as if the last version were released or not, and prints those that the checksums accept.
+accepted_after_freeze() (
+    mkdir -p "$dir/freeze/test" && cp -r Makefile META.json lease.control sql "$dir/freeze" && cp -r test/harness "$dir/freeze/test"
+    cd "$dir/freeze" && echo "$1" >CHANGELOG.md
+    echo '-- changed' | tee -a sql/lease--*.sql >/dev/null
+    make -s freeze
+    sha256sum --check sql/released.sha256 2>/dev/null | sed -n 's/: OK$//p'
+)
+version=$(sed -n "s/^default_version = '\(.*\)'/\1/p" lease.control)
+ok 'make freeze renews only the unreleased version' \
+    diff <(accepted_after_freeze '## [Unreleased]') <(printf '%s\n' sql/lease*--"$version".sql)
+ok 'make freeze renews nothing after the release' diff <(accepted_after_freeze "## [$version.0] - 2000-01-01") /dev/null
 
 # Makes the archive in a repository as it would be committed.
 copy_sources "$dir/tree"
