@@ -11,31 +11,21 @@ namespace {
 
 constexpr Usec reconnect_pause = 500 * millisecond;
 
-// Returns the descriptor to wait for.
-int heed_signals(Insistence &limits) {
-    if (limits.signals == nullptr)
-        return -1;
-    for (const int each : limits.signals->take())
-        if (limits.signals->asks_to_end(each))
-            limits.until = std::min(limits.until, boot_now() + limits.farewell);
-    return limits.signals->fd();
-}
+} // namespace
 
 bool is_last(const Answer &answer) {
     return answer.fine || is_final_error(answer.sqlstate) || answer.sqlstate == stale_token ||
            answer.sqlstate == not_in_prerequisite_state;
 }
 
-} // namespace
-
 Outcome insist(Session &session, const std::string &sql, const std::vector<Value> &parameters,
-               Insistence limits) {
+               Usec until) {
     Outcome outcome;
     outcome.answer.error = "the server does not answer";
     Poller poller;
     Usec open_at = 0;
     bool asked = false;
-    for (Usec now = boot_now(); now < limits.until; now = boot_now()) {
+    for (Usec now = boot_now(); now < until; now = boot_now()) {
         const std::optional<Answer> answer = session.advance();
         // The first answer may be that to an earlier statement.
         if (answer && (asked || answer->disconnected)) {
@@ -51,11 +41,10 @@ Outcome insist(Session &session, const std::string &sql, const std::vector<Value
         }
         if (session.state() == Session::State::idle) {
             asked = true;
-            session.send({sql, parameters}, now + std::min(limits.patience, limits.until - now));
+            session.send({sql, parameters}, until);
         }
-        const int signals = heed_signals(limits);
         const Usec next = session.state() == Session::State::closed ? open_at : session.due();
-        poller.wait({session.wanted(), {signals, POLLIN, 0}}, std::min(next, limits.until));
+        poller.wait({session.wanted()}, std::min(next, until));
     }
     return outcome;
 }

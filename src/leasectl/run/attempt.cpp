@@ -1,6 +1,7 @@
 #include "leasectl/run/attempt.hpp"
 
 #include "leasectl/db/insist.hpp"
+#include "leasectl/run/recording.hpp"
 #include "leasectl/run/release.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
@@ -43,6 +44,9 @@ constexpr const char *last_attempt = R"((
        AND r.state OPERATOR(pg_catalog.<>) 'running'))";
 
 constexpr const char *finish_query = "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)";
+// A request that waits for a lock keeps a server connection of a pooler from all renewals. Only
+// repetitions have this setting, because RDS Proxy pins a connection that has sent set_config.
+constexpr const char *without_wait = " FROM pg_catalog.set_config('lock_timeout', '20ms', true)";
 constexpr const char *state_query =
     "SELECT state FROM @.lease_runs WHERE name OPERATOR(pg_catalog.=) $1"
     " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3::pg_catalog.int8";
@@ -144,25 +148,23 @@ std::string Attempt::label() const {
     return "attempt " + number_.value_or("") + " for the key " + quoted(once_.key.value_or(""));
 }
 
-int Attempt::finish(const Tenure &tenure, bool succeeded, const std::string &detail,
-                    const Signals &signals) {
+int Attempt::finish(const Tenure &tenure, Renewals &renewals, const Signals &signals,
+                    const Ending &ending) {
     if (!has_started())
         return exit_ok;
-    // A failure without a record counts as a lost run, which has the same effect.
-    const Insistence limits = {
-        std::min(tenure.deadline(), succeeded ? never : boot_now() + release_time),
-        std::clamp(tenure.patience(), second, longest_silence), &signals, release_time};
+    Recording recording(session_, tenure, renewals, signals, ending);
+    const bool succeeded = ending.is_success();
     const std::string &token = tenure.token_of(options_.name);
-    const Answer answer = insist(session_, finish_query,
-                                 {options_.name, token, succeeded ? "t" : "f", detail}, limits)
-                              .answer;
+    const std::vector<Value> end = {options_.name, token, succeeded ? "t" : "f", ending.detail()};
+    const Answer answer =
+        recording.ask({finish_query, end}, {std::string(finish_query) + without_wait, end});
     if (answer.fine)
         return succeeded ? exit_ok : exit_no;
     // The command may have finished the run, or an earlier request whose answer was lost.
-    const std::vector<Row> record =
-        answer.sqlstate == not_in_prerequisite_state
-            ? insist(session_, state_query, {options_.name, once_.key, token}, limits).answer.rows
-            : std::vector<Row>();
+    const Statement look = {state_query, {options_.name, once_.key, token}};
+    const std::vector<Row> record = answer.sqlstate == not_in_prerequisite_state
+                                        ? recording.ask(look, look).rows
+                                        : std::vector<Row>();
     const Value state = record.empty() ? Value() : record[0][0];
     if (state == "succeeded")
         return exit_ok;
@@ -171,10 +173,26 @@ int Attempt::finish(const Tenure &tenure, bool succeeded, const std::string &det
             say("the command exited with 0, but " + label() + " is on record as failed");
         return exit_no;
     }
-    say("could not record the end of " + label() + " (" + detail + "): " + answer.error);
+    report_no_record(ending.detail(), answer);
     return answer.sqlstate == stale_token || boot_now() >= tenure.deadline()
                ? exit_lost
                : status_of_error(answer.sqlstate);
+}
+
+void Attempt::abandon(const Tenure &tenure, const std::string &detail) {
+    if (!has_started())
+        return;
+    const Answer answer =
+        insist(session_, finish_query, {options_.name, tenure.token_of(options_.name), "f", detail},
+               std::min(tenure.deadline(), boot_now() + release_time))
+            .answer;
+    // After a lost answer, the repetition finds the run finished.
+    if (!answer.fine && answer.sqlstate != not_in_prerequisite_state)
+        report_no_record(detail, answer);
+}
+
+void Attempt::report_no_record(const std::string &detail, const Answer &failure) const {
+    say("could not record the end of " + label() + " (" + detail + "): " + failure.error);
 }
 
 } // namespace leasectl

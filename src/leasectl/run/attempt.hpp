@@ -3,6 +3,8 @@
 #pragma once
 
 #include "leasectl/os/signals.hpp"
+#include "leasectl/run/ending.hpp"
+#include "leasectl/run/renewals.hpp"
 #include "leasectl/run/run.hpp"
 #include "leasectl/run/tenure.hpp"
 
@@ -40,15 +42,18 @@ public:
 
     // Records the end of a run that has started, unless the command has done that. Returns exit_ok
     // only if a success is on record, and exit_no for a failure on record. Otherwise reports the
-    // error and returns its status. It tries to record a success until the lease expires, or a
-    // signal ends the wait.
-    int finish(const Tenure &tenure, bool succeeded, const std::string &detail,
-               const Signals &signals);
+    // error and returns its status. Recording::ask() has the limits of the wait.
+    int finish(const Tenure &tenure, Renewals &renewals, const Signals &signals,
+               const Ending &ending);
+
+    // Records a failure of a run whose command did not start. Gives up after some seconds.
+    void abandon(const Tenure &tenure, const std::string &detail);
 
 private:
     bool records_periods() const;
     std::vector<Value> parameters() const;
     KeyState judge(const Row &row) const;
+    void report_no_record(const std::string &detail, const Answer &failure) const;
 
     const RunOptions &options_;
     Session &session_;

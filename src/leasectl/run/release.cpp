@@ -10,7 +10,7 @@ std::optional<bool> release(Session &session, const Tenure &tenure, std::optiona
                             Usec until) {
     const auto [answer, may_be_done] = insist(
         session, for_each_lease("@.lease_release(l.name, $3, $4::pg_catalog.interval, l.token)"),
-        lease_parameters(tenure, keep ? Value(interval_literal(*keep)) : Value()), {until});
+        lease_parameters(tenure, keep ? Value(interval_literal(*keep)) : Value()), until);
     if (!answer.fine)
         say("could not release " + tenure.label() +
             ", so it stays held until the end of the TTL: " + answer.error);

@@ -19,21 +19,24 @@ Statement renewal_of(const Tenure &tenure) {
 Renewals::Renewals(Session &session, Tenure &tenure, bool verbose)
     : session_(session), tenure_(tenure), outage_(verbose) {}
 
-Renewals::News Renewals::advance() {
+Renewals::News Renewals::listen() {
     News news = News::none;
     if (const std::optional<Answer> answer = session_.advance())
         news = heed(*answer);
-    const Usec now = boot_now();
-    if (session_.state() == Session::State::closed && now >= open_at_) {
+    if (session_.state() == Session::State::closed && boot_now() >= open_at_) {
         session_.open();
         at_once_ = true;
     }
+    return news;
+}
+
+void Renewals::renew_if_due() {
+    const Usec now = boot_now();
     if (session_.state() == Session::State::idle && (at_once_ || now >= tenure_.renew_at())) {
         at_once_ = false;
-        sent_at_ = boot_now();
+        sent_at_ = now;
         session_.send(renewal_of(tenure_), sent_at_ + tenure_.patience());
     }
-    return news;
 }
 
 Renewals::News Renewals::heed(const Answer &answer) {

@@ -20,8 +20,9 @@ public:
 
     Renewals(Session &session, Tenure &tenure, bool verbose);
 
-    // Does the work that is due, and never waits.
-    News advance();
+    // A caller's loop calls both in this order. They never wait.
+    News listen(); // reads the answer, and reconnects
+    void renew_if_due();
 
     Usec next() const; // time of the next call if no answer comes before
     const Latency &latency() const { return latency_; }

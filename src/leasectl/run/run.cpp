@@ -54,7 +54,7 @@ int run_command(const CommandLine &line) {
             say(failure.what());
         if (failure.status == exit_no_permission)
             suggest_grants(session, objects_for(options));
-        attempt.finish(acquisition.tenure(), false, "the command was not started", signals);
+        attempt.abandon(acquisition.tenure(), "the command was not started");
         acquisition.give_back();
         return failure.status == exit_not_acquired ? options.conflict_status : failure.status;
     }

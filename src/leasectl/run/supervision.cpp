@@ -183,7 +183,10 @@ void Supervision::heed_signals() {
 }
 
 void Supervision::heed_renewals() {
-    const Renewals::News news = is_renewed() ? renewals_.advance() : Renewals::News::none;
+    if (!is_renewed())
+        return;
+    const Renewals::News news = renewals_.listen();
+    renewals_.renew_if_due();
     if (news == Renewals::News::renewed && !is_lost())
         guard_->extend(tenure_.deadlines());
     if (news == Renewals::News::lost)
@@ -269,7 +272,7 @@ Usec Supervision::next() const {
 // Returns the exit status.
 int Supervision::record_end() {
     ending_.status = command_.exit_status();
-    const int record = attempt_.finish(tenure_, ending_.is_success(), ending_.detail(), signals_);
+    const int record = attempt_.finish(tenure_, renewals_, signals_, ending_);
     if (ending_.interrupted_by != 0 && ending_.status == exit_ok && record != exit_ok)
         say("the command was interrupted, so its exit status 0 does not count as a success");
     return ending_.exit_status(record);
@@ -300,7 +303,7 @@ int supervise(const RunOptions &options, Session &session, Signals &signals, con
     try {
         supervision.emplace(options, session, signals, tenure, attempt);
     } catch (const std::system_error &error) { // the command was not run
-        attempt.finish(tenure, false, error.what(), signals);
+        attempt.abandon(tenure, error.what());
         release(session, tenure, std::nullopt, boot_now() + release_time);
         throw;
     }
