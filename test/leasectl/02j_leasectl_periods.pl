@@ -7,6 +7,7 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Clock;
 use Lease::Ctl;
+use Lease::Examples;
 use Lease::Node;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -38,7 +39,7 @@ like(job_at('2041-05-01 00:20', "both $daily"), qr/^64\|\|.*period of 01:00:00, 
 job_at('2041-05-01 01:15', "$_ $daily --start 01:15") for qw(moved careful);
 like(job_at('2041-05-01 12:00', "moved $daily --start 02:15"), qr/^0\|2041-05-01T02:15:00\n\|leasectl: warning: [^\n]*"2041-05-01T01:15:00" has succeeded[^\n]*\n\z/,
 	'after a changed start, a second run names the first, once');
-is(job_at('2041-05-01 12:00', "careful $daily --start 02:15 --within 2h"), '75||', 'with --within, a changed start does not repeat the day');
+like(job_at('2041-05-01 12:00', "careful $daily --start 02:15 --within 2h"), qr/^75\|\|.*too late/, 'with --within, a changed start does not repeat the day');
 is(job_at('2041-05-02 02:15', "careful $daily --start 02:15 --within 2h"), "0|2041-05-02T02:15:00\n|", 'the next run is tomorrow');
 
 sql('CREATE ROLE ours LOGIN; CREATE ROLE theirs LOGIN');
@@ -69,13 +70,17 @@ is(warned('clock') . job_at('2041-05-08 03:10', "ahead $daily") . job_at('2041-0
 # The answers of the FAQ.
 my $report = "report $daily --start 03:00";
 job_at('2041-06-01 03:00', "$report --within 2h");
-leasectl(qw(forget report));
+leasectl(qw(forget report 2041-06-01T03:00:00));
 is(job_at('2041-06-01 12:00', $report), "0|2041-06-01T03:00:00\n|", 'FAQ: run now');
 job_at('2041-06-03 03:00', $report);
 is(job_at('2041-06-03 12:00', 'report --once 2041-06-02T03:00:00 --attempts 9'), "0|2041-06-02T03:00:00\n|", 'FAQ: make up an older period');
 leasectl(qw(purge report --older-than 0));
 is(job_at('2041-06-03 13:00', $report), '0||', 'a purge after that does not repeat the current period');
-leasectl(qw(run report --keep 7d true));
+sql(q{SELECT lease_try('report', 'still running', '1 h')});
+my $pause = Lease::Ctl::start($node, split ' ', (text_of('doc/faq.md') =~ /^\| Pause it\. \| `leasectl (.*?)`/m)[0]);
+$node->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases WHERE name = 'report'}) or BAIL_OUT($pause->err);
+sql(q{SELECT lease_release('report', 'still running')});
+is($pause->status, 0, 'FAQ: a pause waits for a running job');
 is(job_at('2041-06-09 03:00', $report) . warned('clock'), '75||', 'FAQ: pause a job');
 leasectl(qw(reopen report));
 is(job_at('2041-06-09 03:10', $report), "0|2041-06-09T03:00:00\n|", 'FAQ: end the pause');
@@ -85,6 +90,13 @@ is(join('', map { job_at("2041-06-11 $_", "uneven $daily --start $_ --within 2h"
 	"0|2041-06-11T08:00:00\n|0|2041-06-11T13:00:00\n|", 'FAQ: two lines for one job');
 is(join('', map { job_at("2042-$_", 'last --once-per 1month --zone UTC') } '01-31 22:00', '02-28 22:00', '02-28 22:01'),
 	"0|2042-01-01T00:00:00\n|0|2042-02-01T00:00:00\n|0||", "FAQ: the month's last day");
+
+# The first and the last start of the catch-up line are in time, also on the days on which the clocks change.
+my ($first_hour, $last_hour, $catch_up) = examples('nightly/catch-up.cron') =~ m{^\*/10 (\d+)-(\d+) \* \* \* \w+ leasectl run (.*) -- }m;
+for my $time ("2042-03-30 $first_hour:00", "2042-03-31 $last_hour:50", "2042-10-26 $last_hour:50", "2042-10-27 $first_hour:00")
+{
+	is(job_at("$time Europe/Berlin", $catch_up), '0|' . substr($time, 0, 10) . "T03:00:00\n|", "the catch-up line does the job at $time");
+}
 
 # Growth.
 sql(q{TRUNCATE dist_lock_run; INSERT INTO dist_lock_run (name, key, attempt, token, owner, started_at, finished_at, succeeded)

@@ -99,6 +99,8 @@ KeyState Acquisition::look() {
         KeyState key = attempt_.heed_look(answer);
         if (key.has_succeeded)
             throw Failure(exit_ok, explains_ ? key.reason : "");
+        if (key.is_missed) // no other machine has reported this key, and no run shows it
+            throw Failure(exit_not_acquired, key.reason);
         if (!key.is_open)
             throw conflict(key.reason);
         requests_.wait_until(std::min(requests_.until(), key.start_by));

@@ -43,6 +43,17 @@ constexpr const char *last_attempt = R"((
      WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key
        AND r.state OPERATOR(pg_catalog.<>) 'running'))";
 
+// The times between which the key may start, unless it has an attempt. $7 is --within.
+constexpr const char *unused_window = R"((
+    SELECT pg_catalog.format('from %s to %s, and it is now %s (%s)',
+               pg_catalog.to_char(pg_catalog.timezone(zone, c.period_start), pattern),
+               pg_catalog.to_char(pg_catalog.timezone(zone, c.period_start OPERATOR(pg_catalog.+)
+                                                            $7::pg_catalog.interval), pattern),
+               pg_catalog.to_char(pg_catalog.timezone(zone, pg_catalog.clock_timestamp()), pattern), zone)
+      FROM (VALUES (COALESCE($3, 'UTC'), 'YYYY-MM-DD HH24:MI:SS')) AS v (zone, pattern)
+     WHERE NOT EXISTS (SELECT FROM @.lease_runs AS r
+                        WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key)))";
+
 constexpr const char *finish_query = "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)";
 // A request that waits for a lock keeps a server connection of a pooler from all renewals. Only
 // repetitions have this setting, because RDS Proxy pins a connection that has sent set_config.
@@ -52,7 +63,16 @@ constexpr const char *state_query =
     " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3::pg_catalog.int8";
 
 // The columns of a look.
-enum : std::size_t { its_key, is_due, has_succeeded, warning, overlap, period_age, attempt_age };
+enum : std::size_t {
+    its_key,
+    is_due,
+    has_succeeded,
+    warning,
+    overlap,
+    period_age,
+    window,
+    attempt_age
+};
 
 std::string seconds_since(const std::string &time) {
     return "EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) " + time + ")";
@@ -73,11 +93,15 @@ std::vector<Value> Attempt::parameters() const {
 }
 
 Statement Attempt::look() const {
-    return {"SELECT c.key, c.due, c.succeeded, c.warning, c.overlap, " +
-                (once_.within ? seconds_since("c.period_start") : "NULL") + ", " +
-                (once_.retry_after ? seconds_since(last_attempt) : "NULL") + " FROM " +
-                (records_periods() ? check : check_of_1_2) + " AS c",
-            parameters(), Commit::at_once, true};
+    Statement look = {
+        "SELECT c.key, c.due, c.succeeded, c.warning, c.overlap, " +
+            (once_.within ? seconds_since("c.period_start") + ", " + unused_window : "NULL, NULL") +
+            ", " + (once_.retry_after ? seconds_since(last_attempt) : "NULL") + " FROM " +
+            (records_periods() ? check : check_of_1_2) + " AS c",
+        parameters(), Commit::at_once, true};
+    if (once_.within)
+        look.parameters.emplace_back(interval_literal(*once_.within));
+    return look;
 }
 
 Statement Attempt::start() const {
@@ -115,6 +139,10 @@ KeyState Attempt::judge(const Row &row) const {
     } else if (row[is_due] != "t") {
         state.reason = key + " has used up its attempts (--attempts " +
                        std::to_string(once_.attempts) + ")" + advice;
+    } else if (time_left <= 0 && row[window]) {
+        state.is_missed = true;
+        state.reason = "it is too late for " + key +
+                       ", which has not run: --start and --within allow a start " + *row[window];
     } else if (time_left <= 0) {
         state.reason = "it is too late for " + key + ": its period began " +
                        format_duration(*once_.within - time_left) + " ago (--within)";

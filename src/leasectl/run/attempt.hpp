@@ -13,6 +13,7 @@ namespace leasectl {
 struct KeyState {
     bool has_succeeded = false;
     bool is_open = true;          // an attempt may start, now or after the pause
+    bool is_missed = false;       // --within has passed without any attempt
     std::optional<Usec> retry_at; // end of the pause of --retry-after; nothing: no pause
     Usec start_by = never;        // end of the time of --within
     std::string reason;           // why no attempt may start now
