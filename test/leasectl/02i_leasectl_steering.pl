@@ -27,12 +27,24 @@ sub keys_of { my ($name) = @_; return sql("SELECT string_agg(key, ' ' ORDER BY k
 
 my @tell = ('sh', '-c', 'echo "$LEASE_RUN_KEY/$LEASE_RUN_ATTEMPT"');
 
+# Returns the result of a start for a key that has had no attempt in its window.
+sub missed
+{
+	my ($from, $to) = @_;
+	my $now = qr/and it is now [-\d]+ [:\d]+ \(Europe.Berlin\)/;
+	return qr/\A75\|\|leasectl: it is too late [^\n]* has not run: [^\n]* from $from to $to, $now\n\z/;
+}
+
 sub within
 {
 	my @night = (qw(run night --once-per 1d --zone Europe/Berlin --start 02:30 --within 2h));
 	$clock->set_to('2041-05-01 04:31');
-	is(leasectl(@night, @tell) . keys_of('night'), '75||', "$database: a start after --within is a silent conflict");
-	like(leasectl(@night, qw(-v -E 9), @tell), qr/^9\|\|.*too late .* began 2 h 1 min ago/, "$database: -v says that it is too late");
+	like(leasectl(@night, @tell) . keys_of('night'), missed('2041-05-01 02:30:00', '2041-05-01 04:30:00'), "$database: a start after --within names the window");
+	like(leasectl(qw(run night --once-per 1d --zone Europe/Berlin --within 2h -E 0), @tell), qr/^0\|\|.*from 2041-05-01 00:00:00 to 2041-05-01 02:00:00/,
+		"$database: without --start, the window begins at midnight, and -E does not hide that");
+	leasectl(qw(run night --once 2041-05-01T02:30:00 false));
+	is(leasectl(@night, qw(--attempts 2), @tell), '75||', "$database: after an attempt, a late start is a silent conflict");
+	like(leasectl(@night, qw(--attempts 2 -v -E 9), @tell), qr/^9\|\|.*too late .* began 2 h 1 min ago/, "$database: -v says that it is too late");
 	$clock->set_to('2041-05-02 02:29:35');
 	is(leasectl(@night, @tell), "0|2041-05-02T02:30:00/1\n|", "$database: a machine whose clock is ahead is in time");
 	$clock->set_to('2041-05-02 12:00');
@@ -47,11 +59,11 @@ sub within
 	is($run->status . $run->out . sql('SELECT state FROM leases'), '75free', "$database: a grant that comes too late starts nothing");
 	sql(q{SELECT lease_try('night', 'other', '2 days')});
 	$clock->set_to('2041-05-04 04:29:59.5');
-	is(leasectl(@night, qw(--wait forever), @tell), '75||', "$database: --within ends the wait");
+	like(leasectl(@night, qw(--wait forever), @tell), missed('2041-05-04 02:30:00', '2041-05-04 04:30:00'), "$database: --within ends the wait");
 	sql(q{SELECT lease_release('night', 'other')});
 
 	$clock->set_to('2041-10-27 03:31 +01');
-	is(leasectl(@night, @tell), '75||', "$database: if the clocks are set back, --within counts from the first 02:30");
+	like(leasectl(@night, @tell), missed('2041-10-27 02:30:00', '2041-10-27 03:30:00'), "$database: if the clocks are set back, --within counts from the first 02:30");
 	$clock->set_to('2041-10-27 03:29 +01');
 	is(leasectl(@night, @tell), "0|2041-10-27T02:30:00/1\n|", "$database: that night has its two hours");
 	$clock->set_to('2041-10-28 12:04');
@@ -111,7 +123,10 @@ sub purge
 	$clock->set_to('2041-12-15 00:00');
 	leasectl(qw(run b --once 3 true));
 	is(leasectl(qw(purge --older-than 2months)), "0|deleted 0 leases and 0 runs\n|", "$database: purge keeps younger rows");
-	is(leasectl(qw(purge a --older-than 30d)), qq{0|deleted 1 run of "a"\n|}, "$database: purge NAME deletes only its runs");
+	is(leasectl(qw(purge a --older-than 2months)), qq{0|deleted 0 runs of "a"\n|}, "$database: purge NAME does not mention a younger success");
+	is(leasectl(qw(purge a --older-than 30d)),
+		qq{0|deleted 1 run of "a"\n|leasectl: kept the last success of "a", for the key "2"; for a retired job, add --include-last\n},
+		"$database: purge NAME deletes only its runs, and says that it kept the last success");
 	is(leasectl(qw(purge --older-than 30d)) . keys_of('a') . keys_of('b'), "0|deleted 2 leases and 2 runs\n|23", "$database: purge keeps the last success of each name");
 	return;
 }

@@ -15,6 +15,14 @@ struct Purge {
     bool keeps_last = true;
 };
 
+// The key of the last success of the name $2, if that run is older than $1.
+constexpr const char *old_success_query = R"(
+    SELECT key FROM (SELECT key, started_at FROM @.lease_runs
+                      WHERE name OPERATOR(pg_catalog.=) $2 AND state OPERATOR(pg_catalog.=) 'succeeded'
+                        AND started_at OPERATOR(pg_catalog.>) '-infinity'
+                      ORDER BY started_at DESC LIMIT 1) AS r
+     WHERE (started_at OPERATOR(pg_catalog.+) $1::pg_catalog.interval) OPERATOR(pg_catalog.<=) pg_catalog.now())";
+
 // Both return the numbers of leases and of runs.
 Row purge_all(Client &client, const Purge &purge) {
     return client.query("CALL @.lease_purge_all($1::pg_catalog.interval, $2, $3, NULL, NULL)",
@@ -34,6 +42,13 @@ Row purge_before_1_3(Client &client, const Purge &purge) {
     return deleted;
 }
 
+// The user who purges a retired job would otherwise wonder why the job is still listed.
+void tell_last_success(Client &client, const Purge &purge) {
+    for (const Row &run : client.query(old_success_query, {purge.older_than, purge.name}))
+        say("kept the last success of " + quoted(*purge.name) + ", for the key " + quoted(*run[0]) +
+            "; for a retired job, add --include-last");
+}
+
 int delete_rows(Client &client, const Purge &purge) {
     const Row deleted = client.session().has("lease_purge_all") || !purge.keeps_last
                             ? purge_all(client, purge)
@@ -43,6 +58,8 @@ int delete_rows(Client &client, const Purge &purge) {
           (purge.name ? runs + " of " + quoted(*purge.name)
                       : counted(std::stoull(*deleted[0]), "lease") + " and " + runs) +
           "\n");
+    if (purge.name && purge.keeps_last)
+        tell_last_success(client, purge);
     return exit_ok;
 }
 
