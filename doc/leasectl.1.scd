@@ -48,7 +48,8 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 	beginning, for example by *03:00* or *2d3h*.
 
 *--within* _duration_
-	Latest start after the beginning of the period. It also ends the wait. A later start is a conflict.
+	Latest start after the beginning of the period, which *--start* sets. It also ends the wait. A later start is a conflict. If the key has no
+	attempt, that start prints the times between which it could have run.
 
 *--attempts* _number_
 	Most runs for one period or key. The default is 1, because a retry can repeat effects outside the database.
@@ -58,7 +59,8 @@ The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environmen
 	*--wait* covers the pause.
 
 *--timeout* _duration_
-	Ends the command after this time, by TERM and KILL, but not its database queries. The run has failed.
+	Ends the command after this time, by TERM and KILL, but not its database queries. The run has failed. So that such a query cannot commit, set
+	*client_connection_check_interval* for the role, or call *lease_run_finish()* at the end of its transaction.
 
 *--keep* _duration_
 	After the run, even a failed one, the lease is _cooling_: no owner gets it until this time has passed since it was acquired.
@@ -93,10 +95,11 @@ Its key is fixed before the wait. The command gets *LEASE_RUN_KEY* and *LEASE_RU
 
 - Exit status 0 is a success. Later starts for the key exit with 0.
 - Another status is a failure. So is TERM or INT to *leasectl*, as at a reboot. If the command then exits with 0, *leasectl* ends by that signal.
-- After a failure, a loss or a hand-over, a waiting machine or the next start tries again, if attempts are left.
+- A failure, a loss and a hand-over each use an attempt. If attempts are left, a waiting machine or the next start tries again.
 - A program that is missing uses no attempt.
 - The command may call *lease_run_finish()* itself, in the transaction of its writes. That record stays. After a recorded failure, status 0 becomes 1.
-- During an outage, *leasectl* tries to record a success until the lease expires, and then exits with 76.
+- If the record has to wait, for example for a lock, *leasectl* says so and renews the lease. It gives up with 69 after an hour, or five seconds after a signal.
+- During an outage, *leasectl* tries to record a success until the lease expires, and then exits with 76. For a failure, it tries for five seconds.
 - A start warns of a run that has lasted for two periods and at least an hour, and of a key that an unrelated role has used. Without *--within*, it
   also names a success whose equally long period overlaps its own.
 - A key that was recorded with another length of period is refused.
@@ -226,7 +229,8 @@ waited longest gets the lease at once.
 
 	The command of a run can call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if that succeeds. Without an answer,
 	the call tells the process *LEASECTL_PID* to end the command. In both cases the run exits with 76. With *--also* or *--keep*, just end the
-	command: a hand-over passes only one lease, and ignores *--keep*.
+	command: a hand-over passes only one lease, and ignores *--keep*. With *--once* or *--once-per*, a hand-over uses an attempt, so the successor needs
+	a higher *--attempts* than the default.
 
 *release-all*
 	Releases all leases of _OWNER_, for example after its machine has died, and prints their names. It does *not* stop the work of this owner.
@@ -238,6 +242,7 @@ waited longest gets the lease at once.
 *purge*
 	Deletes idle leases and runs that are older than *--older-than*, in batches. With _NAME_, it deletes only the runs of this name.
 	It keeps periods that have not ended, and the last success of each name. *--include-last* deletes that success, too, if the name has no younger run.
+	With _NAME_, a message names the last success if *purge* has kept it despite its age.
 
 *doctor*
 	Checks these points. *settings*, *waiters*, *rights*, *clock* and *purge* appear only with a warning.
