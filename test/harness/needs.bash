@@ -32,7 +32,7 @@ missing_for_suites() {
         echo '#include <boost/test/unit_test.hpp>' | c++ -E -x c++ - >/dev/null 2>&1 ||
             [ -e /usr/include/boost/test/unit_test.hpp ] || echo libboost-test-dev
     fi
-    if wanted tap server leasectl examples drivers hosted conformance patroni citus; then
+    if wanted tap server leasectl examples drivers hosted conformance pools patroni citus; then
         perl -MIPC::Run -e 1 2>/dev/null || echo libipc-run-perl
         programs git ps:procps ip:iproute2 nft:nftables
     fi
@@ -106,9 +106,10 @@ missing_optional() {
     [ "$1" = test ] || return 0
     ! wanted tap server chaos || missing_repack
     ! wanted examples || [ -e "$("$PG_CONFIG" --pkglibdir)/pg_cron.so" ] || echo "postgresql-$major-cron"
-    ! wanted tap server leasectl hosted drivers conformance || programs pgbouncer
+    ! wanted tap server leasectl hosted drivers conformance pools || programs pgbouncer
     ! wanted drivers || missing_drivers
     ! wanted conformance || missing_languages probe
+    ! wanted pools || missing_languages pools
     ! wanted libraries || missing_languages test
     ! wanted packages || missing_languages package
     ! wanted migrations || "$here/../hosted/migrations/run" missing

@@ -33,7 +33,7 @@ my %python = (
 my %languages = (
 	cpp => { has => [ 'test', '-x', "$built/cpp/probe" ], run => ["$built/cpp/probe"], forks => 1, combines => 1 },
 	# The page of 1.2 passes a pgxpool in the way that hides its settings.
-	go => { %go, env => { $ENV{LIBRARIES} ? (PROBE_HIDDEN => 1) : () } },
+	go => { %go, env => { ($ENV{LIBRARIES} // '') eq '1.2' ? (PROBE_HIDDEN => 1) : () } },
 	go_pq => { %go, variant => 1, env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },
 	java => {
 		has => [ 'test', '-e', "$built/java/probe.jar" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp), $jars, 'pg_lease.Probe' ],

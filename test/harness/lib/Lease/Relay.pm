@@ -47,6 +47,8 @@ sub new
 #   thaw              ends these three
 #   break             all connections break
 #   cut               the same, and new ones are refused
+#   refuse            new connections are refused, while the present ones go on
+#   slow_logins SECONDS   the first answer on a new connection takes that long
 #   swallow PATTERN   the next statement like that reaches the server, but its answer is lost, and the
 #                     connection breaks
 #   linger            cancel requests reach the server, but their connections stay open, as with a busy pooler
@@ -77,7 +79,7 @@ sub _accept
 	my ($self) = @_;
 	my $client = $self->{listener}->accept or return;
 	my $server = IO::Socket::UNIX->new($self->{path}) or return;
-	$self->{links}{$client} = { client => $client, server => $server, answers => [] };
+	$self->{links}{$client} = { client => $client, server => $server, answers => [], first_delay => $self->{login_delay} };
 	return;
 }
 
@@ -114,7 +116,7 @@ sub _read_server
 	return _end($self, $link) if $link->{is_swallowed};
 	my $data = '';
 	sysread $link->{server}, $data, 65536 or $link->{is_drained} = 1;
-	return push @{ $link->{answers} }, { due => time + $self->{delay}, data => $data };
+	return push @{ $link->{answers} }, { due => time + (delete $link->{first_delay} // $self->{delay}), data => $data };
 }
 
 sub _answer
@@ -140,6 +142,8 @@ sub _obey
 		thaw => sub { $_ = 0 for @$self{qw(is_frozen delay)}; $_->{is_stalled} = 0 for _links($self) },
 		break => sub { _end($self, $_) for _links($self) },
 		cut => sub { delete $self->{listener}; _end($self, $_) for _links($self) },
+		refuse => sub { delete $self->{listener} },
+		slow_logins => sub { $self->{login_delay} = $argument },
 		swallow => sub { $self->{pattern} = $argument },
 		linger => sub { $self->{cancels} = [] },
 		cancels => sub { join ' ', map { $_->{is_over} ? 'closed' : 'open' } @{ $self->{cancels} } });

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"os"
+	"strconv"
+	"sync/atomic"
+
+	stdlib4 "github.com/jackc/pgx/v4/stdlib"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/lib/pq"
+
+	"lease"
+)
+
+const query = "SELECT pg_sleep(0.02)"
+
+var (
+	size = must(strconv.Atoi(os.Getenv("POOL_SIZE")))
+	user atomic.Value
+
+	pgx5Driver = connector{stdlib.GetDefaultDriver(), "default_query_exec_mode=exec"}
+	pgx4Driver = connector{stdlib4.GetDefaultDriver(), "statement_cache_mode=describe"}
+	pqDriver   = connector{&pq.Driver{}, "binary_parameters=yes"}
+)
+
+// The pools of the library's page
+var pools = map[string]func() pool{
+	"pgxpool_example":  func() pool { return ofPgxpool(openAsExample) },
+	"pgxpool_settings": func() pool { return ofPgxpool(openWithSettings) },
+	"pgxpool_lending":  func() pool { return ofPgxpool(openWithPoolConnector) },
+	"sql_fallback":     func() pool { return ofDB(pgx5Driver, openWithFallback) },
+	"sql_pgx":          func() pool { return ofDB(pgx5Driver, openDB) },
+	"sql_pgx4":         func() pool { return ofDB(pgx4Driver, openDB) },
+	"sql_pq":           func() pool { return ofDB(pqDriver, openDB) },
+}
+
+func openWithSettings(pool *pgxpool.Pool) (*lease.Leases, error) {
+	return lease.OpenConnector(stdlib.GetConnector(*pool.Config().ConnConfig), lease.Waits(4))
+}
+
+func openWithPoolConnector(pool *pgxpool.Pool) (*lease.Leases, error) {
+	return lease.OpenConnector(stdlib.GetPoolConnector(pool))
+}
+
+func openDB(db *sql.DB, _ driver.Connector) (*lease.Leases, error) { return lease.OpenDB(db) }
+
+// A fencer fences the transaction that it belongs to.
+type fencer func(*lease.Lease) error
+
+type pool struct {
+	leases      *lease.Leases
+	transaction func(context.Context, func(fencer) error) error
+	evict       func() // closes the connections of an earlier login
+}
+
+func ofPgxpool(open func(*pgxpool.Pool) (*lease.Leases, error)) pool {
+	config := must(pgxpool.ParseConfig(pgx5Driver.dsn()))
+	config.MaxConns = int32(size)
+	config.BeforeConnect = func(_ context.Context, settings *pgx.ConnConfig) error {
+		settings.User = user.Load().(string)
+		return nil
+	}
+	db := must(pgxpool.NewWithConfig(context.Background(), config))
+	transaction := func(ctx context.Context, work func(fencer) error) error {
+		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+			if _, err := tx.Exec(ctx, query); err != nil {
+				return err
+			}
+			return work(func(held *lease.Lease) error { return lease.FencePgx(ctx, held, tx) })
+		})
+	}
+	return pool{must(open(db)), transaction, db.Reset}
+}
+
+func ofDB(source connector, open func(*sql.DB, driver.Connector) (*lease.Leases, error)) pool {
+	db := sql.OpenDB(source)
+	db.SetMaxOpenConns(size)
+	db.SetMaxIdleConns(size)
+	transaction := func(ctx context.Context, work func(fencer) error) error {
+		tx, err := db.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		if _, err := tx.ExecContext(ctx, query); err != nil {
+			return err
+		}
+		if err := work(func(held *lease.Lease) error { return held.Fence(ctx, tx) }); err != nil {
+			return err
+		}
+		return tx.Commit()
+	}
+	evict := func() {
+		db.SetMaxIdleConns(0)
+		db.SetMaxIdleConns(size)
+	}
+	return pool{must(open(db, source)), transaction, evict}
+}
+
+// A connector logs in as the current user.
+type connector struct {
+	driver     driver.Driver
+	unprepared string // the setting for a transaction pooler
+}
+
+func (c connector) Driver() driver.Driver { return c.driver }
+
+func (c connector) Connect(context.Context) (driver.Conn, error) { return c.driver.Open(c.dsn()) }
+
+func (c connector) dsn() string {
+	dsn := "sslmode=disable user=" + user.Load().(string)
+	if os.Getenv("POOL_UNPREPARED") != "" {
+		dsn += " " + c.unprepared
+	}
+	return dsn
+}

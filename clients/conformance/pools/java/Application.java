@@ -1,0 +1,136 @@
+package pools;
+
+import com.zaxxer.hikari.HikariDataSource;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Duration;
+import java.util.Iterator;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
+import javax.sql.DataSource;
+import org.apache.commons.dbcp2.BasicDataSource;
+import pg_lease.Lease;
+import pg_lease.Leases;
+
+/** The application of ../README.md. */
+public final class Application {
+  private static final int SIZE = Integer.parseInt(System.getenv("POOL_SIZE"));
+  private static final Duration PATIENCE = Duration.ofSeconds(30);
+  private static final String URL = "jdbc:postgresql://%s:%s/%s%s".formatted(
+      System.getenv("PGHOST"), System.getenv("PGPORT"), System.getenv("PGDATABASE"),
+      System.getenv("POOL_UNPREPARED") == null ? "" : "?prepareThreshold=0");
+
+  private interface Login {
+    void changeTo(String user) throws SQLException;
+  }
+
+  private record Pool(DataSource source, Login login) {}
+
+  private static Pool hikari() {
+    HikariDataSource pool = new HikariDataSource();
+    pool.setJdbcUrl(URL);
+    pool.setUsername(System.getenv("PGUSER"));
+    pool.setMinimumIdle(1);
+    pool.setMaximumPoolSize(SIZE);
+    pool.setConnectionTimeout(PATIENCE.toMillis());
+    return new Pool(pool, user -> {
+      pool.getHikariConfigMXBean().setUsername(user);
+      pool.getHikariPoolMXBean().softEvictConnections();
+    });
+  }
+
+  private static Pool dbcp() {
+    BasicDataSource pool = new BasicDataSource();
+    pool.setUrl(URL);
+    pool.setUsername(System.getenv("PGUSER"));
+    pool.setMaxTotal(SIZE);
+    pool.setMaxWait(PATIENCE);
+    return new Pool(pool, user -> {
+      pool.setUsername(user);
+      pool.restart();
+    });
+  }
+
+  private final Pool pool;
+  private final Leases leases;
+  private final Map<String, CountDownLatch> gates = new ConcurrentHashMap<>();
+
+  private Application(Pool pool) {
+    this.pool = pool;
+    this.leases = new Leases(pool.source());
+  }
+
+  /** Serves each line of the input in a new thread. */
+  public static void main(String[] arguments) throws IOException {
+    Application application = new Application(switch (arguments[0]) {
+      case "hikari" -> hikari();
+      case "dbcp" -> dbcp();
+      default -> throw new IllegalArgumentException(arguments[0]);
+    });
+    new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8)).lines()
+        .forEach(line -> new Thread(() -> application.serve(line)).start());
+    System.exit(0);
+  }
+
+  private void serve(String line) {
+    Iterator<String> words = List.of(line.split(" ")).iterator();
+    String request = words.next();
+    try {
+      perform(words, null, null);
+      tell("end " + request + " done");
+    } catch (Exception error) {
+      error.printStackTrace();
+      tell("end " + request + " " + error.toString().replace('\n', ' '));
+    }
+  }
+
+  private void perform(Iterator<String> steps, Lease lease, Connection db) throws Exception {
+    while (steps.hasNext()) {
+      String[] step = steps.next().split(":");
+      switch (step[0]) {
+        case "lease" -> {
+          Leases.Options options = new Leases.Options(seconds(step[2])).waitFor(seconds(step[3]));
+          if (!leases.run(step[1], options, held -> perform(steps, held, db))) {
+            throw new IllegalStateException("not acquired");
+          }
+        }
+        case "begin" -> {
+          try (Connection begun = pool.source().getConnection();
+              Statement sql = begun.createStatement()) {
+            begun.setAutoCommit(false);
+            sql.execute("SELECT pg_sleep(0.02)");
+            perform(steps, lease, begun);
+            begun.commit();
+          }
+        }
+        case "fence" -> lease.fence(db);
+        case "pause" -> {
+          tell("paused " + step[1]);
+          gate(step[1]).await();
+        }
+        case "resume" -> gate(step[1]).countDown();
+        case "login" -> pool.login().changeTo(step[1]);
+        default -> throw new IllegalArgumentException(step[0]);
+      }
+    }
+  }
+
+  private CountDownLatch gate(String name) {
+    return gates.computeIfAbsent(name, absent -> new CountDownLatch(1));
+  }
+
+  private static Duration seconds(String number) {
+    return Duration.ofSeconds(Long.parseLong(number));
+  }
+
+  private static void tell(String text) {
+    System.out.println(System.currentTimeMillis() / 1000 + " " + text);
+  }
+}

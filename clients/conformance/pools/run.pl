@@ -1,0 +1,137 @@
+# run.pl: plays the cells of lib/Pools/Table.pm, and prints the results as a table. README.md has the options.
+# Invariant: a cell that fails either fails the test, or the table says that it does so with these libraries.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/lib", "$FindBin::Bin/../lib";
+
+use Lease::Node;
+use List::Util qw(any max uniq);
+use POSIX ();
+use Pools::Cell;
+use Pools::Surroundings qw(%surroundings);
+use Pools::Table qw(@columns @rows %reasons);
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $at_once = $ENV{JOBS} // 6;    # cells wait most of their time
+my $release = $ENV{LIBRARIES};
+my $built = "$FindBin::Bin/../../../build/pools";
+
+sub command
+{
+	my ($language, $pool) = @_;
+	my $folder = "$built/$language";
+	my %commands = (
+		python => [ '/usr/bin/python3', $pool eq 'asyncio' ? "$folder/application_aio.py" : "$folder/application.py" ],
+		java => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp), "$folder:$folder/*", 'pools.Application' ],
+		go => [ 'env', 'GORACE=halt_on_error=1', "$folder/application" ],
+		node => [ 'node', "$folder/application.mjs" ]);
+	return [ @{ $commands{$language} }, $pool ];
+}
+
+# Returns the names that a variable selects, or all.
+sub chosen
+{
+	my ($variable, @names) = @_;
+	my %is_known = map { $_ => 1 } @names;
+	return map { $is_known{$_} ? ($_ => 1) : die "$variable has no \"$_\", only: @names\n" } split ' ', $ENV{$variable} || "@names";
+}
+
+sub chosen_cells
+{
+	my %pools = chosen(POOLS => map { $_->[1] } @rows);
+	my %columns = chosen(SURROUNDINGS => @columns);
+	my @cells;
+	for my $row (grep { $pools{ $_->[1] } } @rows)
+	{
+		my ($language, $pool, @marks) = @$row;
+		next if ($ENV{LANGS} // 'all') !~ /\b(?:all|$language)/;
+		push @cells, map { { language => $language, pool => $pool, column => $columns[$_], mark => $marks[$_] } }
+		  grep { $columns{ $columns[$_] } && ($ENV{LONG} || $marks[$_] =~ /\*/) } 0 .. $#columns;
+	}
+	return @cells;
+}
+
+# Plays a cell in this process, which then ends. A failure leaves its story in a file.
+sub play
+{
+	my ($node, $job) = @_;
+	my $cell;
+	my $passes = eval {
+		$cell = Pools::Cell->new($node, { run => command(@$job{qw(language pool)}) }, $job->{id});
+		$surroundings{ $job->{column} }[1]->($cell);
+		$cell->await(sub { !$cell->held }, 'all leases are released');
+		1;
+	};
+	my $failure = $@;
+	append_to_file($job->{story}, $failure . ($cell && $cell->{application} ? substr $cell->{application}->messages, 0, 3000 : '')) if !$passes;
+	eval { $cell->clean_up };
+	POSIX::_exit($passes ? 0 : 1);
+}
+
+sub judge
+{
+	my ($job) = @_;
+	my $title = "$job->{pool} $job->{column}: $surroundings{ $job->{column} }[0]";
+	my $story = -e $job->{story} ? slurp_file($job->{story}) : '';
+	my ($reason) = $job->{mark} =~ /([A-Z])/;
+	my $has_to_pass = $release ? index($job->{mark}, substr $release, -1) >= 0 : !$reason;
+
+	return ok($job->{passes}, $title) || diag($story) if $has_to_pass;
+	return fail("$title: it passes, so its letter in the table is wrong") if $reason && $job->{passes};
+	return diag("$job->{pool} $job->{column}: " . ($job->{passes} ? 'passes this time' : 'fails as the table says: ' . $story =~ s/\n.*//sr));
+}
+
+sub print_results
+{
+	my (@jobs) = @_;
+	my %results = map { ("$_->{pool} $_->{column}" => $_->{passes} ? 'ok' : $_->{mark} =~ /([A-Z])/ ? "($1)" : 'FAILS') } @jobs;
+	my $format = '%-20s' . join '', map { ' %-' . max(5, length) . 's' } @columns;
+	diag(sprintf $format, $release // 'today', @columns);
+	for my $pool (uniq map { $_->{pool} } @jobs)
+	{
+		diag(sprintf $format, $pool, map { $results{"$pool $_"} // '.' } @columns);
+	}
+	for my $letter (sort keys %reasons)
+	{
+		diag("($letter) $reasons{$letter}") if any { $_ eq "($letter)" } values %results;
+	}
+	return diag('A dot is a cell that has not run. `make test-pools` runs all.');
+}
+
+my @jobs = chosen_cells();
+for my $language (grep { !-d "$built/$_" } uniq map { $_->{language} } @jobs)
+{
+	diag("!!! $language CANNOT BE HAD HERE, and its pools are not tested.");
+  SKIP: { $ENV{CI} ? fail("$language is installed") : skip("$language cannot be had here", 1) }
+	@jobs = grep { $_->{language} ne $language } @jobs;
+}
+
+my $node = Lease::Node::make('pools', listen_addresses => '127.0.0.1', max_connections => 300, wal_level => 'replica', log_line_prefix => '%m [%p] %d ');
+Lease::Node::install($node, 'template1');
+
+my @waiting = @jobs;
+my %playing;
+while (@waiting || %playing)
+{
+	if (@waiting && keys %playing < $at_once)
+	{
+		my $job = shift @waiting;
+		$job->{id} = "$job->{pool}_$job->{column}";
+		$job->{story} = $node->basedir . "/$job->{id}.story";
+		my $pid = fork // die $!;
+		play($node, $job) if !$pid;
+		$playing{$pid} = $job;
+	}
+	elsif (my $job = delete $playing{ waitpid -1, 0 })
+	{
+		$job->{passes} = $? == 0;
+		judge($job);
+	}
+}
+print_results(@jobs);
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
