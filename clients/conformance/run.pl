@@ -41,6 +41,7 @@ for my $name ($ENV{SCENARIOS} ? () : sort keys %$languages)
 my @chosen = map { $scenarios{$_} // die "There is no scenario $_.\n" } split ' ', $ENV{SCENARIOS} || join ' ', keys %scenarios;
 @chosen = grep { !$_->{needs_extension} } @chosen if $ENV{HOSTED};
 @chosen = grep { $_->{since} <= $ENV{SERVER} } @chosen if $ENV{SERVER};
+@chosen = grep { $_->{libraries} <= $ENV{LIBRARIES} } @chosen if $ENV{LIBRARIES};
 my @waiting;
 for my $round (1 .. $ENV{TIMES} || 1)
 {
@@ -67,8 +68,8 @@ local $Lease::Hosted::top = $ENV{SERVER} ? "$top/build/$ENV{SERVER}" : $top;
 sub make_node
 {
 	my ($name) = @_;
-	my $node = Lease::Node::make($name, @release, listen_addresses => '127.0.0.1', max_connections => 300, wal_level => 'replica',
-		log_statement => 'all', log_connections => 'on', shared_buffers => '128MB', log_line_prefix => '%m [%p] %d ');
+	my $node = Lease::Node::make($name, @release, listen_addresses => '127.0.0.1', max_connections => $name eq 'conformance' ? 300 : 60,
+		wal_level => 'replica', log_statement => 'all', log_connections => 'on', shared_buffers => '128MB', log_line_prefix => '%m [%p] %d ');
 	Lease::Node::install($node, 'template1');
 	$node->safe_psql('postgres', 'CREATE ROLE visitor LOGIN');
 	return $node;

@@ -109,6 +109,15 @@ sub latest
 }
 
 sub messages { my ($self) = @_; return $self->{probe}->messages }
+sub messages_like { my ($self, $pattern) = @_; return grep { /$pattern/ } split /\n/, $self->messages }
+
+# Calls close(), and waits until it returns.
+sub close_leases
+{
+	my ($self) = @_;
+	$self->{probe}->say_line('close');
+	return $self->{stage}->wait_until(sub { $self->{probe}->has('closed') }, 'close() returns');
+}
 
 # Waits until the library has logged the text, and expects it once.
 sub logs_once

@@ -25,7 +25,10 @@ my $jars = join ':', "$built/java/probe.jar", map { "/usr/share/java/$_.jar" } q
 # pool: the probe knows PROBE_POOL
 # borrows: the library borrows from a pool that hides its settings, or if the server refuses its own connections
 # cancels: the order `cancel` ends "any" job, or those of the "main" thread
+# logs_apart: the log and on_event have their own threads
+# sees_transactions: the library can tell that the caller's fenced transaction is open
 # combines: calls at the same time share a statement
+my %usual = (logs_apart => 1, sees_transactions => 1);
 my %go = (has => [ 'test', '-x', "$built/go/probe" ], run => ["$built/go/probe"], pool => 1, borrows => 1, cancels => 'any', combines => 1);
 my %python = (
 	has => [ $python, '-c', 'import psycopg, psycopg_pool' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
@@ -40,7 +43,7 @@ my %languages = (
 		pool => 1, borrows => 1, cancels => 'any', combines => 1 },
 	node => {
 		has => [ 'node', "$built/node/probe.mjs", 'numbers', '-', 30 ], run => [ 'node', "$built/node/probe.mjs" ],
-		blocks => 1, pool => 1, cancels => 'any', combines => 1 },
+		blocks => 1, logs_apart => 0, pool => 1, cancels => 'any', combines => 1 },
 	python => {%python},
 	python_psycopg2 => { %python, variant => 1, has => [ $python, '-c', 'import psycopg2' ], env => { PROBE_DRIVER => 'psycopg2' } },
 	python_asyncio => {
@@ -58,7 +61,7 @@ sub languages
 	for my $name (@wanted)
 	{
 		my $language = $languages{$name} or die "There is no language \"$name\", only: " . join(' ', sort keys %languages) . "\n";
-		if (eval { IPC::Run::run($language->{has}, '<', \undef, '>', \my $out, '2>', \my $err) }) { $here{$name} = $language }
+		if (eval { IPC::Run::run($language->{has}, '<', \undef, '>', \my $out, '2>', \my $err) }) { $here{$name} = { %usual, %$language } }
 		else { push @missing, $name }
 	}
 	return (\%here, @missing);

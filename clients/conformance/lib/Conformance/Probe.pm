@@ -11,6 +11,7 @@ use Time::HiRes qw(time);
 my $count = 0;
 
 # start($language, $base, \%env, MODE, NAME, TTL[, WAIT]): $base begins the names of its files.
+# The key `stderr` of the environment is a handle that replaces the file for messages.
 sub start
 {
 	my ($class, $language, $base, $env, @arguments) = @_;
@@ -21,10 +22,11 @@ sub start
 	$self->{pid} = fork // die $!;
 	if ($self->{pid} == 0)
 	{
+		my $stderr = delete $env->{stderr};
 		%ENV = (%ENV, %$env, %{ $language->{env} // {} });
 		open STDIN, '<&', $input or POSIX::_exit(98);
 		open STDOUT, '>&', $output or POSIX::_exit(98);
-		open STDERR, '>', "$self->{base}.err" or POSIX::_exit(98);
+		open STDERR, $stderr ? '>&' : '>', $stderr // "$self->{base}.err" or POSIX::_exit(98);
 		exec @{ $language->{run} }, @arguments or POSIX::_exit(99);
 	}
 	return $self;

@@ -56,11 +56,11 @@ sub configure { my ($self, $setting, $value) = @_; return $self->sql("ALTER DATA
 
 my $of_probes = q{FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND application_name <> 'harness'};
 
-# Ends the sessions of the probes, and waits until they are gone.
+# Ends the sessions of the probes, or those that meet a condition, and waits until they are gone.
 sub terminate_sessions
 {
-	my ($self) = @_;
-	my $pids = join ',', $self->sql("SELECT pid, pg_terminate_backend(pid) $of_probes") =~ /(\d+)/g;
+	my ($self, $condition) = @_;
+	my $pids = join ',', $self->sql("SELECT pid, pg_terminate_backend(pid) $of_probes AND " . ($condition // 'true')) =~ /(\d+)/g;
 	sleep 0.01 while $self->sql("SELECT count(*) $of_probes AND pid = ANY ('{$pids}')");
 	return;
 }
@@ -175,6 +175,9 @@ sub waiting
 	my ($self, $name) = @_;
 	return $self->sql(sprintf "SELECT count(*) FROM lease_waiters WHERE kind = 'acquire' AND name = '%s'", $name // 'job');
 }
+
+sub all_waiting { my ($self) = @_; return $self->sql(q{SELECT count(*) FROM lease_waiters WHERE kind = 'acquire'}) }
+sub waiting_for_tables { my ($self) = @_; return $self->sql("SELECT count(*) $of_probes AND wait_event = 'relation'") }
 
 # Notes the expiry and the last renewal of each lease that is held. Jobs do not tick, so with them it counts connections.
 sub sample

@@ -29,6 +29,10 @@ void print(const std::string &words) {
     std::cout << line.str() << std::flush;
 }
 
+void tell(const std::string &message) {
+    std::cerr << message + "\n";
+}
+
 struct OwnError : std::runtime_error {
     OwnError() : std::runtime_error("the work failed") {}
 };
@@ -286,14 +290,15 @@ bool hold(const std::string &list, pg_lease::Options options, const char *wait, 
 std::string outcome_of(const std::function<bool()> &call) {
     try {
         return call() ? "done" : "busy";
-    } catch (const pg_lease::Lost &) {
+    } catch (const pg_lease::Lost &loss) {
+        tell(loss.what());
         return "lost";
     } catch (const pg_lease::NotAcquired &) {
         return "busy";
     } catch (const OwnError &) {
         return "own";
     } catch (const pg_lease::Error &error) {
-        std::cerr << error.what() << '\n';
+        tell(error.what());
         return "error " + error.sqlstate();
     }
 }
@@ -320,11 +325,12 @@ public:
                 lease.release();
             if (word == "hand_over")
                 lease.hand_over(Database().get());
-            if (word == "nest") {
-                pg_lease::Options options;
-                options.wait = 1s;
-                leases().run(lease.name(), options, [](Lease &) {});
-            }
+            if (word == "nest")
+                wait_for(lease.name(), 1s);
+            if (word == "await")
+                wait_for("inner", 60s);
+            if (word == "fence")
+                fence(lease);
             if (word == "finish") {
                 const Database database;
                 database.run("BEGIN; INSERT INTO written VALUES (" + tokens_of(lease) + ")");
@@ -334,7 +340,28 @@ public:
         }
     }
 
+    void commit() {
+        const std::lock_guard guard(mutex_);
+        fenced_->run("COMMIT");
+    }
+
 private:
+    static void wait_for(const std::string &name, pg_lease::Duration wait) {
+        pg_lease::Options options;
+        options.wait = wait;
+        leases().run(name, options, [](Lease &) {});
+    }
+
+    void fence(const Lease &lease) {
+        const std::lock_guard guard(mutex_);
+        fenced_ = std::make_unique<Database>();
+        fenced_->run("BEGIN");
+        if (lease.run_attempt() > 0)
+            lease.finish(fenced_->get());
+        else
+            lease.fence(fenced_->get());
+    }
+
     std::string next() {
         std::unique_lock lock(mutex_);
         changed_.wait(lock, [this] { return obeyed_ < orders_.size(); });
@@ -345,6 +372,7 @@ private:
     std::condition_variable changed_;
     std::vector<std::string> orders_;
     std::size_t obeyed_ = 0;
+    std::unique_ptr<Database> fenced_;
 };
 
 pg_lease::Options read_options(std::istream &words) {
@@ -368,6 +396,17 @@ pg_lease::Options read_options(std::istream &words) {
     return options;
 }
 
+// The library of version 1.2 has no events.
+template <class Object> Object with_events(const pg_lease::Limits &limits) {
+    const auto on_event = [](const auto &event) {
+        tell("event " + event.kind + " " + event.name + " " + std::to_string(event.token));
+    };
+    if constexpr (std::is_constructible_v<Object, std::string, pg_lease::Limits,
+                                          decltype(on_event)>)
+        return Object("", limits, on_event);
+    throw std::runtime_error("the library has no events");
+}
+
 [[noreturn]] void run_many() {
     pg_lease::Limits limits;
     // NOLINTBEGIN(concurrency-mt-unsafe): there is no other thread yet
@@ -375,8 +414,9 @@ pg_lease::Options read_options(std::istream &words) {
         limits.connections = std::stoi(connections);
     if (const char *const waits = std::getenv("PROBE_WAITS"))
         limits.waits = std::stoi(waits);
+    const bool has_events = std::getenv("PROBE_EVENTS") != nullptr;
     // NOLINTEND(concurrency-mt-unsafe)
-    leases() = Leases("", limits);
+    leases() = has_events ? with_events<Leases>(limits) : Leases("", limits);
     print("ready");
     std::map<std::string, Job> jobs;
     for (std::string line; std::getline(std::cin, line);) {
@@ -392,6 +432,8 @@ pg_lease::Options read_options(std::istream &words) {
         };
         if (order == "run")
             std::thread([id, run] { print("end " + id + " " + outcome_of(run)); }).detach();
+        else if (order == "commit")
+            job.commit();
         else if (order == "close")
             std::thread([] {
                 leases().close();

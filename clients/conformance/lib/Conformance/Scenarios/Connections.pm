@@ -167,7 +167,7 @@ my %scenarios = (
 			$s->wait_until(sub { $s->held == 0 }, 'it is released');
 			my $lock = $s->begin('LOCK TABLE dist_lock');
 			$probes[0]->run('late', name => $name);
-			$s->wait_until(sub { $s->sql(q{SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'}) }, 'the try waits');
+			$s->wait_until(sub { $s->waiting_for_tables }, 'the try waits');
 			$lock->must("SELECT lease_try('$name', 'harness', '1 min'); SELECT lease_release('$name', 'harness'); COMMIT");
 			$probes[0]->order(return => 'late');
 			$probes[0]->ends('done|busy', 'late');

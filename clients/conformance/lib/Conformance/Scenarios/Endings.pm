@@ -4,6 +4,7 @@ package Conformance::Scenarios::Endings;
 use strict;
 use warnings;
 
+use List::Util qw(min);
 use Time::HiRes qw(time);
 
 my %scenarios = (
@@ -98,12 +99,47 @@ my %scenarios = (
 		$jobs->hold('job');
 		my $lock = $s->begin('LOCK TABLE dist_lock');
 		$jobs->run('stuck');
-		$s->wait_until(sub { $s->sql(q{SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'}) }, 'a try waits');
+		$s->wait_until(sub { $s->waiting_for_tables }, 'a try waits');
 		$jobs->finish('job');
 		$lock->must('COMMIT');
 		$jobs->finish('stuck');
 		$s->wait_until(sub { $s->held == 0 }, 'both are free long before the expiry');
 	}, load => 0.25 ],
+	89 => [ 'the open transaction of the caller delays no call, and causes no error', 4, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		my %calls = (single => [], list => [ name => 'a,b' ], run => [ once => 'key' ], last => []);
+		my @times;
+		for my $id (sort keys %calls)
+		{
+			$jobs->hold($id, @{ $calls{$id} });
+			$jobs->order(fence => $id);
+			$jobs->latest(did => $id);
+			my $returned = $jobs->order(return => $id);
+			$jobs->ends('done', $id);
+			push @times, $jobs->latest(end => $id) - $returned;
+		}
+		$s->within(0.15, min(@times), 'the fastest call returns');
+		$s->pause(0.5);
+		$s->expect_is($s->held, 5, 'leases that are held before the commits');
+		$jobs->order(commit => qw(single list run));
+		$s->wait_until(sub { $s->held == 1 }, 'they are free long before the expiry');
+		$s->expect_is($s->run_states, 'succeeded', 'the record');
+		$s->expect_is($s->logged('ERROR: '), 0, 'errors in the log of the server');
+
+		$jobs->hold('job');
+		my $fence = $s->begin(q{SELECT lease_fence(name, token) FROM leases WHERE name = 'job'});
+		my $returned = $jobs->order(return => 'job');
+		$s->expect($jobs->latest(end => 'job') - $returned > 0.1, 'the fence of another session is awaited');
+		$fence->must('COMMIT');
+
+		$jobs->{probe}->say_line('close');
+		$s->pause(0.5);
+		$jobs->order(commit => 'last');
+		$s->wait_until(sub { $jobs->{probe}->has('closed') }, 'close() returns');
+		$s->kill_probes;
+		$s->expect_is($s->held, 0, 'leases that are held after close()');
+	}, load => 0.5, needs => 'sees_transactions', since => 1.3, libraries => 1.4 ],
 );
 
 sub scenarios { return %scenarios }

@@ -200,6 +200,37 @@ my %scenarios = (
 		cancel_stays_open($s, $probe->end_input + 0.9);
 		$s->ends($probe, 'busy');
 	}, load => 0.5 ],
+	90 => [ 'a call that holds nothing gives the login 10 s, whatever the ttl', 12, sub {
+		my ($s) = @_;
+		my ($slow, $silent) = map { $s->new_relay } 1, 2;
+		my ($served, $failed) = map { $s->jobs(PGHOST => '127.0.0.1', PGPORT => $_->{port}) } $slow, $silent;
+		$_->order('freeze') for $slow, $silent;
+		my $began = time;
+		$_->run('job', ttl => 5) for $served, $failed;
+		$s->pause(6);
+		$slow->order('thaw');
+		$served->finish('job');
+		$failed->ends('error.*', 'job');
+		my $waited = $failed->latest(end => 'job') - $began;
+		$s->expect($waited > 9, "the other call waits for 10 s, not $waited");    # libpq counts whole seconds
+		$s->expect(scalar $failed->messages_like(qr/connect\w*timeout|login_?timeout/i), 'the error names the setting');
+	}, load => 0.25, libraries => 1.4 ],
+	91 => [ 'a process that was frozen for a minute does not use its idle connection', 64, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		$jobs->runs('done', 'before');
+		$s->wait_until(sub { $s->held == 0 }, 'it is released');
+		$s->pause(0.5);    # for the answer
+		$jobs->{probe}->signal('STOP');
+		$relay->order('stall');
+		sleep 62;
+		$jobs->run('job');
+		my $woken = time;
+		$jobs->{probe}->signal('CONT');
+		$s->within(2.4, $jobs->latest(held => 'job') - $woken, 'it takes the lease');
+		$jobs->finish('job');
+	}, load => 0.1, libraries => 1.4 ],
 );
 
 sub scenarios { return %scenarios }

@@ -6,6 +6,30 @@ use warnings;
 
 use Time::HiRes qw(sleep time);
 
+# Lets the jobs wait for that many names. Expects between $least and $most of them in the server's queues.
+sub await_names
+{
+	my ($s, $jobs, $count, $least, $most) = @_;
+	$s->hold($_) for 1 .. $count;
+	$jobs->run($_, wait => 150) for 1 .. $count;
+	$s->wait_until(sub { $s->all_waiting >= $least }, "$least names are awaited on the server", $s->time_to_start);
+	$s->pause(1.5);
+	my $waiting = $s->all_waiting;
+	$s->expect($waiting <= $most, "at most $most names are awaited on the server, not $waiting");
+	$s->sql(q{SELECT lease_release_all('harness')});
+	$jobs->finish(1 .. $count);
+	$s->wait_until(sub { $s->held == 0 }, 'all are released');
+	return;
+}
+
+# Expects one line that names the option.
+sub tells_of_polls
+{
+	my ($s, $jobs) = @_;
+	$s->wait_until(sub { $jobs->messages_like(qr/\bwaits\b/i) }, 'the log names the option waits');
+	return $s->expect_is(scalar $jobs->messages_like(qr/\bwaits\b/i), 1, 'lines about the option waits');
+}
+
 my %scenarios = (
 	4 => [ 'two wait, the holder releases', 3, sub {
 		my ($s) = @_;
@@ -122,6 +146,32 @@ my %scenarios = (
 		$jobs->finish('job');
 		$s->expect_is($s->calls('lease_acquire'), 1, 'how often it has queued');
 	}, load => 0.1 ],
+	86 => [ 'by default, waits leave half of the server to other clients', 6, sub {
+		my ($s) = @_;
+		$s->configure(log_statement => 'none');
+		my $jobs = $s->jobs;
+		my $allowed = $s->sql('SHOW max_connections');
+		await_names($s, $jobs, $allowed + 10, $allowed / 4, $allowed / 2 + 4);
+		$s->used_connections($allowed / 2 + 10);
+		tells_of_polls($s, $jobs);
+	}, restarts => 1, libraries => 1.4 ],
+	87 => [ 'with a CONNECTION LIMIT or behind pgbouncer, four names queue, unless waits allows more', 12, sub {
+		my ($s) = @_;
+		my $four_queue = sub {
+			my $jobs = $s->jobs(@_);
+			await_names($s, $jobs, 12, 4, 4);
+			tells_of_polls($s, $jobs);
+			$s->kill_probes;
+		};
+		$four_queue->(PGUSER => $s->role('limited', 'CONNECTION LIMIT 100'));
+		$s->sql("ALTER DATABASE $s->{database} CONNECTION LIMIT 100");
+		$four_queue->(PGUSER => 'visitor');
+		await_names($s, $s->jobs(PGUSER => 'visitor', PROBE_WAITS => 8), 12, 8, 8);
+		$s->kill_probes;
+		$s->sql("ALTER DATABASE $s->{database} CONNECTION LIMIT -1");
+		$s->use_pooler(20);
+		$four_queue->();
+	}, libraries => 1.4 ],
 );
 
 sub scenarios { return %scenarios }
