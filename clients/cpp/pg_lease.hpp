@@ -203,27 +203,35 @@ inline std::vector<std::string> elements(const std::string &array) {
 
 // What a session has found. The database may be older, or the role may lack a right.
 struct Server {
-    std::string schema;       // of the functions, quoted
+    std::string schema; // of the functions, quoted
+    std::string login;
+    std::string role;
     bool has_nowait = false;  // version 1.2
     bool has_batches = false; // version 1.3
     bool has_periods = false;
 };
 
-inline Server server_from(const std::string &schema, const std::vector<std::string> &functions) {
+inline Server server_from(const std::vector<std::string> &found, const std::string &login) {
+    const std::vector<std::string> functions = elements(found.at(1));
     const auto has = [&](const char *function) {
         return std::count(functions.begin(), functions.end(), function) > 0;
     };
-    return {schema, has("lease_renew_each") && has("lease_release_nowait"),
+    return {found.at(0),
+            login,
+            found.at(2),
+            has("lease_renew_each") && has("lease_release_nowait"),
             has("lease_try_each") && has("lease_release_each"),
             has("lease_run_check") && has("lease_run_start_per")};
 }
 
-// Returns the schema of either form, and those of these functions that the role may execute.
+// Returns the schema of either form, those of these functions that the role may execute, and the
+// role.
 inline constexpr const char *find_server =
     "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
     "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
     "('{lease_renew_each,lease_release_nowait,lease_try_each,lease_release_each,lease_run_check,"
-    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')) FROM "
+    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), CURRENT_USER "
+    "FROM "
     "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
     "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
     "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "
@@ -772,6 +780,7 @@ struct Answer {
     std::string sqlstate;
     std::vector<std::string> cells = {}; // all values, row by row
     Instant sent = 0s;
+    std::shared_ptr<const Server> server = nullptr; // as the session has found it
 
     bool is_result() const { return kind == Kind::result; }
     bool is_true() const { return is_result() && value == "t"; }
@@ -1014,7 +1023,7 @@ struct Claim {
     Times times;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
-    std::string schema; // of the functions, once it is known
+    std::shared_ptr<const Server> server; // that has granted the lease
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;
@@ -1217,7 +1226,12 @@ namespace pg_lease::detail {
 
 // What a caller needs a session for, and how long it waits for one.
 struct Demand {
-    enum class Use { call, wait, renewal };
+    enum class Use {
+        call,
+        holder, // a call about a held lease: without another session, it gets that of the renewer
+        wait,
+        renewal,
+    };
 
     Demand(const Times &times, Instant its_until, const Signal *its_interrupt = nullptr)
         : patience(times.call_limit()), connect_timeout(times.connect_timeout()), until(its_until),
@@ -1238,8 +1252,9 @@ public:
     Session(const Session &) = delete;
     Session &operator=(const Session &) = delete;
 
-    Server server;
+    std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;
+    bool is_for_renewals = false; // then no statement may wait for a lock
 
     bool is_open() const { return connection_ != nullptr; }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
@@ -1268,7 +1283,7 @@ public:
             return unsent("the database has no leases: run CREATE EXTENSION lease, or the script"
                           " lease-hosted.sql",
                           "42704");
-        server = server_from(found.cells.at(0), elements(found.cells.at(1)));
+        server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
         return {};
     }
 
@@ -1283,14 +1298,16 @@ public:
     }
 
     // Closes the connection if the answer is late, or if a new connection may do better: it can
-    // reach another server, or find the functions elsewhere. An interruption leaves it busy.
+    // reach another server, find the functions elsewhere, or have a role that was not dropped. An
+    // interruption leaves it busy.
     Answer ask_once(const std::string &sql, const Values &values, Instant until,
                     const Signal *interrupt) {
         Answer answer =
-            request(connection_.get(), qualified(sql, server.schema), values, until, interrupt);
+            request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+        answer.server = server;
         const bool is_interrupted = interrupt != nullptr && interrupt->is_given() && is_busy();
         if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
-            answer.has_sqlstate({"25006", "42883", "3F000"}))
+            answer.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
         return answer;
     }
@@ -1326,7 +1343,8 @@ private:
 
 // src/connections.hpp
 // Shares the connections of a Leases object.
-// Invariant: while a lease is held, no call or wait takes the connection that renewals need.
+// Invariant: while a lease is held, no call or wait takes the connection that renewals need. Only
+// a holder borrows it, if no login succeeds.
 
 namespace pg_lease::detail {
 
@@ -1335,39 +1353,38 @@ public:
     using Talk = std::function<Answer(Session &)>;
 
     Connections(std::shared_ptr<Source> source, int limit)
-        : source_(std::move(source)), queue_(limit) {}
+        : source_(std::move(source)), calls_(limit) {}
 
     // Lends a session to `talk`, and connects if necessary. A call first waits for its turn.
     Answer with(const Demand &demand, const Talk &talk) {
         std::optional<Queue::Turn> turn;
-        if (demand.use == Use::call &&
-            (time_left(demand.until, demand.interrupt) <= 0s ||
-             !turn.emplace(queue_).comes(demand.turn_until, demand.interrupt)))
+        if (demand.use == Use::renewal) // if a holder keeps its session for longer, it connects
+            turn.emplace(renewals_).comes(now() + demand.patience / 2, demand.interrupt);
+        else if (demand.use != Use::wait &&
+                 (time_left(demand.until, demand.interrupt) <= 0s ||
+                  !turn.emplace(calls_).comes(demand.turn_until, demand.interrupt)))
             return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
-        std::unique_ptr<Session> session;
-        const Finally lent([&] { give_back(demand.use, std::move(session)); });
-        session = take_idle(demand.use);
-        if (!session) {
-            auto fresh = std::make_unique<Session>();
-            if (Answer answer = fresh->open(*source_, demand); !answer.is_result())
-                return answer;
-            session = std::move(fresh);
-            const std::lock_guard guard(mutex_);
-            schema_ = session->server.schema;
+        Loan loan(*this, demand.use);
+        if (loan.session)
+            return talk(*loan.session);
+        if (demand.use == Use::holder && now() < logins_fail_until_.load())
+            if (auto answer = with_renewer(demand, talk))
+                return std::move(*answer);
+        auto fresh = std::make_unique<Session>();
+        if (Answer failure = fresh->open(*source_, demand); !failure.is_result()) {
+            logins_fail_until_ = now() + 5s;
+            return demand.use == Use::holder ? with_renewer(demand, talk).value_or(failure)
+                                             : failure;
         }
-        return talk(*session);
+        logins_fail_until_ = 0s;
+        loan.session = std::move(fresh);
+        return talk(*loan.session);
     }
 
     // Sends one statement. `until` includes the wait for a session.
     Answer ask(const std::string &sql, const Values &values, const Times &times, Instant until) {
         return with(Demand(times, until),
                     [&](Session &session) { return session.ask(sql, values, until); });
-    }
-
-    // Returns where the last login has found the functions.
-    std::string schema() {
-        const std::lock_guard guard(mutex_);
-        return schema_;
     }
 
     void count_tenures(int change) {
@@ -1386,50 +1403,94 @@ public:
 private:
     using Use = Demand::Use;
 
-    std::size_t reserved() const { return tenures_ > 0 && !is_renewing_ ? 1 : 0; }
+    static constexpr Duration longest_idle_time = 10s;
+
+    // An idle session, if there is one. The end of the scope gives it back, or the one put there.
+    struct Loan {
+        Loan(Connections &its_owner, Use its_use)
+            : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
+        ~Loan() {
+            const Finally without_exceptions([this] { owner.give_back(use, std::move(session)); });
+        }
+        Loan(const Loan &) = delete;
+        Loan &operator=(const Loan &) = delete;
+
+        Connections &owner;
+        const Use use;
+        std::unique_ptr<Session> session;
+    };
+
+    // Lends the session of the renewer. Returns nothing if that has none.
+    std::optional<Answer> with_renewer(const Demand &demand, const Talk &talk) {
+        Queue::Turn turn(renewals_);
+        if (!turn.comes(std::min(demand.until, now() + 1s), demand.interrupt) ||
+            now() >= demand.until)
+            return std::nullopt;
+        const Loan loan(*this, Use::renewal);
+        if (!loan.session)
+            return std::nullopt;
+        loan.session->is_for_renewals = true;
+        return talk(*loan.session);
+    }
+
+    std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
 
     // Closes the connections that have been idle for long. Returns when to look again.
     Instant trim() {
         for (; idle_.size() > reserved(); idle_.pop_front())
             if (const Instant end = idle_.front()->idle_since + idle_time_; now() < end)
                 return end;
-        return idle_.empty() ? never : now() + 1s;
+        if (idle_.empty())
+            return never;
+        idle_.front()->idle_since = now(); // it does not age while it is kept for renewals
+        return now() + 1s;
     }
 
     std::unique_ptr<Session> take_idle(Use use) {
-        for (;;) {
-            std::unique_lock lock(mutex_);
-            is_renewing_ = is_renewing_ || use == Use::renewal;
-            if (idle_.size() <= reserved())
-                return nullptr;
+        std::unique_lock lock(mutex_);
+        if (use == Use::renewal)
+            renewing_++;
+        if (use == Use::holder) // a session that has ended must not pass for that of the renewer
+            idle_.remove_if([](const auto &session) { return !session->is_idle(); });
+        for (; idle_.size() > reserved(); lock.lock()) {
             std::unique_ptr<Session> session = std::move(idle_.back());
             idle_.pop_back();
             lock.unlock();
-            if (session->is_idle())
+            // trim() is late if the process was frozen.
+            const bool is_old = now() > session->idle_since + longest_idle_time;
+            if ((use == Use::renewal || !is_old) && session->is_idle())
                 return session;
         }
+        return nullptr;
     }
 
     void give_back(Use use, std::unique_ptr<Session> session) {
         const std::lock_guard guard(mutex_);
-        is_renewing_ = is_renewing_ && use != Use::renewal;
+        if (use == Use::renewal)
+            renewing_--;
         if (!session || session->is_busy())
             return;
-        if (!session->is_open())
-            return idle_.clear(); // they probably have the same trouble
+        if (!session->is_open()) {
+            // The others probably have the same trouble. But a holder may only have met a lock.
+            while (idle_.size() > (use == Use::holder ? reserved() : 0))
+                idle_.pop_front();
+            return;
+        }
         session->idle_since = now();
+        session->is_for_renewals = false;
         idle_.push_back(std::move(session));
         timer_.plan(trim());
     }
 
     const std::shared_ptr<Source> source_;
-    Queue queue_;
+    Queue calls_;
+    Queue renewals_{1}; // the renewer, and the holders that need its session
+    std::atomic<Instant> logins_fail_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // the oldest first
-    Duration idle_time_ = 10s;
-    std::string schema_;
+    Duration idle_time_ = longest_idle_time;
     int tenures_ = 0;
-    bool is_renewing_ = false;
+    int renewing_ = 0;
     Timer timer_{[this] {
         const std::lock_guard guard(mutex_);
         return trim();
@@ -1578,11 +1639,11 @@ private:
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
-            if (!session.server.has_batches)
+            if (!session.server->has_batches)
                 singly_until_ = now() + 60s;
             if (batch.calls.size() == 1)
                 own.answer = alone(session);
-            else if (session.server.has_batches)
+            else if (session.server->has_batches)
                 ask_for_all(session, batch, demand);
             return Answer();
         });
@@ -1613,7 +1674,7 @@ private:
             if (answer.is_in_doubt())
                 calls[i]->answer = no_answer(answer.message);
             else if (answer.is_result() && verdicts.at(i) != "NULL")
-                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent);
+                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent, session);
             else
                 calls[i]->answer.reset();
     }
@@ -1633,8 +1694,10 @@ private:
             values.insert(values.end(), {array_of(names), array_of(owners), array_of(times)});
     }
 
-    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent) {
+    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent,
+                              const Session &session) {
         Answer answer;
+        answer.server = session.server;
         answer.sent = sent;
         if (verdict != "0")
             answer.value = kind == Kind::take ? verdict : "t";
@@ -1699,7 +1762,7 @@ public:
         keep_line(log, topic, line);
         herald_.plan(now());
     }
-    // For threads of the application, which may wait for the log.
+    // For threads of the application that hold nothing yet, and so may wait for the log.
     void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
         note(log, topic, line);
         log->write();
@@ -1809,17 +1872,19 @@ private:
 
 // src/releases.hpp
 // Releases leases, in the background if a fence, other calls or an outage delay that.
-// Invariant: a release that waits occupies no connection.
+// Invariant: a release that waits occupies no connection. It has one event, also if the server
+// never confirms it, unless the caller learns of a loss.
 
 namespace pg_lease::detail {
 
 struct Release {
     Claim claim;
     Instant expiry;
-    bool is_event;            // the application has got the grant, and no loss
+    bool is_event;            // the application has got the grant, and no last event
     bool may_be_done = false; // by a request whose answer was lost
     bool is_awaited = false;  // by drain(), because the server is there
     Duration pause = 60ms;    // in the background
+    Instant began = now();
 };
 
 class Releases {
@@ -1836,8 +1901,12 @@ public:
         const Instant fence_until = std::min(until, now() + 200ms);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
-            if (answer.is_result())
-                return answer.is_true() || release.may_be_done;
+            if (answer.is_result() && !answer.is_true() && !release.may_be_done)
+                return false;
+            if (answer.is_result()) {
+                emit(release, answer.sent);
+                return true;
+            }
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
             if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
@@ -1847,7 +1916,9 @@ public:
             release.is_awaited = is_fenced || answer.kind == Answer::Kind::no_turn;
             if (!release.is_awaited)
                 report(release.claim.log, release, answer.message);
-            if (!answer.is_final())
+            if (answer.is_final())
+                emit(release, release.began);
+            else
                 postpone(std::move(release));
             return true;
         }
@@ -1865,20 +1936,24 @@ public:
     }
 
 private:
-    Answer ask(Release &release, const Demand &demand, bool is_first) {
+    Answer ask(Release &release, Demand demand, bool is_first) {
         const Claim &claim = release.claim;
+        demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
         const auto alone = [&](Session &session) {
             const std::string sql = claim.statements->release;
-            return session.ask(session.server.has_nowait ? sql : for_old_server(sql),
+            return session.ask(session.server->has_nowait ? sql : for_old_server(sql),
                                {claim.name, claim.owner, claim.keep_text(), claim.known_token()},
                                demand.until, demand.interrupt);
         };
         Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
                                  : connections_.with(demand, alone);
-        if (release.is_event && answer.is_result() && (answer.is_true() || release.may_be_done))
-            events_.emit("release", claim, answer.sent);
         release.may_be_done = release.may_be_done || answer.is_in_doubt();
         return answer;
+    }
+
+    void emit(Release &release, Instant since) {
+        if (std::exchange(release.is_event, false))
+            events_.emit("release", release.claim, since);
     }
 
     void report(const std::shared_ptr<Log> &log, const Release &release, const std::string &why) {
@@ -1889,6 +1964,7 @@ private:
     void give_up(Release &release, const std::string &why) {
         if (std::exchange(release.is_awaited, false))
             report(events_.default_log, release, why);
+        emit(release, release.began);
         release.expiry = 0s;
     }
 
@@ -1916,8 +1992,10 @@ private:
         changed_.notify_all();
         if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
-        if (answer.is_result())
+        if (answer.is_result()) {
+            emit(release, answer.sent);
             return now();
+        }
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
         if (answer.is_final() || next >= release.expiry)
@@ -2015,7 +2093,7 @@ public:
     // Only the record of a run and the release can find a loss after the end of the work.
     void note_late_loss(const std::string &why) {
         const std::lock_guard guard(mutex_);
-        if (loss_.empty())
+        if (loss_.empty() && !is_handed_over_)
             mark_lost(why);
     }
 
@@ -2272,7 +2350,7 @@ private:
     }
 
     Answer send(Session &session, const Tenures &batch, Duration patience) {
-        if (!session.server.has_nowait || now() < is_old_until_)
+        if (!session.server->has_nowait || now() < is_old_until_)
             return send_singly(session, batch, patience);
         std::vector<std::string> names;
         std::vector<std::string> owners;
@@ -2395,13 +2473,16 @@ namespace pg_lease::detail {
 class Parts {
 public:
     Parts(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
-        : events(on_event), connections(source, limits.connections), waits(limits.waits) {}
+        : events(on_event), connections(source, limits.connections), waits(limits.waits),
+          records(std::max(1, limits.connections - 1)) {}
 
     const pid_t process = getpid();
     Events events;
     Connections connections;
     Batches batches{connections};
     Waits waits;
+    Queue records; // admits the statements of runs that may wait for a lock
+    Signal closing;
     Clock clock;
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
@@ -2413,7 +2494,7 @@ public:
         events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
-        if (is_closed_)
+        if (closing.is_given())
             tenure->lose(closed);
     }
 
@@ -2432,16 +2513,17 @@ public:
         Release release = {tenure->claim, tenure->expiry(), is_held};
         if (!keeps)
             release.claim.keep.reset();
-        if (!tenure->is_over && now() < until && !releases.release(std::move(release), until))
+        if (!tenure->is_over && (is_held || now() < until) &&
+            !releases.release(std::move(release), until))
             tenure->note_late_loss("it was over before the work ended");
         if (tenure->has_loss())
             tenure->claim.log->write();
-        if (is_closed_)
+        if (closing.is_given())
             rest();
     }
 
     void close() {
-        is_closed_ = true;
+        closing.give();
         const Tenures held = clock.tenures();
         for (const auto &tenure : held)
             tenure->note_loss(closed);
@@ -2462,7 +2544,6 @@ private:
     }
 
     static constexpr const char *closed = "its Leases object was closed";
-    std::atomic<bool> is_closed_{false};
 };
 
 // What the copies of a Leases object and their leases share. It ends with the last of them.
@@ -2534,7 +2615,7 @@ inline Answer checked(Tenure &tenure, const Answer &answer) {
 inline Answer execute(Tenure &tenure, PGconn *connection, const char *sql, const Values &values) {
     tenure.check();
     const std::unique_ptr<PGresult, void (*)(PGresult *)> result(
-        PQexecParams(connection, qualified(sql, tenure.claim.schema).c_str(),
+        PQexecParams(connection, qualified(sql, tenure.claim.server->schema).c_str(),
                      static_cast<int>(values.size()), nullptr, pointers(values).data(), nullptr,
                      nullptr, 0),
         PQclear);
@@ -2557,7 +2638,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     pointers({successor}); // refuses a zero byte
     if (tenure.is_handing_over.exchange(true))
         throw Error("another hand_over() has not returned yet", "55006");
-    const Answer answer = request(connection, qualified(hand_over_statement, claim.schema),
+    const Answer answer = request(connection, qualified(hand_over_statement, claim.server->schema),
                                   {claim.name, claim.owner, successor, claim.token},
                                   now() + claim.times.call_limit(), nullptr);
     // Leaves the connection as after a network failure, ready for PQreset.
@@ -2583,7 +2664,8 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
 
 // src/runs.hpp
 // Records a work that is done once for a key or period.
-// Invariant: each statement can be repeated after a lost answer.
+// Invariant: each statement can be repeated after a lost answer. While the table of runs is locked,
+// a connection stays free for other calls, and the renewer's session waits for no lock.
 
 namespace pg_lease::detail {
 
@@ -2600,10 +2682,9 @@ public:
         return options.once || options.once_per;
     }
 
-    Run(Connections &connections, Events &events, const Names &names, const Options &options)
-        : key(options.once), connections_(connections), events_(events),
-          attempts_(std::to_string(options.attempts)), zone_(options.zone),
-          start_(interval(options.start.value_or(0s))) {
+    Run(Parts &parts, const Names &names, const Options &options)
+        : key(options.once), parts_(parts), attempts_(std::to_string(options.attempts)),
+          zone_(options.zone), start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
             throw Error("a run needs a single lease", "22023");
         if (options.once_per)
@@ -2614,11 +2695,11 @@ public:
 
     // Fixes the key. The answer is true if the key is due.
     Answer check(const Claim &claim, const Demand &demand) {
-        Answer answer = connections_.with(demand, [&](Session &session) {
+        Answer answer = parts_.connections.with(demand, [&](Session &session) {
             const auto send = [&](const char *sql, const Values &values) {
                 return session.ask(sql, values, now() + demand.patience, demand.interrupt);
             };
-            if (session.server.has_periods)
+            if (session.server->has_periods)
                 return send(run_statements.check,
                             {claim.name, every_, zone_, start_, attempts_, key});
             if (every_)
@@ -2632,32 +2713,36 @@ public:
             return answer;
         key = answer.cells.at(1);
         if (const std::string &warning = answer.cells.at(2); !warning.empty())
-            events_.say(claim.log, warning, warning);
+            parts_.events.say(claim.log, warning, warning);
         overlap_ = answer.cells.at(3);
         return answer;
     }
 
-    // Returns the number of the attempt, or 0 if the key is no longer due.
+    // Returns the number of the attempt, or 0 if the key is no longer due. Tries for one ttl.
     int start(Tenure &tenure) {
         const Claim &claim = tenure.claim;
         const auto talk = [&](Session &session) {
-            if (!session.server.has_periods)
+            if (!session.server->has_periods)
                 return ask(session, tenure, run_statements.start,
                            {claim.name, claim.owner, key, attempts_});
             return ask(session, tenure, run_statements.start_per,
                        {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
         };
-        const auto until = [&] { return tenure.is_lost() ? now() : tenure.deadline(); };
+        const Instant last = after(claim.times.ttl);
+        const auto until = [&] {
+            return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
+        };
         const Answer answer = checked(tenure, persist(tenure, talk, until));
         if (answer.value.empty())
             return 0;
         if (!overlap_.empty())
-            events_.say(claim.log, overlap_, overlap_);
+            parts_.events.note(claim.log, overlap_, overlap_);
         return std::stoi(answer.value);
     }
 
-    // Records the success as long as the lease lasts, or throws. Returns false after a loss. A work
-    // that was told to stop may have left out a part, so its end is no success.
+    // Records the success as long as the lease lasts, at most for an hour, or throws. Returns false
+    // after a loss. A work that was told to stop may have left out a part, so its end is no
+    // success.
     bool succeed(Tenure &tenure) {
         const Uninterrupted or_the_work_would_run_again;
         if (tenure.is_lost() || !tenure.end_work())
@@ -2666,14 +2751,17 @@ public:
             Answer answer = ask(session, tenure, run_statements.finish,
                                 {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
             // A statement whose answer was lost may have recorded it. But these errors have other
-            // causes, too.
-            if (answer.has_sqlstate({"55000", "LEASE"}))
+            // causes, too. After LEASE, the table may be locked.
+            if (answer.sqlstate == "55000" ||
+                (answer.sqlstate == "LEASE" && !session.is_for_renewals))
                 if (Answer state = ask_state(session, tenure);
                     !state.is_result() || state.value == "succeeded")
                     return state;
             return answer;
         };
-        const Answer answer = persist(tenure, talk, [&] { return tenure.expiry(); });
+        const Instant last = after(1h);
+        const Answer answer =
+            persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
         if (answer.is_result())
             return true;
         const std::string why = "its success could not be recorded: " + answer.message;
@@ -2689,10 +2777,10 @@ public:
     void fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
         if (tenure.is_lost())
             return;
-        const std::string sql =
-            is_finished_by_work ? without_waiting(run_statements.finish) : run_statements.finish;
         const auto talk = [&](Session &session) {
-            return ask(session, tenure, sql, {tenure.claim.name, tenure.claim.token, "f", detail});
+            may_wait_ = may_wait_ && !is_finished_by_work;
+            return ask(session, tenure, run_statements.finish,
+                       {tenure.claim.name, tenure.claim.token, "f", detail});
         };
         Answer answer = persist(tenure, talk, now);
         if (answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
@@ -2702,17 +2790,17 @@ public:
         }
         if (!answer.is_result() && answer.sqlstate != "55000" &&
             !(is_finished_by_work && answer.sqlstate == "55P03"))
-            events_.say(tenure.claim.log, "failure",
-                        "could not record the failed run of " + tenure.claim.title + ": " +
-                            answer.message);
+            parts_.events.note(tenure.claim.log, "failure",
+                               "could not record the failed run of " + tenure.claim.title + ": " +
+                                   answer.message);
     }
 
     // The work may have rolled its finish() back, or handed the lease over. Call this after the
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Answer state =
-            connections_.with(Demand(tenure.claim.times, after(5s)),
-                              [&](Session &session) { return ask_state(session, tenure); });
+            parts_.connections.with(Demand(tenure.claim.times, after(5s)),
+                                    [&](Session &session) { return ask_state(session, tenure); });
         if (state.value == "lost")
             log.note("lost", "the run of " + tenure.claim.title +
                                  " has not succeeded: the work has rolled finish() back, or handed "
@@ -2721,46 +2809,61 @@ public:
     }
 
 private:
-    static Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
-                      const Values &values) {
-        return session.ask(sql, values, now() + tenure.claim.times.call_limit());
+    Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
+               const Values &values) const {
+        return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
+                           values, now() + tenure.claim.times.call_limit());
     }
 
     Answer ask_state(Session &session, const Tenure &tenure) const {
-        return ask(session, tenure, run_statements.state,
-                   {tenure.claim.name, key, tenure.claim.token});
+        return session.ask(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
+                           now() + tenure.claim.times.call_limit());
     }
 
-    // Repeats a statement at least once, and through an outage. Renewals can move `until` on for
-    // ever, so the server's errors are accepted after one ttl.
+    // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
+    // table collects no waiting sessions.
+    Answer try_once(const Tenure &tenure, const Connections::Talk &talk, bool is_first) {
+        std::optional<Queue::Turn> turn;
+        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + 1s, nullptr);
+        if (!may_wait_)
+            turn.reset();
+        Demand demand(tenure.claim.times, never);
+        demand.use = Demand::Use::holder;
+        return parts_.connections.with(demand, talk);
+    }
+
+    // Repeats a statement at least once, and through an outage or a lock until that time or
+    // close(). Other errors of the server are accepted after one ttl.
     Answer persist(const Tenure &tenure, const Connections::Talk &talk,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        const Instant errors_until = after(claim.times.ttl);
-        for (Outage outage(200ms, claim.times.ttl / 10);;) {
-            Answer answer = connections_.with(Demand(claim.times, never), talk);
+        Outage outage(200ms, claim.times.ttl / 10);
+        Instant errors_until = never;
+        for (int tries = 1;; tries++) {
+            Answer answer = try_once(tenure, talk, tries == 1);
             if (answer.is_result() || answer.is_final() || answer.has_sqlstate({"LEASE", "55000"}))
                 return answer;
-            const Duration pause = outage.add();
-            const Instant last =
-                std::min(until(), answer.kind == Answer::Kind::refusal ? errors_until : never);
-            if (pause > 0s && now() >= last)
+            const bool is_error =
+                answer.kind == Answer::Kind::refusal && !answer.has_sqlstate({"55P03", "57014"});
+            errors_until = is_error ? std::min(errors_until, after(claim.times.ttl)) : never;
+            const Instant last = std::min(until(), errors_until);
+            if (tries > 1 && (now() >= last || parts_.closing.is_given()))
                 return answer;
-            if (pause > 0s && outage.is_news())
-                events_.say(claim.log, "record",
-                            "could not record the run of " + claim.title +
-                                ", retrying: " + answer.message);
-            wait_for(-1, std::min(last, now() + pause), nullptr);
+            if (tries == 2)
+                parts_.events.note(claim.log, "record",
+                                   "could not record the run of " + claim.title +
+                                       ", retrying: " + answer.message);
+            wait_for(-1, std::min(last, now() + outage.add()), &parts_.closing);
         }
     }
 
-    Connections &connections_;
-    Events &events_;
+    Parts &parts_;
     const std::string attempts_;
     std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
-    std::string overlap_; // tells of a success in a period that overlaps this one
+    std::string overlap_;   // tells of a success in a period that overlaps this one
+    bool may_wait_ = false; // for a lock, in this try
 };
 
 } // namespace pg_lease::detail
@@ -2792,7 +2895,6 @@ public:
             check_keep();
         if (!is_granted())
             return nullptr;
-        claim_.schema = parts_.connections.schema();
         tenure = std::make_shared<Tenure>(std::move(claim_), sent_, parts_.events);
         return {tenure}; // a copy, because unless_granted still reads it
     }
@@ -2849,9 +2951,9 @@ private:
             if (answer.is_final() || now() >= last)
                 answer.or_throw();
             if (outage_.is_news())
-                parts_.events.say(claim_.log, "acquire",
-                                  "could not acquire " + claim_.title +
-                                      ", retrying: " + answer.message);
+                parts_.events.note(claim_.log, "acquire",
+                                   "could not acquire " + claim_.title +
+                                       ", retrying: " + answer.message);
             wait_for(-1, std::min(last, now() + outage_.add()), &stop_);
         }
         return {};
@@ -2878,8 +2980,10 @@ private:
         Answer answer = queues || was_in_doubt
                             ? parts_.connections.with(wanted, alone)
                             : parts_.batches.ask(Batches::Kind::take, claim_, wanted, alone);
-        if (answer.is_result())
+        if (answer.is_result()) {
             claim_.token = answer.value;
+            claim_.server = answer.server;
+        }
         may_be_held_ =
             answer.is_result() ? !answer.value.empty() : was_in_doubt || answer.is_in_doubt();
         return answer;
@@ -3196,7 +3300,8 @@ public:
     // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
-    // It repeats the record of a success as long as the lease lasts, and throws if that fails.
+    // It repeats the record of a success as long as the lease lasts, at most for an hour and until
+    // close(), and throws if that fails.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))
@@ -3269,7 +3374,7 @@ private:
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
         const auto shared = open();
-        detail::Run record(shared->parts().connections, shared->parts().events, names, options);
+        detail::Run record(shared->parts(), names, options);
         const Duration wait = options.wait.value_or(Duration::zero());
         const auto tenure = detail::Acquisition(*shared, names, options, wait).take(&record);
         if (!tenure)

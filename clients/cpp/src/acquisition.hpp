@@ -28,7 +28,6 @@ public:
             check_keep();
         if (!is_granted())
             return nullptr;
-        claim_.schema = parts_.connections.schema();
         tenure = std::make_shared<Tenure>(std::move(claim_), sent_, parts_.events);
         return {tenure}; // a copy, because unless_granted still reads it
     }
@@ -85,9 +84,9 @@ private:
             if (answer.is_final() || now() >= last)
                 answer.or_throw();
             if (outage_.is_news())
-                parts_.events.say(claim_.log, "acquire",
-                                  "could not acquire " + claim_.title +
-                                      ", retrying: " + answer.message);
+                parts_.events.note(claim_.log, "acquire",
+                                   "could not acquire " + claim_.title +
+                                       ", retrying: " + answer.message);
             wait_for(-1, std::min(last, now() + outage_.add()), &stop_);
         }
         return {};
@@ -114,8 +113,10 @@ private:
         Answer answer = queues || was_in_doubt
                             ? parts_.connections.with(wanted, alone)
                             : parts_.batches.ask(Batches::Kind::take, claim_, wanted, alone);
-        if (answer.is_result())
+        if (answer.is_result()) {
             claim_.token = answer.value;
+            claim_.server = answer.server;
+        }
         may_be_held_ =
             answer.is_result() ? !answer.value.empty() : was_in_doubt || answer.is_in_doubt();
         return answer;

@@ -31,6 +31,7 @@ struct Answer {
     std::string sqlstate;
     std::vector<std::string> cells = {}; // all values, row by row
     Instant sent = 0s;
+    std::shared_ptr<const Server> server = nullptr; // as the session has found it
 
     bool is_result() const { return kind == Kind::result; }
     bool is_true() const { return is_result() && value == "t"; }

@@ -141,11 +141,11 @@ private:
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
-            if (!session.server.has_batches)
+            if (!session.server->has_batches)
                 singly_until_ = now() + 60s;
             if (batch.calls.size() == 1)
                 own.answer = alone(session);
-            else if (session.server.has_batches)
+            else if (session.server->has_batches)
                 ask_for_all(session, batch, demand);
             return Answer();
         });
@@ -176,7 +176,7 @@ private:
             if (answer.is_in_doubt())
                 calls[i]->answer = no_answer(answer.message);
             else if (answer.is_result() && verdicts.at(i) != "NULL")
-                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent);
+                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent, session);
             else
                 calls[i]->answer.reset();
     }
@@ -196,8 +196,10 @@ private:
             values.insert(values.end(), {array_of(names), array_of(owners), array_of(times)});
     }
 
-    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent) {
+    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent,
+                              const Session &session) {
         Answer answer;
+        answer.server = session.server;
         answer.sent = sent;
         if (verdict != "0")
             answer.value = kind == Kind::take ? verdict : "t";

@@ -46,7 +46,7 @@ struct Claim {
     Times times;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
-    std::string schema; // of the functions, once it is known
+    std::shared_ptr<const Server> server; // that has granted the lease
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;

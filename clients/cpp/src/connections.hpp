@@ -1,5 +1,6 @@
 // Shares the connections of a Leases object.
-// Invariant: while a lease is held, no call or wait takes the connection that renewals need.
+// Invariant: while a lease is held, no call or wait takes the connection that renewals need. Only
+// a holder borrows it, if no login succeeds.
 #pragma once
 
 #include "session.hpp"
@@ -11,39 +12,38 @@ public:
     using Talk = std::function<Answer(Session &)>;
 
     Connections(std::shared_ptr<Source> source, int limit)
-        : source_(std::move(source)), queue_(limit) {}
+        : source_(std::move(source)), calls_(limit) {}
 
     // Lends a session to `talk`, and connects if necessary. A call first waits for its turn.
     Answer with(const Demand &demand, const Talk &talk) {
         std::optional<Queue::Turn> turn;
-        if (demand.use == Use::call &&
-            (time_left(demand.until, demand.interrupt) <= 0s ||
-             !turn.emplace(queue_).comes(demand.turn_until, demand.interrupt)))
+        if (demand.use == Use::renewal) // if a holder keeps its session for longer, it connects
+            turn.emplace(renewals_).comes(now() + demand.patience / 2, demand.interrupt);
+        else if (demand.use != Use::wait &&
+                 (time_left(demand.until, demand.interrupt) <= 0s ||
+                  !turn.emplace(calls_).comes(demand.turn_until, demand.interrupt)))
             return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
-        std::unique_ptr<Session> session;
-        const Finally lent([&] { give_back(demand.use, std::move(session)); });
-        session = take_idle(demand.use);
-        if (!session) {
-            auto fresh = std::make_unique<Session>();
-            if (Answer answer = fresh->open(*source_, demand); !answer.is_result())
-                return answer;
-            session = std::move(fresh);
-            const std::lock_guard guard(mutex_);
-            schema_ = session->server.schema;
+        Loan loan(*this, demand.use);
+        if (loan.session)
+            return talk(*loan.session);
+        if (demand.use == Use::holder && now() < logins_fail_until_.load())
+            if (auto answer = with_renewer(demand, talk))
+                return std::move(*answer);
+        auto fresh = std::make_unique<Session>();
+        if (Answer failure = fresh->open(*source_, demand); !failure.is_result()) {
+            logins_fail_until_ = now() + 5s;
+            return demand.use == Use::holder ? with_renewer(demand, talk).value_or(failure)
+                                             : failure;
         }
-        return talk(*session);
+        logins_fail_until_ = 0s;
+        loan.session = std::move(fresh);
+        return talk(*loan.session);
     }
 
     // Sends one statement. `until` includes the wait for a session.
     Answer ask(const std::string &sql, const Values &values, const Times &times, Instant until) {
         return with(Demand(times, until),
                     [&](Session &session) { return session.ask(sql, values, until); });
-    }
-
-    // Returns where the last login has found the functions.
-    std::string schema() {
-        const std::lock_guard guard(mutex_);
-        return schema_;
     }
 
     void count_tenures(int change) {
@@ -62,50 +62,94 @@ public:
 private:
     using Use = Demand::Use;
 
-    std::size_t reserved() const { return tenures_ > 0 && !is_renewing_ ? 1 : 0; }
+    static constexpr Duration longest_idle_time = 10s;
+
+    // An idle session, if there is one. The end of the scope gives it back, or the one put there.
+    struct Loan {
+        Loan(Connections &its_owner, Use its_use)
+            : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
+        ~Loan() {
+            const Finally without_exceptions([this] { owner.give_back(use, std::move(session)); });
+        }
+        Loan(const Loan &) = delete;
+        Loan &operator=(const Loan &) = delete;
+
+        Connections &owner;
+        const Use use;
+        std::unique_ptr<Session> session;
+    };
+
+    // Lends the session of the renewer. Returns nothing if that has none.
+    std::optional<Answer> with_renewer(const Demand &demand, const Talk &talk) {
+        Queue::Turn turn(renewals_);
+        if (!turn.comes(std::min(demand.until, now() + 1s), demand.interrupt) ||
+            now() >= demand.until)
+            return std::nullopt;
+        const Loan loan(*this, Use::renewal);
+        if (!loan.session)
+            return std::nullopt;
+        loan.session->is_for_renewals = true;
+        return talk(*loan.session);
+    }
+
+    std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
 
     // Closes the connections that have been idle for long. Returns when to look again.
     Instant trim() {
         for (; idle_.size() > reserved(); idle_.pop_front())
             if (const Instant end = idle_.front()->idle_since + idle_time_; now() < end)
                 return end;
-        return idle_.empty() ? never : now() + 1s;
+        if (idle_.empty())
+            return never;
+        idle_.front()->idle_since = now(); // it does not age while it is kept for renewals
+        return now() + 1s;
     }
 
     std::unique_ptr<Session> take_idle(Use use) {
-        for (;;) {
-            std::unique_lock lock(mutex_);
-            is_renewing_ = is_renewing_ || use == Use::renewal;
-            if (idle_.size() <= reserved())
-                return nullptr;
+        std::unique_lock lock(mutex_);
+        if (use == Use::renewal)
+            renewing_++;
+        if (use == Use::holder) // a session that has ended must not pass for that of the renewer
+            idle_.remove_if([](const auto &session) { return !session->is_idle(); });
+        for (; idle_.size() > reserved(); lock.lock()) {
             std::unique_ptr<Session> session = std::move(idle_.back());
             idle_.pop_back();
             lock.unlock();
-            if (session->is_idle())
+            // trim() is late if the process was frozen.
+            const bool is_old = now() > session->idle_since + longest_idle_time;
+            if ((use == Use::renewal || !is_old) && session->is_idle())
                 return session;
         }
+        return nullptr;
     }
 
     void give_back(Use use, std::unique_ptr<Session> session) {
         const std::lock_guard guard(mutex_);
-        is_renewing_ = is_renewing_ && use != Use::renewal;
+        if (use == Use::renewal)
+            renewing_--;
         if (!session || session->is_busy())
             return;
-        if (!session->is_open())
-            return idle_.clear(); // they probably have the same trouble
+        if (!session->is_open()) {
+            // The others probably have the same trouble. But a holder may only have met a lock.
+            while (idle_.size() > (use == Use::holder ? reserved() : 0))
+                idle_.pop_front();
+            return;
+        }
         session->idle_since = now();
+        session->is_for_renewals = false;
         idle_.push_back(std::move(session));
         timer_.plan(trim());
     }
 
     const std::shared_ptr<Source> source_;
-    Queue queue_;
+    Queue calls_;
+    Queue renewals_{1}; // the renewer, and the holders that need its session
+    std::atomic<Instant> logins_fail_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // the oldest first
-    Duration idle_time_ = 10s;
-    std::string schema_;
+    Duration idle_time_ = longest_idle_time;
     int tenures_ = 0;
-    bool is_renewing_ = false;
+    int renewing_ = 0;
     Timer timer_{[this] {
         const std::lock_guard guard(mutex_);
         return trim();

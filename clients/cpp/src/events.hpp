@@ -50,7 +50,7 @@ public:
         keep_line(log, topic, line);
         herald_.plan(now());
     }
-    // For threads of the application, which may wait for the log.
+    // For threads of the application that hold nothing yet, and so may wait for the log.
     void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
         note(log, topic, line);
         log->write();

@@ -30,7 +30,7 @@ inline Answer checked(Tenure &tenure, const Answer &answer) {
 inline Answer execute(Tenure &tenure, PGconn *connection, const char *sql, const Values &values) {
     tenure.check();
     const std::unique_ptr<PGresult, void (*)(PGresult *)> result(
-        PQexecParams(connection, qualified(sql, tenure.claim.schema).c_str(),
+        PQexecParams(connection, qualified(sql, tenure.claim.server->schema).c_str(),
                      static_cast<int>(values.size()), nullptr, pointers(values).data(), nullptr,
                      nullptr, 0),
         PQclear);
@@ -53,7 +53,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     pointers({successor}); // refuses a zero byte
     if (tenure.is_handing_over.exchange(true))
         throw Error("another hand_over() has not returned yet", "55006");
-    const Answer answer = request(connection, qualified(hand_over_statement, claim.schema),
+    const Answer answer = request(connection, qualified(hand_over_statement, claim.server->schema),
                                   {claim.name, claim.owner, successor, claim.token},
                                   now() + claim.times.call_limit(), nullptr);
     // Leaves the connection as after a network failure, ready for PQreset.

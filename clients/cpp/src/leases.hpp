@@ -33,7 +33,8 @@ public:
     // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
-    // It repeats the record of a success as long as the lease lasts, and throws if that fails.
+    // It repeats the record of a success as long as the lease lasts, at most for an hour and until
+    // close(), and throws if that fails.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))
@@ -106,7 +107,7 @@ private:
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
         const auto shared = open();
-        detail::Run record(shared->parts().connections, shared->parts().events, names, options);
+        detail::Run record(shared->parts(), names, options);
         const Duration wait = options.wait.value_or(Duration::zero());
         const auto tenure = detail::Acquisition(*shared, names, options, wait).take(&record);
         if (!tenure)

@@ -11,13 +11,16 @@ namespace pg_lease::detail {
 class Parts {
 public:
     Parts(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
-        : events(on_event), connections(source, limits.connections), waits(limits.waits) {}
+        : events(on_event), connections(source, limits.connections), waits(limits.waits),
+          records(std::max(1, limits.connections - 1)) {}
 
     const pid_t process = getpid();
     Events events;
     Connections connections;
     Batches batches{connections};
     Waits waits;
+    Queue records; // admits the statements of runs that may wait for a lock
+    Signal closing;
     Clock clock;
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
@@ -29,7 +32,7 @@ public:
         events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
-        if (is_closed_)
+        if (closing.is_given())
             tenure->lose(closed);
     }
 
@@ -48,16 +51,17 @@ public:
         Release release = {tenure->claim, tenure->expiry(), is_held};
         if (!keeps)
             release.claim.keep.reset();
-        if (!tenure->is_over && now() < until && !releases.release(std::move(release), until))
+        if (!tenure->is_over && (is_held || now() < until) &&
+            !releases.release(std::move(release), until))
             tenure->note_late_loss("it was over before the work ended");
         if (tenure->has_loss())
             tenure->claim.log->write();
-        if (is_closed_)
+        if (closing.is_given())
             rest();
     }
 
     void close() {
-        is_closed_ = true;
+        closing.give();
         const Tenures held = clock.tenures();
         for (const auto &tenure : held)
             tenure->note_loss(closed);
@@ -78,7 +82,6 @@ private:
     }
 
     static constexpr const char *closed = "its Leases object was closed";
-    std::atomic<bool> is_closed_{false};
 };
 
 // What the copies of a Leases object and their leases share. It ends with the last of them.

@@ -1,5 +1,6 @@
 // Releases leases, in the background if a fence, other calls or an outage delay that.
-// Invariant: a release that waits occupies no connection.
+// Invariant: a release that waits occupies no connection. It has one event, also if the server
+// never confirms it, unless the caller learns of a loss.
 #pragma once
 
 #include "batches.hpp"
@@ -10,10 +11,11 @@ namespace pg_lease::detail {
 struct Release {
     Claim claim;
     Instant expiry;
-    bool is_event;            // the application has got the grant, and no loss
+    bool is_event;            // the application has got the grant, and no last event
     bool may_be_done = false; // by a request whose answer was lost
     bool is_awaited = false;  // by drain(), because the server is there
     Duration pause = 60ms;    // in the background
+    Instant began = now();
 };
 
 class Releases {
@@ -30,8 +32,12 @@ public:
         const Instant fence_until = std::min(until, now() + 200ms);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
-            if (answer.is_result())
-                return answer.is_true() || release.may_be_done;
+            if (answer.is_result() && !answer.is_true() && !release.may_be_done)
+                return false;
+            if (answer.is_result()) {
+                emit(release, answer.sent);
+                return true;
+            }
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
             if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
@@ -41,7 +47,9 @@ public:
             release.is_awaited = is_fenced || answer.kind == Answer::Kind::no_turn;
             if (!release.is_awaited)
                 report(release.claim.log, release, answer.message);
-            if (!answer.is_final())
+            if (answer.is_final())
+                emit(release, release.began);
+            else
                 postpone(std::move(release));
             return true;
         }
@@ -59,20 +67,24 @@ public:
     }
 
 private:
-    Answer ask(Release &release, const Demand &demand, bool is_first) {
+    Answer ask(Release &release, Demand demand, bool is_first) {
         const Claim &claim = release.claim;
+        demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
         const auto alone = [&](Session &session) {
             const std::string sql = claim.statements->release;
-            return session.ask(session.server.has_nowait ? sql : for_old_server(sql),
+            return session.ask(session.server->has_nowait ? sql : for_old_server(sql),
                                {claim.name, claim.owner, claim.keep_text(), claim.known_token()},
                                demand.until, demand.interrupt);
         };
         Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
                                  : connections_.with(demand, alone);
-        if (release.is_event && answer.is_result() && (answer.is_true() || release.may_be_done))
-            events_.emit("release", claim, answer.sent);
         release.may_be_done = release.may_be_done || answer.is_in_doubt();
         return answer;
+    }
+
+    void emit(Release &release, Instant since) {
+        if (std::exchange(release.is_event, false))
+            events_.emit("release", release.claim, since);
     }
 
     void report(const std::shared_ptr<Log> &log, const Release &release, const std::string &why) {
@@ -83,6 +95,7 @@ private:
     void give_up(Release &release, const std::string &why) {
         if (std::exchange(release.is_awaited, false))
             report(events_.default_log, release, why);
+        emit(release, release.began);
         release.expiry = 0s;
     }
 
@@ -110,8 +123,10 @@ private:
         changed_.notify_all();
         if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
-        if (answer.is_result())
+        if (answer.is_result()) {
+            emit(release, answer.sent);
             return now();
+        }
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
         if (answer.is_final() || next >= release.expiry)

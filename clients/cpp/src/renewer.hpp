@@ -108,7 +108,7 @@ private:
     }
 
     Answer send(Session &session, const Tenures &batch, Duration patience) {
-        if (!session.server.has_nowait || now() < is_old_until_)
+        if (!session.server->has_nowait || now() < is_old_until_)
             return send_singly(session, batch, patience);
         std::vector<std::string> names;
         std::vector<std::string> owners;

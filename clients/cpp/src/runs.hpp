@@ -1,9 +1,10 @@
 // Records a work that is done once for a key or period.
-// Invariant: each statement can be repeated after a lost answer.
+// Invariant: each statement can be repeated after a lost answer. While the table of runs is locked,
+// a connection stays free for other calls, and the renewer's session waits for no lock.
 #pragma once
 
-#include "connections.hpp"
 #include "fence.hpp"
+#include "parts.hpp"
 
 namespace pg_lease::detail {
 
@@ -20,10 +21,9 @@ public:
         return options.once || options.once_per;
     }
 
-    Run(Connections &connections, Events &events, const Names &names, const Options &options)
-        : key(options.once), connections_(connections), events_(events),
-          attempts_(std::to_string(options.attempts)), zone_(options.zone),
-          start_(interval(options.start.value_or(0s))) {
+    Run(Parts &parts, const Names &names, const Options &options)
+        : key(options.once), parts_(parts), attempts_(std::to_string(options.attempts)),
+          zone_(options.zone), start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
             throw Error("a run needs a single lease", "22023");
         if (options.once_per)
@@ -34,11 +34,11 @@ public:
 
     // Fixes the key. The answer is true if the key is due.
     Answer check(const Claim &claim, const Demand &demand) {
-        Answer answer = connections_.with(demand, [&](Session &session) {
+        Answer answer = parts_.connections.with(demand, [&](Session &session) {
             const auto send = [&](const char *sql, const Values &values) {
                 return session.ask(sql, values, now() + demand.patience, demand.interrupt);
             };
-            if (session.server.has_periods)
+            if (session.server->has_periods)
                 return send(run_statements.check,
                             {claim.name, every_, zone_, start_, attempts_, key});
             if (every_)
@@ -52,32 +52,36 @@ public:
             return answer;
         key = answer.cells.at(1);
         if (const std::string &warning = answer.cells.at(2); !warning.empty())
-            events_.say(claim.log, warning, warning);
+            parts_.events.say(claim.log, warning, warning);
         overlap_ = answer.cells.at(3);
         return answer;
     }
 
-    // Returns the number of the attempt, or 0 if the key is no longer due.
+    // Returns the number of the attempt, or 0 if the key is no longer due. Tries for one ttl.
     int start(Tenure &tenure) {
         const Claim &claim = tenure.claim;
         const auto talk = [&](Session &session) {
-            if (!session.server.has_periods)
+            if (!session.server->has_periods)
                 return ask(session, tenure, run_statements.start,
                            {claim.name, claim.owner, key, attempts_});
             return ask(session, tenure, run_statements.start_per,
                        {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
         };
-        const auto until = [&] { return tenure.is_lost() ? now() : tenure.deadline(); };
+        const Instant last = after(claim.times.ttl);
+        const auto until = [&] {
+            return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
+        };
         const Answer answer = checked(tenure, persist(tenure, talk, until));
         if (answer.value.empty())
             return 0;
         if (!overlap_.empty())
-            events_.say(claim.log, overlap_, overlap_);
+            parts_.events.note(claim.log, overlap_, overlap_);
         return std::stoi(answer.value);
     }
 
-    // Records the success as long as the lease lasts, or throws. Returns false after a loss. A work
-    // that was told to stop may have left out a part, so its end is no success.
+    // Records the success as long as the lease lasts, at most for an hour, or throws. Returns false
+    // after a loss. A work that was told to stop may have left out a part, so its end is no
+    // success.
     bool succeed(Tenure &tenure) {
         const Uninterrupted or_the_work_would_run_again;
         if (tenure.is_lost() || !tenure.end_work())
@@ -86,14 +90,17 @@ public:
             Answer answer = ask(session, tenure, run_statements.finish,
                                 {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
             // A statement whose answer was lost may have recorded it. But these errors have other
-            // causes, too.
-            if (answer.has_sqlstate({"55000", "LEASE"}))
+            // causes, too. After LEASE, the table may be locked.
+            if (answer.sqlstate == "55000" ||
+                (answer.sqlstate == "LEASE" && !session.is_for_renewals))
                 if (Answer state = ask_state(session, tenure);
                     !state.is_result() || state.value == "succeeded")
                     return state;
             return answer;
         };
-        const Answer answer = persist(tenure, talk, [&] { return tenure.expiry(); });
+        const Instant last = after(1h);
+        const Answer answer =
+            persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
         if (answer.is_result())
             return true;
         const std::string why = "its success could not be recorded: " + answer.message;
@@ -109,10 +116,10 @@ public:
     void fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
         if (tenure.is_lost())
             return;
-        const std::string sql =
-            is_finished_by_work ? without_waiting(run_statements.finish) : run_statements.finish;
         const auto talk = [&](Session &session) {
-            return ask(session, tenure, sql, {tenure.claim.name, tenure.claim.token, "f", detail});
+            may_wait_ = may_wait_ && !is_finished_by_work;
+            return ask(session, tenure, run_statements.finish,
+                       {tenure.claim.name, tenure.claim.token, "f", detail});
         };
         Answer answer = persist(tenure, talk, now);
         if (answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
@@ -122,17 +129,17 @@ public:
         }
         if (!answer.is_result() && answer.sqlstate != "55000" &&
             !(is_finished_by_work && answer.sqlstate == "55P03"))
-            events_.say(tenure.claim.log, "failure",
-                        "could not record the failed run of " + tenure.claim.title + ": " +
-                            answer.message);
+            parts_.events.note(tenure.claim.log, "failure",
+                               "could not record the failed run of " + tenure.claim.title + ": " +
+                                   answer.message);
     }
 
     // The work may have rolled its finish() back, or handed the lease over. Call this after the
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Answer state =
-            connections_.with(Demand(tenure.claim.times, after(5s)),
-                              [&](Session &session) { return ask_state(session, tenure); });
+            parts_.connections.with(Demand(tenure.claim.times, after(5s)),
+                                    [&](Session &session) { return ask_state(session, tenure); });
         if (state.value == "lost")
             log.note("lost", "the run of " + tenure.claim.title +
                                  " has not succeeded: the work has rolled finish() back, or handed "
@@ -141,46 +148,61 @@ public:
     }
 
 private:
-    static Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
-                      const Values &values) {
-        return session.ask(sql, values, now() + tenure.claim.times.call_limit());
+    Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
+               const Values &values) const {
+        return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
+                           values, now() + tenure.claim.times.call_limit());
     }
 
     Answer ask_state(Session &session, const Tenure &tenure) const {
-        return ask(session, tenure, run_statements.state,
-                   {tenure.claim.name, key, tenure.claim.token});
+        return session.ask(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
+                           now() + tenure.claim.times.call_limit());
     }
 
-    // Repeats a statement at least once, and through an outage. Renewals can move `until` on for
-    // ever, so the server's errors are accepted after one ttl.
+    // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
+    // table collects no waiting sessions.
+    Answer try_once(const Tenure &tenure, const Connections::Talk &talk, bool is_first) {
+        std::optional<Queue::Turn> turn;
+        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + 1s, nullptr);
+        if (!may_wait_)
+            turn.reset();
+        Demand demand(tenure.claim.times, never);
+        demand.use = Demand::Use::holder;
+        return parts_.connections.with(demand, talk);
+    }
+
+    // Repeats a statement at least once, and through an outage or a lock until that time or
+    // close(). Other errors of the server are accepted after one ttl.
     Answer persist(const Tenure &tenure, const Connections::Talk &talk,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        const Instant errors_until = after(claim.times.ttl);
-        for (Outage outage(200ms, claim.times.ttl / 10);;) {
-            Answer answer = connections_.with(Demand(claim.times, never), talk);
+        Outage outage(200ms, claim.times.ttl / 10);
+        Instant errors_until = never;
+        for (int tries = 1;; tries++) {
+            Answer answer = try_once(tenure, talk, tries == 1);
             if (answer.is_result() || answer.is_final() || answer.has_sqlstate({"LEASE", "55000"}))
                 return answer;
-            const Duration pause = outage.add();
-            const Instant last =
-                std::min(until(), answer.kind == Answer::Kind::refusal ? errors_until : never);
-            if (pause > 0s && now() >= last)
+            const bool is_error =
+                answer.kind == Answer::Kind::refusal && !answer.has_sqlstate({"55P03", "57014"});
+            errors_until = is_error ? std::min(errors_until, after(claim.times.ttl)) : never;
+            const Instant last = std::min(until(), errors_until);
+            if (tries > 1 && (now() >= last || parts_.closing.is_given()))
                 return answer;
-            if (pause > 0s && outage.is_news())
-                events_.say(claim.log, "record",
-                            "could not record the run of " + claim.title +
-                                ", retrying: " + answer.message);
-            wait_for(-1, std::min(last, now() + pause), nullptr);
+            if (tries == 2)
+                parts_.events.note(claim.log, "record",
+                                   "could not record the run of " + claim.title +
+                                       ", retrying: " + answer.message);
+            wait_for(-1, std::min(last, now() + outage.add()), &parts_.closing);
         }
     }
 
-    Connections &connections_;
-    Events &events_;
+    Parts &parts_;
     const std::string attempts_;
     std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
-    std::string overlap_; // tells of a success in a period that overlaps this one
+    std::string overlap_;   // tells of a success in a period that overlaps this one
+    bool may_wait_ = false; // for a lock, in this try
 };
 
 } // namespace pg_lease::detail

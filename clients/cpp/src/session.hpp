@@ -9,7 +9,12 @@ namespace pg_lease::detail {
 
 // What a caller needs a session for, and how long it waits for one.
 struct Demand {
-    enum class Use { call, wait, renewal };
+    enum class Use {
+        call,
+        holder, // a call about a held lease: without another session, it gets that of the renewer
+        wait,
+        renewal,
+    };
 
     Demand(const Times &times, Instant its_until, const Signal *its_interrupt = nullptr)
         : patience(times.call_limit()), connect_timeout(times.connect_timeout()), until(its_until),
@@ -30,8 +35,9 @@ public:
     Session(const Session &) = delete;
     Session &operator=(const Session &) = delete;
 
-    Server server;
+    std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;
+    bool is_for_renewals = false; // then no statement may wait for a lock
 
     bool is_open() const { return connection_ != nullptr; }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
@@ -60,7 +66,7 @@ public:
             return unsent("the database has no leases: run CREATE EXTENSION lease, or the script"
                           " lease-hosted.sql",
                           "42704");
-        server = server_from(found.cells.at(0), elements(found.cells.at(1)));
+        server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
         return {};
     }
 
@@ -75,14 +81,16 @@ public:
     }
 
     // Closes the connection if the answer is late, or if a new connection may do better: it can
-    // reach another server, or find the functions elsewhere. An interruption leaves it busy.
+    // reach another server, find the functions elsewhere, or have a role that was not dropped. An
+    // interruption leaves it busy.
     Answer ask_once(const std::string &sql, const Values &values, Instant until,
                     const Signal *interrupt) {
         Answer answer =
-            request(connection_.get(), qualified(sql, server.schema), values, until, interrupt);
+            request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+        answer.server = server;
         const bool is_interrupted = interrupt != nullptr && interrupt->is_given() && is_busy();
         if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
-            answer.has_sqlstate({"25006", "42883", "3F000"}))
+            answer.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
         return answer;
     }

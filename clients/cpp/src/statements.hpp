@@ -57,27 +57,35 @@ inline std::vector<std::string> elements(const std::string &array) {
 
 // What a session has found. The database may be older, or the role may lack a right.
 struct Server {
-    std::string schema;       // of the functions, quoted
+    std::string schema; // of the functions, quoted
+    std::string login;
+    std::string role;
     bool has_nowait = false;  // version 1.2
     bool has_batches = false; // version 1.3
     bool has_periods = false;
 };
 
-inline Server server_from(const std::string &schema, const std::vector<std::string> &functions) {
+inline Server server_from(const std::vector<std::string> &found, const std::string &login) {
+    const std::vector<std::string> functions = elements(found.at(1));
     const auto has = [&](const char *function) {
         return std::count(functions.begin(), functions.end(), function) > 0;
     };
-    return {schema, has("lease_renew_each") && has("lease_release_nowait"),
+    return {found.at(0),
+            login,
+            found.at(2),
+            has("lease_renew_each") && has("lease_release_nowait"),
             has("lease_try_each") && has("lease_release_each"),
             has("lease_run_check") && has("lease_run_start_per")};
 }
 
-// Returns the schema of either form, and those of these functions that the role may execute.
+// Returns the schema of either form, those of these functions that the role may execute, and the
+// role.
 inline constexpr const char *find_server =
     "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
     "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
     "('{lease_renew_each,lease_release_nowait,lease_try_each,lease_release_each,lease_run_check,"
-    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')) FROM "
+    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), CURRENT_USER "
+    "FROM "
     "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
     "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
     "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "

@@ -75,7 +75,7 @@ public:
     // Only the record of a run and the release can find a loss after the end of the work.
     void note_late_loss(const std::string &why) {
         const std::lock_guard guard(mutex_);
-        if (loss_.empty())
+        if (loss_.empty() && !is_handed_over_)
             mark_lost(why);
     }
 
