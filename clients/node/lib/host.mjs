@@ -6,4 +6,5 @@ export { default as os } from 'node:os';
 export { default as perfHooks } from 'node:perf_hooks';
 export { default as timers } from 'node:timers';
 export { default as util } from 'node:util';
-export { default as pg } from 'pg';
+// For 'pg' itself, Next.js would load the ES module of pg asynchronously, which the library's require() cannot await.
+export { default as pg } from 'pg/lib/index.js';

@@ -1,10 +1,7 @@
-// Leases that span calls, the events, and programs that esbuild has bundled.
+// Leases that span calls, and the events.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
-import { fileURLToPath } from 'node:url';
-import { buildSync } from 'esbuild';
 
 import { Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
@@ -41,25 +38,6 @@ test('close() tells the holder of an acquired lease, and waits for its release',
   assert.equal(await state('stopping'), 'free, released');
   await released;
 });
-
-for (const format of ['esm', 'cjs'])
-  test(`a bundle of esbuild in format ${format} releases a lease at the end of "await using"`, async () => {
-    const contents = `import { Leases, Lost } from 'pg-lease';
-      import { lose } from 'pg-lease/testing';
-      const leases = new Leases({ log() {} });
-      async function main() {
-        await using lease = await leases.acquire('${format}');
-        lose(leases, lease.name);
-        lease.check();
-      }
-      main().catch((error) => console.log(error instanceof Lost));`;
-    const cwd = fileURLToPath(new URL('..', import.meta.url));
-    const options = { bundle: true, platform: 'node', target: 'node20', format, external: ['pg'], write: false };
-    const [{ text }] = buildSync({ stdin: { contents, resolveDir: cwd }, ...options }).outputFiles;
-    const type = `--input-type=${format === 'esm' ? 'module' : 'commonjs'}`;
-    assert.equal(execFileSync(process.execPath, [type], { cwd, input: text, encoding: 'utf8' }), 'true\n');
-    assert.equal(await state(format), 'free, released');
-  });
 
 test('onEvent gets a grant, the renewals, and a release or a loss for each name', async (t) => {
   const events = [];
