@@ -25,9 +25,9 @@ export type Transaction =
 /** The same, a pool, or the main object of Knex, Drizzle, TypeORM or Prisma. */
 export type Database = Transaction | Pool | { transaction(...args: never[]): unknown };
 
-/** What has happened to one name. A tenure has a grant, renewals, and then a loss or, if the server answers, a release. */
+/** What has happened to one name. A tenure has a grant, renewals, and then exactly one loss or release. */
 export interface LeaseEvent {
-  /** A hand-over counts as a release. */
+  /** A hand-over counts as a release. So does a release without an answer, when the library stops trying. */
   kind: 'grant' | 'renewal' | 'release' | 'loss';
   name: string;
   token: string;
@@ -160,7 +160,7 @@ export class Leases {
    *
    * @param database The settings of `pg.Client`, a connection string, a pool, or a function that returns a new client,
    * connected or not. A pool lends its settings, its `onConnect`, `verify` and listeners for `connect`, but no
-   * connections.
+   * connections. If the `user` or `connectionString` in its `options` changes, new calls use the new login.
    * Cancel requests follow the setting `stream`. For the client of a function, they go to its host and port.
    */
   constructor(
@@ -175,6 +175,9 @@ export class Leases {
    *
    * Returns false if the lease was not available, or if the key of a run has succeeded or has no attempt left. Rejects
    * with the error of the work, or with `Lost` if the lease was lost before the work ended.
+   *
+   * The lease is renewed while the start or the success of a run is recorded. The library tries that for at most an
+   * hour, and for at most three seconds after `close()`.
    */
   run(names: Names, options: Options, work: Work): Promise<boolean>;
 
@@ -197,6 +200,9 @@ export class Leases {
   /**
    * Refuses new work, rejects the calls that wait, and tells running work of its loss. Waits up to five seconds for work,
    * releases and events, and closes the connections. Work that takes longer keeps its lease until it ends.
+   *
+   * A lease from `acquire()` counts as work until its `release()`, because its holder may still be in a step. Without
+   * that call, `close()` takes five seconds, and logs that the lease is left to expire.
    */
   close(): Promise<void>;
 

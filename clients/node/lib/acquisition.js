@@ -59,7 +59,7 @@ class Acquisition {
           stop.throwIfSet();
           const doubt = Math.min(times.ttl, DOUBT_TIME);
           const limit = tenure.mayHold ? (doubtEnd ??= Math.max(until, began) + doubt) : until;
-          const isHopeless = isFinal(error) || (isLoginRefusal(error) && !this.#connections.address);
+          const isHopeless = isFinal(error) || (isLoginRefusal(error) && !this.#connections.hasLoggedIn);
           if (isHopeless || now() >= limit) throw error;
           outage ??= new Outage(tenure.events);
           // A new outage: the server was there until now.
@@ -140,7 +140,8 @@ class Acquisition {
   #confirm(tenure) {
     return this.#connections.use(tenure, async (session) => {
       const sent = now();
-      const rows = await session.ask(session.sql.renew, columnsOf([tenure]), sent + tenure.times.ttl / 2, tenure.stop);
+      const text = session.isShared ? session.sql.renewNowait : session.sql.renew;
+      const rows = await session.ask(text, columnsOf([tenure]), sent + tenure.times.ttl / 2, tenure.stop);
       return rows.every(([answer]) => answer === 't') && tenure.noteAnswer(tenure.tokens, sent);
     });
   }

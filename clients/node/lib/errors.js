@@ -88,6 +88,13 @@ const isRefusal = (error) => Boolean(error?.severity) && !/^(08|57P|25P0[34])/.t
 const isLoginRefusal = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test(error?.message);
 
 /**
+ * Returns whether the server, the database or the role allows no further connection.
+ *
+ * @param {any} error
+ */
+const isFull = (error) => error?.code === '53300';
+
+/**
  * Returns whether the same call would fail again.
  *
  * @param {any} error
@@ -162,6 +169,7 @@ exports.Outage = Outage;
 exports.afterLoss = afterLoss;
 exports.causesOf = causesOf;
 exports.isFinal = isFinal;
+exports.isFull = isFull;
 exports.isLoginRefusal = isLoginRefusal;
 exports.isRefusal = isRefusal;
 exports.isRolledBack = isRolledBack;

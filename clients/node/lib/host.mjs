@@ -7,4 +7,5 @@ export { default as perfHooks } from 'node:perf_hooks';
 export { default as timers } from 'node:timers';
 export { default as util } from 'node:util';
 // For 'pg' itself, Next.js would load the ES module of pg asynchronously, which the library's require() cannot await.
+// @ts-expect-error: @types/pg does not know this path
 export { default as pg } from 'pg/lib/index.js';

@@ -86,7 +86,12 @@ class Lease {
     if (!this.#run) throw new Error('finish() needs the option once or oncePer');
     this.#run.isFinishedByWork = true; // also if the call fails, and the work goes on after its ROLLBACK
     this.check();
-    await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runFinish, [this.name, this.token, true, null]);
+    await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runs.finish, [
+      this.name,
+      this.token,
+      true,
+      null,
+    ]);
   }
 
   async release() {
@@ -125,7 +130,7 @@ class Lease {
     if (outcome === 'handed over' && !this.lost) {
       tenure.mayHold = false;
       tenure.end(outcome);
-      tenure.events.emit('release', tenure, sent);
+      tenure.emitEnd('release', sent);
       await this.#release();
       return true;
     }

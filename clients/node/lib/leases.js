@@ -4,22 +4,17 @@
 const { AsyncLocalStorage } = require('#host').asyncHooks;
 const { setMaxListeners } = require('#host').events;
 
-const { Acquisition } = require('./acquisition.js');
-const { Batches } = require('./batches.js');
 const { now, sleep } = require('./clock.js');
-const { Connections } = require('./connections.js');
 const { isCancelling } = require('./driver.js');
 const { afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
 const { checkOptions, checkResult, checkSettings, checkWork, namesOf } = require('./options.js');
-const { Releases } = require('./releases.js');
-const { Renewer } = require('./renewer.js');
+const { Parts } = require('./parts.js');
 const { Run, asksForRun } = require('./runs.js');
 const { isPool, sourceOf } = require('./source.js');
 const { Tenure } = require('./tenure.js');
 const { RELEASE_TIME, timesOf } = require('./times.js');
-const { Waits } = require('./waits.js');
 
 /** @import * as Api from '../index.js' */
 
@@ -28,17 +23,17 @@ const CLOSED = 'the Leases object is closed';
 /** @type {import('node:async_hooks').AsyncLocalStorage<Tenure[]>} the tenures whose work has led to the current call */
 const enclosing = new AsyncLocalStorage();
 
-/** @type {WeakMap<object, {connections: Connections, tenures: Map<Tenure, unknown>}>} by Leases object, for testing.js */
-const parts = new WeakMap();
+/** @type {WeakMap<object, () => {parts: Parts, tenures: Tenure[]}>} by Leases object, for testing.js */
+const insides = new WeakMap();
 
 /** @implements {Api.Leases} */
 class Leases {
+  #source;
+  #limits;
   #events;
-  #connections;
-  #releases;
-  #acquisition;
-  #renewer;
-  /** @type {Map<Tenure, (() => void) | undefined>} those that have not ended, and what ends their tie to a signal */
+  /** @type {Parts[]} those of the current login first, then those of earlier logins that calls still use */
+  #parts;
+  /** @type {Map<Tenure, {parts: Parts, untie?: () => void}>} those that have not ended, and their tie to a signal */
   #tenures = new Map();
   #isClosed = false;
 
@@ -47,22 +42,14 @@ class Leases {
    * @param {Api.LeasesOptions} [options]
    */
   constructor(database = {}, options = {}) {
-    const source = sourceOf(database);
+    this.#source = sourceOf(database);
     const settings = { ...(typeof database === 'object' && !isPool(database) ? database : {}), ...options };
-    const { log = console.warn, onEvent, connections = 4, waits = Infinity } = settings;
+    const { log = console.warn, onEvent, connections, waits } = settings;
     this.#events = new Events(log, onEvent);
     checkSettings(settings, this.#events);
-    this.#connections = new Connections(source, connections);
-    const batches = new Batches(this.#connections);
-    this.#releases = new Releases(this.#connections, batches);
-    this.#acquisition = new Acquisition(
-      this.#connections,
-      batches,
-      new Waits(this.#connections, waits),
-      this.#releases,
-    );
-    this.#renewer = new Renewer(this.#connections, this.#events);
-    parts.set(this, { connections: this.#connections, tenures: this.#tenures });
+    this.#limits = { connections, waits };
+    this.#parts = [new Parts(this.#source, this.#limits, this.#events)];
+    insides.set(this, () => ({ parts: this.#currentParts(), tenures: [...this.#tenures.keys()] }));
   }
 
   /**
@@ -76,15 +63,16 @@ class Leases {
     checkWork(work);
     const called = now();
     const tenure = new Tenure(namesOf(names), timesOf(options), this.#events);
-    const run = asksForRun(options) ? new Run(this.#connections, tenure, options) : undefined;
+    const parts = this.#currentParts();
+    const run = asksForRun(options) ? new Run(parts.records, tenure, options) : undefined;
     let hasBegun = false;
     /** @type {Promise<void> | undefined} */
     let released;
-    const release = () => (released ??= this.#release(tenure, hasBegun ? tenure.times.keep : undefined));
-    this.#admit(tenure, options.signal);
+    const release = () => (released ??= parts.release(tenure, hasBegun ? tenure.times.keep : undefined));
+    this.#admit(tenure, parts, options.signal);
     try {
       try {
-        if (!this.#hold(tenure, called, await this.#acquisition.take(tenure, run))) return false;
+        if (!parts.hold(tenure, called, await parts.acquisition.take(tenure, run))) return false;
         if (run && !(await run.start())) return false;
         if (tenure.isLost) throw tenure.loss;
         hasBegun = true;
@@ -114,20 +102,21 @@ class Leases {
     if (asksForRun(options)) throw new TypeError('once and oncePer need run(), which records the outcome of the work');
     const called = now();
     const tenure = new Tenure(namesOf(names), timesOf({ ...options, wait: options.wait ?? Infinity }), this.#events);
+    const parts = this.#currentParts();
     /** @type {Promise<void> | undefined} */
     let released;
     /** @param {number} [keep] */
-    const release = (keep) => (released ??= this.#release(tenure, keep).then(() => this.#forget(tenure)));
-    this.#admit(tenure, options.signal);
+    const release = (keep) => (released ??= parts.release(tenure, keep).then(() => this.#forget(tenure)));
+    this.#admit(tenure, parts, options.signal);
     try {
-      if (!this.#hold(tenure, called, await this.#acquisition.take(tenure))) return await release().then(() => null);
+      if (!parts.hold(tenure, called, await parts.acquisition.take(tenure))) return await release().then(() => null);
     } catch (error) {
       await release();
       throw error;
     }
     // No work shows when it has stopped. A holder that never calls release() must not keep the lease from others.
     tenure.onLoss = () => {
-      void this.#renewer.remove(tenure);
+      void parts.renewer.remove(tenure);
       if (!this.#isClosed) this.#forget(tenure);
     };
     return new Lease(tenure, undefined, () => release(tenure.times.keep));
@@ -136,7 +125,7 @@ class Leases {
   /** @param {string} owner */
   async releaseAll(owner) {
     if (this.#isClosed) throw new Error(CLOSED);
-    return this.#releases.releaseAll(owner);
+    return this.#currentParts().releases.releaseAll(owner);
   }
 
   async end() {
@@ -149,54 +138,59 @@ class Leases {
       if (tenure.state === 'held') tenure.lose(CLOSED);
       else if (tenure.state === 'wanted') tenure.abort(new Error(CLOSED));
     }
+    for (const { records } of this.#parts) records.close();
     const callers = this.#enclosing().length; // their work waits for this call
     await this.#disconnectAfter(() => this.#tenures.size > callers);
+    for (const { title, state, onLoss } of this.#tenures.keys())
+      if (onLoss && state === 'held')
+        this.#events.logFirst('left', `close() leaves ${title} to expire, because release() was not called`);
   }
 
   /** @param {() => boolean} isWorking */
   async #disconnectAfter(isWorking) {
     const until = now() + RELEASE_TIME;
-    const isBusy = () => isWorking() || this.#releases.count > 0 || this.#events.isBusy || isCancelling();
+    const isReleasing = () => this.#parts.some(({ releases }) => releases.count > 0);
+    const isBusy = () => isWorking() || isReleasing() || this.#events.isBusy || isCancelling();
     while (isBusy() && now() < until) await sleep(now() + 10);
-    this.#connections.keepsIdle = !this.#isClosed;
-    this.#releases.isClosed = this.#isClosed;
-    await this.#connections.closeIdle();
+    await Promise.all(this.#parts.map((parts) => parts.disconnect(this.#isClosed)));
+  }
+
+  /** Follows a pool to its new login, because the application's fences will have that role. */
+  #currentParts() {
+    if (this.#isClosed || !this.#source.hasNewLogin()) return this.#parts[0];
+    const current = new Parts(this.#source, this.#limits, this.#events);
+    current.connections.hasLoggedIn = this.#parts[0].connections.hasLoggedIn;
+    const withCalls = new Set([...this.#tenures.values()].map(({ parts }) => parts));
+    const earlier = this.#parts;
+    this.#parts = [current];
+    for (const parts of earlier) {
+      parts.connections.hasOldLogin = true;
+      if (withCalls.has(parts) || parts.releases.count > 0) this.#parts.push(parts);
+      else void parts.disconnect(true);
+    }
+    return current;
   }
 
   /**
    * @param {Tenure} tenure
+   * @param {Parts} parts
    * @param {AbortSignal} [signal]
    */
-  #admit(tenure, signal) {
+  #admit(tenure, parts, signal) {
     if (this.#isClosed) throw new Error(CLOSED);
     signal?.throwIfAborted();
     if (tenure.times.wait > 0) this.#warnOfOwnLease(tenure);
-    if (!signal) return void this.#tenures.set(tenure, undefined);
+    if (!signal) return void this.#tenures.set(tenure, { parts });
     const abort = () => tenure.abort(signal.reason);
     setMaxListeners(0, signal); // many leases may share it
     signal.addEventListener('abort', abort);
-    this.#tenures.set(tenure, () => signal.removeEventListener('abort', abort));
+    this.#tenures.set(tenure, { parts, untie: () => signal.removeEventListener('abort', abort) });
   }
 
   /** @param {Tenure} tenure */
   #forget(tenure) {
-    this.#tenures.get(tenure)?.();
+    this.#tenures.get(tenure)?.untie?.();
     this.#tenures.delete(tenure);
-  }
-
-  /**
-   * Begins to renew a lease, unless its caller has given up. Returns `isGranted`.
-   *
-   * @param {Tenure} tenure
-   * @param {number} called
-   * @param {boolean} isGranted
-   */
-  #hold(tenure, called, isGranted) {
-    tenure.stop.throwIfSet();
-    if (!isGranted) return false;
-    this.#events.emit('grant', tenure, called);
-    this.#renewer.add(tenure);
-    return true;
   }
 
   #enclosing() {
@@ -213,17 +207,6 @@ class Leases {
     if (!own) return;
     this.#events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
   }
-
-  /**
-   * @param {Tenure} tenure
-   * @param {number | undefined} keep
-   */
-  #release(tenure, keep) {
-    tenure.end('released');
-    const renewal = this.#renewer.remove(tenure);
-    if (!tenure.mayHold) return Promise.resolve();
-    return renewal ? renewal.then(() => this.#releases.release(tenure, keep)) : this.#releases.release(tenure, keep);
-  }
 }
 
 /**
@@ -237,4 +220,4 @@ function begin(work, tenure, lease) {
 }
 
 exports.Leases = Leases;
-exports.parts = parts;
+exports.insides = insides;

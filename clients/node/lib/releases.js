@@ -70,9 +70,8 @@ class Releases {
         });
         if (call.error) throw call.error;
         if (!call.answer) await this.#askAlone(call, owner, patience, expiry);
-        if (tenure.state !== 'released' || tenure.loss) break;
-        if (call.answer === '1' || call.isInDoubt) events.emit('release', tenure, call.sent);
-        else if (!hasReturned) tenure.lose('it had ended before the work');
+        const hadEnded = call.answer === '0' && !call.isInDoubt;
+        if (hadEnded && tenure.state === 'released' && !hasReturned) tenure.lose('it had ended before the work');
         break;
       } catch (/** @type {any} */ error) {
         if (error?.code === '55P03' && !this.isClosed && now() + pause < expiry) {
@@ -87,6 +86,7 @@ class Releases {
         await (isPatient ? sleep : doze)(Math.min(next, expiry));
       }
     }
+    tenure.emitEnd('release', call.answer ? call.sent : began);
     this.count--;
     alarm.clear();
     letReturn();
@@ -122,7 +122,7 @@ class Releases {
    */
   async releaseAll(owner) {
     const until = now() + RELEASE_TIME;
-    const session = await this.#connections.open({ connect: RELEASE_TIME, answer: RELEASE_TIME }, until);
+    const session = await this.#connections.open({ times: { connect: RELEASE_TIME, answer: RELEASE_TIME }, until });
     try {
       for (;;) {
         try {

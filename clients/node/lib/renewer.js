@@ -1,4 +1,4 @@
-// Renews all leases of a Leases object over one connection, in batches.
+// Renews leases over one connection, in batches. Between two rounds, it lends that connection to calls that have none.
 // Invariant: no lease waits for the row of another. A lease is renewed until its work ends or the server refuses all its
 // names, also after a loss: other owners do not start beside work that stops slowly.
 'use strict';
@@ -25,7 +25,11 @@ class Renewer {
   #entries = new Map();
   /** @type {Session | undefined} */
   #session;
-  #alarm = new Alarm((delay) => void this.#renewDue(delay));
+  #alarm = new Alarm((delay) => {
+    if (this.#isBusy) this.#session?.hurry(now() + this.#patience);
+    else void this.#renewDue(delay);
+  });
+  /** During a round of renewals, or a loan of the session. */
   #isBusy = false;
   #singlyUntil = 0;
   /** Twice the time that the last renewal has taken, or has waited in vain. */
@@ -39,6 +43,36 @@ class Renewer {
   constructor(connections, events) {
     this.#connections = connections;
     this.#outage = new Outage(events, PAUSE);
+    connections.renewer = this;
+  }
+
+  get hasSession() {
+    return this.#session?.isUsable === true;
+  }
+
+  get needsSession() {
+    return this.#entries.size > 0 && !this.hasSession && !this.#isBusy;
+  }
+
+  /** @param {Session} session that is free while `needsSession` is true */
+  adopt(session) {
+    void this.#session?.close();
+    this.#session = session;
+  }
+
+  /** Returns the session if it is free. No lease is renewed until takeBack(). */
+  lend() {
+    if (this.#isBusy || !this.#session?.isUsable) return undefined;
+    this.#isBusy = true;
+    this.#session.isShared = true;
+    return this.#session;
+  }
+
+  /** @param {Session} session from lend() */
+  takeBack(session) {
+    session.isShared = false;
+    if (!session.isUsable) this.#giveBack();
+    void this.#renewDue(0);
   }
 
   /** @param {Tenure} tenure that was just granted */
@@ -65,6 +99,7 @@ class Renewer {
   }
 
   #rest() {
+    if (this.#session?.isShared) return;
     if (this.#isBusy) return this.#session?.hurry(now() + LAST_BATCH_TIME);
     this.#alarm.clear();
     this.#outage.end();
@@ -113,6 +148,7 @@ class Renewer {
     this.#isBusy = false;
     if (this.#entries.size > 0) this.#alarm.set(next);
     else this.#rest();
+    this.#connections.wakeSharers();
   }
 
   /**
@@ -147,12 +183,17 @@ class Renewer {
     } while (due.length > 0 && now() < end);
   }
 
-  #connect() {
+  async #connect() {
     this.#askedAt = now();
     const answer = this.#patience;
     const connect = this.#least(({ tenure }) => tenure.times.connect);
     const limit = Math.max(connect, Math.min(answer, this.#slowness));
-    return this.#connections.open({ connect: limit, answer: Math.min(limit, answer) });
+    try {
+      return await this.#connections.open({ times: { connect: limit, answer: Math.min(limit, answer) } });
+    } catch (error) {
+      await this.#connections.makeRoom(error); // for the next try
+      throw error;
+    }
   }
 
   /**

@@ -3,12 +3,12 @@
 'use strict';
 const { inspect } = require('#host').util;
 
-const { now, sleep } = require('./clock.js');
-const { Outage, isTransient, summary } = require('./errors.js');
-const { asLoss } = require('./fence.js');
+const { now } = require('./clock.js');
+const { summary } = require('./errors.js');
 const { interval } = require('./statements.js');
 
 /** @import { Options } from '../index.js' */
+/** @import { Stop } from './clock.js' */
 
 /** @param {Options} options */
 const asksForRun = ({ once, oncePer, zone, start, attempts }) =>
@@ -38,7 +38,7 @@ class Run {
   attempt;
   /** Whether the work has called finish(). Its transaction may be committed, rolled back or still open. */
   isFinishedByWork = false;
-  #connections;
+  #records;
   #tenure;
   /** The arguments that follow the name and the key. */
   #rules;
@@ -46,11 +46,11 @@ class Run {
   #overlap;
 
   /**
-   * @param {import('./connections.js').Connections} connections
+   * @param {import('./records.js').Records} records
    * @param {import('./tenure.js').Tenure} tenure
    * @param {Options} options
    */
-  constructor(connections, tenure, { once, oncePer, zone, start, attempts = 1 }) {
+  constructor(records, tenure, { once, oncePer, zone, start, attempts = 1 }) {
     if ((once === undefined) === (oncePer === undefined)) throw new TypeError('a run needs either once or oncePer');
     if (once !== undefined && typeof once !== 'string')
       throw new TypeError('once must be a string: the key of the work');
@@ -65,14 +65,14 @@ class Run {
       zone,
       intervalOf('start', start ?? 0),
     ];
-    this.#connections = connections;
+    this.#records = records;
     this.#tenure = tenure;
   }
 
   /** Fixes the key, and returns whether it may still start. */
   async isDue() {
     try {
-      const [key, due, warning, overlap] = await this.#ask('runCheck', [this.key, ...this.#rules]);
+      const [key, due, warning, overlap] = await this.#askWithRules('check', [], this.#tenure.stop);
       if (warning) this.#tenure.events.logFirst(warning, warning);
       this.key = String(key);
       this.#overlap = overlap;
@@ -87,8 +87,11 @@ class Run {
   /** Returns false if the key has succeeded meanwhile, or has no attempt left. */
   async start() {
     const tenure = this.#tenure;
-    const send = () => this.#ask('runStart', [this.key, ...this.#rules, tenure.owner]);
-    const [attempt] = await this.#record(send, () => tenure.isLost || tenure.stop.isSet);
+    const [attempt] = await this.#records.persist(
+      tenure,
+      (stop) => this.#askWithRules('start', [tenure.owner], stop),
+      () => tenure.isLost || tenure.stop.isSet,
+    );
     if (attempt === null) return false;
     this.attempt = Number(attempt);
     if (this.#overlap) tenure.events.log(this.#overlap);
@@ -110,8 +113,9 @@ class Run {
     }
     if (tenure.isOver || this.isFinishedByWork) return;
     // The work has ended, so only the fence matters: a loss by the clock or by close() is no reason to give up.
-    await this.#record(
-      () => this.#succeed(),
+    await this.#records.persist(
+      tenure,
+      (stop) => this.#succeed(stop),
       () => !tenure.mayHold || now() >= tenure.expiry,
     );
   }
@@ -123,79 +127,67 @@ class Run {
     events.log(`the run of ${title} has not succeeded: the transaction of finish() was rolled back`);
   }
 
-  async #succeed() {
+  /** @param {Stop} stop */
+  async #succeed(stop) {
     try {
-      await this.#ask('runFinish', [this.#tenure.tokens[0], true, null]);
+      await this.#records.ask(this.#tenure, 'finish', [this.#tenure.tokens[0], true, null], stop);
     } catch (/** @type {any} */ error) {
       // A statement whose answer was lost may have recorded it. But these errors have other causes, too.
-      if (!['55000', 'LEASE'].includes(error?.code) || (await this.#state()) !== 'succeeded') throw error;
+      if (!['55000', 'LEASE'].includes(error?.code) || (await this.#state(stop)) !== 'succeeded') throw error;
     }
   }
 
-  async #state() {
-    return (await this.#ask('runState', [this.key, this.#tenure.tokens[0]]))[0];
+  /** @param {Stop} [stop] */
+  async #state(stop) {
+    return (await this.#records.ask(this.#tenure, 'state', [this.key, this.#tenure.tokens[0]], stop))[0];
   }
 
   /**
-   * Never throws, because the caller has to get the error of the work.
+   * Never throws, because the caller has to get the error of the work. So it outlasts a lock, but only a short outage.
    *
    * @param {string} detail
    */
   async #fail(detail) {
     const tenure = this.#tenure;
     const until = now() + tenure.times.answer;
-    const statement = this.isFinishedByWork ? 'runFinishNowait' : 'runFinish';
-    /** @param {string} text */
-    const send = (text) =>
-      this.#ask(statement, [tenure.tokens[0], false, text]).catch((error) => {
-        // By a statement whose answer was lost, or by the work, whose transaction may still be open.
-        const isFinished = error?.code === '55000' || (error?.code === '55P03' && this.isFinishedByWork);
-        if (!isFinished) throw error;
-      });
-    const sendAnyhow = () =>
-      send(detail).catch((error) => {
+    /** @param {Stop} stop */
+    const send = (stop) =>
+      this.#sendFailure(detail, stop).catch((error) => {
         if (error?.code !== '22P05') throw error;
-        return send(detail.replace(/\P{ASCII}/gu, '?')); // the database's encoding lacks a character
+        return this.#sendFailure(detail.replace(/\P{ASCII}/gu, '?'), stop); // the database's encoding lacks a character
       });
-    await this.#record(sendAnyhow, () => tenure.isLost || now() >= until).catch((error) => {
-      if (!tenure.loss) tenure.events.log(`could not record the failure of ${tenure.title}: ${summary(error)}`);
-    });
+    await this.#records
+      .persist(tenure, send, (error) => tenure.isLost || (now() >= until && error?.code !== '55P03'))
+      .catch((error) => {
+        if (!tenure.loss) tenure.events.log(`could not record the failure of ${tenure.title}: ${summary(error)}`);
+      });
   }
 
   /**
-   * Repeats a statement through an outage.
-   *
-   * @template T
-   * @param {() => Promise<T>} send
-   * @param {() => boolean} isTooLate
+   * @param {string} detail
+   * @param {Stop} stop
    */
-  async #record(send, isTooLate) {
-    const tenure = this.#tenure;
-    const outage = new Outage(tenure.events);
-    for (;;) {
-      try {
-        return await send();
-      } catch (error) {
-        if (!isTransient(error) || isTooLate()) throw tenure.loss ?? asLoss(tenure, error);
-        await sleep(outage.retryAt('record the run of', tenure.title, error, tenure.expiry));
-      }
+  async #sendFailure(detail, stop) {
+    const values = [this.#tenure.tokens[0], false, detail];
+    try {
+      await this.#records.ask(this.#tenure, 'finish', values, stop, this.isFinishedByWork);
+    } catch (/** @type {any} */ error) {
+      // By a statement whose answer was lost, or by the work, whose transaction may still be open.
+      const isFinished = error?.code === '55000' || (error?.code === '55P03' && this.isFinishedByWork);
+      if (!isFinished) throw error;
     }
   }
 
   /**
-   * Returns the row of the answer. Before the grant, the end of the wait cancels the statement.
+   * Returns the row of the answer. Adds the server's explanation to an error about the options.
    *
-   * @param {'runCheck' | 'runStart' | 'runState' | 'runFinish' | 'runFinishNowait'} statement
-   * @param {unknown[]} values after the name
+   * @param {'check' | 'start'} statement
+   * @param {unknown[]} rest the values after the rules
+   * @param {Stop} stop
    */
-  async #ask(statement, values) {
-    const { subject, times, mayHold, state } = this.#tenure;
-    const stop = state === 'wanted' ? this.#tenure.stop : undefined;
+  async #askWithRules(statement, rest, stop) {
     try {
-      const rows = await this.#connections.use({ times, mayHold, stop }, (session, until) =>
-        session.ask(session.sql[statement], [subject, ...values], until, stop),
-      );
-      return rows[0];
+      return await this.#records.ask(this.#tenure, statement, [this.key, ...this.#rules, ...rest], stop);
     } catch (/** @type {any} */ error) {
       if (error?.code === '22023' && error.hint)
         error.message = [`${error.message}.`, error.detail, error.hint].filter(Boolean).join(' ');

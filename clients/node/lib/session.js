@@ -22,6 +22,8 @@ class Session {
   sql = NO_SERVER;
   /** False after a cancel request, too: it could hit a later statement. */
   isUsable = false;
+  /** Whether the renewer has lent it. A caller that gives up then cancels nothing, because that costs the session. */
+  isShared = false;
   /** When the session was last given back, or 0 if it is new. */
   idleSince = 0;
   #source;
@@ -35,6 +37,8 @@ class Session {
   #reject;
   /** @type {Promise<unknown> | undefined} */
   #cancelling;
+  /** @type {Promise<unknown> | undefined} */
+  #ending;
   #deadline = new Alarm((delay) => this.#giveUp(delay));
 
   /** @param {import('./source.js').Source} source */
@@ -88,7 +92,7 @@ class Session {
    * @param {Stop} [stop] cancels the statement. The answer still tells what the server has done.
    */
   ask(text, values, until, stop) {
-    return this.#call(until, stop, (done) =>
+    return this.#call(until, this.isShared ? undefined : stop, (done) =>
       this.#client.query({ name: this.#names.get(text), text, values, rowMode: 'array', types: AS_TEXT }, done),
     );
   }
@@ -100,7 +104,7 @@ class Session {
 
   /** Ends an idle connection. */
   async close() {
-    if (this.#client && !this.#isDropped) await settles(this.#client.end(), now() + CLOSE_TIME);
+    if (this.#client && !this.#isDropped) await settles((this.#ending ??= this.#client.end()), now() + CLOSE_TIME);
     this.#drop();
   }
 
@@ -145,7 +149,7 @@ class Session {
       });
       this.#reject = reject;
       this.#deadline.set(until);
-      if (stop) stop.interrupt = () => this.#reject === reject && this.#interrupt(stop.reason);
+      if (stop) stop.interrupt = () => this.#reject === reject && this.interrupt(stop.reason);
     });
   }
 
@@ -164,8 +168,12 @@ class Session {
     });
   }
 
-  /** @param {unknown} why */
-  async #interrupt(why) {
+  /**
+   * Cancels the current call.
+   *
+   * @param {unknown} why
+   */
+  async interrupt(why) {
     if (!this.isUsable) return this.#drop(why);
     this.isUsable = false;
     const until = now() + CANCEL_TIME;

@@ -11,6 +11,7 @@ const { isNew, isOwnClient } = require('./driver.js');
  * @typedef {object} Source
  * @property {(onClient: (client: Client) => void) => Promise<void>} connect shows the client as soon as it exists
  * @property {ClientConfig} settings as far as they are known
+ * @property {() => boolean} hasNewLogin whether the settings name another user than at the last call
  */
 
 /** @param {any} value */
@@ -24,8 +25,14 @@ const isPool = (value) => typeof value?.connect === 'function' && typeof value.t
 function fromSettings(given, pool) {
   new pg.Client(given.connectionString); // throws if the string is wrong
   const OwnClient = /** @type {typeof pg.Client} */ (pool?.options.Client ?? pg.Client);
+  let { user, connectionString } = given;
   return {
     settings: given,
+    hasNewLogin() {
+      if (given.user === user && given.connectionString === connectionString) return false;
+      ({ user, connectionString } = given);
+      return true;
+    },
     async connect(onClient) {
       const client = new OwnClient({
         fallback_application_name: 'pg_lease',
@@ -50,6 +57,7 @@ function fromSettings(given, pool) {
  */
 const fromFunction = (makeClient) => ({
   settings: {},
+  hasNewLogin: () => false,
   async connect(onClient) {
     const client = await makeClient();
     if (!isOwnClient(client)) {

@@ -68,6 +68,30 @@ const nowait = (call) => `CASE WHEN pg_catalog.set_config('lock_timeout', '10ms'
 
 /**
  * @param {string} schema quoted
+ * @param {boolean} hasPeriods
+ * @param {string} name an expression for $1
+ */
+function statementsOfRuns(schema, hasPeriods, name) {
+  const attempts = '$3::pg_catalog.int4';
+  const period = `$4::${INTERVAL}, $5::${TEXT}, $6::${INTERVAL}`;
+  return {
+    // Both take the name, the key or NULL, the attempts and the period. A start also takes the owner.
+    check: hasPeriods
+      ? `SELECT key, due, warning, overlap FROM ${schema}.lease_run_check(${name}, ${period}, ${attempts}, $2)`
+      : `SELECT key, ${schema}.lease_run_due(${name}, key, ${attempts})
+          FROM COALESCE($2, ${schema}.lease_period(${period})) AS key`,
+    start: hasPeriods
+      ? `SELECT ${schema}.lease_run_start_per(${name}, $7, ${period}, ${attempts}, $2)`
+      : `SELECT ${schema}.lease_run_start(${name}, $7, $2, ${attempts}), ${period}`,
+    finish: `SELECT ${schema}.lease_run_finish(${name}, $2::${TOKEN}, $3::pg_catalog.bool, $4) IS NULL`,
+    // The server locks the view before it evaluates anything, so `name` could not keep this one from waiting.
+    state: `SELECT pg_catalog.max(state) FROM ${schema}.lease_runs
+      WHERE name ${IS} $1 AND key ${IS} $2 AND token ${IS} $3::${TOKEN}`,
+  };
+}
+
+/**
+ * @param {string} schema quoted
  * @param {string[]} functions as FIND_SCHEMA returns them
  */
 function statementsOf(schema, functions) {
@@ -78,10 +102,7 @@ function statementsOf(schema, functions) {
   const names = table({ name: TEXT });
   const renewals = table({ name: TEXT, owner: TEXT, ttl: INTERVAL, token: TOKEN });
   const renew = `${schema}.lease_renew(name, owner, ttl, token)`;
-  const finish = `${schema}.lease_run_finish($1, $2::${TOKEN}, $3::pg_catalog.bool, $4) IS NULL`;
   const releaseEach = `${schema}.lease_release_each($1, $2, $3)`;
-  const attempts = '$3::pg_catalog.int4';
-  const period = `$4::${INTERVAL}, $5::${TEXT}, $6::${INTERVAL}`;
   /** @param {string} name */
   const release = (name) =>
     hasNowait
@@ -115,18 +136,8 @@ function statementsOf(schema, functions) {
     setNote: `SELECT name AS refused FROM ${names} WHERE NOT ${schema}.lease_set_note(name, $2, $3)`,
     handOver: `SELECT CASE WHEN ${schema}.lease_hand_over($1, $2, $3, $4::${TOKEN}) THEN 'handed over'
       WHEN ${schema}.lease_token($1, $2) ${IS} $4 THEN 'held' ELSE 'ended' END AS outcome`,
-    // Both take the name, the key or NULL, the attempts and the period. A start also takes the owner.
-    runCheck: hasPeriods
-      ? `SELECT key, due, warning, overlap FROM ${schema}.lease_run_check($1, ${period}, ${attempts}, $2)`
-      : `SELECT key, ${schema}.lease_run_due($1, key, ${attempts})
-          FROM COALESCE($2, ${schema}.lease_period(${period})) AS key`,
-    runStart: hasPeriods
-      ? `SELECT ${schema}.lease_run_start_per($1, $7, ${period}, ${attempts}, $2)`
-      : `SELECT ${schema}.lease_run_start($1, $7, $2, ${attempts}), ${period}`,
-    runState: `SELECT pg_catalog.max(state) FROM ${schema}.lease_runs
-      WHERE name ${IS} $1 AND key ${IS} $2 AND token ${IS} $3::${TOKEN}`,
-    runFinish: `SELECT ${finish}`,
-    runFinishNowait: `SELECT ${nowait(finish)}`,
+    runs: statementsOfRuns(schema, hasPeriods, '$1'),
+    runsNowait: statementsOfRuns(schema, hasPeriods, nowait(`$1::${TEXT}`)),
     // The views show an owner to the roles that may end its tenures. Each release takes a place in the lock table.
     freeAll: `SELECT CASE WHEN owner IS NULL THEN ${schema}.lease_reopen(name) ELSE ${schema}.lease_release(name, owner) END
       FROM ${schema}.leases WHERE state ${IS} ANY ('{held,cooling}') AND COALESCE(owner, last_owner) IS NOT NULL

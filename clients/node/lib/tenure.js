@@ -45,6 +45,7 @@ class Tenure {
   stop = new Stop();
   /** @type {AbortController | undefined} */
   #controller;
+  #hasEmittedEnd = false;
   #deadline = new Alarm(() => this.#loseByClock());
 
   /**
@@ -162,7 +163,7 @@ class Tenure {
       this.loss = new Lost(`lost ${this.title}: ${why}`, cause ? { cause } : {});
       this.#deadline.clear();
       this.events.logFirst(why, this.loss.message);
-      this.events.emit('loss', this, this.sent);
+      this.emitEnd('loss', this.sent);
       this.onLoss?.();
       this.abort(this.loss);
     }
@@ -181,6 +182,18 @@ class Tenure {
   end(state) {
     if (this.state === 'held') this.state = this.isLost ? 'released' : state;
     this.#deadline.clear();
+  }
+
+  /**
+   * Emits the last event of a grant, unless that was done.
+   *
+   * @param {'release' | 'loss'} kind
+   * @param {number} since
+   */
+  emitEnd(kind, since) {
+    if (this.state === 'wanted' || this.#hasEmittedEnd) return;
+    this.#hasEmittedEnd = true;
+    this.events.emit(kind, this, since);
   }
 
   #loseByClock() {

@@ -1,15 +1,15 @@
 // Aids for the tests of an application. testing.d.ts documents them.
 'use strict';
-const { parts } = require('./leases.js');
+const { insides } = require('./leases.js');
 const { timesOf } = require('./times.js');
 
 /** @import * as Api from '../testing.js' */
 
 /** @param {object} leases */
 function partsOf(leases) {
-  const found = parts.get(leases);
+  const found = insides.get(leases)?.();
   if (!found) throw new TypeError('the first argument must be a Leases object');
-  return { connections: found.connections, held: [...found.tenures.keys()].filter(({ state }) => state === 'held') };
+  return { connections: found.parts.connections, held: found.tenures.filter(({ state }) => state === 'held') };
 }
 
 /** @type {typeof Api.freeAll} */

@@ -1,4 +1,4 @@
-// Waits for a lease: in the queue of the server, or by tries while the limit of waits is reached.
+// Waits for a lease: in the queue of the server, or by tries while the wait can have no connection.
 // Invariant: of the waiters for one name, only the first uses a connection. So processes take turns.
 'use strict';
 const { now, sleep } = require('./clock.js');
@@ -9,7 +9,7 @@ const { interval } = require('./statements.js');
 
 const POLL_TIME = 100;
 const SLACK = 5000; // for the answer to a wait, after its end
-/** statement_timeout, lock_timeout or an old snapshot has ended a wait. The server is well. */
+/** statement_timeout, lock_timeout, an old snapshot or makeRoom() has ended a wait. The server is well. */
 const INTERRUPTIONS = ['57014', '55P03', '40001'];
 
 class Waits {
@@ -58,11 +58,11 @@ class Waits {
     else this.#polling.add(tenure);
     try {
       while (now() < until) {
-        const isPolling = this.#polling.has(tenure);
+        const isPolling = this.#polling.has(tenure) || this.#connections.isShort;
         // All pauses end at the same moment, so that the tries share a statement.
         if (isPolling) await sleep(Math.min(until, (Math.floor(now() / POLL_TIME) + 1) * POLL_TIME), tenure.stop);
         tenure.stop.throwIfSet();
-        if (await (isPolling ? tryAgain() : this.#waitOnServer(tenure, until))) return true;
+        if (await (isPolling ? tryAgain() : this.#waitOnServer(tenure, until, tryAgain))) return true;
       }
       return false;
     } finally {
@@ -79,18 +79,31 @@ class Waits {
   /**
    * @param {Tenure} tenure
    * @param {number} until
+   * @param {() => Promise<boolean>} tryAgain
    */
-  async #waitOnServer(tenure, until) {
-    const session =
-      this.#connections.reuse() ?? (await this.#connections.open(tenure.times, until + SLACK, tenure.stop));
+  async #waitOnServer(tenure, until, tryAgain) {
+    const connections = this.#connections;
+    const { times, stop } = tenure;
+    let session;
+    try {
+      session = connections.reuse() ?? (await connections.open({ times, stop, until: until + SLACK }));
+    } catch (error) {
+      stop.throwIfSet();
+      const isGranted = await tryAgain(); // throws in an outage
+      connections.noteShortage(error);
+      return isGranted;
+    }
+    connections.waiting.add(session);
     try {
       const isGranted = await tenure.claim(session, until + SLACK, interval(Math.max(until - now(), 0)));
-      this.#connections.giveBack(session);
+      connections.giveBack(session);
       return isGranted;
     } catch (/** @type {any} */ error) {
-      this.#connections.giveBack(session, error);
+      connections.giveBack(session, error);
       if (INTERRUPTIONS.includes(error?.code)) return false;
       throw error;
+    } finally {
+      connections.waiting.delete(session);
     }
   }
 }

@@ -6,7 +6,19 @@ import { test } from 'node:test';
 import { Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
 
-import { breakLease, database, holdElsewhere, leases, open, pool, queued, renewed, state, until } from './server.mjs';
+import {
+  breakLease,
+  database,
+  holdElsewhere,
+  leases,
+  open,
+  pool,
+  queued,
+  renewed,
+  sql,
+  state,
+  until,
+} from './server.mjs';
 
 test('acquire() waits without limit, and holds the lease until release()', async () => {
   await holdElsewhere('spanning');
@@ -37,6 +49,16 @@ test('close() tells the holder of an acquired lease, and waits for its release',
   await own.close();
   assert.equal(await state('stopping'), 'free, released');
   await released;
+});
+
+test('close() takes no lease from a holder that does not release it, and says so', async (t) => {
+  const [own, lines] = open(t, { database });
+  const lease = await own.acquire('unreleased', { ttl: 600_000 });
+  await own.close();
+  assert.equal(lines.at(-1), 'close() leaves lease "unreleased" to expire, because release() was not called');
+  assert.equal(await sql("SELECT state FROM leases WHERE name = 'unreleased'"), 'held');
+  await assert.rejects(lease.release(), Lost);
+  assert.equal(await state('unreleased'), 'free, released');
 });
 
 test('onEvent gets a grant, the renewals, and a release or a loss for each name', async (t) => {

@@ -17,8 +17,7 @@ export async function connect() {
 }
 
 export function outcomeOf(error) {
-  if (error instanceof Lost) return 'lost';
   if (error instanceof OwnError) return 'own';
-  log(error.stack);
-  return `error ${error.code}`;
+  log(error instanceof Lost ? error.message : error.stack);
+  return error instanceof Lost ? 'lost' : `error ${error.code}`;
 }

@@ -1,5 +1,6 @@
 // The mode `many` of clients/conformance/README.md.
 import { EventEmitter, on, once } from 'node:events';
+import { writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
 
@@ -7,16 +8,18 @@ import { Leases } from 'pg-lease';
 
 import { OwnError, connect, log, outcomeOf, tell } from './common.mjs';
 
-const { PROBE_CONNECTIONS, PROBE_POOL, PROBE_WAITS } = process.env;
+const { PROBE_CONNECTIONS, PROBE_EVENTS, PROBE_POOL, PROBE_WAITS } = process.env;
 const pool = PROBE_POOL && new pg.Pool({ max: Number(PROBE_POOL) });
 if (pool) pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {}));
 const leases = new Leases(pool || {}, {
   log,
+  onEvent: PROBE_EVENTS && (({ kind, name, token }) => writeSync(2, `event ${kind} ${name} ${token}\n`)),
   connections: PROBE_CONNECTIONS && Number(PROBE_CONNECTIONS),
   waits: PROBE_WAITS && Number(PROBE_WAITS),
 });
 const ordersById = new EventEmitter().setMaxListeners(0);
 const calls = new Map(); // an AbortController for each ID
+const transactions = new Map(); // the client of the order `fence`, by ID
 
 async function connected(action) {
   const db = await connect();
@@ -41,9 +44,21 @@ const steps = {
       await lease.finish(db);
       await db.query('COMMIT');
     }),
+  async fence(lease, id) {
+    const db = await connect();
+    transactions.set(id, db);
+    await db.query('BEGIN');
+    await (lease.runKey ? lease.finish(db) : lease.fence(db));
+  },
+  await: () => leases.run('inner', { wait: 60_000 }, () => {}),
   hand_over: (lease) => connected((db) => lease.handOver(db)),
   nest: (lease) => leases.run(lease.names, { wait: 1000 }, () => {}),
 };
+
+async function commit(db) {
+  await db.query('COMMIT');
+  await db.end();
+}
 
 function optionOf(word) {
   const [, name, value] = word.match(/(.*?)=(.*)/);
@@ -85,6 +100,7 @@ export async function obeyOrders(ttl) {
     if (order === 'run') void run(id, names.split(','), { ttl, ...Object.fromEntries(options.map(optionOf)) });
     else if (order === 'borrow') void borrow(id);
     else if (order === 'cancel') calls.get(id).abort();
+    else if (order === 'commit') void commit(transactions.get(id));
     else if (order === 'close') void leases.close().then(() => tell('closed'));
     else ordersById.emit(`job ${id}`, order);
   }

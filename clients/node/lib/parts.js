@@ -1,0 +1,67 @@
+// The parts that take, renew and release leases with one login.
+// Invariant: a call stays with the parts that it began with, because only the role of a grant can renew and release it.
+'use strict';
+const { Acquisition } = require('./acquisition.js');
+const { Batches } = require('./batches.js');
+const { now } = require('./clock.js');
+const { Connections } = require('./connections.js');
+const { Records } = require('./records.js');
+const { Releases } = require('./releases.js');
+const { Renewer } = require('./renewer.js');
+const { Waits } = require('./waits.js');
+
+/** @import { Tenure } from './tenure.js' */
+
+class Parts {
+  /**
+   * @param {import('./source.js').Source} source
+   * @param {import('../index.js').LeasesOptions} options
+   * @param {import('./events.js').Events} events
+   */
+  constructor(source, { connections = 4, waits = Infinity }, events) {
+    this.connections = new Connections(source, connections, events);
+    const batches = new Batches(this.connections);
+    this.releases = new Releases(this.connections, batches);
+    this.acquisition = new Acquisition(this.connections, batches, new Waits(this.connections, waits), this.releases);
+    this.renewer = new Renewer(this.connections, events);
+    this.records = new Records(this.connections);
+  }
+
+  /**
+   * Begins to renew a lease, unless its caller has given up. Returns `isGranted`.
+   *
+   * @param {Tenure} tenure
+   * @param {number} called
+   * @param {boolean} isGranted
+   */
+  hold(tenure, called, isGranted) {
+    tenure.stop.throwIfSet();
+    if (!isGranted) return false;
+    tenure.events.emit('grant', tenure, called);
+    this.renewer.add(tenure);
+    return true;
+  }
+
+  /**
+   * @param {Tenure} tenure
+   * @param {number | undefined} keep
+   */
+  release(tenure, keep) {
+    tenure.end('released');
+    const renewal = this.renewer.remove(tenure);
+    if (!tenure.mayHold) {
+      tenure.emitEnd('release', now());
+      return Promise.resolve();
+    }
+    return renewal ? renewal.then(() => this.releases.release(tenure, keep)) : this.releases.release(tenure, keep);
+  }
+
+  /** @param {boolean} isClosed */
+  disconnect(isClosed) {
+    this.connections.keepsIdle = !isClosed;
+    this.releases.isClosed = isClosed;
+    return this.connections.closeIdle();
+  }
+}
+
+exports.Parts = Parts;
