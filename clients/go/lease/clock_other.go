@@ -4,7 +4,7 @@ package lease
 
 import "time"
 
-var origin = time.Now()
+var started = time.Now()
 
 // now reads the monotonic clock.
-func now() instant { return time.Since(origin) }
+func now() instant { return time.Since(started) }
