@@ -1,6 +1,9 @@
 package examples
 
 import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
@@ -12,10 +15,14 @@ func OpenLeases(pool *pgxpool.Pool) (*lease.Leases, error) {
 	config := pool.Config()
 	var hooks []stdlib.OptionOpenDB
 	if config.BeforeConnect != nil {
-		hooks = append(hooks, stdlib.OptionBeforeConnect(config.BeforeConnect))
+		hooks = append(hooks, stdlib.OptionBeforeConnect(func(ctx context.Context, login *pgx.ConnConfig) error {
+			*login = *login.Copy() // or all logins would share the map RuntimeParams
+			return config.BeforeConnect(ctx, login)
+		}))
 	}
 	if config.AfterConnect != nil {
 		hooks = append(hooks, stdlib.OptionAfterConnect(config.AfterConnect))
 	}
-	return lease.OpenConnector(stdlib.GetConnector(*config.ConnConfig, hooks...), lease.Fallback(stdlib.OpenDBFromPool(pool)))
+	connector := stdlib.GetConnector(*config.ConnConfig, hooks...)
+	return lease.OpenConnector(connector, lease.Fallback(stdlib.OpenDBFromPool(pool)), lease.Waits(4))
 }
