@@ -87,6 +87,9 @@ Answers answers_of(const Tries &tries, int places) {
 
 Answers release_each(Table &table, const Batch &batch) {
     const Answers answers(batch.names.count);
+    // A 32-bit server allocates these, so they must not be made in the memory of one name.
+    const Datum released = Int64GetDatum(1);
+    const Datum not_held = Int64GetDatum(0);
     for_each_name({answers.count, nullptr}, [&](int place) {
         const std::optional<std::string_view> name = acceptable_text(batch.names, place);
         const std::optional<std::string_view> owner = acceptable_text(batch.owners, place);
@@ -95,7 +98,7 @@ Answers release_each(Table &table, const Batch &batch) {
             return true;
         if (const std::optional<bool> done =
                 release_unless_locked(table, *name, {*owner, {}}, keep))
-            answers.set(place, Int64GetDatum(*done ? 1 : 0));
+            answers.set(place, *done ? released : not_held);
         return true;
     });
     return answers;
