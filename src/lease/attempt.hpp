@@ -10,6 +10,7 @@ namespace lease {
 // The result of one attempt, and what to wait for if the lease was not granted.
 enum class Outcome : std::uint8_t {
     granted,        // or extended
+    insert_left,    // the attempt holds the gate, and the caller must insert `later_insert`
     unavailable,    // wait until `until`, or (if that is 0) for a change
     queued,         // the lease is available, but others wait for it (only foreseen)
     gate_locked,    // the lease is available, but other transactions hold its gate

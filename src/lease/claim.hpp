@@ -16,7 +16,7 @@ struct Request {
     Usec ttl;
     bool only_new_tenure = false;   // a current tenure of the owner counts as one of another owner
     bool is_candidate = false;      // a holder can hand the lease over to this call
-    NewRow *later_insert = nullptr; // receives a missing row, which the caller must then insert
+    NewRow *later_insert = nullptr; // receives a missing row, with the outcome insert_left
 };
 
 // Returns the status of the claim, including the role of the caller.

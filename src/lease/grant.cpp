@@ -102,12 +102,10 @@ Attempt grant_available(LeaseTuple &lease, const Request &request, QueuePlace pl
     if (!try_lock(gate, gate_exclusive))
         return attempt_behind_fences(lease);
     const Attempt attempt = grant_behind_gate(lease, request);
-    if (attempt.outcome == Outcome::granted) {
-        wake_watchers_at_commit(gate);
-        warn_of_old_snapshot(lease.name, attempt.token);
-    } else {
+    if (attempt.outcome == Outcome::granted)
+        announce_grant(lease.name, attempt.token);
+    else if (attempt.outcome != Outcome::insert_left)
         release_lock(gate, gate_exclusive);
-    }
     return attempt;
 }
 
@@ -164,7 +162,7 @@ Attempt insert_tenure(const LeaseTuple &lease, const Request &request) {
     end_asynchronous_write(); // of the sequence
     if (request.later_insert != nullptr) {
         *request.later_insert = next;
-        return {Outcome::granted, next.row.token};
+        return {Outcome::insert_left};
     }
     for (int attempts = 0; attempts < 10; attempts++) {
         insert_rows(*lease.table, &next, 1);
@@ -205,6 +203,11 @@ Attempt extend_own(LeaseTuple &lease, const Request &request) {
 }
 
 } // namespace
+
+void announce_grant(std::string_view name, std::int64_t token) {
+    wake_watchers_at_commit(gate_tag(name));
+    warn_of_old_snapshot(name, token);
+}
 
 Row start_tenure(const LeaseTuple &lease, const Row *last, std::string_view owner,
                  std::string_view role, Usec ttl, Usec now) {

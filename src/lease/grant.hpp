@@ -23,6 +23,10 @@ Attempt attempt_grant(Table &table, const Request &request, QueuePlace place);
 // that have locked the row of the owner's own tenure. Returns false if it would not.
 bool wait_in_try(const Attempt &attempt, PurgeWait &purge_wait);
 
+// Follows the write of a new tenure. Wakes its watchers at the commit, and warns of an old
+// snapshot.
+void announce_grant(std::string_view name, std::int64_t token);
+
 // Returns the row of a new tenure that begins at `now`, and draws its token. The caller holds the
 // gate. Errors: 22008 if no timestamp can represent the expiry; 22003 if no token is left.
 Row start_tenure(const LeaseTuple &lease, const Row *last, std::string_view owner,

@@ -30,10 +30,9 @@ int try_some(Table &table, const Tries &tries, int first, Pending &pending) {
         Try &entry = tries.entries[position];
         if (pending.has(entry.request.name))
             break;
-        NewRow &missing = pending.rows[pending.count];
-        entry.request.later_insert = &missing;
+        entry.request.later_insert = &pending.rows[pending.count];
         const Attempt attempt = attempt_grant(table, entry.request, QueuePlace::none);
-        if (!missing.name.empty())
+        if (attempt.outcome == Outcome::insert_left)
             pending.entries[pending.count++] = &entry;
         else if (attempt.outcome == Outcome::granted || attempt.outcome == Outcome::unavailable)
             entry.token = attempt.token;
@@ -45,10 +44,12 @@ void insert_pending(Table &table, Pending &pending) {
     insert_rows(table, pending.rows, pending.count);
     for (int i = 0; i < pending.count; i++) {
         const NewRow &row = pending.rows[i];
-        if (row.is_inserted)
+        if (row.is_inserted) {
             pending.entries[i]->token = row.row.token;
-        else
+            announce_grant(row.name, row.row.token);
+        } else {
             release_lock(gate_tag(row.name), gate_exclusive);
+        }
     }
 }
 

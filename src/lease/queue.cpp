@@ -40,6 +40,7 @@ void wait_after(const Attempt &attempt, const LOCKTAG &gate, const WaitLimit &li
         wait_for_lockers(attempt.lockers, limit);
         break;
     case Outcome::granted:
+    case Outcome::insert_left:
     case Outcome::changed:
     case Outcome::elsewhere:
         break;
