@@ -1,6 +1,7 @@
 #include "locks/gate.hpp"
 
 #include "locks/as_transaction.hpp"
+#include "locks/name_cache.hpp"
 
 extern "C" {
 #include "access/twophase.h"
@@ -49,35 +50,29 @@ Digest digest_of(std::string_view name) {
     return {big_endian(digest), big_endian(digest + 4)};
 }
 
-// The name of the last gate, because one call needs the tags of one name several times.
-struct LastName {
-    size_t length;
-    char name[longest_name];
-    Digest digest;
-};
-
-LastName last_name;
+// One call needs the tags of a name several times, and its release usually follows soon.
+using Digests = NameCache<Digest, 256>;
+Digests digests;
+const Digests::Entry *last_used;
 
 void add_lease_to_context(void *tag) {
     const auto *awaited = (const LOCKTAG *)tag;
-    if (lease_lock_of(*awaited) != LeaseLock::none &&
-        awaited->locktag_field2 == last_name.digest.high &&
-        awaited->locktag_field3 == last_name.digest.low)
-        errcontext("while waiting for lease \"%s\"", pnstrdup(last_name.name, last_name.length));
+    if (last_used != nullptr && lease_lock_of(*awaited) != LeaseLock::none &&
+        awaited->locktag_field2 == last_used->value.high &&
+        awaited->locktag_field3 == last_used->value.low)
+        errcontext("while waiting for lease \"%s\"", pnstrdup(last_used->bytes, last_used->length));
 }
 
 } // namespace
 
 LOCKTAG gate_tag(std::string_view name) {
-    if (std::string_view(last_name.name, last_name.length) != name) {
-        const Digest digest = digest_of(name);
-        if (name.size() > longest_name) // inserted manually
-            return tag_of(digest.high, digest.low, lock_kind_gate);
-        last_name.digest = digest;
-        last_name.length = name.size();
-        memcpy(last_name.name, name.data(), name.size());
-    }
-    return tag_of(last_name.digest.high, last_name.digest.low, lock_kind_gate);
+    Digests::Entry &entry = digests.entry_for(name);
+    last_used = &entry;
+    if (entry.is_for(name))
+        return tag_of(entry.value.high, entry.value.low, lock_kind_gate);
+    const Digest digest = digest_of(name);
+    entry.set(name, digest);
+    return tag_of(digest.high, digest.low, lock_kind_gate);
 }
 
 LOCKTAG queue_tag(const LOCKTAG &gate) {

@@ -56,24 +56,29 @@ bool find_by_index_entry(LeaseTuple &lease, ItemPointer tid, Snapshot snapshot,
     return visible;
 }
 
+// What a search of the primary key has found for a name.
+enum class Found : std::uint8_t { row, invisible_versions, nothing };
+
 // The scan itself gets no MVCC snapshot. Otherwise a SERIALIZABLE transaction would leave a
 // predicate lock on an index page that other leases share.
-bool find_by_index(LeaseTuple &lease, Snapshot snapshot) {
+Found find_by_index(LeaseTuple &lease, Snapshot snapshot) {
     ScanKeyData key;
     ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_TEXTEQ, text_datum(lease.name));
     const IndexScanDesc scan =
         server::begin_index_scan(lease.table->heap, primary_key(*lease.table), SnapshotAny, 1);
     index_rescan(scan, &key, 1, nullptr, 0);
 
-    bool found = false;
+    Found found = Found::nothing;
     for (ItemPointer tid = nullptr;
-         !found && (tid = index_getnext_tid(scan, ForwardScanDirection)) != nullptr;) {
+         found != Found::row && (tid = index_getnext_tid(scan, ForwardScanDirection)) != nullptr;) {
         CHECK_FOR_INTERRUPTS();
+        found = Found::invisible_versions;
         if (!find_by_index_entry(lease, tid, snapshot, scan))
             continue;
         // A chain of versions can lead to a row that was renamed manually.
-        found = name_from_tuple(*lease.table, &lease.tuple) == lease.name;
-        if (!found)
+        if (name_from_tuple(*lease.table, &lease.tuple) == lease.name)
+            found = Found::row;
+        else
             release_tuple(lease);
     }
     index_endscan(scan);
@@ -94,10 +99,13 @@ LeaseTuple locate_tuple(Table &table, std::string_view name) {
     LeaseTuple lease{&table, name};
     if (find_by_cached_tid(lease))
         return lease;
-    if (find_by_index(lease, SnapshotSelf)) {
+    const Found found = find_by_index(lease, SnapshotSelf);
+    if (found == Found::row)
         cache_tid(name, lease.tuple.t_self);
+    // The active snapshot also keeps the index entry of each version that was current during the
+    // scan. So a name without any entry had no row.
+    if (found != Found::invisible_versions)
         return lease;
-    }
     // The scan may have passed the index entry of a new version before it existed, and reached the
     // old version when that was dead. An MVCC snapshot sees one of them in any case.
     const Snapshot snapshot = RegisterSnapshot(GetCatalogSnapshot(RelationGetRelid(table.heap)));
@@ -132,7 +140,7 @@ bool is_being_inserted(const LeaseTuple &lease) {
     SnapshotData dirty;
     InitDirtySnapshot(dirty);
     LeaseTuple inserted{lease.table, lease.name};
-    const bool found = find_by_index(inserted, &dirty);
+    const bool found = find_by_index(inserted, &dirty) == Found::row;
     release_tuple(inserted);
     return found;
 }
@@ -164,7 +172,7 @@ SeenTenure tenure_before_transaction(Table &table, std::string_view name) {
     SnapshotData before = *GetTransactionSnapshot();
     before.curcid = FirstCommandId;
     LeaseTuple lease{&table, name};
-    if (!find_by_index(lease, &before))
+    if (find_by_index(lease, &before) != Found::row)
         return {std::nullopt, false};
     read_tuple(lease);
     const SeenTenure seen{lease.row.token, !lease.row.owner};

@@ -1,24 +1,12 @@
 #include "storage/tid_cache.hpp"
 
+#include "locks/name_cache.hpp"
+
 namespace lease {
 
 namespace {
 
-// A power of two. Names with the same hash replace each other.
-constexpr uint32 cache_size = 512;
-
-struct CachedTid {
-    ItemPointerData tid;
-    uint8 length; // 0: empty
-    char name[longest_name];
-};
-
-CachedTid cache[cache_size];
-
-CachedTid &entry_for(std::string_view name) {
-    const uint32 hash = hash_bytes((const unsigned char *)name.data(), (int)name.size());
-    return cache[hash % cache_size];
-}
+NameCache<ItemPointerData, 512> cache;
 
 // VACUUM may have truncated the table. It then holds an exclusive lock on the table, and
 // invalidates the length that this process has cached before it releases the lock. So the cached
@@ -32,9 +20,8 @@ bool has_block(Relation heap, BlockNumber block) {
 } // namespace
 
 const ItemPointerData *cached_tid(std::string_view name) {
-    const CachedTid &entry = entry_for(name);
-    return entry.length > 0 && std::string_view(entry.name, entry.length) == name ? &entry.tid
-                                                                                  : nullptr;
+    const auto &entry = cache.entry_for(name);
+    return entry.is_for(name) ? &entry.value : nullptr;
 }
 
 Buffer pin_cached_page(Relation heap, const ItemPointerData &tid) {
@@ -43,18 +30,11 @@ Buffer pin_cached_page(Relation heap, const ItemPointerData &tid) {
 }
 
 void cache_tid(std::string_view name, const ItemPointerData &tid) {
-    CachedTid &entry = entry_for(name);
-    if (std::string_view(entry.name, entry.length) != name) {
-        if (name.size() > longest_name)
-            return;
-        entry.length = (uint8)name.size();
-        memcpy(entry.name, name.data(), name.size());
-    }
-    entry.tid = tid;
+    cache.entry_for(name).set(name, tid);
 }
 
 void clear_tid_cache() {
-    for (CachedTid &entry : cache)
+    for (auto &entry : cache.entries)
         entry.length = 0;
 }
 
