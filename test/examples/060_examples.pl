@@ -55,12 +55,16 @@ $node->safe_psql('postgres', 'CREATE ROLE app LOGIN');
 is(shell(examples('drivers/template.sh')), "CREATE EXTENSION\n", 'drivers: template1 has the extension');
 $node->safe_psql('postgres', 'CREATE DATABASE app_test OWNER app');
 my ($free) = examples('drivers/free.sql');
+$node->safe_psql('app_test', q{SELECT lease_run_finish('theirs', lease_try_once('theirs', 'admin', '1 h', 'today')),
+	lease_try('cools', 'admin', '1 h'), lease_release('cools', 'admin', '1 h')});
 is($node->safe_psql('app_test', "SELECT lease_try_all('{job,kept}', 'test 1', '1 h') IS NOT NULL, lease_release('kept', 'test 1', '1 h');
 		$free SELECT lease_try_all('{job,kept}', 'test 2', '1 h') IS NOT NULL", extra_params => [ '-U', 'app' ]),
 	"t|t\n{job}\nt\nt", 'drivers: the next test begins with free leases');
 my $run = q{SELECT lease_run_finish('report', lease_try_once('report', 'test 3', '1 h', 'today'));};
-like($node->safe_psql('app_test', "$run $free $run SELECT attempt, state FROM lease_runs", extra_params => [ '-U', 'app' ]),
+like($node->safe_psql('app_test', "$run $free $run SELECT attempt, state FROM lease_runs WHERE name = 'report'", extra_params => [ '-U', 'app' ]),
 	qr/\n1\|succeeded\z/, 'a key that one test has finished runs again in the next test');
+is($node->safe_psql('app_test', q{SELECT l.state, r.state FROM leases AS l LEFT JOIN lease_runs AS r USING (name) WHERE l.role <> 'app' ORDER BY name}),
+	"cooling|\nheld|succeeded", 'the leases and runs of another role stay');
 
 sub runs { my ($sql) = @_; return $node->safe_psql('postgres', $sql); }
 
