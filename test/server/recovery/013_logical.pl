@@ -103,11 +103,16 @@ cmp_ok(granted($old, 'other', 'c'), '>', $last, 'back: with the sequence set to 
 
 # Leases are attached on the publisher, and the subscriber has a keeper, too.
 my ($there, $here) = map { Lease::Session->connect($_) } $old, $new;
-$here->must('TRUNCATE dist_lock');
+$here->must('TRUNCATE dist_lock, dist_lock_note, dist_lock_run');
 attached($there, '1 h', 'attached');
+my $nightly = q{SELECT lease_try_once('nightly', 'a', '1 h', 'today')};
+$there->must("SELECT lease_run_finish('nightly', ($nightly)), lease_release('nightly', 'a')");
+$there->must(q{SELECT lease_try('leader', 'a', '1 h'), lease_set_note('leader', 'a', 'host-1')});
 $there->must($publish_unbound);
 subscribe($old, $new, 'copies', 'leases');
 arrived($old, $new, 'copies');
+is($here->must($nightly), '', 'a job that has succeeded does not run again on the subscriber');
+is($here->must(q{SELECT note FROM leases WHERE name = 'leader'}), 'host-1', 'the subscriber has the notes');
 attached($here, '1 h', 'own');
 sleep 2.5;
 is(held($here, 'attached'), held($there, 'attached'), 'the keeper of a subscriber leaves alone what is not known there to be attached');
