@@ -48,39 +48,32 @@ SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     before bigint := microseconds(clock_timestamp()) - 1; -- a token is this value plus the position of its name
     role text := caller();
-    outlooks text[];
-    released integer[]; -- positions
+    held integer[]; -- positions
+    released integer[];
     missing integer[];
     written bigint;
+    place integer;
 BEGIN
-    outlooks := ARRAY(
-        SELECT CASE WHEN is_plain_call(names[i], owners[i], ttls[i]) IS NOT TRUE OR array_position(names, names[i]) <> i
-                    THEN NULL
-                    WHEN (SELECT true FROM queue WHERE name = names[i] LIMIT 1) THEN NULL
-                    WHEN (SELECT true FROM lease_row
-                           WHERE name = names[i]
-                             AND CASE WHEN owner IS NULL AND expiry <= clock_timestamp() THEN try_gate(name) END
-                             FOR NO KEY UPDATE SKIP LOCKED) THEN 'released'
-                    ELSE COALESCE((SELECT CASE WHEN expiry > clock_timestamp() AND owner IS DISTINCT FROM owners[i] THEN 'held'
-                                               WHEN owner IS NOT NULL THEN 'other'
-                                               WHEN try_gate(name) THEN 'locked' ELSE 'other' END
-                                     FROM lease_row WHERE name = names[i]),
-                                  CASE WHEN try_gate(names[i]) THEN 'missing' END) END
-          FROM generate_series(1, cardinality(names)) AS i);
-    released := array_positions(outlooks, 'released');
-    missing := array_positions(outlooks, 'missing');
-    IF 'locked' = ANY (outlooks) THEN -- the call has a gate without its row
-        RAISE SQLSTATE 'LUNDO';
-    END IF;
+    SELECT array_agg(i) FILTER (WHERE l.expiry > clock_timestamp() AND l.owner IS DISTINCT FROM owners[i]),
+           array_agg(i) FILTER (WHERE l.expiry <= clock_timestamp() AND l.owner IS NULL),
+           array_agg(i) FILTER (WHERE l.name IS NULL)
+      INTO held, released, missing
+      FROM (SELECT min(i)::integer AS i FROM unnest(names) WITH ORDINALITY AS given (name, i) GROUP BY name) AS first_of_name
+           LEFT JOIN LATERAL (SELECT name, owner, expiry FROM lease_row WHERE name = names[i] OFFSET 0) AS l ON true
+     WHERE is_plain_call(names[i], owners[i], ttls[i]) AND NOT EXISTS (SELECT FROM queue WHERE name = names[i] OFFSET 0);
 
-    IF released <> '{}' THEN
+    -- Each of the next statements has a snapshot that is newer than its gates.
+    IF released IS NOT NULL THEN
+        released := ARRAY(SELECT i FROM unnest(released) AS i WHERE try_gate(names[i]));
         WITH leases AS (
             UPDATE lease_row
                SET owner = owners[i], token = before + i, ttl = ttls[i], acquired_at = t, renewed_at = t,
                    expiry = t + ttls[i], granted_to = role, session_pid = NULL, session_start = NULL,
                    grants = grants + 1, min_margin = NULL
               FROM (SELECT unnest(released), clock_timestamp()) AS given (i, t)
-             WHERE name = ANY (ARRAY[names[i]]) AND token <= before
+             WHERE name = ANY (ARRAY(SELECT name FROM lease_row
+                                      WHERE name = names[i] AND owner IS NULL AND expiry <= t AND token <= before
+                                        FOR NO KEY UPDATE SKIP LOCKED))
             RETURNING i, owner = owners[i] AND expiry = t + ttls[i] AND token = before + i AS is_intact)
         UPDATE gate SET last_token = before + i, handed_to = NULL
           FROM leases WHERE name = ANY (ARRAY[names[i]]) AND is_intact AND last_token <= before;
@@ -89,7 +82,8 @@ BEGIN
             RAISE SQLSTATE 'LUNDO';
         END IF;
     END IF;
-    IF missing <> '{}' THEN -- this snapshot is newer than the gates
+    IF missing IS NOT NULL THEN
+        missing := ARRAY(SELECT i FROM unnest(missing) AS i WHERE try_gate(names[i]));
         WITH gates AS (
             INSERT INTO gate SELECT names[i], before + i FROM unnest(missing) AS i
              WHERE before >= COALESCE((SELECT max(token) FROM purged), 0)
@@ -103,11 +97,17 @@ BEGIN
             RAISE SQLSTATE 'LUNDO';
         END IF;
     END IF;
-    IF written > 0 THEN
+
+    answers := array_fill(NULL::bigint, ARRAY[cardinality(names)]);
+    FOREACH place IN ARRAY COALESCE(held, '{}') LOOP
+        answers[place] := 0;
+    END LOOP;
+    FOREACH place IN ARRAY COALESCE(released || missing, '{}') LOOP
+        answers[place] := before + place;
+    END LOOP;
+    IF cardinality(released || missing) > 0 THEN
         PERFORM commit_durably();
     END IF;
-    answers := ARRAY(SELECT CASE WHEN outlooks[i] = 'held' THEN 0 WHEN outlooks[i] <> 'other' THEN before + i END
-                       FROM generate_series(1, cardinality(names)) AS i);
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR data_exception OR lock_not_available THEN
 END $$;
 
@@ -157,25 +157,23 @@ BEGIN
 END $$;
 
 -- Releases the leases that the caller's role holds, if they have no `keep`. Returns 1 for these, and NULL for all
--- others and for a repeated name.
+-- others. Changes nothing if a release is repeated.
 CREATE OR REPLACE FUNCTION lease_internal.release_usual(names text[], owners text[], keeps interval[], OUT answers bigint[])
 LANGUAGE plpgsql SET lock_timeout = '10ms' SET plan_cache_mode = force_generic_plan SET jit = off
 SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     role text := caller();
-    gates integer[]; -- for each row that this call has locked: 1 if it got the gate, too
-    released integer[];
+    released integer[]; -- positions
     written bigint;
+    place integer;
 BEGIN
-    gates := ARRAY(
-        SELECT (SELECT try_gate(name)::integer
-                  FROM (SELECT name FROM lease_row
-                         WHERE name = names[i] AND owner = owners[i] AND granted_to = role AND expiry > clock_timestamp()
-                           AND keeps[i] IS NULL AND array_position(names, name) = i
-                           FOR NO KEY UPDATE SKIP LOCKED) AS locked)
-          FROM generate_series(1, cardinality(names)) AS i);
-    released := array_positions(gates, 1);
-    IF 0 = ANY (gates) THEN
+    released := ARRAY(
+        SELECT i FROM generate_series(1, cardinality(names)) AS i
+         WHERE keeps[i] IS NULL
+           AND EXISTS (SELECT FROM lease_row
+                        WHERE name = names[i] AND owner = owners[i] AND granted_to = role AND expiry > clock_timestamp()
+                          FOR NO KEY UPDATE SKIP LOCKED));
+    IF EXISTS (SELECT FROM unnest(released) AS i WHERE NOT try_gate(names[i])) THEN
         RAISE SQLSTATE 'LUNDO';
     ELSIF released <> '{}' THEN
         WITH leases AS (
@@ -190,7 +188,10 @@ BEGIN
         END IF;
         PERFORM commit_durably();
     END IF;
-    answers := gates;
+    answers := array_fill(NULL::bigint, ARRAY[cardinality(names)]);
+    FOREACH place IN ARRAY released LOOP
+        answers[place] := 1;
+    END LOOP;
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
 END $$;
 

@@ -6,12 +6,15 @@
 CREATE OR REPLACE FUNCTION lease_internal.extend_all(names text[], claimants text[], tokens bigint[], duration interval)
 RETURNS bigint[] LANGUAGE plpgsql AS $$
 DECLARE
-    token_of jsonb;
+    token_of jsonb; -- by name
+    owner_of jsonb;
     instant timestamptz;
     until timestamptz;
     checks boolean[];
 BEGIN
-    SELECT array_agg(l.token), jsonb_object_agg(n, l.token) FILTER (WHERE l.token IS NOT NULL) INTO tokens, token_of
+    SELECT array_agg(l.token), jsonb_object_agg(n, l.token) FILTER (WHERE l.token IS NOT NULL),
+           jsonb_object_agg(n, o) FILTER (WHERE l.token IS NOT NULL)
+      INTO tokens, token_of, owner_of
       FROM unnest(names, claimants, tokens) AS claim (n, o, t)
            LEFT JOIN LATERAL (SELECT token FROM lease_row AS r WHERE name = n AND holds(r, o, t, clock_timestamp())
                                  FOR NO KEY UPDATE SKIP LOCKED) AS l ON true;
@@ -24,7 +27,7 @@ BEGIN
                SET expiry = until, renewed_at = instant, ttl = duration,
                    min_margin = LEAST(min_margin, CASE WHEN isfinite(expiry) THEN GREATEST(expiry - instant, '0') END)
              WHERE name = ANY (names)
-            RETURNING owner = ANY (claimants) AND expiry = until AND token = (token_of -> name)::bigint)
+            RETURNING owner = owner_of ->> name AND expiry = until AND token = (token_of -> name)::bigint)
         SELECT ARRAY(TABLE written) INTO checks;
         PERFORM confirm_writes(checks, cardinality(names));
     END IF;
