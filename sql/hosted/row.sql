@@ -54,7 +54,15 @@ BEGIN
             RAISE serialization_failure USING MESSAGE = 'could not serialize access due to concurrent delete';
         END IF;
         RAISE SQLSTATE 'LUNDO';
-    EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
+    EXCEPTION
+        WHEN SQLSTATE 'LUNDO' THEN
+        WHEN lock_not_available THEN
+            -- The uncommitted change may follow committed ones. Then a lock on the visible version raises 40001 at once.
+            BEGIN
+                PERFORM try_row(lease_name);
+                RAISE SQLSTATE 'LUNDO';
+            EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+            END;
     END;
 END $$;
 

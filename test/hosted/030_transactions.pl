@@ -92,17 +92,19 @@ for my $level ('REPEATABLE READ', 'SERIALIZABLE')
 	$one->must("BEGIN ISOLATION LEVEL $level; SELECT");
 	is($one->query(sprintf q{SELECT lease_fence('%s', %s)}, $level, take($level)), '40001', "$level: the fence of a name that is newer than the snapshot");
 	$one->must('ROLLBACK');
-	for ([ 'is renewed', '1 h', '' ], [ 'expires', undef, 'LEASE' ])
+	for ([ 'is renewed', '1 h', '' ], [ 'has an uncommitted renewal, too', '1 h', '', 'open' ], [ 'expires', undef, 'LEASE' ])
 	{
-		my ($event, $renewal, $result) = @$_;
+		my ($event, $renewal, $result, $is_open) = @$_;
 		my $name = "$level $event";
 		my $run = $look->must("SELECT lease_try_once('$name', 'a', '1 h', 'key')");
 		my $expiry = $look->must("SELECT lease_renew('$name', 'a', '1 s'); SELECT expiry FROM leases WHERE name = '$name'") =~ s/^t\n//r;
 		$one->must("BEGIN ISOLATION LEVEL $level; SELECT lease_fence('$name', $run)");
 		$two->must("SELECT lease_renew('$name', 'a', '$renewal')") if $renewal;
+		$two->must("BEGIN; SELECT lease_renew('$name', 'a', '$renewal')") if $is_open;
 		is($one->query("SELECT pg_sleep_until('$expiry'); SELECT lease_run_finish('$name', $run)") =~ s/^\n//r,
 			$result, "$level: the finish of fenced work that outlasts its snapshot's expiry, if the lease $event");
 		$one->must('ROLLBACK');
+		$two->must('COMMIT') if $is_open;
 	}
 	is($one->query("BEGIN ISOLATION LEVEL $level; SELECT lease_try('own', 'a', '1 h'), lease_fence('own', lease_token('own', 'a'))"), '40001', "$level: the fence of its own grant");
 	$one->must('ROLLBACK');
