@@ -65,6 +65,7 @@ PERFORM lease_internal.run_each(ARRAY(
 END IF;
 
 \ir rights.sql
+EXECUTE format('SELECT %s.lease_recovery_end()', target); -- after a restore, this begins the recovery period
 PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
 END $script$;
 -- +migrate StatementEnd

@@ -1,7 +1,8 @@
 -- The settings of the owner, and the recovery period.
--- Invariant: grants wait for the disk. So only a new timeline can have lost one, and a restart begins no period.
+-- Invariant: grants wait for the disk. So only a new timeline or a restored dump can have lost one, and a restart
+-- begins no period.
 
--- A restored dump may have the same number of the timeline, but is on another system.
+-- Returns the number of the timeline in eight digits, followed by the identifier of the system.
 CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
 LANGUAGE sql AS $$
     SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || (pg_control_system()).system_identifier::text
@@ -27,8 +28,22 @@ BEGIN
                                   setting, extract(epoch FROM value))]);
 END $$;
 
--- Returns the end of the recovery period, or NULL. It begins at the earliest instant at which this timeline is known
--- to have accepted writes.
+-- Returns the earliest instant at which this copy of the leases is known to have accepted writes on a new timeline.
+-- The server may be older than a restored dump, so its own times count only after a failover.
+CREATE OR REPLACE FUNCTION lease_internal.recovery_start(here text) RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+DECLARE
+    is_failover boolean := EXISTS (SELECT FROM timeline WHERE substr(name, 9) = substr(here, 9) AND noted_in = tableoid);
+BEGIN
+    IF NOT is_failover THEN
+        RETURN clock_timestamp();
+    END IF;
+    RETURN LEAST(clock_timestamp(),
+        (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
+        (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+END $$;
+
+-- Returns the end of the recovery period, or NULL.
 CREATE OR REPLACE FUNCTION lease_internal.recovery_end() RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -39,11 +54,9 @@ BEGIN
         RETURN NULL;
     END IF;
     here := current_timeline();
-    SELECT grants_from INTO ends_at FROM timeline WHERE name = here ORDER BY grants_from LIMIT 1;
+    SELECT grants_from INTO ends_at FROM timeline WHERE name = here AND noted_in = tableoid ORDER BY grants_from LIMIT 1;
     IF NOT FOUND THEN
-        ends_at := recovery_grace() + LEAST(clock_timestamp(),
-            (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
-            (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+        ends_at := recovery_start(here) + recovery_grace();
         IF current_setting('transaction_read_only') = 'off' THEN
             INSERT INTO timeline VALUES (here, ends_at);
         END IF;

@@ -96,5 +96,14 @@ IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,2}' THEN
     CREATE FUNCTION lease_internal.max_ttl() RETURNS interval STABLE RETURN interval '0';
     CREATE FUNCTION lease_internal.recovery_grace() RETURNS interval STABLE RETURN interval '0';
     CREATE TABLE lease_internal.timeline (name text COLLATE "C" NOT NULL, grants_from timestamptz NOT NULL);
-    CREATE INDEX ON lease_internal.timeline (name, grants_from);
+END IF;
+
+IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,4}' THEN
+    -- Replication needs a primary key. With the random `id`, no INSERT waits for another.
+    -- A restored table has a new OID, so `noted_in` tells the rows of a dump from the table's own.
+    DROP INDEX IF EXISTS lease_internal.timeline_name_grants_from_idx;
+    ALTER TABLE lease_internal.timeline
+        ADD COLUMN id uuid DEFAULT pg_catalog.gen_random_uuid(),
+        ADD COLUMN noted_in oid NOT NULL DEFAULT 'lease_internal.timeline'::regclass::oid,
+        ADD PRIMARY KEY (name, grants_from, id);
 END IF;

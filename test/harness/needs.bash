@@ -113,6 +113,7 @@ missing_optional() {
     ! wanted libraries || missing_languages test
     ! wanted packages || missing_languages package
     ! wanted migrations || "$here/../hosted/migrations/run" missing
+    ! wanted hosted || [ -e "$("$PG_CONFIG" --pkglibdir)/pglogical.so" ] || echo "postgresql-$major-pglogical"
     # One major is enough for the linter of PL/pgSQL.
     if wanted hosted && [ -n "${HOSTED:-}" ]; then
         [ -e "$("$PG_CONFIG" --pkglibdir)/plpgsql_check.so" ] || echo "postgresql-$major-plpgsql-check"

@@ -1,12 +1,14 @@
-# The max_ttl of the owner binds all roles, and a failover begins the recovery period.
+# The max_ttl of the owner binds all roles, and a failover or a restore begins the recovery period.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
+use Lease::Hosted;
 use Lease::Node;
 use Lease::Queue;
 use Lease::Session;
+use PostgreSQL::Test::Utils;
 use Test::More;
 
 local $ENV{HOSTED} = 1;
@@ -53,7 +55,25 @@ acquire($app, 'lost', 'b', '1 h');
 my $end = $owner->must(q{UPDATE lease_internal.timeline SET grants_from = now() + '500 ms'; SELECT now() + '500 ms'});
 $app->answer;
 is($app->must("SELECT acquired_at >= '$end' FROM leases WHERE name = 'lost'"), 't', 'a waiting call gets the lease at the end of the period');
-$standby->stop;
+
+# The servers are older than the restore, so the period must not begin with their start.
+my $dump = $node->basedir . '/dump';
+system_or_bail('pg_dump', '-f', $dump, $node->connstr('postgres'));
+my $other = Lease::Node::make('other');
+$other->safe_psql('postgres', 'CREATE ROLE app LOGIN');
+for my $server ($node, $other)
+{
+	my $where = $server == $node ? 'the same server' : 'another running server';
+	$server->safe_psql('postgres', 'CREATE DATABASE restored OWNER tenant; GRANT pg_read_all_stats TO tenant');
+	system_or_bail('psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', '-f', $dump, $server->connstr('restored'));
+	$app = Lease::Session->connect($server, user => 'app', database => 'restored');
+	my $restored = $app->must('SELECT now()');
+	is(Lease::Hosted::script($server, 'restored', 'lease-hosted', '-U', 'tenant'), '', "the script runs after a restore on $where");
+	is($app->must("SELECT ends_at - interval '1 h' BETWEEN '$restored' AND now() FROM lease_recovery"), 't', 'it begins the recovery period');
+	is($app->must(q{SELECT lease_try('new', 'b', '1 h')}), 'f', 'the restored database grants no lease');
+}
+is($node->safe_psql('postgres', 'TABLE lease_recovery'), '', 'the database that was dumped has no period');
+$_->stop for $standby, $other;
 
 Lease::Node::unhurt($node);
 $node->stop;
