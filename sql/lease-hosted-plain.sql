@@ -394,7 +394,16 @@ IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,2}' THEN
     CREATE FUNCTION lease_internal.max_ttl() RETURNS interval STABLE RETURN interval '0';
     CREATE FUNCTION lease_internal.recovery_grace() RETURNS interval STABLE RETURN interval '0';
     CREATE TABLE lease_internal.timeline (name text COLLATE "C" NOT NULL, grants_from timestamptz NOT NULL);
-    CREATE INDEX ON lease_internal.timeline (name, grants_from);
+END IF;
+
+IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,4}' THEN
+    -- Replication needs a primary key. With the random `id`, no INSERT waits for another.
+    -- A restored table has a new OID, so `noted_in` tells the rows of a dump from the table's own.
+    DROP INDEX IF EXISTS lease_internal.timeline_name_grants_from_idx;
+    ALTER TABLE lease_internal.timeline
+        ADD COLUMN id uuid DEFAULT pg_catalog.gen_random_uuid(),
+        ADD COLUMN noted_in oid NOT NULL DEFAULT 'lease_internal.timeline'::regclass::oid,
+        ADD PRIMARY KEY (name, grants_from, id);
 END IF;
 
 -- Checks the arguments and the transaction of a call, with the errors of the extension.
@@ -533,9 +542,10 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 -- The settings of the owner, and the recovery period.
--- Invariant: grants wait for the disk. So only a new timeline can have lost one, and a restart begins no period.
+-- Invariant: grants wait for the disk. So only a new timeline or a restored dump can have lost one, and a restart
+-- begins no period.
 
--- A restored dump may have the same number of the timeline, but is on another system.
+-- Returns the number of the timeline in eight digits, followed by the identifier of the system.
 CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
 LANGUAGE sql AS $$
     SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || (pg_control_system()).system_identifier::text
@@ -561,8 +571,22 @@ BEGIN
                                   setting, extract(epoch FROM value))]);
 END $$;
 
--- Returns the end of the recovery period, or NULL. It begins at the earliest instant at which this timeline is known
--- to have accepted writes.
+-- Returns the earliest instant at which this copy of the leases is known to have accepted writes on a new timeline.
+-- The server may be older than a restored dump, so its own times count only after a failover.
+CREATE OR REPLACE FUNCTION lease_internal.recovery_start(here text) RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+DECLARE
+    is_failover boolean := EXISTS (SELECT FROM timeline WHERE substr(name, 9) = substr(here, 9) AND noted_in = tableoid);
+BEGIN
+    IF NOT is_failover THEN
+        RETURN clock_timestamp();
+    END IF;
+    RETURN LEAST(clock_timestamp(),
+        (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
+        (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+END $$;
+
+-- Returns the end of the recovery period, or NULL.
 CREATE OR REPLACE FUNCTION lease_internal.recovery_end() RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -573,11 +597,9 @@ BEGIN
         RETURN NULL;
     END IF;
     here := current_timeline();
-    SELECT grants_from INTO ends_at FROM timeline WHERE name = here ORDER BY grants_from LIMIT 1;
+    SELECT grants_from INTO ends_at FROM timeline WHERE name = here AND noted_in = tableoid ORDER BY grants_from LIMIT 1;
     IF NOT FOUND THEN
-        ends_at := recovery_grace() + LEAST(clock_timestamp(),
-            (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
-            (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+        ends_at := recovery_start(here) + recovery_grace();
         IF current_setting('transaction_read_only') = 'off' THEN
             INSERT INTO timeline VALUES (here, ends_at);
         END IF;
@@ -761,7 +783,15 @@ BEGIN
             RAISE serialization_failure USING MESSAGE = 'could not serialize access due to concurrent delete';
         END IF;
         RAISE SQLSTATE 'LUNDO';
-    EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
+    EXCEPTION
+        WHEN SQLSTATE 'LUNDO' THEN
+        WHEN lock_not_available THEN
+            -- The uncommitted change may follow committed ones. Then a lock on the visible version raises 40001 at once.
+            BEGIN
+                PERFORM try_row(lease_name);
+                RAISE SQLSTATE 'LUNDO';
+            EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+            END;
     END;
 END $$;
 
@@ -982,12 +1012,15 @@ END $$;
 CREATE OR REPLACE FUNCTION lease_internal.extend_all(names text[], claimants text[], tokens bigint[], duration interval)
 RETURNS bigint[] LANGUAGE plpgsql AS $$
 DECLARE
-    token_of jsonb;
+    token_of jsonb; -- by name
+    owner_of jsonb;
     instant timestamptz;
     until timestamptz;
     checks boolean[];
 BEGIN
-    SELECT array_agg(l.token), jsonb_object_agg(n, l.token) FILTER (WHERE l.token IS NOT NULL) INTO tokens, token_of
+    SELECT array_agg(l.token), jsonb_object_agg(n, l.token) FILTER (WHERE l.token IS NOT NULL),
+           jsonb_object_agg(n, o) FILTER (WHERE l.token IS NOT NULL)
+      INTO tokens, token_of, owner_of
       FROM unnest(names, claimants, tokens) AS claim (n, o, t)
            LEFT JOIN LATERAL (SELECT token FROM lease_row AS r WHERE name = n AND holds(r, o, t, clock_timestamp())
                                  FOR NO KEY UPDATE SKIP LOCKED) AS l ON true;
@@ -1000,7 +1033,7 @@ BEGIN
                SET expiry = until, renewed_at = instant, ttl = duration,
                    min_margin = LEAST(min_margin, CASE WHEN isfinite(expiry) THEN GREATEST(expiry - instant, '0') END)
              WHERE name = ANY (names)
-            RETURNING owner = ANY (claimants) AND expiry = until AND token = (token_of -> name)::bigint)
+            RETURNING owner = owner_of ->> name AND expiry = until AND token = (token_of -> name)::bigint)
         SELECT ARRAY(TABLE written) INTO checks;
         PERFORM confirm_writes(checks, cardinality(names));
     END IF;
@@ -1776,39 +1809,32 @@ SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     before bigint := microseconds(clock_timestamp()) - 1; -- a token is this value plus the position of its name
     role text := caller();
-    outlooks text[];
-    released integer[]; -- positions
+    held integer[]; -- positions
+    released integer[];
     missing integer[];
     written bigint;
+    place integer;
 BEGIN
-    outlooks := ARRAY(
-        SELECT CASE WHEN is_plain_call(names[i], owners[i], ttls[i]) IS NOT TRUE OR array_position(names, names[i]) <> i
-                    THEN NULL
-                    WHEN (SELECT true FROM queue WHERE name = names[i] LIMIT 1) THEN NULL
-                    WHEN (SELECT true FROM lease_row
-                           WHERE name = names[i]
-                             AND CASE WHEN owner IS NULL AND expiry <= clock_timestamp() THEN try_gate(name) END
-                             FOR NO KEY UPDATE SKIP LOCKED) THEN 'released'
-                    ELSE COALESCE((SELECT CASE WHEN expiry > clock_timestamp() AND owner IS DISTINCT FROM owners[i] THEN 'held'
-                                               WHEN owner IS NOT NULL THEN 'other'
-                                               WHEN try_gate(name) THEN 'locked' ELSE 'other' END
-                                     FROM lease_row WHERE name = names[i]),
-                                  CASE WHEN try_gate(names[i]) THEN 'missing' END) END
-          FROM generate_series(1, cardinality(names)) AS i);
-    released := array_positions(outlooks, 'released');
-    missing := array_positions(outlooks, 'missing');
-    IF 'locked' = ANY (outlooks) THEN -- the call has a gate without its row
-        RAISE SQLSTATE 'LUNDO';
-    END IF;
+    SELECT array_agg(i) FILTER (WHERE l.expiry > clock_timestamp() AND l.owner IS DISTINCT FROM owners[i]),
+           array_agg(i) FILTER (WHERE l.expiry <= clock_timestamp() AND l.owner IS NULL),
+           array_agg(i) FILTER (WHERE l.name IS NULL)
+      INTO held, released, missing
+      FROM (SELECT min(i)::integer AS i FROM unnest(names) WITH ORDINALITY AS given (name, i) GROUP BY name) AS first_of_name
+           LEFT JOIN LATERAL (SELECT name, owner, expiry FROM lease_row WHERE name = names[i] OFFSET 0) AS l ON true
+     WHERE is_plain_call(names[i], owners[i], ttls[i]) AND NOT EXISTS (SELECT FROM queue WHERE name = names[i] OFFSET 0);
 
-    IF released <> '{}' THEN
+    -- Each of the next statements has a snapshot that is newer than its gates.
+    IF released IS NOT NULL THEN
+        released := ARRAY(SELECT i FROM unnest(released) AS i WHERE try_gate(names[i]));
         WITH leases AS (
             UPDATE lease_row
                SET owner = owners[i], token = before + i, ttl = ttls[i], acquired_at = t, renewed_at = t,
                    expiry = t + ttls[i], granted_to = role, session_pid = NULL, session_start = NULL,
                    grants = grants + 1, min_margin = NULL
               FROM (SELECT unnest(released), clock_timestamp()) AS given (i, t)
-             WHERE name = ANY (ARRAY[names[i]]) AND token <= before
+             WHERE name = ANY (ARRAY(SELECT name FROM lease_row
+                                      WHERE name = names[i] AND owner IS NULL AND expiry <= t AND token <= before
+                                        FOR NO KEY UPDATE SKIP LOCKED))
             RETURNING i, owner = owners[i] AND expiry = t + ttls[i] AND token = before + i AS is_intact)
         UPDATE gate SET last_token = before + i, handed_to = NULL
           FROM leases WHERE name = ANY (ARRAY[names[i]]) AND is_intact AND last_token <= before;
@@ -1817,7 +1843,8 @@ BEGIN
             RAISE SQLSTATE 'LUNDO';
         END IF;
     END IF;
-    IF missing <> '{}' THEN -- this snapshot is newer than the gates
+    IF missing IS NOT NULL THEN
+        missing := ARRAY(SELECT i FROM unnest(missing) AS i WHERE try_gate(names[i]));
         WITH gates AS (
             INSERT INTO gate SELECT names[i], before + i FROM unnest(missing) AS i
              WHERE before >= COALESCE((SELECT max(token) FROM purged), 0)
@@ -1831,11 +1858,17 @@ BEGIN
             RAISE SQLSTATE 'LUNDO';
         END IF;
     END IF;
-    IF written > 0 THEN
+
+    answers := array_fill(NULL::bigint, ARRAY[cardinality(names)]);
+    FOREACH place IN ARRAY COALESCE(held, '{}') LOOP
+        answers[place] := 0;
+    END LOOP;
+    FOREACH place IN ARRAY COALESCE(released || missing, '{}') LOOP
+        answers[place] := before + place;
+    END LOOP;
+    IF cardinality(released || missing) > 0 THEN
         PERFORM commit_durably();
     END IF;
-    answers := ARRAY(SELECT CASE WHEN outlooks[i] = 'held' THEN 0 WHEN outlooks[i] <> 'other' THEN before + i END
-                       FROM generate_series(1, cardinality(names)) AS i);
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR data_exception OR lock_not_available THEN
 END $$;
 
@@ -1885,25 +1918,23 @@ BEGIN
 END $$;
 
 -- Releases the leases that the caller's role holds, if they have no `keep`. Returns 1 for these, and NULL for all
--- others and for a repeated name.
+-- others. Changes nothing if a release is repeated.
 CREATE OR REPLACE FUNCTION lease_internal.release_usual(names text[], owners text[], keeps interval[], OUT answers bigint[])
 LANGUAGE plpgsql SET lock_timeout = '10ms' SET plan_cache_mode = force_generic_plan SET jit = off
 SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     role text := caller();
-    gates integer[]; -- for each row that this call has locked: 1 if it got the gate, too
-    released integer[];
+    released integer[]; -- positions
     written bigint;
+    place integer;
 BEGIN
-    gates := ARRAY(
-        SELECT (SELECT try_gate(name)::integer
-                  FROM (SELECT name FROM lease_row
-                         WHERE name = names[i] AND owner = owners[i] AND granted_to = role AND expiry > clock_timestamp()
-                           AND keeps[i] IS NULL AND array_position(names, name) = i
-                           FOR NO KEY UPDATE SKIP LOCKED) AS locked)
-          FROM generate_series(1, cardinality(names)) AS i);
-    released := array_positions(gates, 1);
-    IF 0 = ANY (gates) THEN
+    released := ARRAY(
+        SELECT i FROM generate_series(1, cardinality(names)) AS i
+         WHERE keeps[i] IS NULL
+           AND EXISTS (SELECT FROM lease_row
+                        WHERE name = names[i] AND owner = owners[i] AND granted_to = role AND expiry > clock_timestamp()
+                          FOR NO KEY UPDATE SKIP LOCKED));
+    IF EXISTS (SELECT FROM unnest(released) AS i WHERE NOT try_gate(names[i])) THEN
         RAISE SQLSTATE 'LUNDO';
     ELSIF released <> '{}' THEN
         WITH leases AS (
@@ -1918,7 +1949,10 @@ BEGIN
         END IF;
         PERFORM commit_durably();
     END IF;
-    answers := gates;
+    answers := array_fill(NULL::bigint, ARRAY[cardinality(names)]);
+    FOREACH place IN ARRAY released LOOP
+        answers[place] := 1;
+    END LOOP;
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
 END $$;
 
@@ -3241,6 +3275,7 @@ IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
 END IF;
 PERFORM lease_internal.warn_of_web_roles();
 
+EXECUTE format('SELECT %s.lease_recovery_end()', target); -- after a restore, this begins the recovery period
 PERFORM set_config(key, value, true) FROM jsonb_each_text(settings) WHERE value <> current_setting(key, true);
 END $script$;
 -- +migrate StatementEnd
