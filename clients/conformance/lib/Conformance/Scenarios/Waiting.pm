@@ -13,8 +13,12 @@ sub await_names
 	$s->hold($_) for 1 .. $count;
 	$jobs->run($_, wait => 150) for 1 .. $count;
 	$s->wait_until(sub { $s->all_waiting >= $least }, "$least names are awaited on the server", $s->time_to_start);
-	$s->pause(1.5);
-	my $waiting = $s->all_waiting;
+	my $waiting = 0;
+	while ((my $now = $s->all_waiting) > $waiting)    # they come one at a time
+	{
+		$waiting = $now;
+		$s->pause(2);
+	}
 	$s->expect($waiting <= $most, "at most $most names are awaited on the server, not $waiting");
 	$s->sql(q{SELECT lease_release_all('harness')});
 	$jobs->finish(1 .. $count);
@@ -155,7 +159,7 @@ my %scenarios = (
 		$s->used_connections($allowed / 2 + 10);
 		tells_of_polls($s, $jobs);
 	}, restarts => 1, libraries => 1.4 ],
-	87 => [ 'with a CONNECTION LIMIT or behind pgbouncer, four names queue, unless waits allows more', 12, sub {
+	87 => [ 'with a CONNECTION LIMIT or behind pgbouncer, four names queue, unless waits allows more', 14, sub {
 		my ($s) = @_;
 		my $four_queue = sub {
 			my $jobs = $s->jobs(@_);
