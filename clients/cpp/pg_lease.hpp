@@ -106,8 +106,9 @@ template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
 struct Limits {
     // For tries and releases. At least 1.
     int connections = 4;
-    // For waits; default: no limit. Further names are tried every 0.1 s, and have no place in the
-    // server's queue.
+    // For waits. Further names are tried every 0.1 s, and have no place in the server's queue.
+    // Default: four, and more while the server uses less than half of max_connections, but not
+    // behind a pooler or with a CONNECTION LIMIT.
     std::optional<int> waits = std::nullopt;
 };
 
@@ -242,6 +243,18 @@ inline constexpr const char *find_server =
     "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)'))"
     ")";
 
+// Returns whether the server uses less than half of its connections, and has no other limit. A
+// pooler has one that the server does not know. It shows by another process ID, which is $1.
+inline constexpr const char *has_room_statement =
+    "SELECT GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0"
+    " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $1"
+    " AND (SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid))"
+    " OPERATOR(pg_catalog.*) 2 FROM pg_catalog.pg_database)"
+    " OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8"
+    " FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d"
+    " WHERE r.rolname OPERATOR(pg_catalog.=) SESSION_USER"
+    " AND d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database()";
+
 // The statements about one lease, or about several. $1 is a name or an array of names. The parser
 // qualifies UNNEST itself.
 struct Statements {
@@ -249,7 +262,7 @@ struct Statements {
     const char *wait;
     const char *renew;
     const char *release;
-    const char *fence;
+    const char *fence; // returns the ID of its transaction
     const char *set_note;
 };
 
@@ -258,7 +271,7 @@ inline constexpr Statements for_one_lease = {
     "CALL @.lease_acquire($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)",
     "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, $4)",
     "SELECT @.lease_release_nowait($1, $2, $3::pg_catalog.interval, $4)",
-    "SELECT @.lease_fence($1, $2)",
+    "SELECT pg_catalog.pg_current_xact_id(), @.lease_fence($1, $2)",
     "SELECT @.lease_set_note($1, $2, $3, $4)"};
 
 inline constexpr Statements for_several_leases = {
@@ -269,7 +282,7 @@ inline constexpr Statements for_several_leases = {
     "SELECT pg_catalog.bool_and(@.lease_release_nowait(l.name, $2, $3::pg_catalog.interval, "
     "l.token))"
     " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)",
-    "SELECT @.lease_fence(l.name, l.token)"
+    "SELECT pg_catalog.pg_current_xact_id(), @.lease_fence(l.name, l.token)"
     " FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.int8[]) AS l (name, token)",
     "SELECT pg_catalog.bool_and(@.lease_set_note(l.name, $2, $3, l.token))"
     " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)"};
@@ -309,6 +322,16 @@ inline constexpr struct RunStatements {
 // Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
 inline std::string without_waiting(const std::string &sql) {
     return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+}
+
+// Makes a release return no row while the transaction $5 is open. libpq could tell that only as
+// long as the application keeps its connection. After a crash, the ID can lie in the future.
+inline std::string unless_open(const std::string &release) {
+    return "SELECT (" + release +
+           ") WHERE CASE"
+           " WHEN pg_catalog.age($5::pg_catalog.xid8::pg_catalog.xid) OPERATOR(pg_catalog.>) 0"
+           " THEN pg_catalog.pg_xact_status($5) OPERATOR(pg_catalog.=) 'in progress' END IS NOT "
+           "TRUE";
 }
 
 // Makes a renewal or release give up at a lock on a server before version 1.2.
@@ -542,6 +565,13 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
+// Unlike its ID, the number of a thread that has ended goes to no other.
+inline std::uint64_t this_thread_number() {
+    static std::atomic<std::uint64_t> count{0};
+    thread_local const std::uint64_t number = count++;
+    return number;
+}
+
 // Starts a thread that handles no signals, so that the application's own threads do.
 inline std::thread start_thread(std::function<void()> work) {
     sigset_t all;
@@ -631,7 +661,19 @@ private:
 // Admits a limited number of threads, in the order of their arrival.
 class Queue {
 public:
-    explicit Queue(int size = 1) : free_(size) {}
+    explicit Queue(int size = 1) : size_(size) {}
+
+    // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
+    void resize(int least, int change) {
+        const std::lock_guard guard(mutex_);
+        size_ = std::max(least, admitted_ + change);
+        admit();
+    }
+    // Gives up the places that are free, but not below `least`.
+    void shrink(int least) {
+        const std::lock_guard guard(mutex_);
+        size_ = std::max(least, std::min(size_, admitted_));
+    }
 
     // A place in the queue, and later the admission
     class Turn {
@@ -644,7 +686,7 @@ public:
         ~Turn() {
             const std::lock_guard guard(queue_.mutex_);
             if (has_come_)
-                queue_.free_++;
+                queue_.admitted_--;
             else
                 queue_.waiting_.erase(place_);
             queue_.admit();
@@ -653,6 +695,7 @@ public:
         Turn &operator=(const Turn &) = delete;
 
         bool has_come() const { return has_come_; }
+        bool has_last_place() const { return has_come_ && is_last_; }
         bool comes(Instant until, const Signal *interrupt) {
             std::unique_lock lock(queue_.mutex_);
             return await(changed_, lock, until, interrupt, [this] { return has_come(); });
@@ -663,19 +706,23 @@ public:
         Queue &queue_;
         std::list<Turn *>::iterator place_;
         std::condition_variable changed_;
+        bool is_last_ = false;
         std::atomic<bool> has_come_{false};
     };
 
 private:
     void admit() {
-        for (; free_ > 0 && !waiting_.empty(); free_--, waiting_.pop_front()) {
+        for (; admitted_ < size_ && !waiting_.empty(); waiting_.pop_front()) {
+            admitted_++;
+            waiting_.front()->is_last_ = admitted_ == size_;
             waiting_.front()->has_come_ = true;
             waiting_.front()->changed_.notify_one();
         }
     }
 
     std::mutex mutex_;
-    int free_;
+    int size_;
+    int admitted_ = 0;
     std::list<Turn *> waiting_;
 };
 
@@ -1033,6 +1080,18 @@ struct Claim {
         return all;
     }
 
+    // Returns what to add to the reason of a loss that a session with this role has found.
+    std::string about_role(const std::string &role) const {
+        if (!server || role == server->role)
+            return "";
+        return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
+               role + "\": give all logins one role with ALTER ROLE .. SET role";
+    }
+    // The same if only the login is known. That tells the role only if logins keep theirs.
+    std::string about_login(const char *login) const {
+        return login != nullptr && server->login == server->role ? about_role(login) : "";
+    }
+
     Values for_renewal(Duration ttl) const {
         Values values = {name, owner, interval(ttl)};
         if (is_single)
@@ -1045,6 +1104,464 @@ struct Claim {
     std::optional<std::string> known_token() const {
         return token.empty() ? std::nullopt : std::make_optional(token);
     }
+};
+
+} // namespace pg_lease::detail
+
+// src/events.hpp
+// Passes on to the application what happens: losses to listeners, lines to logs, events to
+// on_event. Invariant: while a lease is held, start(), note() and emit() only queue. The herald
+// starts threads.
+
+namespace pg_lease::detail {
+
+// Applications know it as Leases::Event.
+struct Event {
+    std::string kind; // "grant" and each "renewal", then "release" or "loss"
+    std::string name;
+    std::int64_t token = 0;
+    // Of a grant: since the call, with the wait. Of a loss: since the last renewal or the grant.
+    // Otherwise: of the statement.
+    Duration latency = 0s;
+};
+using OnEvent = std::function<void(const Event &)>;
+
+class Events {
+public:
+    explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
+    ~Events() {
+        drain();
+        const std::lock_guard guard(mutex_);
+        for (; queue_.size() > 1; queue_.pop_back())
+            default_log->note("dropped", too_slow);
+        default_log->write(never);
+    }
+    Events(const Events &) = delete;
+    Events &operator=(const Events &) = delete;
+
+    const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
+    const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
+
+    void count_tenures(int change) {
+        tenures_ += change;
+        if (change > 0)
+            herald_.plan(now() + 1s);
+    }
+
+    void start(std::function<void()> listener) {
+        workers->submit(std::move(listener));
+        herald_.plan(now());
+    }
+
+    // Lines of one topic are counted rather than repeated.
+    void note(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        keep_line(log, topic, line);
+        herald_.plan(now());
+    }
+    // For threads of the application that hold nothing yet, and so may wait for the log.
+    void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        note(log, topic, line);
+        log->write();
+    }
+
+    void emit(const char *kind, const Claim &claim, Instant since) {
+        if (!on_event_)
+            return;
+        const Duration latency = now() - since;
+        for (const auto &[name, token] : claim.tokens())
+            if (!enqueue({kind, name, token, latency}))
+                note(default_log, "dropped", too_slow);
+    }
+
+    // Waits up to five seconds for on_event.
+    void drain() {
+        std::unique_lock lock(mutex_);
+        await(changed_, lock, now() + 5s, nullptr, [this] { return queue_.empty(); });
+    }
+
+private:
+    static constexpr std::size_t most_events = 50'000;
+    static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
+
+    void keep_line(const std::shared_ptr<Log> &log, const std::string &topic,
+                   const std::string &line) {
+        log->note(topic, line);
+        const std::lock_guard guard(mutex_);
+        logs_.insert(log);
+    }
+
+    bool enqueue(Event event) {
+        const std::lock_guard guard(mutex_);
+        if (queue_.size() == most_events)
+            return false;
+        queue_.push_back(std::move(event));
+        if (queue_.size() == 1)
+            herald_.plan(now() + 10ms); // a wake-up for each event would cost more than the event
+        return true;
+    }
+
+    Instant start_threads() {
+        workers->staff();
+        const std::lock_guard guard(mutex_);
+        if (!logs_.empty())
+            writer_.plan(now());
+        if (!queue_.empty())
+            deliverer_.plan(now());
+        if (workers->has_jobs()) // the system may have no thread for them yet
+            return now() + 5ms;
+        return tenures_ > 0 ? now() + 1s : never;
+    }
+
+    Instant write_lines() {
+        Instant next = never;
+        std::unique_lock lock(mutex_);
+        for (const auto &log : std::exchange(logs_, {})) {
+            lock.unlock();
+            const Instant due = log->write();
+            lock.lock();
+            if (due != never)
+                logs_.insert(log);
+            next = std::min(next, due);
+        }
+        return next;
+    }
+
+    // An event stays in the queue until its call has returned.
+    Instant deliver() {
+        std::unique_lock lock(mutex_);
+        if (queue_.empty())
+            return never;
+        for (; !queue_.empty(); queue_.pop_front()) {
+            const Event &event = queue_.front();
+            lock.unlock();
+            call(event);
+            lock.lock();
+        }
+        changed_.notify_all();
+        return now() + 1s; // keeps the thread for the next events
+    }
+
+    void call(const Event &event) {
+        std::string why = "unknown exception";
+        try {
+            return on_event_(event);
+        } catch (const std::exception &error) {
+            why = error.what();
+        } catch (...) {
+        }
+        keep_line(default_log, "on_event", "on_event failed: " + why);
+        writer_.plan(now());
+    }
+
+    const OnEvent &on_event_;
+    std::atomic<int> tenures_{0};
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::set<std::shared_ptr<Log>> logs_; // that have lines
+    std::deque<Event> queue_;
+    Timer writer_{[this] { return write_lines(); }};
+    Timer deliverer_{[this] { return deliver(); }};
+    Timer herald_{[this] { return start_threads(); }};
+};
+
+} // namespace pg_lease::detail
+
+// src/tenure.hpp
+// What the work, the clock and the renewer know about a lease that is held.
+// Invariant: a loss is final. The time counts from when the last successful request was sent.
+
+namespace pg_lease::detail {
+
+class Tenure : public std::enable_shared_from_this<Tenure> {
+public:
+    Tenure(Claim its_claim, Instant granted, Events &events)
+        : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
+          counted_from_(granted), events_(events) {}
+
+    const Claim claim;
+    const std::uint64_t taken_by = this_thread_number();
+    std::atomic<Instant> renew_at;
+    std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
+    std::atomic<std::uint64_t> fenced_transaction{0}; // the last one of fence() or finish()
+    std::atomic<bool> is_handing_over{false};
+    std::atomic<bool> is_released{false}; // or its release has begun
+
+    bool is_of_this_process() const { return process_ == getpid(); }
+    Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
+    Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
+
+    // Reads the clock, so that the answer is right even if all threads were stopped for a while.
+    bool is_lost() {
+        if (!is_of_this_process())
+            return true;
+        const std::lock_guard guard(mutex_);
+        if (!has_ended_ && loss_.empty() && now() >= deadline())
+            mark_lost(trouble_.empty() ? "it could not be renewed in time" : trouble_);
+        return has_ended_ || !loss_.empty();
+    }
+
+    void check() {
+        if (!is_lost())
+            return;
+        if (!is_of_this_process())
+            throw Lost("the parent process holds " + claim.title);
+        const std::lock_guard guard(mutex_);
+        const char *const why = is_handed_over_ ? ": it was handed over" : ": it was released";
+        throw Lost(loss_.empty() ? "lost " + claim.title + why : loss_);
+    }
+
+    void sleep(Instant until) {
+        for (check(); now() < until; check()) {
+            std::unique_lock lock(mutex_);
+            await(changed_, lock, std::min(until, deadline()), nullptr,
+                  [this] { return has_ended_ || !loss_.empty(); });
+        }
+    }
+
+    void on_lost(const std::function<void()> &call) {
+        const std::lock_guard guard(mutex_);
+        if (has_ended_)
+            return;
+        listeners_.push_back(call);
+        if (!loss_.empty())
+            start_listeners();
+    }
+
+    // Tells the work, unless that has ended. Waits for nothing.
+    void note_loss(const std::string &why) {
+        const std::lock_guard guard(mutex_);
+        if (!has_ended_ && loss_.empty())
+            mark_lost(why);
+    }
+    // For threads of the application, which may wait for the log.
+    void lose(const std::string &why) {
+        note_loss(why);
+        if (is_of_this_process())
+            claim.log->write();
+    }
+    // Only the record of a run and the release can find a loss after the end of the work.
+    void note_late_loss(const std::string &why) {
+        const std::lock_guard guard(mutex_);
+        if (loss_.empty() && !is_handed_over_)
+            mark_lost(why);
+    }
+
+    bool has_loss() {
+        const std::lock_guard guard(mutex_);
+        return !loss_.empty();
+    }
+
+    void note_renewal(Instant sent) {
+        is_lost(); // a loss is final, also if no call has noticed it yet
+        const std::lock_guard guard(mutex_);
+        counted_from_ = sent;
+        trouble_.clear();
+        if (loss_.empty() && !is_handed_over_ && !is_released)
+            events_.emit("renewal", claim, sent);
+    }
+
+    // Ends the renewals without a loss. Returns false if the lease was lost before.
+    bool note_hand_over(Instant sent) {
+        const std::lock_guard guard(mutex_);
+        if (!loss_.empty())
+            return false;
+        is_handed_over_ = true;
+        has_ended_ = true;
+        is_over = true;
+        changed_.notify_all();
+        events_.emit("release", claim, sent);
+        return true;
+    }
+
+    // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
+    // that call tells whether this is a loss.
+    void note_refusal(const std::string &role) {
+        if (is_handing_over)
+            return;
+        note_loss("the server says that it is over" + claim.about_role(role));
+        if (claim.is_single && has_loss())
+            is_over = true;
+    }
+
+    void note_trouble(const std::string &why) {
+        const std::lock_guard guard(mutex_);
+        trouble_ = why;
+    }
+
+    // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
+    bool end_work() {
+        is_lost();
+        std::vector<std::function<void()>> unused;
+        std::unique_lock lock(mutex_);
+        has_ended_ = true;
+        changed_.notify_all();
+        const std::size_t own = listening_.count(std::this_thread::get_id());
+        while (listening_.size() > own || (submitted_ > 0 && events_.workers->staff()))
+            changed_.wait_for(lock, 100ms);
+        unused.swap(listeners_);
+        submitted_ = 0;
+        return loss_.empty();
+    }
+
+private:
+    void mark_lost(const std::string &why) {
+        loss_ = "lost " + claim.title + ": " + why;
+        changed_.notify_all();
+        start_listeners();
+        events_.note(claim.log, "loss", loss_);
+        events_.emit("loss", claim, counted_from_);
+    }
+
+    void start_listeners() {
+        for (; submitted_ < listeners_.size(); submitted_++)
+            events_.start([self = shared_from_this()] { self->call_listener(); });
+    }
+
+    void call_listener() {
+        std::unique_lock lock(mutex_);
+        if (submitted_ == 0)
+            return; // the work has ended while no thread could be had
+        std::function<void()> call = std::move(listeners_.back());
+        listeners_.pop_back();
+        submitted_--;
+        const auto place = listening_.insert(std::this_thread::get_id()).first;
+        lock.unlock();
+        std::exchange(call, nullptr)();
+        lock.lock();
+        listening_.erase(place);
+        changed_.notify_all();
+    }
+
+    const pid_t process_ = getpid();
+    std::atomic<Instant> counted_from_;
+    Events &events_;
+
+    std::mutex mutex_; // for all below
+    std::condition_variable changed_;
+    std::string trouble_;    // why the last renewal failed
+    std::string loss_;       // empty: not lost
+    bool has_ended_ = false; // the work has ended, or has handed the lease over
+    bool is_handed_over_ = false;
+    std::vector<std::function<void()>> listeners_;
+    std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
+    std::set<std::thread::id> listening_; // the workers that run a listener
+};
+
+using Tenures = std::vector<std::shared_ptr<Tenure>>;
+
+} // namespace pg_lease::detail
+
+// src/clock.hpp
+// Knows the leases that are held, and notes the loss of each at its deadline.
+// Invariant: it calls neither libpq nor the application, and starts no thread.
+
+namespace pg_lease::detail {
+
+class Clock {
+public:
+    void add(const std::shared_ptr<Tenure> &tenure) {
+        {
+            const std::lock_guard guard(mutex_);
+            tenures_.insert(tenure);
+        }
+        timer_.plan(tenure->deadline());
+    }
+    void remove(const std::shared_ptr<Tenure> &tenure) {
+        const std::lock_guard guard(mutex_);
+        tenures_.erase(tenure);
+    }
+    Tenures tenures() {
+        const std::lock_guard guard(mutex_);
+        return {tenures_.begin(), tenures_.end()};
+    }
+    void wake() { timer_.plan(now()); }
+
+private:
+    Instant look() {
+        Instant next = never;
+        for (const auto &tenure : tenures())
+            if (!tenure->is_lost())
+                next = std::min(next, tenure->deadline());
+        return std::max(next, now() + 5ms);
+    }
+
+    std::mutex mutex_;
+    std::set<std::shared_ptr<Tenure>> tenures_;
+    Timer timer_{[this] { return look(); }};
+};
+
+} // namespace pg_lease::detail
+
+// src/nesting.hpp
+// Warns of a thread that holds a lease and waits for a lease, which can last for ever.
+// Invariant: a call that does not wait costs nothing here.
+
+namespace pg_lease::detail {
+
+class Nesting {
+public:
+    Nesting(Clock &clock, Events &events) : clock_(clock), events_(events) {}
+
+    struct Wait {
+        std::string title;
+        std::shared_ptr<Log> log;
+        Tenures held;
+    };
+
+    // Call it when this thread begins to wait, and keep the result until the wait ends.
+    std::shared_ptr<Wait> watch(const Claim &claim) {
+        Tenures held;
+        for (const auto &tenure : clock_.tenures())
+            if (tenure->taken_by == this_thread_number() && !tenure->is_over)
+                held.push_back(tenure);
+        if (held.empty() || warns_of_own_lease(claim, held))
+            return nullptr;
+        auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
+        const std::lock_guard guard(mutex_);
+        waits_.emplace(claim.began + 10s, wait);
+        timer_.plan(waits_.begin()->first);
+        return wait;
+    }
+
+private:
+    bool warns_of_own_lease(const Claim &claim, const Tenures &held) {
+        for (const auto &tenure : held)
+            for (const std::string &name : tenure->claim.names)
+                if (claim.names.count(name) > 0) {
+                    const std::string line =
+                        "this thread waits for " + title_of({name}) +
+                        ", which it has taken itself: leases are not reentrant";
+                    events_.note(claim.log, line, line);
+                    return true;
+                }
+        return false;
+    }
+
+    Instant warn_of_long_waits() {
+        const std::lock_guard guard(mutex_);
+        for (; !waits_.empty() && waits_.begin()->first <= now(); waits_.erase(waits_.begin()))
+            if (const auto wait = waits_.begin()->second.lock())
+                warn(*wait);
+        return waits_.empty() ? never : waits_.begin()->first;
+    }
+
+    // Another thread may have released some of the leases meanwhile.
+    void warn(const Wait &wait) {
+        for (const auto &tenure : wait.held)
+            if (!tenure->is_released && !tenure->is_over) {
+                const std::string line = "a thread holds " + tenure->claim.title +
+                                         ", and has waited 10 s for " + wait.title +
+                                         ". If another holder waits in the opposite order, both "
+                                         "wait for ever. Take them together, as a list of names.";
+                return events_.note(wait.log, line, line);
+            }
+    }
+
+    Clock &clock_;
+    Events &events_;
+    std::mutex mutex_;
+    std::multimap<Instant, std::weak_ptr<Wait>> waits_; // by the time of the warning
+    Timer timer_{[this] { return warn_of_long_waits(); }};
 };
 
 } // namespace pg_lease::detail
@@ -1114,9 +1631,11 @@ public:
 
     // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
     // server may be silent, too.
-    Dialed dial(std::chrono::seconds timeout, Instant until, const Signal *interrupt) {
+    Dialed dial(std::chrono::seconds timeout, std::chrono::seconds least, Instant until,
+                const Signal *interrupt) {
         if (connect_) // it may lack a time limit, and may try several hosts
-            until = std::min(until, now() + 3 * timeout);
+            until = std::min(until, now() + std::max(3 * timeout, least));
+        timeout = std::max(timeout, least);
         const auto dialing = std::make_shared<Dialing>();
         const bool is_started = run_apart([dialing, self = shared_from_this(), timeout] {
             Dialed dialed = self->reach(timeout);
@@ -1148,6 +1667,8 @@ private:
                 return {made, {}};
             }
             Answer failure = unsent(one_line(PQerrorMessage(made.get())));
+            if (failure.message.find("timeout expired") != std::string::npos)
+                failure.message += " (the setting connect_timeout allows more time)";
             if (!was_reached_ && now() - began < 1s) // a server that refuses answers at once
                 failure.sqlstate = wrong_login(made.get());
             return {nullptr, failure};
@@ -1237,9 +1758,16 @@ struct Demand {
         : patience(times.call_limit()), connect_timeout(times.connect_timeout()), until(its_until),
           interrupt(its_interrupt) {}
 
+    // For a call that holds nothing yet, and so has no ttl to keep
+    void allow_slow_login() {
+        login_time = 10s;
+        turn_until = std::min(until, now() + login_time);
+    }
+
     Use use = Use::call;
     Duration patience; // for an answer
     std::chrono::seconds connect_timeout;
+    std::chrono::seconds login_time = 0s; // at least, also for the first answer of a pooler
     Instant until;
     Instant turn_until = std::min(until, now() + patience); // behind other calls
     const Signal *interrupt;
@@ -1257,6 +1785,7 @@ public:
     bool is_for_renewals = false; // then no statement may wait for a lock
 
     bool is_open() const { return connection_ != nullptr; }
+    int process() const { return PQbackendPID(connection_.get()); }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
 
     // Returns whether the session can take a statement. If the server has sent something, it has
@@ -1267,7 +1796,8 @@ public:
     }
 
     Answer open(Source &source, const Demand &demand) {
-        Source::Dialed dialed = source.dial(demand.connect_timeout, demand.until, demand.interrupt);
+        Source::Dialed dialed =
+            source.dial(demand.connect_timeout, demand.login_time, demand.until, demand.interrupt);
         connection_ = std::move(dialed.connection);
         if (!is_open())
             return dialed.failure;
@@ -1275,8 +1805,9 @@ public:
         // The library reads from the answers what the server's warnings say.
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
+        const Duration patience = std::max<Duration>(demand.patience, demand.login_time);
         const Answer found =
-            ask(find_server, {}, std::min(demand.until, now() + demand.patience), demand.interrupt);
+            ask(find_server, {}, std::min(demand.until, now() + patience), demand.interrupt);
         if (!found.is_result())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())
@@ -1712,164 +2243,6 @@ private:
 
 } // namespace pg_lease::detail
 
-// src/events.hpp
-// Passes on to the application what happens: losses to listeners, lines to logs, events to
-// on_event. Invariant: while a lease is held, start(), note() and emit() only queue. The herald
-// starts threads.
-
-namespace pg_lease::detail {
-
-// Applications know it as Leases::Event.
-struct Event {
-    std::string kind; // "grant" and each "renewal", then "release" or "loss"
-    std::string name;
-    std::int64_t token = 0;
-    // Of a grant: since the call, with the wait. Of a loss: since the last renewal or the grant.
-    // Otherwise: of the statement.
-    Duration latency = 0s;
-};
-using OnEvent = std::function<void(const Event &)>;
-
-class Events {
-public:
-    explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
-    ~Events() {
-        drain();
-        const std::lock_guard guard(mutex_);
-        for (; queue_.size() > 1; queue_.pop_back())
-            default_log->note("dropped", too_slow);
-        default_log->write(never);
-    }
-    Events(const Events &) = delete;
-    Events &operator=(const Events &) = delete;
-
-    const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
-    const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
-
-    void count_tenures(int change) {
-        tenures_ += change;
-        if (change > 0)
-            herald_.plan(now() + 1s);
-    }
-
-    void start(std::function<void()> listener) {
-        workers->submit(std::move(listener));
-        herald_.plan(now());
-    }
-
-    // Lines of one topic are counted rather than repeated.
-    void note(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
-        keep_line(log, topic, line);
-        herald_.plan(now());
-    }
-    // For threads of the application that hold nothing yet, and so may wait for the log.
-    void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
-        note(log, topic, line);
-        log->write();
-    }
-
-    void emit(const char *kind, const Claim &claim, Instant since) {
-        if (!on_event_)
-            return;
-        const Duration latency = now() - since;
-        for (const auto &[name, token] : claim.tokens())
-            if (!enqueue({kind, name, token, latency}))
-                note(default_log, "dropped", too_slow);
-    }
-
-    // Waits up to five seconds for on_event.
-    void drain() {
-        std::unique_lock lock(mutex_);
-        await(changed_, lock, now() + 5s, nullptr, [this] { return queue_.empty(); });
-    }
-
-private:
-    static constexpr std::size_t most_events = 50'000;
-    static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
-
-    void keep_line(const std::shared_ptr<Log> &log, const std::string &topic,
-                   const std::string &line) {
-        log->note(topic, line);
-        const std::lock_guard guard(mutex_);
-        logs_.insert(log);
-    }
-
-    bool enqueue(Event event) {
-        const std::lock_guard guard(mutex_);
-        if (queue_.size() == most_events)
-            return false;
-        queue_.push_back(std::move(event));
-        if (queue_.size() == 1)
-            herald_.plan(now() + 10ms); // a wake-up for each event would cost more than the event
-        return true;
-    }
-
-    Instant start_threads() {
-        workers->staff();
-        const std::lock_guard guard(mutex_);
-        if (!logs_.empty())
-            writer_.plan(now());
-        if (!queue_.empty())
-            deliverer_.plan(now());
-        if (workers->has_jobs()) // the system may have no thread for them yet
-            return now() + 5ms;
-        return tenures_ > 0 ? now() + 1s : never;
-    }
-
-    Instant write_lines() {
-        Instant next = never;
-        std::unique_lock lock(mutex_);
-        for (const auto &log : std::exchange(logs_, {})) {
-            lock.unlock();
-            const Instant due = log->write();
-            lock.lock();
-            if (due != never)
-                logs_.insert(log);
-            next = std::min(next, due);
-        }
-        return next;
-    }
-
-    // An event stays in the queue until its call has returned.
-    Instant deliver() {
-        std::unique_lock lock(mutex_);
-        if (queue_.empty())
-            return never;
-        for (; !queue_.empty(); queue_.pop_front()) {
-            const Event &event = queue_.front();
-            lock.unlock();
-            call(event);
-            lock.lock();
-        }
-        changed_.notify_all();
-        return now() + 1s; // keeps the thread for the next events
-    }
-
-    void call(const Event &event) {
-        std::string why = "unknown exception";
-        try {
-            return on_event_(event);
-        } catch (const std::exception &error) {
-            why = error.what();
-        } catch (...) {
-        }
-        keep_line(default_log, "on_event", "on_event failed: " + why);
-        writer_.plan(now());
-    }
-
-    const OnEvent &on_event_;
-    std::atomic<int> tenures_{0};
-    std::mutex mutex_;
-    std::condition_variable changed_;
-    std::set<std::shared_ptr<Log>> logs_; // that have lines
-    std::deque<Event> queue_;
-    Timer writer_{[this] { return write_lines(); }};
-    Timer deliverer_{[this] { return deliver(); }};
-    Timer herald_{[this] { return start_threads(); }};
-};
-
-} // namespace pg_lease::detail
-
 // src/releases.hpp
 // Releases leases, in the background if a fence, other calls or an outage delay that.
 // Invariant: a release that waits occupies no connection. It has one event, also if the server
@@ -1880,10 +2253,12 @@ namespace pg_lease::detail {
 struct Release {
     Claim claim;
     Instant expiry;
-    bool is_event;            // the application has got the grant, and no last event
-    bool may_be_done = false; // by a request whose answer was lost
-    bool is_awaited = false;  // by drain(), because the server is there
-    Duration pause = 60ms;    // in the background
+    bool is_event; // the application has got the grant, and no last event
+    std::uint64_t fenced_transaction = 0;
+    bool is_behind_caller = false; // that transaction was open at the last try
+    bool may_be_done = false;      // by a request whose answer was lost
+    bool is_awaited = false;       // by drain(), because the server is there
+    Duration pause = 60ms;         // in the background
     Instant began = now();
 };
 
@@ -1895,21 +2270,24 @@ public:
     Releases(const Releases &) = delete;
     Releases &operator=(const Releases &) = delete;
 
-    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Returns
-    // false if the tenure had ended before.
-    bool release(Release release, Instant until) {
+    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
+    // wait for the caller's own fence. Returns the reason if the tenure had ended before.
+    std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + 200ms);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
             if (answer.is_result() && !answer.is_true() && !release.may_be_done)
-                return false;
+                return "it was over before the work ended" +
+                       release.claim.about_role(answer.server->role);
             if (answer.is_result()) {
                 emit(release, answer.sent);
-                return true;
+                return std::nullopt;
             }
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
-            if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
+            if (release.is_behind_caller) // which usually commits next
+                release.pause = 10ms;
+            else if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
                 std::this_thread::sleep_for(pause);
                 continue;
             }
@@ -1920,7 +2298,7 @@ public:
                 emit(release, release.began);
             else
                 postpone(std::move(release));
-            return true;
+            return std::nullopt;
         }
     }
 
@@ -1939,15 +2317,27 @@ private:
     Answer ask(Release &release, Demand demand, bool is_first) {
         const Claim &claim = release.claim;
         demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
-        const auto alone = [&](Session &session) {
-            const std::string sql = claim.statements->release;
-            return session.ask(session.server->has_nowait ? sql : for_old_server(sql),
-                               {claim.name, claim.owner, claim.keep_text(), claim.known_token()},
-                               demand.until, demand.interrupt);
-        };
+        const auto alone = [&](Session &session) { return ask_over(session, release, demand); };
         Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
                                  : connections_.with(demand, alone);
         release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        return answer;
+    }
+
+    static Answer ask_over(Session &session, Release &release, const Demand &demand) {
+        const Claim &claim = release.claim;
+        std::string sql = claim.statements->release;
+        Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
+        if (!session.server->has_nowait)
+            sql = for_old_server(sql);
+        if (release.fenced_transaction != 0) {
+            sql = unless_open(sql);
+            values.emplace_back(std::to_string(release.fenced_transaction));
+        }
+        Answer answer = session.ask(sql, values, demand.until, demand.interrupt);
+        release.is_behind_caller = answer.is_result() && answer.cells.empty();
+        if (release.is_behind_caller)
+            return {Answer::Kind::refusal, "", "its fenced transaction is still open", "55P03"};
         return answer;
     }
 
@@ -2014,231 +2404,6 @@ private:
     Instant resume_at_ = 0s;
     Signal interrupt_;
     Timer timer_{[this] { return repeat(); }};
-};
-
-} // namespace pg_lease::detail
-
-// src/tenure.hpp
-// What the work, the clock and the renewer know about a lease that is held.
-// Invariant: a loss is final. The time counts from when the last successful request was sent.
-
-namespace pg_lease::detail {
-
-class Tenure : public std::enable_shared_from_this<Tenure> {
-public:
-    Tenure(Claim its_claim, Instant granted, Events &events)
-        : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
-          counted_from_(granted), events_(events) {}
-
-    const Claim claim;
-    const std::thread::id taken_by = std::this_thread::get_id();
-    std::atomic<Instant> renew_at;
-    std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
-    std::atomic<bool> is_handing_over{false};
-    std::atomic<bool> is_released{false}; // or its release has begun
-
-    bool is_of_this_process() const { return process_ == getpid(); }
-    Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
-    Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
-
-    // Reads the clock, so that the answer is right even if all threads were stopped for a while.
-    bool is_lost() {
-        if (!is_of_this_process())
-            return true;
-        const std::lock_guard guard(mutex_);
-        if (!has_ended_ && loss_.empty() && now() >= deadline())
-            mark_lost(trouble_.empty() ? "it could not be renewed in time" : trouble_);
-        return has_ended_ || !loss_.empty();
-    }
-
-    void check() {
-        if (!is_lost())
-            return;
-        if (!is_of_this_process())
-            throw Lost("the parent process holds " + claim.title);
-        const std::lock_guard guard(mutex_);
-        const char *const why = is_handed_over_ ? ": it was handed over" : ": it was released";
-        throw Lost(loss_.empty() ? "lost " + claim.title + why : loss_);
-    }
-
-    void sleep(Instant until) {
-        for (check(); now() < until; check()) {
-            std::unique_lock lock(mutex_);
-            await(changed_, lock, std::min(until, deadline()), nullptr,
-                  [this] { return has_ended_ || !loss_.empty(); });
-        }
-    }
-
-    void on_lost(const std::function<void()> &call) {
-        const std::lock_guard guard(mutex_);
-        if (has_ended_)
-            return;
-        listeners_.push_back(call);
-        if (!loss_.empty())
-            start_listeners();
-    }
-
-    // Tells the work, unless that has ended. Waits for nothing.
-    void note_loss(const std::string &why) {
-        const std::lock_guard guard(mutex_);
-        if (!has_ended_ && loss_.empty())
-            mark_lost(why);
-    }
-    // For threads of the application, which may wait for the log.
-    void lose(const std::string &why) {
-        note_loss(why);
-        if (is_of_this_process())
-            claim.log->write();
-    }
-    // Only the record of a run and the release can find a loss after the end of the work.
-    void note_late_loss(const std::string &why) {
-        const std::lock_guard guard(mutex_);
-        if (loss_.empty() && !is_handed_over_)
-            mark_lost(why);
-    }
-
-    bool has_loss() {
-        const std::lock_guard guard(mutex_);
-        return !loss_.empty();
-    }
-
-    void note_renewal(Instant sent) {
-        is_lost(); // a loss is final, also if no call has noticed it yet
-        const std::lock_guard guard(mutex_);
-        counted_from_ = sent;
-        trouble_.clear();
-        if (loss_.empty() && !is_handed_over_ && !is_released)
-            events_.emit("renewal", claim, sent);
-    }
-
-    // Ends the renewals without a loss. Returns false if the lease was lost before.
-    bool note_hand_over(Instant sent) {
-        const std::lock_guard guard(mutex_);
-        if (!loss_.empty())
-            return false;
-        is_handed_over_ = true;
-        has_ended_ = true;
-        is_over = true;
-        changed_.notify_all();
-        events_.emit("release", claim, sent);
-        return true;
-    }
-
-    // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
-    // that call tells whether this is a loss.
-    void note_refusal() {
-        if (is_handing_over)
-            return;
-        note_loss("the server says that it is over");
-        if (claim.is_single && has_loss())
-            is_over = true;
-    }
-
-    void note_trouble(const std::string &why) {
-        const std::lock_guard guard(mutex_);
-        trouble_ = why;
-    }
-
-    // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
-    bool end_work() {
-        is_lost();
-        std::vector<std::function<void()>> unused;
-        std::unique_lock lock(mutex_);
-        has_ended_ = true;
-        changed_.notify_all();
-        const std::size_t own = listening_.count(std::this_thread::get_id());
-        while (listening_.size() > own || (submitted_ > 0 && events_.workers->staff()))
-            changed_.wait_for(lock, 100ms);
-        unused.swap(listeners_);
-        submitted_ = 0;
-        return loss_.empty();
-    }
-
-private:
-    void mark_lost(const std::string &why) {
-        loss_ = "lost " + claim.title + ": " + why;
-        changed_.notify_all();
-        start_listeners();
-        events_.note(claim.log, "loss", loss_);
-        events_.emit("loss", claim, counted_from_);
-    }
-
-    void start_listeners() {
-        for (; submitted_ < listeners_.size(); submitted_++)
-            events_.start([self = shared_from_this()] { self->call_listener(); });
-    }
-
-    void call_listener() {
-        std::unique_lock lock(mutex_);
-        if (submitted_ == 0)
-            return; // the work has ended while no thread could be had
-        std::function<void()> call = std::move(listeners_.back());
-        listeners_.pop_back();
-        submitted_--;
-        const auto place = listening_.insert(std::this_thread::get_id()).first;
-        lock.unlock();
-        std::exchange(call, nullptr)();
-        lock.lock();
-        listening_.erase(place);
-        changed_.notify_all();
-    }
-
-    const pid_t process_ = getpid();
-    std::atomic<Instant> counted_from_;
-    Events &events_;
-
-    std::mutex mutex_; // for all below
-    std::condition_variable changed_;
-    std::string trouble_;    // why the last renewal failed
-    std::string loss_;       // empty: not lost
-    bool has_ended_ = false; // the work has ended, or has handed the lease over
-    bool is_handed_over_ = false;
-    std::vector<std::function<void()>> listeners_;
-    std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
-    std::set<std::thread::id> listening_; // the workers that run a listener
-};
-
-using Tenures = std::vector<std::shared_ptr<Tenure>>;
-
-} // namespace pg_lease::detail
-
-// src/clock.hpp
-// Knows the leases that are held, and notes the loss of each at its deadline.
-// Invariant: it calls neither libpq nor the application, and starts no thread.
-
-namespace pg_lease::detail {
-
-class Clock {
-public:
-    void add(const std::shared_ptr<Tenure> &tenure) {
-        {
-            const std::lock_guard guard(mutex_);
-            tenures_.insert(tenure);
-        }
-        timer_.plan(tenure->deadline());
-    }
-    void remove(const std::shared_ptr<Tenure> &tenure) {
-        const std::lock_guard guard(mutex_);
-        tenures_.erase(tenure);
-    }
-    Tenures tenures() {
-        const std::lock_guard guard(mutex_);
-        return {tenures_.begin(), tenures_.end()};
-    }
-    void wake() { timer_.plan(now()); }
-
-private:
-    Instant look() {
-        Instant next = never;
-        for (const auto &tenure : tenures())
-            if (!tenure->is_lost())
-                next = std::min(next, tenure->deadline());
-        return std::max(next, now() + 5ms);
-    }
-
-    std::mutex mutex_;
-    std::set<std::shared_ptr<Tenure>> tenures_;
-    Timer timer_{[this] { return look(); }};
 };
 
 } // namespace pg_lease::detail
@@ -2378,7 +2543,7 @@ private:
             std::set<std::string> verdicts;
             for (std::size_t i = 0; i < tenure->claim.names.size(); i++)
                 verdicts.insert(answer.cells.at(next++));
-            apply(*tenure, verdicts, sent);
+            apply(*tenure, verdicts, sent, session);
         }
         return answer;
     }
@@ -2392,15 +2557,16 @@ private:
                             claim.for_renewal(claim.times.ttl), sent + patience, &interrupt_);
             if (!answer.is_result() && !answer.has_sqlstate({"55P03", "22"}))
                 return answer;
-            apply(*tenure, {answer.value}, sent);
+            apply(*tenure, {answer.value}, sent, session);
         }
         return {};
     }
 
     // Of several leases, the others are kept until the work ends.
-    static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent) {
+    static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent,
+                      const Session &session) {
         if (verdicts.count("f") > 0)
-            tenure.note_refusal();
+            tenure.note_refusal(session.server->role);
         if (verdicts.count("") > 0) {
             tenure.note_trouble("its row is locked, or the server refuses its ttl");
             tenure.renew_at = now() + 200ms;
@@ -2425,20 +2591,54 @@ private:
 } // namespace pg_lease::detail
 
 // src/waits.hpp
-// Orders the waiters of a process.
-// Invariant: of the waiters for one name, only the first one talks to the server.
+// Orders the waiters of a process, and limits the connections on which they wait.
+// Invariant: of the waiters for one name, only the first one talks to the server. By default, four
+// names get a connection, and further ones one at a time while the server has room.
 
-#include <limits>
 #include <map>
 
 namespace pg_lease::detail {
 
 class Waits {
 public:
-    explicit Waits(std::optional<int> limit)
-        : connections(limit.value_or(std::numeric_limits<int>::max())) {}
+    explicit Waits(std::optional<int> limit) : adapts_(!limit), places_(limit.value_or(least)) {}
 
-    Queue connections; // admits a name to the server's queue
+    // A name's claim to a connection, and so to a place in the server's queue
+    class Place {
+    public:
+        explicit Place(Waits &waits) : waits_(waits), turn_(waits.places_) {}
+        ~Place() {
+            if (waits_.adapts_) // or many names could connect at once later
+                waits_.places_.shrink(least);
+        }
+        Place(const Place &) = delete;
+        Place &operator=(const Place &) = delete;
+
+        bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
+
+        // The name that has got the last connection asks whether the next one can have one, too.
+        // Returns a failure only if the session cannot go on.
+        Answer make_room(Session &session, Instant until, const Signal *interrupt) {
+            if (!waits_.adapts_ || !turn_.has_last_place() || has_asked_)
+                return {};
+            Answer answer = session.ask(has_room_statement, {std::to_string(session.process())},
+                                        until, interrupt);
+            if (!session.is_open() || session.is_busy())
+                return answer;
+            has_asked_ = true;
+            waits_.is_full_ = !answer.is_true();
+            waits_.places_.resize(least, answer.is_true() ? 1 : -1);
+            return {};
+        }
+
+    private:
+        Waits &waits_;
+        Queue::Turn turn_;
+        bool has_asked_ = false;
+    };
+
+    // Call it for a name that got no connection. Returns true once, if the default is the reason.
+    bool is_polling_news() { return is_full_ && !has_told_.exchange(true); }
 
     // Returns the queue for these names, which lasts as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
@@ -2453,11 +2653,17 @@ public:
     }
 
 private:
+    static constexpr int least = 4;
+
     struct Line {
         Queue queue{1};
         int waiters = 0;
     };
 
+    const bool adapts_;
+    Queue places_;
+    std::atomic<bool> is_full_{false};
+    std::atomic<bool> has_told_{false};
     std::mutex mutex_;
     std::map<std::set<std::string>, Line> queues_;
 };
@@ -2484,6 +2690,7 @@ public:
     Queue records; // admits the statements of runs that may wait for a lock
     Signal closing;
     Clock clock;
+    Nesting nesting{clock, events};
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
 
@@ -2510,12 +2717,12 @@ public:
         events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim, tenure->expiry(), is_held};
+        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction};
         if (!keeps)
             release.claim.keep.reset();
-        if (!tenure->is_over && (is_held || now() < until) &&
-            !releases.release(std::move(release), until))
-            tenure->note_late_loss("it was over before the work ended");
+        if (!tenure->is_over && (is_held || now() < until))
+            if (const auto loss = releases.release(std::move(release), until))
+                tenure->note_late_loss(*loss);
         if (tenure->has_loss())
             tenure->claim.log->write();
         if (closing.is_given())
@@ -2604,9 +2811,9 @@ inline bool is_in_autocommit(const PGconn *connection) {
 }
 
 // Throws the error of an answer.
-inline Answer checked(Tenure &tenure, const Answer &answer) {
+inline Answer checked(Tenure &tenure, const Answer &answer, const std::string &about_role) {
     if (answer.sqlstate == "LEASE")
-        tenure.lose(answer.message);
+        tenure.lose(answer.message + about_role);
     if (!answer.is_result())
         tenure.check();
     return answer.or_throw();
@@ -2619,7 +2826,13 @@ inline Answer execute(Tenure &tenure, PGconn *connection, const char *sql, const
                      static_cast<int>(values.size()), nullptr, pointers(values).data(), nullptr,
                      nullptr, 0),
         PQclear);
-    return checked(tenure, read_result(result.get()));
+    return checked(tenure, read_result(result.get()), tenure.claim.about_login(PQuser(connection)));
+}
+
+// Runs the statement of fence() or finish().
+inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
+    const Answer answer = execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
+    tenure.fenced_transaction = std::stoull(answer.value);
 }
 
 inline void need_transaction(const PGconn *connection, const std::string &call) {
@@ -2654,7 +2867,8 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (answer.is_in_doubt())
         tenure.lose("it may have been handed over: " + answer.message);
     else if (answer.is_result() && answer.value.empty())
-        tenure.lose("it has ended, or belongs to another role");
+        tenure.lose("it has ended, or belongs to another role" +
+                    claim.about_login(PQuser(connection)));
     tenure.check();
     answer.or_throw();
     return false;
@@ -2732,7 +2946,8 @@ public:
         const auto until = [&] {
             return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
         };
-        const Answer answer = checked(tenure, persist(tenure, talk, until));
+        const Answer answer = persist(tenure, talk, until);
+        checked(tenure, answer, about_role(claim, answer));
         if (answer.value.empty())
             return 0;
         if (!overlap_.empty())
@@ -2764,7 +2979,8 @@ public:
             persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
         if (answer.is_result())
             return true;
-        const std::string why = "its success could not be recorded: " + answer.message;
+        const std::string why = "its success could not be recorded: " + answer.message +
+                                about_role(tenure.claim, answer);
         if (answer.sqlstate != "LEASE" && now() < tenure.expiry())
             throw Error("the work of " + tenure.claim.title + " is done, but " + why,
                         answer.sqlstate);
@@ -2809,6 +3025,10 @@ public:
     }
 
 private:
+    static std::string about_role(const Claim &claim, const Answer &answer) {
+        return answer.server ? claim.about_role(answer.server->role) : "";
+    }
+
     Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
                const Values &values) const {
         return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
@@ -2907,7 +3127,7 @@ private:
     bool becomes_first() {
         queue_ = parts_.waits.queue_for(claim_.names);
         if (!turn_.emplace(*queue_).has_come())
-            warn_of_own_lease();
+            begin_to_wait();
         return turn_->comes(until_, &stop_);
     }
 
@@ -2928,9 +3148,9 @@ private:
                 return false;
             if (may_be_held_ || now() >= until_)
                 return may_be_held_;
-            warn_of_own_lease();
-            if (!wait_connection_)
-                wait_connection_.emplace(parts_.waits.connections);
+            begin_to_wait();
+            if (!place_)
+                place_.emplace(parts_.waits);
         }
     }
 
@@ -2960,15 +3180,24 @@ private:
     }
 
     Demand demand() const {
-        return {claim_.times, until_ > now() ? std::max(until_, now() + 1s) : never, &stop_};
+        Demand wanted(claim_.times, until_ > now() ? std::max(until_, now() + 1s) : never, &stop_);
+        if (!may_be_held_)
+            wanted.allow_slow_login();
+        return wanted;
     }
 
     // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
     // free for that. All such names have the same ticks, so that they share a statement.
     Answer ask() {
         const Instant tick = now() / 100ms * 100ms + 100ms;
-        const bool queues = wait_connection_ && now() < until_ &&
-                            wait_connection_->comes(std::min(until_, tick), &stop_);
+        const bool queues =
+            place_ && now() < until_ && place_->comes(std::min(until_, tick), &stop_);
+        if (place_ && !queues && now() < until_ && parts_.waits.is_polling_news())
+            parts_.events.note(
+                claim_.log, "polls",
+                claim_.title +
+                    " and further names are tried every 0.1 s without a place in the server's "
+                    "queue, because connections are scarce: set Limits::waits to allow more");
         Demand wanted = demand();
         wanted.use = queues ? Demand::Use::wait : Demand::Use::call;
         const auto alone = [&](Session &session) {
@@ -2999,7 +3228,10 @@ private:
         return session.ask(claim_.statements->wait, values, limit, &stop_);
     }
 
-    Answer queue_over(Session &session) const {
+    Answer queue_over(Session &session) {
+        const Instant limit = now() + claim_.times.call_limit();
+        if (Answer failure = place_->make_room(session, limit, &stop_); !failure.is_result())
+            return failure;
         Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl), std::nullopt};
         if (until_ != never)
             values.back() = interval(std::max<Duration>(until_ - now(), 0s));
@@ -3023,20 +3255,9 @@ private:
         return answer;
     }
 
-    void warn_of_own_lease() {
-        if (std::exchange(has_looked_for_own_, true))
-            return;
-        for (const auto &tenure : parts_.clock.tenures()) {
-            if (tenure->taken_by != std::this_thread::get_id() || tenure->is_over)
-                continue;
-            for (const std::string &name : tenure->claim.names)
-                if (claim_.names.count(name) > 0) {
-                    const std::string line =
-                        "this thread waits for " + title_of({name}) +
-                        ", which it has taken itself: leases are not reentrant";
-                    return parts_.events.say(claim_.log, line, line);
-                }
-        }
+    void begin_to_wait() {
+        if (!std::exchange(has_waited_, true))
+            watched_ = parts_.nesting.watch(claim_);
     }
 
     void give_up() {
@@ -3062,10 +3283,11 @@ private:
     const bool may_wait_;
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Turn> turn_;
-    std::optional<Queue::Turn> wait_connection_;
+    std::optional<Waits::Place> place_;
     Outage outage_{500ms, 30s};
     Instant sent_ = 0s; // the ttl counts from then
-    bool has_looked_for_own_ = false;
+    std::shared_ptr<Nesting::Wait> watched_;
+    bool has_waited_ = false;
     bool may_be_held_ = false;
 };
 
@@ -3114,7 +3336,7 @@ struct Scope {
         if (run_attempt == 0)
             throw Error("finish() needs the option once or once_per", "55000");
         is_finished = true;
-        return "SELECT @.lease_run_finish($1, $2)";
+        return "SELECT pg_catalog.pg_current_xact_id(), @.lease_run_finish($1, $2)";
     }
 };
 
@@ -3154,8 +3376,7 @@ public:
     // at all. Call it first in an open transaction. Throws Lost if the tenure is over.
     void fence(PGconn *connection) const {
         detail::need_transaction(connection, "fence()");
-        detail::execute(tenure(), connection, claim().statements->fence,
-                        {claim().name, claim().token});
+        detail::fence(tenure(), connection, claim().statements->fence);
     }
 
     // The key of the run and the number of this attempt, from 1. Empty and 0 without a run.
@@ -3166,8 +3387,7 @@ public:
     // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
     void finish(PGconn *connection) const {
         detail::need_transaction(connection, "finish()");
-        detail::execute(tenure(), connection, scope_->finish_statement(),
-                        {claim().name, claim().token});
+        detail::fence(tenure(), connection, scope_->finish_statement());
     }
 
     // Sets a text of at most 1000 bytes, which all roles can read in the view `leases` until the
@@ -3178,7 +3398,8 @@ public:
                             {claim().name, claim().owner, note, claim().token})
                 .is_true())
             return;
-        tenure().lose("it has ended, or belongs to another role");
+        tenure().lose("it has ended, or belongs to another role" +
+                      claim().about_login(PQuser(connection)));
         check();
     }
 
@@ -3194,8 +3415,9 @@ public:
 
     // Releases the lease now. Throws Lost if it was lost before.
     // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
-    // after 0.2 s, and goes on in the background.
-    // In a run it throws Error before finish(), because only the holder can record the outcome.
+    // after 0.2 s, or at once if that is the last one of fence() or finish(), and goes on in the
+    // background. In a run it throws Error before finish(), because only the holder can record the
+    // outcome.
     void release() const {
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");

@@ -9,18 +9,20 @@
 namespace pg_lease {
 namespace detail {
 
-// Runs a statement about a name and a token. They are literals, because each version of libpqxx has
-// other calls for parameters.
+// Runs the statement of a fence or finish. Name and token are literals, because each version of
+// libpqxx has other calls for parameters.
 inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char *statement) {
     tenure.check();
     std::string sql = qualified(statement, tenure.claim.server->schema);
     sql.replace(sql.rfind("$2"), 2, transaction.quote(tenure.claim.token));
     sql.replace(sql.rfind("$1"), 2, transaction.quote(tenure.claim.name));
     try {
-        transaction.exec(sql);
+        const pqxx::result result = transaction.exec(sql);
+        tenure.fenced_transaction = std::stoull(result[0][0].c_str());
     } catch (const pqxx::sql_error &error) {
         if (error.sqlstate() == "LEASE")
-            tenure.lose(one_line(error.what()));
+            tenure.lose(one_line(error.what()) +
+                        tenure.claim.about_login(transaction.conn().username()));
         tenure.check();
         throw;
     }

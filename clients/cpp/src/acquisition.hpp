@@ -40,7 +40,7 @@ private:
     bool becomes_first() {
         queue_ = parts_.waits.queue_for(claim_.names);
         if (!turn_.emplace(*queue_).has_come())
-            warn_of_own_lease();
+            begin_to_wait();
         return turn_->comes(until_, &stop_);
     }
 
@@ -61,9 +61,9 @@ private:
                 return false;
             if (may_be_held_ || now() >= until_)
                 return may_be_held_;
-            warn_of_own_lease();
-            if (!wait_connection_)
-                wait_connection_.emplace(parts_.waits.connections);
+            begin_to_wait();
+            if (!place_)
+                place_.emplace(parts_.waits);
         }
     }
 
@@ -93,15 +93,24 @@ private:
     }
 
     Demand demand() const {
-        return {claim_.times, until_ > now() ? std::max(until_, now() + 1s) : never, &stop_};
+        Demand wanted(claim_.times, until_ > now() ? std::max(until_, now() + 1s) : never, &stop_);
+        if (!may_be_held_)
+            wanted.allow_slow_login();
+        return wanted;
     }
 
     // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
     // free for that. All such names have the same ticks, so that they share a statement.
     Answer ask() {
         const Instant tick = now() / 100ms * 100ms + 100ms;
-        const bool queues = wait_connection_ && now() < until_ &&
-                            wait_connection_->comes(std::min(until_, tick), &stop_);
+        const bool queues =
+            place_ && now() < until_ && place_->comes(std::min(until_, tick), &stop_);
+        if (place_ && !queues && now() < until_ && parts_.waits.is_polling_news())
+            parts_.events.note(
+                claim_.log, "polls",
+                claim_.title +
+                    " and further names are tried every 0.1 s without a place in the server's "
+                    "queue, because connections are scarce: set Limits::waits to allow more");
         Demand wanted = demand();
         wanted.use = queues ? Demand::Use::wait : Demand::Use::call;
         const auto alone = [&](Session &session) {
@@ -132,7 +141,10 @@ private:
         return session.ask(claim_.statements->wait, values, limit, &stop_);
     }
 
-    Answer queue_over(Session &session) const {
+    Answer queue_over(Session &session) {
+        const Instant limit = now() + claim_.times.call_limit();
+        if (Answer failure = place_->make_room(session, limit, &stop_); !failure.is_result())
+            return failure;
         Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl), std::nullopt};
         if (until_ != never)
             values.back() = interval(std::max<Duration>(until_ - now(), 0s));
@@ -156,20 +168,9 @@ private:
         return answer;
     }
 
-    void warn_of_own_lease() {
-        if (std::exchange(has_looked_for_own_, true))
-            return;
-        for (const auto &tenure : parts_.clock.tenures()) {
-            if (tenure->taken_by != std::this_thread::get_id() || tenure->is_over)
-                continue;
-            for (const std::string &name : tenure->claim.names)
-                if (claim_.names.count(name) > 0) {
-                    const std::string line =
-                        "this thread waits for " + title_of({name}) +
-                        ", which it has taken itself: leases are not reentrant";
-                    return parts_.events.say(claim_.log, line, line);
-                }
-        }
+    void begin_to_wait() {
+        if (!std::exchange(has_waited_, true))
+            watched_ = parts_.nesting.watch(claim_);
     }
 
     void give_up() {
@@ -195,10 +196,11 @@ private:
     const bool may_wait_;
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Turn> turn_;
-    std::optional<Queue::Turn> wait_connection_;
+    std::optional<Waits::Place> place_;
     Outage outage_{500ms, 30s};
     Instant sent_ = 0s; // the ttl counts from then
-    bool has_looked_for_own_ = false;
+    std::shared_ptr<Nesting::Wait> watched_;
+    bool has_waited_ = false;
     bool may_be_held_ = false;
 };
 

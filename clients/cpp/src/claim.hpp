@@ -56,6 +56,18 @@ struct Claim {
         return all;
     }
 
+    // Returns what to add to the reason of a loss that a session with this role has found.
+    std::string about_role(const std::string &role) const {
+        if (!server || role == server->role)
+            return "";
+        return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
+               role + "\": give all logins one role with ALTER ROLE .. SET role";
+    }
+    // The same if only the login is known. That tells the role only if logins keep theirs.
+    std::string about_login(const char *login) const {
+        return login != nullptr && server->login == server->role ? about_role(login) : "";
+    }
+
     Values for_renewal(Duration ttl) const {
         Values values = {name, owner, interval(ttl)};
         if (is_single)

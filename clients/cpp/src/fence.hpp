@@ -19,9 +19,9 @@ inline bool is_in_autocommit(const PGconn *connection) {
 }
 
 // Throws the error of an answer.
-inline Answer checked(Tenure &tenure, const Answer &answer) {
+inline Answer checked(Tenure &tenure, const Answer &answer, const std::string &about_role) {
     if (answer.sqlstate == "LEASE")
-        tenure.lose(answer.message);
+        tenure.lose(answer.message + about_role);
     if (!answer.is_result())
         tenure.check();
     return answer.or_throw();
@@ -34,7 +34,13 @@ inline Answer execute(Tenure &tenure, PGconn *connection, const char *sql, const
                      static_cast<int>(values.size()), nullptr, pointers(values).data(), nullptr,
                      nullptr, 0),
         PQclear);
-    return checked(tenure, read_result(result.get()));
+    return checked(tenure, read_result(result.get()), tenure.claim.about_login(PQuser(connection)));
+}
+
+// Runs the statement of fence() or finish().
+inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
+    const Answer answer = execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
+    tenure.fenced_transaction = std::stoull(answer.value);
 }
 
 inline void need_transaction(const PGconn *connection, const std::string &call) {
@@ -69,7 +75,8 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (answer.is_in_doubt())
         tenure.lose("it may have been handed over: " + answer.message);
     else if (answer.is_result() && answer.value.empty())
-        tenure.lose("it has ended, or belongs to another role");
+        tenure.lose("it has ended, or belongs to another role" +
+                    claim.about_login(PQuser(connection)));
     tenure.check();
     answer.or_throw();
     return false;

@@ -44,7 +44,7 @@ struct Scope {
         if (run_attempt == 0)
             throw Error("finish() needs the option once or once_per", "55000");
         is_finished = true;
-        return "SELECT @.lease_run_finish($1, $2)";
+        return "SELECT pg_catalog.pg_current_xact_id(), @.lease_run_finish($1, $2)";
     }
 };
 
@@ -84,8 +84,7 @@ public:
     // at all. Call it first in an open transaction. Throws Lost if the tenure is over.
     void fence(PGconn *connection) const {
         detail::need_transaction(connection, "fence()");
-        detail::execute(tenure(), connection, claim().statements->fence,
-                        {claim().name, claim().token});
+        detail::fence(tenure(), connection, claim().statements->fence);
     }
 
     // The key of the run and the number of this attempt, from 1. Empty and 0 without a run.
@@ -96,8 +95,7 @@ public:
     // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
     void finish(PGconn *connection) const {
         detail::need_transaction(connection, "finish()");
-        detail::execute(tenure(), connection, scope_->finish_statement(),
-                        {claim().name, claim().token});
+        detail::fence(tenure(), connection, scope_->finish_statement());
     }
 
     // Sets a text of at most 1000 bytes, which all roles can read in the view `leases` until the
@@ -108,7 +106,8 @@ public:
                             {claim().name, claim().owner, note, claim().token})
                 .is_true())
             return;
-        tenure().lose("it has ended, or belongs to another role");
+        tenure().lose("it has ended, or belongs to another role" +
+                      claim().about_login(PQuser(connection)));
         check();
     }
 
@@ -124,8 +123,9 @@ public:
 
     // Releases the lease now. Throws Lost if it was lost before.
     // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
-    // after 0.2 s, and goes on in the background.
-    // In a run it throws Error before finish(), because only the holder can record the outcome.
+    // after 0.2 s, or at once if that is the last one of fence() or finish(), and goes on in the
+    // background. In a run it throws Error before finish(), because only the holder can record the
+    // outcome.
     void release() const {
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");

@@ -102,8 +102,9 @@ template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
 struct Limits {
     // For tries and releases. At least 1.
     int connections = 4;
-    // For waits; default: no limit. Further names are tried every 0.1 s, and have no place in the
-    // server's queue.
+    // For waits. Further names are tried every 0.1 s, and have no place in the server's queue.
+    // Default: four, and more while the server uses less than half of max_connections, but not
+    // behind a pooler or with a CONNECTION LIMIT.
     std::optional<int> waits = std::nullopt;
 };
 

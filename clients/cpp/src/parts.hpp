@@ -2,6 +2,7 @@
 // Invariant: a forked child neither uses nor ends the parts of its parent.
 #pragma once
 
+#include "nesting.hpp"
 #include "releases.hpp"
 #include "renewer.hpp"
 #include "waits.hpp"
@@ -22,6 +23,7 @@ public:
     Queue records; // admits the statements of runs that may wait for a lock
     Signal closing;
     Clock clock;
+    Nesting nesting{clock, events};
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
 
@@ -48,12 +50,12 @@ public:
         events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim, tenure->expiry(), is_held};
+        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction};
         if (!keeps)
             release.claim.keep.reset();
-        if (!tenure->is_over && (is_held || now() < until) &&
-            !releases.release(std::move(release), until))
-            tenure->note_late_loss("it was over before the work ended");
+        if (!tenure->is_over && (is_held || now() < until))
+            if (const auto loss = releases.release(std::move(release), until))
+                tenure->note_late_loss(*loss);
         if (tenure->has_loss())
             tenure->claim.log->write();
         if (closing.is_given())

@@ -11,10 +11,12 @@ namespace pg_lease::detail {
 struct Release {
     Claim claim;
     Instant expiry;
-    bool is_event;            // the application has got the grant, and no last event
-    bool may_be_done = false; // by a request whose answer was lost
-    bool is_awaited = false;  // by drain(), because the server is there
-    Duration pause = 60ms;    // in the background
+    bool is_event; // the application has got the grant, and no last event
+    std::uint64_t fenced_transaction = 0;
+    bool is_behind_caller = false; // that transaction was open at the last try
+    bool may_be_done = false;      // by a request whose answer was lost
+    bool is_awaited = false;       // by drain(), because the server is there
+    Duration pause = 60ms;         // in the background
     Instant began = now();
 };
 
@@ -26,21 +28,24 @@ public:
     Releases(const Releases &) = delete;
     Releases &operator=(const Releases &) = delete;
 
-    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Returns
-    // false if the tenure had ended before.
-    bool release(Release release, Instant until) {
+    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
+    // wait for the caller's own fence. Returns the reason if the tenure had ended before.
+    std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + 200ms);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
             if (answer.is_result() && !answer.is_true() && !release.may_be_done)
-                return false;
+                return "it was over before the work ended" +
+                       release.claim.about_role(answer.server->role);
             if (answer.is_result()) {
                 emit(release, answer.sent);
-                return true;
+                return std::nullopt;
             }
             const bool is_fenced = answer.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
-            if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
+            if (release.is_behind_caller) // which usually commits next
+                release.pause = 10ms;
+            else if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
                 std::this_thread::sleep_for(pause);
                 continue;
             }
@@ -51,7 +56,7 @@ public:
                 emit(release, release.began);
             else
                 postpone(std::move(release));
-            return true;
+            return std::nullopt;
         }
     }
 
@@ -70,15 +75,27 @@ private:
     Answer ask(Release &release, Demand demand, bool is_first) {
         const Claim &claim = release.claim;
         demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
-        const auto alone = [&](Session &session) {
-            const std::string sql = claim.statements->release;
-            return session.ask(session.server->has_nowait ? sql : for_old_server(sql),
-                               {claim.name, claim.owner, claim.keep_text(), claim.known_token()},
-                               demand.until, demand.interrupt);
-        };
+        const auto alone = [&](Session &session) { return ask_over(session, release, demand); };
         Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
                                  : connections_.with(demand, alone);
         release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        return answer;
+    }
+
+    static Answer ask_over(Session &session, Release &release, const Demand &demand) {
+        const Claim &claim = release.claim;
+        std::string sql = claim.statements->release;
+        Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
+        if (!session.server->has_nowait)
+            sql = for_old_server(sql);
+        if (release.fenced_transaction != 0) {
+            sql = unless_open(sql);
+            values.emplace_back(std::to_string(release.fenced_transaction));
+        }
+        Answer answer = session.ask(sql, values, demand.until, demand.interrupt);
+        release.is_behind_caller = answer.is_result() && answer.cells.empty();
+        if (release.is_behind_caller)
+            return {Answer::Kind::refusal, "", "its fenced transaction is still open", "55P03"};
         return answer;
     }
 

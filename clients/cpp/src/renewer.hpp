@@ -136,7 +136,7 @@ private:
             std::set<std::string> verdicts;
             for (std::size_t i = 0; i < tenure->claim.names.size(); i++)
                 verdicts.insert(answer.cells.at(next++));
-            apply(*tenure, verdicts, sent);
+            apply(*tenure, verdicts, sent, session);
         }
         return answer;
     }
@@ -150,15 +150,16 @@ private:
                             claim.for_renewal(claim.times.ttl), sent + patience, &interrupt_);
             if (!answer.is_result() && !answer.has_sqlstate({"55P03", "22"}))
                 return answer;
-            apply(*tenure, {answer.value}, sent);
+            apply(*tenure, {answer.value}, sent, session);
         }
         return {};
     }
 
     // Of several leases, the others are kept until the work ends.
-    static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent) {
+    static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent,
+                      const Session &session) {
         if (verdicts.count("f") > 0)
-            tenure.note_refusal();
+            tenure.note_refusal(session.server->role);
         if (verdicts.count("") > 0) {
             tenure.note_trouble("its row is locked, or the server refuses its ttl");
             tenure.renew_at = now() + 200ms;

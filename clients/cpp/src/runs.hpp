@@ -71,7 +71,8 @@ public:
         const auto until = [&] {
             return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
         };
-        const Answer answer = checked(tenure, persist(tenure, talk, until));
+        const Answer answer = persist(tenure, talk, until);
+        checked(tenure, answer, about_role(claim, answer));
         if (answer.value.empty())
             return 0;
         if (!overlap_.empty())
@@ -103,7 +104,8 @@ public:
             persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
         if (answer.is_result())
             return true;
-        const std::string why = "its success could not be recorded: " + answer.message;
+        const std::string why = "its success could not be recorded: " + answer.message +
+                                about_role(tenure.claim, answer);
         if (answer.sqlstate != "LEASE" && now() < tenure.expiry())
             throw Error("the work of " + tenure.claim.title + " is done, but " + why,
                         answer.sqlstate);
@@ -148,6 +150,10 @@ public:
     }
 
 private:
+    static std::string about_role(const Claim &claim, const Answer &answer) {
+        return answer.server ? claim.about_role(answer.server->role) : "";
+    }
+
     Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
                const Values &values) const {
         return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),

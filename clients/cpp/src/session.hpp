@@ -20,9 +20,16 @@ struct Demand {
         : patience(times.call_limit()), connect_timeout(times.connect_timeout()), until(its_until),
           interrupt(its_interrupt) {}
 
+    // For a call that holds nothing yet, and so has no ttl to keep
+    void allow_slow_login() {
+        login_time = 10s;
+        turn_until = std::min(until, now() + login_time);
+    }
+
     Use use = Use::call;
     Duration patience; // for an answer
     std::chrono::seconds connect_timeout;
+    std::chrono::seconds login_time = 0s; // at least, also for the first answer of a pooler
     Instant until;
     Instant turn_until = std::min(until, now() + patience); // behind other calls
     const Signal *interrupt;
@@ -40,6 +47,7 @@ public:
     bool is_for_renewals = false; // then no statement may wait for a lock
 
     bool is_open() const { return connection_ != nullptr; }
+    int process() const { return PQbackendPID(connection_.get()); }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
 
     // Returns whether the session can take a statement. If the server has sent something, it has
@@ -50,7 +58,8 @@ public:
     }
 
     Answer open(Source &source, const Demand &demand) {
-        Source::Dialed dialed = source.dial(demand.connect_timeout, demand.until, demand.interrupt);
+        Source::Dialed dialed =
+            source.dial(demand.connect_timeout, demand.login_time, demand.until, demand.interrupt);
         connection_ = std::move(dialed.connection);
         if (!is_open())
             return dialed.failure;
@@ -58,8 +67,9 @@ public:
         // The library reads from the answers what the server's warnings say.
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
+        const Duration patience = std::max<Duration>(demand.patience, demand.login_time);
         const Answer found =
-            ask(find_server, {}, std::min(demand.until, now() + demand.patience), demand.interrupt);
+            ask(find_server, {}, std::min(demand.until, now() + patience), demand.interrupt);
         if (!found.is_result())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())

@@ -22,9 +22,11 @@ public:
 
     // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
     // server may be silent, too.
-    Dialed dial(std::chrono::seconds timeout, Instant until, const Signal *interrupt) {
+    Dialed dial(std::chrono::seconds timeout, std::chrono::seconds least, Instant until,
+                const Signal *interrupt) {
         if (connect_) // it may lack a time limit, and may try several hosts
-            until = std::min(until, now() + 3 * timeout);
+            until = std::min(until, now() + std::max(3 * timeout, least));
+        timeout = std::max(timeout, least);
         const auto dialing = std::make_shared<Dialing>();
         const bool is_started = run_apart([dialing, self = shared_from_this(), timeout] {
             Dialed dialed = self->reach(timeout);
@@ -56,6 +58,8 @@ private:
                 return {made, {}};
             }
             Answer failure = unsent(one_line(PQerrorMessage(made.get())));
+            if (failure.message.find("timeout expired") != std::string::npos)
+                failure.message += " (the setting connect_timeout allows more time)";
             if (!was_reached_ && now() - began < 1s) // a server that refuses answers at once
                 failure.sqlstate = wrong_login(made.get());
             return {nullptr, failure};

@@ -96,6 +96,18 @@ inline constexpr const char *find_server =
     "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)'))"
     ")";
 
+// Returns whether the server uses less than half of its connections, and has no other limit. A
+// pooler has one that the server does not know. It shows by another process ID, which is $1.
+inline constexpr const char *has_room_statement =
+    "SELECT GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0"
+    " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $1"
+    " AND (SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid))"
+    " OPERATOR(pg_catalog.*) 2 FROM pg_catalog.pg_database)"
+    " OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8"
+    " FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d"
+    " WHERE r.rolname OPERATOR(pg_catalog.=) SESSION_USER"
+    " AND d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database()";
+
 // The statements about one lease, or about several. $1 is a name or an array of names. The parser
 // qualifies UNNEST itself.
 struct Statements {
@@ -103,7 +115,7 @@ struct Statements {
     const char *wait;
     const char *renew;
     const char *release;
-    const char *fence;
+    const char *fence; // returns the ID of its transaction
     const char *set_note;
 };
 
@@ -112,7 +124,7 @@ inline constexpr Statements for_one_lease = {
     "CALL @.lease_acquire($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)",
     "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, $4)",
     "SELECT @.lease_release_nowait($1, $2, $3::pg_catalog.interval, $4)",
-    "SELECT @.lease_fence($1, $2)",
+    "SELECT pg_catalog.pg_current_xact_id(), @.lease_fence($1, $2)",
     "SELECT @.lease_set_note($1, $2, $3, $4)"};
 
 inline constexpr Statements for_several_leases = {
@@ -123,7 +135,7 @@ inline constexpr Statements for_several_leases = {
     "SELECT pg_catalog.bool_and(@.lease_release_nowait(l.name, $2, $3::pg_catalog.interval, "
     "l.token))"
     " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)",
-    "SELECT @.lease_fence(l.name, l.token)"
+    "SELECT pg_catalog.pg_current_xact_id(), @.lease_fence(l.name, l.token)"
     " FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.int8[]) AS l (name, token)",
     "SELECT pg_catalog.bool_and(@.lease_set_note(l.name, $2, $3, l.token))"
     " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)"};
@@ -163,6 +175,16 @@ inline constexpr struct RunStatements {
 // Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
 inline std::string without_waiting(const std::string &sql) {
     return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+}
+
+// Makes a release return no row while the transaction $5 is open. libpq could tell that only as
+// long as the application keeps its connection. After a crash, the ID can lie in the future.
+inline std::string unless_open(const std::string &release) {
+    return "SELECT (" + release +
+           ") WHERE CASE"
+           " WHEN pg_catalog.age($5::pg_catalog.xid8::pg_catalog.xid) OPERATOR(pg_catalog.>) 0"
+           " THEN pg_catalog.pg_xact_status($5) OPERATOR(pg_catalog.=) 'in progress' END IS NOT "
+           "TRUE";
 }
 
 // Makes a renewal or release give up at a lock on a server before version 1.2.

@@ -13,9 +13,10 @@ public:
           counted_from_(granted), events_(events) {}
 
     const Claim claim;
-    const std::thread::id taken_by = std::this_thread::get_id();
+    const std::uint64_t taken_by = this_thread_number();
     std::atomic<Instant> renew_at;
     std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
+    std::atomic<std::uint64_t> fenced_transaction{0}; // the last one of fence() or finish()
     std::atomic<bool> is_handing_over{false};
     std::atomic<bool> is_released{false}; // or its release has begun
 
@@ -108,10 +109,10 @@ public:
 
     // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
     // that call tells whether this is a loss.
-    void note_refusal() {
+    void note_refusal(const std::string &role) {
         if (is_handing_over)
             return;
-        note_loss("the server says that it is over");
+        note_loss("the server says that it is over" + claim.about_role(role));
         if (claim.is_single && has_loss())
             is_over = true;
     }

@@ -132,6 +132,13 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
+// Unlike its ID, the number of a thread that has ended goes to no other.
+inline std::uint64_t this_thread_number() {
+    static std::atomic<std::uint64_t> count{0};
+    thread_local const std::uint64_t number = count++;
+    return number;
+}
+
 // Starts a thread that handles no signals, so that the application's own threads do.
 inline std::thread start_thread(std::function<void()> work) {
     sigset_t all;
@@ -221,7 +228,19 @@ private:
 // Admits a limited number of threads, in the order of their arrival.
 class Queue {
 public:
-    explicit Queue(int size = 1) : free_(size) {}
+    explicit Queue(int size = 1) : size_(size) {}
+
+    // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
+    void resize(int least, int change) {
+        const std::lock_guard guard(mutex_);
+        size_ = std::max(least, admitted_ + change);
+        admit();
+    }
+    // Gives up the places that are free, but not below `least`.
+    void shrink(int least) {
+        const std::lock_guard guard(mutex_);
+        size_ = std::max(least, std::min(size_, admitted_));
+    }
 
     // A place in the queue, and later the admission
     class Turn {
@@ -234,7 +253,7 @@ public:
         ~Turn() {
             const std::lock_guard guard(queue_.mutex_);
             if (has_come_)
-                queue_.free_++;
+                queue_.admitted_--;
             else
                 queue_.waiting_.erase(place_);
             queue_.admit();
@@ -243,6 +262,7 @@ public:
         Turn &operator=(const Turn &) = delete;
 
         bool has_come() const { return has_come_; }
+        bool has_last_place() const { return has_come_ && is_last_; }
         bool comes(Instant until, const Signal *interrupt) {
             std::unique_lock lock(queue_.mutex_);
             return await(changed_, lock, until, interrupt, [this] { return has_come(); });
@@ -253,19 +273,23 @@ public:
         Queue &queue_;
         std::list<Turn *>::iterator place_;
         std::condition_variable changed_;
+        bool is_last_ = false;
         std::atomic<bool> has_come_{false};
     };
 
 private:
     void admit() {
-        for (; free_ > 0 && !waiting_.empty(); free_--, waiting_.pop_front()) {
+        for (; admitted_ < size_ && !waiting_.empty(); waiting_.pop_front()) {
+            admitted_++;
+            waiting_.front()->is_last_ = admitted_ == size_;
             waiting_.front()->has_come_ = true;
             waiting_.front()->changed_.notify_one();
         }
     }
 
     std::mutex mutex_;
-    int free_;
+    int size_;
+    int admitted_ = 0;
     std::list<Turn *> waiting_;
 };
 

@@ -1,20 +1,54 @@
-// Orders the waiters of a process.
-// Invariant: of the waiters for one name, only the first one talks to the server.
+// Orders the waiters of a process, and limits the connections on which they wait.
+// Invariant: of the waiters for one name, only the first one talks to the server. By default, four
+// names get a connection, and further ones one at a time while the server has room.
 #pragma once
 
-#include "threads.hpp"
+#include "session.hpp"
 
-#include <limits>
 #include <map>
 
 namespace pg_lease::detail {
 
 class Waits {
 public:
-    explicit Waits(std::optional<int> limit)
-        : connections(limit.value_or(std::numeric_limits<int>::max())) {}
+    explicit Waits(std::optional<int> limit) : adapts_(!limit), places_(limit.value_or(least)) {}
 
-    Queue connections; // admits a name to the server's queue
+    // A name's claim to a connection, and so to a place in the server's queue
+    class Place {
+    public:
+        explicit Place(Waits &waits) : waits_(waits), turn_(waits.places_) {}
+        ~Place() {
+            if (waits_.adapts_) // or many names could connect at once later
+                waits_.places_.shrink(least);
+        }
+        Place(const Place &) = delete;
+        Place &operator=(const Place &) = delete;
+
+        bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
+
+        // The name that has got the last connection asks whether the next one can have one, too.
+        // Returns a failure only if the session cannot go on.
+        Answer make_room(Session &session, Instant until, const Signal *interrupt) {
+            if (!waits_.adapts_ || !turn_.has_last_place() || has_asked_)
+                return {};
+            Answer answer = session.ask(has_room_statement, {std::to_string(session.process())},
+                                        until, interrupt);
+            if (!session.is_open() || session.is_busy())
+                return answer;
+            has_asked_ = true;
+            waits_.is_full_ = !answer.is_true();
+            waits_.places_.resize(least, answer.is_true() ? 1 : -1);
+            return {};
+        }
+
+    private:
+        Waits &waits_;
+        Queue::Turn turn_;
+        bool has_asked_ = false;
+    };
+
+    // Call it for a name that got no connection. Returns true once, if the default is the reason.
+    bool is_polling_news() { return is_full_ && !has_told_.exchange(true); }
 
     // Returns the queue for these names, which lasts as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
@@ -29,11 +63,17 @@ public:
     }
 
 private:
+    static constexpr int least = 4;
+
     struct Line {
         Queue queue{1};
         int waiters = 0;
     };
 
+    const bool adapts_;
+    Queue places_;
+    std::atomic<bool> is_full_{false};
+    std::atomic<bool> has_told_{false};
     std::mutex mutex_;
     std::map<std::set<std::string>, Line> queues_;
 };

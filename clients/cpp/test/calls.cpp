@@ -198,14 +198,22 @@ BOOST_AUTO_TEST_CASE(a_forked_child_shares_nothing_with_its_parent) {
     parent.release();
 }
 
-BOOST_AUTO_TEST_CASE(a_lease_inside_its_own_fence_is_free_after_the_commit) {
-    const Leases leases;
-    const Database db;
-    db.sql("BEGIN");
-    BOOST_CHECK(leases.run("job", 600s, [&](Lease &lease) { lease.fence(db.get()); }));
-    BOOST_CHECK(column("state", "job") == "held");
-    db.sql("COMMIT");
-    until("SELECT FROM leases WHERE last_end = 'released'");
+BOOST_AUTO_TEST_CASE(a_lease_outlives_the_connection_of_its_fence_and_is_free_at_its_end) {
+    BOOST_CHECK(Leases().run("job", 600s, [](Lease &lease) {
+        const Database db;
+        db.sql("BEGIN");
+        lease.fence(db.get());
+        db.sql("COMMIT");
+    }));
+    BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
+}
+
+BOOST_AUTO_TEST_CASE(a_fence_with_another_login_names_both_roles) {
+    const Lease lease = Leases().acquire("job");
+    const std::shared_ptr<PGconn> other(PQconnectdb("user=secret password=right"), PQfinish);
+    PQclear(PQexec(other.get(), "BEGIN"));
+    BOOST_CHECK(
+        throws<Lost>("the connection has role \"secret\"", [&] { lease.fence(other.get()); }));
 }
 
 BOOST_AUTO_TEST_CASE(a_failure_is_recorded_also_if_its_text_is_not_valid) {

@@ -29,6 +29,25 @@ BOOST_AUTO_TEST_CASE(the_fence_of_libpqxx_takes_any_name_and_reports_a_loss) {
     BOOST_CHECK_THROW(pg_lease::fence(lease, after), Lost);
 }
 
+// The server counts the errors of a session as rollbacks.
+BOOST_AUTO_TEST_CASE(a_lease_inside_a_transaction_of_libpqxx_causes_no_error) {
+    pqxx::connection db;
+    {
+        const Leases leases;
+        pqxx::work transaction(db);
+        BOOST_CHECK(
+            leases.run("job", 600s, [&](Lease &lease) { pg_lease::fence(lease, transaction); }));
+        BOOST_CHECK_EQUAL(column("state", "job"), "held");
+        transaction.commit();
+    }
+    BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
+    until("SELECT WHERE NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = "
+          "current_database() AND query ~ '^SELECT .SELECT .*lease_release')");
+    BOOST_CHECK_EQUAL(Database().sql("SELECT pg_stat_get_db_xact_rollback(oid) FROM pg_database "
+                                     "WHERE datname = current_database()"),
+                      "0");
+}
+
 BOOST_AUTO_TEST_CASE(a_run_succeeds_only_if_the_transaction_of_its_finish_commits) {
     pqxx::connection db;
     pg_lease::Options options;

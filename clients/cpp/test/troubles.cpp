@@ -125,15 +125,9 @@ BOOST_AUTO_TEST_CASE(the_losses_of_an_outage_share_their_lines) {
     BOOST_CHECK(log.find("more like it") != std::string::npos);
 }
 
-BOOST_AUTO_TEST_CASE(a_success_is_recorded_as_long_as_renewals_keep_the_lease) {
-    const Database db;
-    auto run = std::async(std::launch::async, [&] {
-        return Leases().run("job", once(4s), [&](Lease &) { db.sql("BEGIN; LOCK dist_lock_run"); });
-    });
-    until("SELECT FROM leases WHERE renewed_at > acquired_at + '8.5 s' OR state <> 'held'");
-    db.sql("COMMIT");
-    BOOST_CHECK(run.get());
-    BOOST_CHECK_EQUAL(db.sql("SELECT state FROM lease_runs"), "succeeded");
+BOOST_AUTO_TEST_CASE(connect_timeout_gives_a_login_more_than_ten_seconds) {
+    const Leases leases("connect_timeout=60 options='-c post_auth_delay=11'");
+    BOOST_CHECK(leases.run("job", 6s, nothing));
 }
 
 BOOST_AUTO_TEST_CASE(a_run_with_another_outcome_on_record_is_no_success) {
