@@ -58,6 +58,7 @@ lease_recovery:
 
 # Needs version 1.3. The query skips from name to name in the index, and reads only the recent runs of each.
 # The runs of a name do not overlap. So of those that started over an hour ago, only the last can count.
+# "= ANY" and the order by name keep the planner from walking the runs of all names to find those of a rare one.
 lease_run:
   query: |
     WITH RECURSIVE names (name) AS (
@@ -67,20 +68,23 @@ lease_run:
           FROM names AS n WHERE n.name IS NOT NULL)
     SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN encode(convert_to(n.name, 'SQL_ASCII'), 'escape') ELSE n.name END AS name,
            COALESCE((SELECT extract(epoch FROM finished_at) FROM lease_runs
-                      WHERE name = n.name AND started_at > '-infinity' AND succeeded ORDER BY started_at DESC LIMIT 1), 0)
+                      WHERE name = ANY (ARRAY[n.name]) AND started_at > '-infinity' AND succeeded
+                      ORDER BY name DESC, started_at DESC LIMIT 1), 0)
                AS success_timestamp_seconds,
            ended.*, unfinished.*
       FROM names AS n,
            LATERAL (SELECT count(*) FILTER (WHERE r.succeeded) AS succeeded, count(*) FILTER (WHERE NOT r.succeeded) AS failed
                       FROM (SELECT succeeded, finished_at FROM lease_runs WHERE name = n.name AND started_at > now() - interval '1 h'
                             UNION ALL
-                            (SELECT succeeded, finished_at FROM lease_runs WHERE name = n.name AND started_at <= now() - interval '1 h'
-                              ORDER BY started_at DESC LIMIT 1)) AS r
+                            (SELECT succeeded, finished_at FROM lease_runs
+                              WHERE name = ANY (ARRAY[n.name]) AND started_at <= now() - interval '1 h'
+                              ORDER BY name DESC, started_at DESC LIMIT 1)) AS r
                      WHERE finished_at > now() - interval '1 h') AS ended,
            LATERAL (SELECT (SELECT count(*) FROM lease_runs
                              WHERE name = n.name AND succeeded IS NULL AND state = 'lost'
-                               AND token >= (SELECT token FROM lease_runs WHERE name = n.name AND started_at > now() - interval '24 h'
-                                              ORDER BY started_at LIMIT 1)) AS lost,
+                               AND token >= (SELECT token FROM lease_runs
+                                              WHERE name = ANY (ARRAY[n.name]) AND started_at > now() - interval '24 h'
+                                              ORDER BY name, started_at LIMIT 1)) AS lost,
                            count(*) AS running,
                            count(*) FILTER (WHERE now() - started_at >= 2 * period AND now() - started_at >= interval '1 h') AS overdue
                       FROM (SELECT state, started_at, period FROM lease_runs WHERE name = n.name AND succeeded IS NULL
