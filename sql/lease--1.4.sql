@@ -439,6 +439,8 @@ CREATE UNIQUE INDEX dist_lock_run_unfinished ON dist_lock_run (name, token) WHER
 -- With these, lists and metrics read only recent runs, and a purge reads only old runs.
 CREATE INDEX dist_lock_run_started ON dist_lock_run (started_at);
 -- Only a query with a condition on started_at can use this one. The planner could otherwise search it for a key.
+-- To find the last run of a name, a query says "name = ANY (ARRAY[..]) .. ORDER BY name DESC, started_at DESC". Only this
+-- index has that order. With "name = ..", the planner may walk the other index, through the runs of all names.
 CREATE INDEX dist_lock_run_name_started ON dist_lock_run (name, started_at) WHERE started_at IS NOT NULL;
 COMMENT ON TABLE dist_lock_run IS 'One row for each attempt at a key. Read it through the view "lease_runs".';
 
@@ -602,7 +604,75 @@ COMMENT ON FUNCTION lease_period(interval, text, interval, timestamptz) IS
 -- name into its own search_path. Other roles may create objects in that schema. So each call of a function or operator
 -- has exactly the types of the one that it means, or names pg_catalog. test/sql/runs_search_path.sql checks this.
 
+-- Tells whether a role shares the caller's jobs: it is the caller's group or member, or both have a common group.
+-- Predefined roles relate no roles. A superuser is a member of all roles, which does not relate it to them.
+CREATE FUNCTION dist_lock_is_related(role name) RETURNS boolean
+LANGUAGE plpgsql COST 10000 AS $$
+BEGIN
+    PERFORM FROM pg_roles AS caller, pg_roles AS other, pg_roles AS common
+      WHERE caller.rolname = current_user AND other.rolname = role AND NOT pg_catalog.starts_with(common.rolname, 'pg_')
+        AND pg_catalog.pg_has_role(other.oid, common.oid, 'MEMBER')
+        AND (common.oid = caller.oid OR (pg_catalog.pg_has_role(caller.oid, common.oid, 'MEMBER') AND NOT caller.rolsuper));
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION dist_lock_is_related(name) IS 'Internal. Tells whether the runs of a role need no warning.';
+
+-- Errors: 22023 if no period begins at the key.
+CREATE FUNCTION dist_lock_period_of(key text, every interval, zone text, start interval,
+                                               OUT period_start timestamptz, OUT period_end timestamptz)
+LANGUAGE plpgsql COST 10000 AS $$
+BEGIN
+    IF key <> lease_period(every, 'UTC'::text, start, key::timestamp AT TIME ZONE 'UTC') THEN
+        RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('key "%s" is not the beginning of a period', key),
+            HINT = pg_catalog.format('The key of the current period is "%s".', lease_period(every, zone, start, clock_timestamp()));
+    END IF;
+    IF every <= '1 h' THEN
+        zone := 'UTC';
+    END IF;
+    -- If the clocks are set back, a period begins at the first of two equal times. AT TIME ZONE returns the second.
+    SELECT min(instant), max(instant) INTO period_start, period_end
+      FROM (VALUES (key::timestamp), (key::timestamp + every)) AS bound (wall),
+           LATERAL (SELECT (wall - interval '3 h') AT TIME ZONE zone + interval '3 h') AS e (earlier),
+           LATERAL (SELECT CASE WHEN earlier AT TIME ZONE zone = wall THEN earlier ELSE wall AT TIME ZONE zone END)
+               AS i (instant);
+END $$;
+COMMENT ON FUNCTION dist_lock_period_of(text, interval, text, interval) IS
+'Internal. Returns the beginning and the end of the period of a key.';
+
+CREATE FUNCTION dist_lock_overdue(name text, every interval) RETURNS text
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+DECLARE
+    run record;
+BEGIN
+    SELECT r.key, r.state, clock_timestamp() - r.started_at AS duration, COALESCE(r.period, every) AS period INTO run
+      FROM lease_runs AS r WHERE r.name = name COLLATE "C" AND r.succeeded IS NULL ORDER BY r.token DESC LIMIT 1;
+    IF run.state = 'running' AND run.duration >= GREATEST(run.period + run.period, interval '1 h') THEN
+        RETURN pg_catalog.format('the run of key "%s" of lease "%s" has lasted for %s, which is two periods or more',
+                                 run.key, name, date_trunc('second', run.duration));
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION dist_lock_overdue(text, interval) IS
+'Internal. Returns a warning if a run of the lease has lasted for two periods and at least an hour.';
+
+CREATE FUNCTION dist_lock_overlap(name text, key text, every interval, period_start timestamptz, period_end timestamptz)
+RETURNS text
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+BEGIN
+    RETURN (SELECT pg_catalog.format('key "%s" of lease "%s" runs although key "%s" has succeeded, whose period overlaps it',
+                                     key, name, r.key)
+              FROM lease_runs AS r
+             WHERE r.name = ANY (ARRAY[name COLLATE "C"]) AND r.started_at > period_start - every - interval '3 h'
+               AND r.succeeded AND r.period = every AND r.period_start < period_end AND r.period_end > period_start
+             ORDER BY r.name DESC, r.started_at DESC LIMIT 1);
+END $$;
+COMMENT ON FUNCTION dist_lock_overlap(text, text, interval, timestamptz, timestamptz) IS
+'Internal. Returns a warning if the period of a key overlaps one that has succeeded.';
+
 -- Returns the results of lease_run_check(), and the last attempt. `unfinished` is its token, if it has no outcome.
+-- Calls of version 1.3 that wait for the update go on with this function, so its results stay as they are.
 CREATE FUNCTION dist_lock_check_run(
     name text, every interval, zone text, start interval, attempts integer, INOUT key text,
     OUT due boolean, OUT succeeded boolean, OUT period_start timestamptz, OUT period_end timestamptz,
@@ -614,7 +684,7 @@ DECLARE
     run record;
 BEGIN
     IF every IS NOT NULL THEN
-        current_key := lease_period(every, zone, start, clock_timestamp());
+        current_key := lease_period(every, zone, start, clock_timestamp()); -- also checks the schedule
         key := COALESCE(key, current_key);
     END IF;
     IF name IS NULL OR key IS NULL OR attempts IS NULL THEN
@@ -629,10 +699,6 @@ BEGIN
 
     SELECT r.attempt, r.token, r.succeeded, r.role, r.period, r.state INTO run FROM lease_runs AS r
      WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
-    succeeded := run.succeeded IS TRUE;
-    attempt := COALESCE(run.attempt, 0);
-    due := NOT succeeded AND (attempt < attempts OR run.state = 'running');
-
     -- As intervals, a month equals 30 days.
     IF run.period <> every OR date_trunc('month', run.period) <> date_trunc('month', every) THEN
         RAISE invalid_parameter_value USING
@@ -642,58 +708,23 @@ BEGIN
             HINT = 'Give each schedule its own lease name. If the schedule has changed, wait for the next period, '
                    'or forget this key.';
     END IF;
-    IF NOT due THEN
-        IF run.role <> current_user THEN
-            -- A superuser has the privileges of all roles, which does not relate it to them.
-            PERFORM FROM pg_roles AS caller, pg_roles AS other
-              WHERE caller.rolname = current_user AND other.rolname = run.role
-                AND (pg_catalog.pg_has_role(other.oid, caller.oid, 'USAGE')
-                     OR (pg_catalog.pg_has_role(caller.oid, other.oid, 'USAGE') AND NOT caller.rolsuper));
-            IF NOT FOUND THEN
-                warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because the unrelated role "%s" %s',
-                    key, name, run.role, CASE WHEN succeeded THEN 'recorded its success' ELSE 'used its last attempt' END);
-                RAISE WARNING USING MESSAGE = warning;
-            END IF;
-        END IF;
-        RETURN;
-    END IF;
-    unfinished := CASE WHEN run.succeeded IS NULL THEN run.token END;
-    IF every IS NULL THEN
-        RETURN;
-    END IF;
 
-    IF key <> current_key THEN
-        IF key <> lease_period(every, 'UTC'::text, start, key::timestamp AT TIME ZONE 'UTC') THEN
-            RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('key "%s" is not the beginning of a period', key),
-                HINT = pg_catalog.format('The key of the current period is "%s".', current_key);
-        END IF;
-    END IF;
-    IF every <= '1 h' THEN
-        zone := 'UTC';
-    END IF;
-    -- If the clocks are set back, a period begins at the first of two equal times. AT TIME ZONE returns the second.
-    SELECT min(instant), max(instant) INTO period_start, period_end
-      FROM (VALUES (key::timestamp), (key::timestamp + every)) AS bound (wall),
-           LATERAL (SELECT (wall - interval '3 h') AT TIME ZONE zone + interval '3 h') AS e (earlier),
-           LATERAL (SELECT CASE WHEN earlier AT TIME ZONE zone = wall THEN earlier ELSE wall AT TIME ZONE zone END)
-               AS i (instant);
+    succeeded := run.succeeded IS TRUE;
+    attempt := COALESCE(run.attempt, 0);
+    due := NOT succeeded AND (attempt < attempts OR run.state = 'running');
+    unfinished := CASE WHEN due AND run.succeeded IS NULL THEN run.token END;
 
-    SELECT pg_catalog.format('the run of key "%s" of lease "%s" has lasted for %s, which is two periods or more',
-                             r.key, r.name, date_trunc('second', clock_timestamp() - r.started_at))
-      INTO warning
-      FROM (SELECT l.name, l.key, l.started_at, l.state, COALESCE(l.period, every) AS period FROM lease_runs AS l
-             WHERE l.name = name COLLATE "C" AND l.succeeded IS NULL ORDER BY l.token DESC LIMIT 1) AS r
-     WHERE r.state = 'running' AND clock_timestamp() - r.started_at >= GREATEST(r.period + r.period, interval '1 h');
-    IF FOUND THEN
+    IF due AND every IS NOT NULL THEN
+        SELECT * INTO period_start, period_end FROM dist_lock_period_of(key, every, zone, start);
+        overlap := dist_lock_overlap(name, key, every, period_start, period_end);
+        warning := dist_lock_overdue(name, every);
+    ELSIF NOT due AND run.role <> current_user AND NOT dist_lock_is_related(run.role) THEN
+        warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because the unrelated role "%s" %s',
+            key, name, run.role, CASE WHEN succeeded THEN 'recorded its success' ELSE 'used its last attempt' END);
+    END IF;
+    IF warning IS NOT NULL THEN
         RAISE WARNING USING MESSAGE = warning;
     END IF;
-
-    SELECT pg_catalog.format('key "%s" of lease "%s" runs although key "%s" has succeeded, whose period overlaps it',
-                             key, name, r.key)
-      INTO overlap FROM lease_runs AS r
-     WHERE r.name = name COLLATE "C" AND r.started_at > period_start - every - interval '3 h' AND r.succeeded
-       AND r.period = every AND r.period_start < period_end AND r.period_end > period_start
-     ORDER BY r.started_at DESC LIMIT 1;
 END $$;
 COMMENT ON FUNCTION dist_lock_check_run(text, interval, text, interval, integer, text) IS
 'Internal. Tells whether a key is due.';
@@ -916,15 +947,57 @@ END $$;
 COMMENT ON FUNCTION lease_run_forget(text, text) IS
 'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
 
--- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
+-- Deletes those of these keys that have ended by `cutoff`. The two arrays hold the name and the key of each.
 -- `refused` tells whether runs of other roles had to stay.
+CREATE FUNCTION dist_lock_purge_keys(names text[], keys text[], cutoff timestamptz, keep_last boolean,
+                                                OUT deleted bigint, OUT refused boolean)
+LANGUAGE plpgsql COST 10000 SET jit = off SET plan_cache_mode = force_custom_plan AS $$
+#variable_conflict use_variable
+DECLARE
+    may_delete_all CONSTANT boolean := pg_catalog.has_table_privilege('dist_lock_run', 'DELETE');
+BEGIN
+    -- Leaves out the last success of each name. Without `keep_last`, only a name with a younger run keeps it.
+    SELECT pg_catalog.array_agg(k.name), pg_catalog.array_agg(k.key) INTO names, keys
+      FROM (SELECT g.name COLLATE "C", g.key COLLATE "C" FROM unnest(names, keys) AS g (name, key)
+            EXCEPT
+            SELECT n.name, (SELECT r.key FROM lease_runs AS r
+                             WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at IS NOT NULL AND r.succeeded
+                             ORDER BY r.name DESC, r.started_at DESC LIMIT 1)
+              FROM (SELECT DISTINCT pg_catalog.unnest(names) COLLATE "C") AS n (name)
+             WHERE keep_last OR (SELECT r.started_at FROM lease_runs AS r
+                                  WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at IS NOT NULL
+                                  ORDER BY r.name DESC, r.started_at DESC LIMIT 1) > cutoff) AS k;
+
+    -- Leaves out each key that has a young or running attempt, or whose period has not ended.
+    SELECT pg_catalog.array_agg(k.name), pg_catalog.array_agg(k.key), bool_or(NOT runs.may_delete) IS TRUE
+      INTO names, keys, refused
+      FROM unnest(names, keys) AS k (name, key),
+           LATERAL (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff AND r.state <> 'running'
+                                    AND (r.period_end IS NULL OR r.period_end <= clock_timestamp())) AS have_ended,
+                           bool_and(may_delete_all OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE') IS TRUE)
+                               AS may_delete
+                      FROM lease_runs AS r WHERE r.name = k.name COLLATE "C" AND r.key = k.key COLLATE "C") AS runs
+     WHERE runs.have_ended;
+
+    -- Checks the age again, because an attempt may have started and succeeded since the last statement.
+    DELETE FROM dist_lock_own_run AS o USING unnest(names, keys) AS k (name, key)
+     WHERE o.name = k.name COLLATE "C" AND o.key = k.key COLLATE "C"
+       AND (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff) FROM lease_runs AS r
+             WHERE r.name = k.name COLLATE "C" AND r.key = k.key COLLATE "C");
+    GET DIAGNOSTICS deleted = ROW_COUNT;
+END $$;
+COMMENT ON FUNCTION dist_lock_purge_keys(text[], text[], timestamptz, boolean) IS
+'Internal. Purges those of the given keys that have ended.';
+
+-- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
 CREATE FUNCTION dist_lock_purge_runs(older_than interval, name text, keep_last boolean, INOUT after timestamptz,
                                                 OUT deleted bigint, OUT refused boolean)
 LANGUAGE plpgsql COST 10000 SET jit = off SET plan_cache_mode = force_custom_plan AS $$
 #variable_conflict use_variable
 DECLARE
+    batch_size CONSTANT integer := 5000;
     cutoff timestamptz;
-    until timestamptz;
+    batch record;
 BEGIN
     IF older_than IS NULL OR keep_last IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'older_than and keep_last must not be null';
@@ -932,28 +1005,13 @@ BEGIN
         RAISE invalid_parameter_value USING MESSAGE = 'older_than must not be negative';
     END IF;
     cutoff := clock_timestamp() - date_part('epoch', LEAST(older_than, interval '1000 years')) * interval '1 s';
-    SELECT r.started_at INTO until FROM lease_runs AS r
-     WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= cutoff
-     ORDER BY r.started_at OFFSET 4999 LIMIT 1;
 
-    WITH batch AS (
-        SELECT DISTINCT r.name, r.key FROM lease_runs AS r
-         WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= COALESCE(until, cutoff)
-    ), last_success AS (
-        SELECT n.name, (SELECT r.key FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > after AND r.succeeded
-                         ORDER BY r.started_at DESC LIMIT 1)
-          FROM (SELECT DISTINCT b.name FROM batch AS b) AS n
-         WHERE keep_last OR (SELECT true FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > cutoff LIMIT 1)
-    ), ended AS (
-        SELECT k.name, k.key FROM (TABLE batch EXCEPT TABLE last_success) AS k
-         WHERE (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff AND r.state <> 'running'
-                                AND (r.period_end IS NULL OR r.period_end <= clock_timestamp()))
-                  FROM lease_runs AS r WHERE r.name = k.name AND r.key = k.key)
-    ), gone AS (
-        DELETE FROM dist_lock_own_run AS r USING ended AS k WHERE r.name = k.name AND r.key = k.key RETURNING r.name, r.key
-    )
-    SELECT (SELECT pg_catalog.count(*) FROM gone), EXISTS (TABLE ended EXCEPT TABLE gone) INTO deleted, refused;
-    after := until;
+    SELECT pg_catalog.array_agg(b.name) AS names, pg_catalog.array_agg(b.key) AS keys, max(b.started_at) AS until INTO batch
+      FROM (SELECT r.name, r.key, r.started_at FROM lease_runs AS r
+             WHERE (name IS NULL OR r.name = ANY (ARRAY[name COLLATE "C"])) AND r.started_at > after AND r.started_at <= cutoff
+             ORDER BY CASE WHEN name IS NOT NULL THEN r.name END, r.started_at FETCH FIRST batch_size ROWS WITH TIES) AS b;
+    SELECT * INTO deleted, refused FROM dist_lock_purge_keys(batch.names, batch.keys, cutoff, keep_last);
+    after := CASE WHEN pg_catalog.cardinality(batch.keys) >= batch_size THEN batch.until END;
 END $$;
 COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) IS
 'Internal. Purges one batch of runs.';

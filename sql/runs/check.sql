@@ -5,7 +5,75 @@
 -- name into its own search_path. Other roles may create objects in that schema. So each call of a function or operator
 -- has exactly the types of the one that it means, or names pg_catalog. test/sql/runs_search_path.sql checks this.
 
+-- Tells whether a role shares the caller's jobs: it is the caller's group or member, or both have a common group.
+-- Predefined roles relate no roles. A superuser is a member of all roles, which does not relate it to them.
+CREATE OR REPLACE FUNCTION dist_lock_is_related(role name) RETURNS boolean
+LANGUAGE plpgsql COST 10000 AS $$
+BEGIN
+    PERFORM FROM pg_roles AS caller, pg_roles AS other, pg_roles AS common
+      WHERE caller.rolname = current_user AND other.rolname = role AND NOT pg_catalog.starts_with(common.rolname, 'pg_')
+        AND pg_catalog.pg_has_role(other.oid, common.oid, 'MEMBER')
+        AND (common.oid = caller.oid OR (pg_catalog.pg_has_role(caller.oid, common.oid, 'MEMBER') AND NOT caller.rolsuper));
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION dist_lock_is_related(name) IS 'Internal. Tells whether the runs of a role need no warning.';
+
+-- Errors: 22023 if no period begins at the key.
+CREATE OR REPLACE FUNCTION dist_lock_period_of(key text, every interval, zone text, start interval,
+                                               OUT period_start timestamptz, OUT period_end timestamptz)
+LANGUAGE plpgsql COST 10000 AS $$
+BEGIN
+    IF key <> lease_period(every, 'UTC'::text, start, key::timestamp AT TIME ZONE 'UTC') THEN
+        RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('key "%s" is not the beginning of a period', key),
+            HINT = pg_catalog.format('The key of the current period is "%s".', lease_period(every, zone, start, clock_timestamp()));
+    END IF;
+    IF every <= '1 h' THEN
+        zone := 'UTC';
+    END IF;
+    -- If the clocks are set back, a period begins at the first of two equal times. AT TIME ZONE returns the second.
+    SELECT min(instant), max(instant) INTO period_start, period_end
+      FROM (VALUES (key::timestamp), (key::timestamp + every)) AS bound (wall),
+           LATERAL (SELECT (wall - interval '3 h') AT TIME ZONE zone + interval '3 h') AS e (earlier),
+           LATERAL (SELECT CASE WHEN earlier AT TIME ZONE zone = wall THEN earlier ELSE wall AT TIME ZONE zone END)
+               AS i (instant);
+END $$;
+COMMENT ON FUNCTION dist_lock_period_of(text, interval, text, interval) IS
+'Internal. Returns the beginning and the end of the period of a key.';
+
+CREATE OR REPLACE FUNCTION dist_lock_overdue(name text, every interval) RETURNS text
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+DECLARE
+    run record;
+BEGIN
+    SELECT r.key, r.state, clock_timestamp() - r.started_at AS duration, COALESCE(r.period, every) AS period INTO run
+      FROM lease_runs AS r WHERE r.name = name COLLATE "C" AND r.succeeded IS NULL ORDER BY r.token DESC LIMIT 1;
+    IF run.state = 'running' AND run.duration >= GREATEST(run.period + run.period, interval '1 h') THEN
+        RETURN pg_catalog.format('the run of key "%s" of lease "%s" has lasted for %s, which is two periods or more',
+                                 run.key, name, date_trunc('second', run.duration));
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION dist_lock_overdue(text, interval) IS
+'Internal. Returns a warning if a run of the lease has lasted for two periods and at least an hour.';
+
+CREATE OR REPLACE FUNCTION dist_lock_overlap(name text, key text, every interval, period_start timestamptz, period_end timestamptz)
+RETURNS text
+LANGUAGE plpgsql COST 10000 AS $$
+#variable_conflict use_variable
+BEGIN
+    RETURN (SELECT pg_catalog.format('key "%s" of lease "%s" runs although key "%s" has succeeded, whose period overlaps it',
+                                     key, name, r.key)
+              FROM lease_runs AS r
+             WHERE r.name = ANY (ARRAY[name COLLATE "C"]) AND r.started_at > period_start - every - interval '3 h'
+               AND r.succeeded AND r.period = every AND r.period_start < period_end AND r.period_end > period_start
+             ORDER BY r.name DESC, r.started_at DESC LIMIT 1);
+END $$;
+COMMENT ON FUNCTION dist_lock_overlap(text, text, interval, timestamptz, timestamptz) IS
+'Internal. Returns a warning if the period of a key overlaps one that has succeeded.';
+
 -- Returns the results of lease_run_check(), and the last attempt. `unfinished` is its token, if it has no outcome.
+-- Calls of version 1.3 that wait for the update go on with this function, so its results stay as they are.
 CREATE OR REPLACE FUNCTION dist_lock_check_run(
     name text, every interval, zone text, start interval, attempts integer, INOUT key text,
     OUT due boolean, OUT succeeded boolean, OUT period_start timestamptz, OUT period_end timestamptz,
@@ -17,7 +85,7 @@ DECLARE
     run record;
 BEGIN
     IF every IS NOT NULL THEN
-        current_key := lease_period(every, zone, start, clock_timestamp());
+        current_key := lease_period(every, zone, start, clock_timestamp()); -- also checks the schedule
         key := COALESCE(key, current_key);
     END IF;
     IF name IS NULL OR key IS NULL OR attempts IS NULL THEN
@@ -32,10 +100,6 @@ BEGIN
 
     SELECT r.attempt, r.token, r.succeeded, r.role, r.period, r.state INTO run FROM lease_runs AS r
      WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
-    succeeded := run.succeeded IS TRUE;
-    attempt := COALESCE(run.attempt, 0);
-    due := NOT succeeded AND (attempt < attempts OR run.state = 'running');
-
     -- As intervals, a month equals 30 days.
     IF run.period <> every OR date_trunc('month', run.period) <> date_trunc('month', every) THEN
         RAISE invalid_parameter_value USING
@@ -45,58 +109,23 @@ BEGIN
             HINT = 'Give each schedule its own lease name. If the schedule has changed, wait for the next period, '
                    'or forget this key.';
     END IF;
-    IF NOT due THEN
-        IF run.role <> current_user THEN
-            -- A superuser has the privileges of all roles, which does not relate it to them.
-            PERFORM FROM pg_roles AS caller, pg_roles AS other
-              WHERE caller.rolname = current_user AND other.rolname = run.role
-                AND (pg_catalog.pg_has_role(other.oid, caller.oid, 'USAGE')
-                     OR (pg_catalog.pg_has_role(caller.oid, other.oid, 'USAGE') AND NOT caller.rolsuper));
-            IF NOT FOUND THEN
-                warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because the unrelated role "%s" %s',
-                    key, name, run.role, CASE WHEN succeeded THEN 'recorded its success' ELSE 'used its last attempt' END);
-                RAISE WARNING USING MESSAGE = warning;
-            END IF;
-        END IF;
-        RETURN;
-    END IF;
-    unfinished := CASE WHEN run.succeeded IS NULL THEN run.token END;
-    IF every IS NULL THEN
-        RETURN;
-    END IF;
 
-    IF key <> current_key THEN
-        IF key <> lease_period(every, 'UTC'::text, start, key::timestamp AT TIME ZONE 'UTC') THEN
-            RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('key "%s" is not the beginning of a period', key),
-                HINT = pg_catalog.format('The key of the current period is "%s".', current_key);
-        END IF;
-    END IF;
-    IF every <= '1 h' THEN
-        zone := 'UTC';
-    END IF;
-    -- If the clocks are set back, a period begins at the first of two equal times. AT TIME ZONE returns the second.
-    SELECT min(instant), max(instant) INTO period_start, period_end
-      FROM (VALUES (key::timestamp), (key::timestamp + every)) AS bound (wall),
-           LATERAL (SELECT (wall - interval '3 h') AT TIME ZONE zone + interval '3 h') AS e (earlier),
-           LATERAL (SELECT CASE WHEN earlier AT TIME ZONE zone = wall THEN earlier ELSE wall AT TIME ZONE zone END)
-               AS i (instant);
+    succeeded := run.succeeded IS TRUE;
+    attempt := COALESCE(run.attempt, 0);
+    due := NOT succeeded AND (attempt < attempts OR run.state = 'running');
+    unfinished := CASE WHEN due AND run.succeeded IS NULL THEN run.token END;
 
-    SELECT pg_catalog.format('the run of key "%s" of lease "%s" has lasted for %s, which is two periods or more',
-                             r.key, r.name, date_trunc('second', clock_timestamp() - r.started_at))
-      INTO warning
-      FROM (SELECT l.name, l.key, l.started_at, l.state, COALESCE(l.period, every) AS period FROM lease_runs AS l
-             WHERE l.name = name COLLATE "C" AND l.succeeded IS NULL ORDER BY l.token DESC LIMIT 1) AS r
-     WHERE r.state = 'running' AND clock_timestamp() - r.started_at >= GREATEST(r.period + r.period, interval '1 h');
-    IF FOUND THEN
+    IF due AND every IS NOT NULL THEN
+        SELECT * INTO period_start, period_end FROM dist_lock_period_of(key, every, zone, start);
+        overlap := dist_lock_overlap(name, key, every, period_start, period_end);
+        warning := dist_lock_overdue(name, every);
+    ELSIF NOT due AND run.role <> current_user AND NOT dist_lock_is_related(run.role) THEN
+        warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because the unrelated role "%s" %s',
+            key, name, run.role, CASE WHEN succeeded THEN 'recorded its success' ELSE 'used its last attempt' END);
+    END IF;
+    IF warning IS NOT NULL THEN
         RAISE WARNING USING MESSAGE = warning;
     END IF;
-
-    SELECT pg_catalog.format('key "%s" of lease "%s" runs although key "%s" has succeeded, whose period overlaps it',
-                             key, name, r.key)
-      INTO overlap FROM lease_runs AS r
-     WHERE r.name = name COLLATE "C" AND r.started_at > period_start - every - interval '3 h' AND r.succeeded
-       AND r.period = every AND r.period_start < period_end AND r.period_end > period_start
-     ORDER BY r.started_at DESC LIMIT 1;
 END $$;
 COMMENT ON FUNCTION dist_lock_check_run(text, interval, text, interval, integer, text) IS
 'Internal. Tells whether a key is due.';

@@ -32,15 +32,57 @@ END $$;
 COMMENT ON FUNCTION lease_run_forget(text, text) IS
 'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
 
--- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
+-- Deletes those of these keys that have ended by `cutoff`. The two arrays hold the name and the key of each.
 -- `refused` tells whether runs of other roles had to stay.
+CREATE OR REPLACE FUNCTION dist_lock_purge_keys(names text[], keys text[], cutoff timestamptz, keep_last boolean,
+                                                OUT deleted bigint, OUT refused boolean)
+LANGUAGE plpgsql COST 10000 SET jit = off SET plan_cache_mode = force_custom_plan AS $$
+#variable_conflict use_variable
+DECLARE
+    may_delete_all CONSTANT boolean := pg_catalog.has_table_privilege('dist_lock_run', 'DELETE');
+BEGIN
+    -- Leaves out the last success of each name. Without `keep_last`, only a name with a younger run keeps it.
+    SELECT pg_catalog.array_agg(k.name), pg_catalog.array_agg(k.key) INTO names, keys
+      FROM (SELECT g.name COLLATE "C", g.key COLLATE "C" FROM unnest(names, keys) AS g (name, key)
+            EXCEPT
+            SELECT n.name, (SELECT r.key FROM lease_runs AS r
+                             WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at IS NOT NULL AND r.succeeded
+                             ORDER BY r.name DESC, r.started_at DESC LIMIT 1)
+              FROM (SELECT DISTINCT pg_catalog.unnest(names) COLLATE "C") AS n (name)
+             WHERE keep_last OR (SELECT r.started_at FROM lease_runs AS r
+                                  WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at IS NOT NULL
+                                  ORDER BY r.name DESC, r.started_at DESC LIMIT 1) > cutoff) AS k;
+
+    -- Leaves out each key that has a young or running attempt, or whose period has not ended.
+    SELECT pg_catalog.array_agg(k.name), pg_catalog.array_agg(k.key), bool_or(NOT runs.may_delete) IS TRUE
+      INTO names, keys, refused
+      FROM unnest(names, keys) AS k (name, key),
+           LATERAL (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff AND r.state <> 'running'
+                                    AND (r.period_end IS NULL OR r.period_end <= clock_timestamp())) AS have_ended,
+                           bool_and(may_delete_all OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE') IS TRUE)
+                               AS may_delete
+                      FROM lease_runs AS r WHERE r.name = k.name COLLATE "C" AND r.key = k.key COLLATE "C") AS runs
+     WHERE runs.have_ended;
+
+    -- Checks the age again, because an attempt may have started and succeeded since the last statement.
+    DELETE FROM dist_lock_own_run AS o USING unnest(names, keys) AS k (name, key)
+     WHERE o.name = k.name COLLATE "C" AND o.key = k.key COLLATE "C"
+       AND (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff) FROM lease_runs AS r
+             WHERE r.name = k.name COLLATE "C" AND r.key = k.key COLLATE "C");
+    GET DIAGNOSTICS deleted = ROW_COUNT;
+END $$;
+COMMENT ON FUNCTION dist_lock_purge_keys(text[], text[], timestamptz, boolean) IS
+'Internal. Purges those of the given keys that have ended.';
+
+-- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
 CREATE OR REPLACE FUNCTION dist_lock_purge_runs(older_than interval, name text, keep_last boolean, INOUT after timestamptz,
                                                 OUT deleted bigint, OUT refused boolean)
 LANGUAGE plpgsql COST 10000 SET jit = off SET plan_cache_mode = force_custom_plan AS $$
 #variable_conflict use_variable
 DECLARE
+    batch_size CONSTANT integer := 5000;
     cutoff timestamptz;
-    until timestamptz;
+    batch record;
 BEGIN
     IF older_than IS NULL OR keep_last IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'older_than and keep_last must not be null';
@@ -48,28 +90,13 @@ BEGIN
         RAISE invalid_parameter_value USING MESSAGE = 'older_than must not be negative';
     END IF;
     cutoff := clock_timestamp() - date_part('epoch', LEAST(older_than, interval '1000 years')) * interval '1 s';
-    SELECT r.started_at INTO until FROM lease_runs AS r
-     WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= cutoff
-     ORDER BY r.started_at OFFSET 4999 LIMIT 1;
 
-    WITH batch AS (
-        SELECT DISTINCT r.name, r.key FROM lease_runs AS r
-         WHERE (name IS NULL OR r.name = name COLLATE "C") AND r.started_at > after AND r.started_at <= COALESCE(until, cutoff)
-    ), last_success AS (
-        SELECT n.name, (SELECT r.key FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > after AND r.succeeded
-                         ORDER BY r.started_at DESC LIMIT 1)
-          FROM (SELECT DISTINCT b.name FROM batch AS b) AS n
-         WHERE keep_last OR (SELECT true FROM lease_runs AS r WHERE r.name = n.name AND r.started_at > cutoff LIMIT 1)
-    ), ended AS (
-        SELECT k.name, k.key FROM (TABLE batch EXCEPT TABLE last_success) AS k
-         WHERE (SELECT bool_and(COALESCE(r.finished_at, r.started_at) <= cutoff AND r.state <> 'running'
-                                AND (r.period_end IS NULL OR r.period_end <= clock_timestamp()))
-                  FROM lease_runs AS r WHERE r.name = k.name AND r.key = k.key)
-    ), gone AS (
-        DELETE FROM dist_lock_own_run AS r USING ended AS k WHERE r.name = k.name AND r.key = k.key RETURNING r.name, r.key
-    )
-    SELECT (SELECT pg_catalog.count(*) FROM gone), EXISTS (TABLE ended EXCEPT TABLE gone) INTO deleted, refused;
-    after := until;
+    SELECT pg_catalog.array_agg(b.name) AS names, pg_catalog.array_agg(b.key) AS keys, max(b.started_at) AS until INTO batch
+      FROM (SELECT r.name, r.key, r.started_at FROM lease_runs AS r
+             WHERE (name IS NULL OR r.name = ANY (ARRAY[name COLLATE "C"])) AND r.started_at > after AND r.started_at <= cutoff
+             ORDER BY CASE WHEN name IS NOT NULL THEN r.name END, r.started_at FETCH FIRST batch_size ROWS WITH TIES) AS b;
+    SELECT * INTO deleted, refused FROM dist_lock_purge_keys(batch.names, batch.keys, cutoff, keep_last);
+    after := CASE WHEN pg_catalog.cardinality(batch.keys) >= batch_size THEN batch.until END;
 END $$;
 COMMENT ON FUNCTION dist_lock_purge_runs(interval, text, boolean, timestamptz) IS
 'Internal. Purges one batch of runs.';

@@ -49,6 +49,17 @@ SELECT lease_run_finish('job', lease_try_once('job', 'c', '1 h', 'sunday')), lea
 SET ROLE regress_lease_job;
 SELECT lease_run_due('job', 'saturday'), lease_run_due('job', 'sunday');
 
+-- Nor do the runs of another login of the same group, unless that group is a predefined role.
+RESET ROLE;
+CREATE ROLE regress_lease_sibling NOINHERIT IN ROLE regress_lease_job, pg_monitor;
+GRANT pg_monitor TO regress_lease_other;
+SET ROLE regress_lease_sibling;
+SELECT due, warning FROM lease_run_check('job', NULL, key => 'sunday');
+SELECT lease_run_due('job', 'tuesday');
+RESET ROLE;
+DROP ROLE regress_lease_sibling;
+SET ROLE regress_lease_job;
+
 -- Extension only: a run is recorded although its role was renamed meanwhile.
 SELECT lease_try_once('renamed', 'a', '1 h', 'key') AS token \gset
 RESET ROLE;

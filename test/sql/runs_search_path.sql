@@ -7,7 +7,7 @@ SET search_path = target;
 CREATE EXTENSION lease;
 RESET search_path;
 CREATE TEMP TABLE source AS
-SELECT COALESCE(pg_get_function_sqlbody(oid), prosrc) AS text FROM pg_proc WHERE pronamespace = 'target'::regnamespace AND proname ~ 'run|once|purge_all|prepare'
+SELECT COALESCE(pg_get_function_sqlbody(oid), prosrc) AS text FROM pg_proc WHERE pronamespace = 'target'::regnamespace AND proname ~ '^dist_lock|run|once|purge_all'
 UNION ALL SELECT pg_get_viewdef(oid) FROM pg_class WHERE relnamespace = 'target'::regnamespace AND relname ~ 'run' AND relkind = 'v';
 DROP EXTENSION lease;
 

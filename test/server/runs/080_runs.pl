@@ -68,6 +68,16 @@ $holder->must(qq{CREATE ROLE app; CREATE ROLE definer;
 is($holder->query('SET LOCAL ROLE app; SELECT job()') . states('defined'), 'succeeded', 'a SECURITY DEFINER function starts and finishes a run');
 $holder->must('DROP FUNCTION job');
 
+$holder->must(q{SET ROLE app; SELECT lease_run_finish('purged', lease_try_once('purged', 'a', '1 h', 'key'), false)});
+$holder->must(q{BEGIN; SELECT lease_run_purge('0', 'purged')});
+$late->must('SET ROLE app');
+waiting(Lease::Session->connect($node), $late, q{CALL lease_purge_all('0', 'purged')});
+$holder->must('COMMIT; RESET ROLE');
+my $purge = $late->answer;
+is_deeply($purge->{rows}, [ [ 0, 0 ] ], 'the second of two purges finds the runs deleted');
+is_deeply($purge->{notices}, [], 'it does not take them for the runs of another role');
+$late->must('RESET ROLE');
+
 # Returns the state of the run after the call and a crash that loses each asynchronous commit.
 sub after_crash
 {
