@@ -52,6 +52,7 @@ IF NOT is_current THEN
 \ir ../runs/check.sql
 \ir ../runs/start.sql
 \ir ../runs/purge.sql
+\ir ../runs/purge_prefix.sql
 SET LOCAL search_path = pg_catalog, pg_temp;
 
 \ir admission.sql

@@ -63,6 +63,8 @@ LANGUAGE sql IMMUTABLE AS $$
            ('dist_lock_purge_keys', 'EXECUTE', 'dist_lock_purge_runs'),
            ('dist_lock_start_run', 'EXECUTE', 'dist_lock_add_run'),
            ('lease_purge_all', 'EXECUTE', 'lease_run_purge'),
+           ('dist_lock_purge_leases', 'EXECUTE', 'lease_purge_all'),
+           ('lease_purge_prefix', 'EXECUTE', 'lease_purge_all'),
            ('lease_run_check', 'EXECUTE', 'lease_run_due'),
            ('lease_run_start_per', 'EXECUTE', 'lease_run_start'),
            ('lease_try_once_per', 'EXECUTE', 'lease_try_once')

@@ -8,20 +8,15 @@ BEGIN
         THEN clock_timestamp() - lease.expiry >= idle ELSE lease.expiry IS DISTINCT FROM 'infinity' END;
 END $$;
 
--- Purges those of the next `size` leases after the name `after` that are idle. NULL stands for all of them. Also
--- deletes the gates of rows that were deleted manually. Returns the last name, or NULL at the end of the table.
-CREATE OR REPLACE FUNCTION lease_internal.purge(idle interval, size integer, INOUT after text, OUT deleted bigint)
+-- Purges those of these leases that are idle, and returns their number. Also deletes the gates of rows that were
+-- deleted manually.
+CREATE OR REPLACE FUNCTION lease_internal.purge_names(idle interval, given text[], OUT deleted bigint)
 LANGUAGE plpgsql AS $$
 DECLARE
     largest bigint;
-    names text[] COLLATE "C" := ARRAY(
-        (SELECT name FROM lease_row WHERE name > after COLLATE "C" ORDER BY name LIMIT size)
-        UNION
-        (SELECT name FROM gate WHERE name > after COLLATE "C" ORDER BY name LIMIT size)
-        ORDER BY name LIMIT size);
+    names text[] COLLATE "C" := given;
 BEGIN
     PERFORM require_intact_rights();
-    after := names[size];
     -- A purge takes no gates, which would fill the lock table. The next grant still has to wait for a fence.
     PERFORM pg_advisory_xact_lock_shared(gate_key('')); -- tells a try why the row is locked
     names := ARRAY(SELECT n FROM unnest(names) AS n
@@ -43,6 +38,29 @@ BEGIN
          WHERE (token, id) IN (SELECT token, id FROM purged WHERE token < largest FOR UPDATE SKIP LOCKED);
         INSERT INTO purged VALUES (largest);
     END IF;
+END $$;
+
+-- Purges the next `size` leases after the name `after`. NULL stands for all of them. Returns the last name, or NULL at
+-- the end of the table.
+CREATE OR REPLACE FUNCTION lease_internal.purge(idle interval, size integer, INOUT after text, OUT deleted bigint)
+LANGUAGE plpgsql AS $$
+DECLARE
+    names text[] COLLATE "C" := ARRAY(
+        (SELECT name FROM lease_row WHERE name > after COLLATE "C" ORDER BY name LIMIT size)
+        UNION
+        (SELECT name FROM gate WHERE name > after COLLATE "C" ORDER BY name LIMIT size)
+        ORDER BY name LIMIT size);
+BEGIN
+    after := names[size];
+    deleted := purge_names(idle, names);
+END $$;
+
+CREATE OR REPLACE FUNCTION dist_lock_purge_leases(names text[], idle interval) RETURNS bigint
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    PERFORM checked_names(names), not_negative(required(idle, 'idle'), 'idle'),
+            require_execute('procedure', 'lease_purge_batches'), require_read_write('lease_purge_prefix');
+    RETURN purge_names(idle, names);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_purge(idle interval) RETURNS bigint

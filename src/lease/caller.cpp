@@ -40,7 +40,10 @@ void require_right_to_call(Oid called, const char *name, std::initializer_list<O
     const Oid function = function_beside(called, name, arguments);
     if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function),
                                           CStringGetTextDatum("EXECUTE"))))
-        aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, name);
+        aclcheck_error(ACLCHECK_NO_PRIV,
+                       get_func_prokind(function) == PROKIND_PROCEDURE ? OBJECT_PROCEDURE
+                                                                       : OBJECT_FUNCTION,
+                       name);
 }
 
 } // namespace
@@ -75,6 +78,10 @@ void require_right_to_release(Oid called) {
     original = function_beside(called, "lease_release", arguments);
     if (OidIsValid(original) && called != original)
         require_right_to_call(called, "lease_release", arguments);
+}
+
+void require_right_to_purge(Oid called) {
+    require_right_to_call(called, "lease_purge_batches", {INTERVALOID, INT8OID});
 }
 
 } // namespace lease

@@ -26,6 +26,9 @@ void require_right_to_renew(Oid called);
 // Does the same for lease_release(), unless that is the called function.
 void require_right_to_release(Oid called);
 
+// Does the same for lease_purge_batches().
+void require_right_to_purge(Oid called);
+
 } // namespace lease
 
 #endif

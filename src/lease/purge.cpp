@@ -77,6 +77,12 @@ std::int64_t delete_rows(Table &table, const Batch &locked) {
                                       {1, types, values, nullptr, true});
 }
 
+// Without a primary key, a name could stand for a live lease as well.
+void require_primary_key(Table &table) {
+    primary_key(table);
+    close_index(table);
+}
+
 std::int64_t purge_names(Table &table, Usec idle, const Batch &found) {
     if (found.count == 0)
         return 0;
@@ -99,8 +105,7 @@ std::int64_t purge_names(Table &table, Usec idle, const Batch &found) {
 } // namespace
 
 std::int64_t purge_batch(Table &table, Usec idle, BlockNumber &next) {
-    primary_key(table); // without one, a name could stand for a live lease as well
-    close_index(table);
+    require_primary_key(table);
     const MemoryContext caller = CurrentMemoryContext;
     const MemoryContext per_batch =
         AllocSetContextCreate(caller, "purge of leases", ALLOCSET_DEFAULT_SIZES);
@@ -110,6 +115,18 @@ std::int64_t purge_batch(Table &table, Usec idle, BlockNumber &next) {
     const std::int64_t deleted = purge_names(table, idle, found);
     MemoryContextSwitchTo(caller);
     MemoryContextDelete(per_batch);
+    return deleted;
+}
+
+std::int64_t purge_named(Table &table, Usec idle, const Names &names) {
+    require_primary_key(table);
+    std::int64_t deleted = 0;
+    for (int next = 0; next < names.count;) {
+        Batch found = {};
+        while (next < names.count && found.count < batch_size)
+            found.names[found.count++] = text_datum(names.names[next++]);
+        deleted += purge_names(table, idle, found);
+    }
     return deleted;
 }
 

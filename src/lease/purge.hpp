@@ -4,6 +4,7 @@
 #define LEASE_LEASE_PURGE_HPP
 
 #include "core/duration.hpp"
+#include "lease/names.hpp"
 #include "storage/table.hpp"
 
 namespace lease {
@@ -15,6 +16,9 @@ std::int64_t purge_leases(Table &table, Usec idle);
 // The same for some hundred rows from the page `next` on. Moves `next` to the first page that is
 // left, or to InvalidBlockNumber at the end of the table.
 std::int64_t purge_batch(Table &table, Usec idle, BlockNumber &next);
+
+// The same for the rows of these names. Reads no other row.
+std::int64_t purge_named(Table &table, Usec idle, const Names &names);
 
 } // namespace lease
 

@@ -7,7 +7,7 @@ SET search_path = target;
 CREATE EXTENSION lease;
 RESET search_path;
 CREATE TEMP TABLE source AS
-SELECT COALESCE(pg_get_function_sqlbody(oid), prosrc) AS text FROM pg_proc WHERE pronamespace = 'target'::regnamespace AND proname ~ '^dist_lock|run|once|purge_all'
+SELECT COALESCE(pg_get_function_sqlbody(oid), prosrc) AS text FROM pg_proc WHERE pronamespace = 'target'::regnamespace AND proname ~ '^dist_lock|run|once|purge_all|purge_prefix'
 UNION ALL SELECT pg_get_viewdef(oid) FROM pg_class WHERE relnamespace = 'target'::regnamespace AND relname ~ 'run' AND relkind = 'v';
 DROP EXTENSION lease;
 
@@ -68,6 +68,7 @@ SELECT target.lease_run_forget('job', '2020-01-01T00:00:00');
 RESET ROLE;
 SELECT target.lease_run_due('own', 'key');
 SELECT target.lease_run_purge('0');
+CALL target.lease_purge_prefix('0', 'ow');
 CALL target.lease_purge_all('0', keep_last => false);
 
 DROP EXTENSION lease;

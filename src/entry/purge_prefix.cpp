@@ -1,0 +1,26 @@
+// The part of lease_purge_prefix() that deletes leases.
+// Invariant: the caller needs the right to call lease_purge_batches(), as for lease_purge_all().
+
+#include "entry/arguments.hpp"
+#include "entry/writing.hpp"
+#include "lease/caller.hpp"
+#include "lease/purge.hpp"
+
+extern "C" {
+#pragma GCC visibility push(default)
+PG_FUNCTION_INFO_V1(dist_lock_purge_leases);
+#pragma GCC visibility pop
+}
+
+using namespace lease;
+
+Datum dist_lock_purge_leases(PG_FUNCTION_ARGS) {
+    const Names names = names_argument(fcinfo, 0);
+    const Usec idle = wait_argument(fcinfo, 1, "idle");
+    require_right_to_purge(fcinfo->flinfo->fn_oid);
+
+    Table table = open_for_writing(fcinfo, "lease_purge_prefix()");
+    const std::int64_t deleted = purge_named(table, idle, names);
+    close_table(table);
+    PG_RETURN_INT64(deleted);
+}
