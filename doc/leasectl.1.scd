@@ -13,7 +13,7 @@ leasectl - run commands under leases of a PostgreSQL database, and show leases
 *leasectl hand-over* _NAME_ _OWNER_ [*--to* _successor_]++
 *leasectl release-all* _OWNER_++
 *leasectl forget* _NAME_ [_KEY_]++
-*leasectl purge* [_NAME_] *--older-than* _period_ [*--include-last*]++
+*leasectl purge* [_NAME_|*--prefix* _text_] *--older-than* _period_ [*--include-last*]++
 *leasectl doctor* [*--json*] [*--conformance* [*--seed* _number_]]++
 *leasectl help* [_subcommand_]
 
@@ -244,8 +244,11 @@ waited longest gets the lease at once.
 	It keeps periods that have not ended, and the last success of each name. *--include-last* deletes that success, too, if the name has no younger run.
 	With _NAME_, a message names the last success if *purge* has kept it despite its age.
 
+	With *--prefix*, it reads and deletes only the leases and runs whose names begin with _text_, which has no wildcards and must not be empty.
+	Run it each minute for names that are used once, such as one for each order. This needs version 1.4 in the database.
+
 *doctor*
-	Checks these points. *settings*, *waiters*, *rights*, *clock* and *purge* appear only with a warning.
+	Checks these points. *settings*, *waiters*, *rights*, *clock* and *purge* appear only with a warning or a hint.
 
 	- *settings*: the settings of *lease* are valid. With a preloaded library, this check needs a superuser.
 	- *durability*: *fsync* and *full_page_writes* are on.
@@ -259,7 +262,8 @@ waited longest gets the lease at once.
 	- *expired*: no lease expired more than a minute ago without a new holder.
 	- *runs*: the last run of each job has not failed, been lost, or lasted for two periods and at least an hour.
 	- *clock*: no lease or run has a time in the future.
-	- *purge*: fewer than 100,000 leases or runs are older than 30 days.
+	- *purge*: fewer than 100,000 leases or runs are older than 30 days. From a million idle leases of any age, a _hint_ shows the purge of
+	  their commonest prefix. A hint does not change the exit status.
 
 	The warnings of *margins*, *expired* and *runs* end after 7 days.
 

@@ -2,6 +2,7 @@
 # The first two queries return at most one row for each lease, and the third always returns four rows.
 # An SQL_ASCII database accepts names that are not valid UTF-8. One such name would hide all metrics. So the
 # queries escape all bytes beyond ASCII in such a database, for example as \303\244.
+# The queries leave out names that begin with the setting lease_exporter.skip_prefix of their session.
 
 lease:
   query: |
@@ -13,6 +14,7 @@ lease:
            takeovers AS lost_total,
            extract(epoch FROM acquired_at) AS acquired_timestamp_seconds
       FROM leases
+     WHERE starts_with(name, (SELECT NULLIF(current_setting('lease_exporter.skip_prefix', true), ''))) IS NOT TRUE
   metrics:
     - name: {usage: LABEL, description: "Name of the lease"}
     - held: {usage: GAUGE, description: "1 if an owner holds the lease, else 0"}
@@ -29,6 +31,7 @@ lease_renewal:
            extract(epoch FROM expiry - renewed_at) AS ttl_seconds
       FROM leases
      WHERE state = 'held' AND min_margin IS NOT NULL AND isfinite(expiry)
+       AND starts_with(name, (SELECT NULLIF(current_setting('lease_exporter.skip_prefix', true), ''))) IS NOT TRUE
   metrics:
     - name: {usage: LABEL, description: "Name of the lease"}
     - margin_seconds: {usage: GAUGE, description: "Shortest time that was left at a renewal of the current tenure"}
@@ -61,10 +64,12 @@ lease_recovery:
 # "= ANY" and the order by name keep the planner from walking the runs of all names to find those of a rare one.
 lease_run:
   query: |
-    WITH RECURSIVE names (name) AS (
-        (SELECT name FROM lease_runs ORDER BY name LIMIT 1)
+    WITH RECURSIVE skipped (prefix) AS (SELECT NULLIF(current_setting('lease_exporter.skip_prefix', true), '')),
+    names (name) AS (
+        (SELECT name FROM lease_runs WHERE starts_with(name, (TABLE skipped)) IS NOT TRUE ORDER BY name LIMIT 1)
         UNION ALL
-        SELECT (SELECT r.name FROM lease_runs AS r WHERE r.name > n.name ORDER BY r.name LIMIT 1)
+        SELECT (SELECT r.name FROM lease_runs AS r WHERE r.name > n.name AND starts_with(r.name, (TABLE skipped)) IS NOT TRUE
+                 ORDER BY r.name LIMIT 1)
           FROM names AS n WHERE n.name IS NOT NULL)
     SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN encode(convert_to(n.name, 'SQL_ASCII'), 'escape') ELSE n.name END AS name,
            COALESCE((SELECT extract(epoch FROM finished_at) FROM lease_runs

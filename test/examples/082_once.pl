@@ -35,7 +35,7 @@ is(outcomes(), 'failed: , failed: division by zero, succeeded', 'each start is o
 
 SKIP:
 {
-	skip '!!! pg_cron IS NOT INSTALLED for this server', 3 if !sql(q{SELECT 1 FROM pg_available_extensions WHERE name = 'pg_cron'});
+	skip '!!! pg_cron IS NOT INSTALLED for this server', 4 if !sql(q{SELECT 1 FROM pg_available_extensions WHERE name = 'pg_cron'});
 	$node->append_conf('postgresql.conf', "shared_preload_libraries = 'pg_cron'\ncron.host = '${\ $node->host}'");
 	$node->restart;
 	sql(q{CREATE EXTENSION pg_cron; DELETE FROM dist_lock_run; TRUNCATE done; UPDATE divisor SET n = 0;
@@ -53,6 +53,11 @@ SKIP:
 	sql('UPDATE divisor SET n = 1');
 	is($start->() . $start->(), 'succeededsucceeded', 'the next start tries again, and a later one finds the job done');
 	is(outcomes() . '; ' . sql('TABLE done'), 'failed: division by zero, succeeded; 1', 'both attempts are on record, and the report is there once');
+
+	sql(q{SELECT cron.unschedule('nightly-report');
+		INSERT INTO dist_lock (name, token, expiry) SELECT name, 1, now() - interval '11 min' FROM unnest('{order-1,other}'::text[]) AS name});
+	sql(examples('requests/purge.sql') =~ s{'\* \* \* \* \*'}{'\@reboot'}r);
+	is($start->() . ': ' . sql(q{SELECT name FROM leases WHERE name LIKE 'o%'}), 'succeeded: other', 'pg_cron purges the names of a prefix');
 }
 
 $node->stop;

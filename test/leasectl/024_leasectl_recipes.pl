@@ -128,6 +128,7 @@ my (%shown) = map { $_ => 1 } qx(leasectl --help) =~ /(--[a-z][a-z-]*)/g;
 my $completion = join ' ', complete('leasectl', ''), map { complete('leasectl', $_, '--') } grep { !/^-/ } split ' ', complete('leasectl', '');
 is_deeply([ grep { $completion !~ /\Q$_\E\b/ } keys %shown ], [], 'completion: has every option of --help');
 is(complete('leasectl', 'forget', 'n') . ' ' . complete('leasectl', 'purge', '--ol'), 'nightly-report --older-than', 'completion: forget and purge');
+is(complete('leasectl', 'purge', '--pre') . complete('leasectl', 'purge', '--prefix', 'n'), '--prefix', 'completion: a prefix is not the name of a lease');
 
 # Returns what a shell command prints on a terminal of this width.
 sub on_terminal

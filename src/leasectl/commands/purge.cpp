@@ -12,6 +12,7 @@ namespace {
 struct Purge {
     std::string older_than; // an interval literal
     Value name;
+    Value prefix;
     bool keeps_last = true;
 };
 
@@ -23,10 +24,15 @@ constexpr const char *old_success_query = R"(
                       ORDER BY started_at DESC LIMIT 1) AS r
      WHERE (started_at OPERATOR(pg_catalog.+) $1::pg_catalog.interval) OPERATOR(pg_catalog.<=) pg_catalog.now())";
 
-// Both return the numbers of leases and of runs.
+// These return the numbers of leases and of runs.
 Row purge_all(Client &client, const Purge &purge) {
     return client.query("CALL @.lease_purge_all($1::pg_catalog.interval, $2, $3, NULL, NULL)",
                         {purge.older_than, purge.name, purge.keeps_last ? "t" : "f"})[0];
+}
+
+Row purge_prefix(Client &client, const Purge &purge) {
+    return client.query("CALL @.lease_purge_prefix($1::pg_catalog.interval, $2, $3, NULL, NULL)",
+                        {purge.older_than, purge.prefix, purge.keeps_last ? "t" : "f"})[0];
 }
 
 Row purge_before_1_3(Client &client, const Purge &purge) {
@@ -42,6 +48,14 @@ Row purge_before_1_3(Client &client, const Purge &purge) {
     return deleted;
 }
 
+Row call_purge(Client &client, const Purge &purge) {
+    if (purge.prefix)
+        return purge_prefix(client, purge);
+    if (client.session().has("lease_purge_all") || !purge.keeps_last)
+        return purge_all(client, purge);
+    return purge_before_1_3(client, purge);
+}
+
 // The user who purges a retired job would otherwise wonder why the job is still listed.
 void tell_last_success(Client &client, const Purge &purge) {
     for (const Row &run : client.query(old_success_query, {purge.older_than, purge.name}))
@@ -50,9 +64,7 @@ void tell_last_success(Client &client, const Purge &purge) {
 }
 
 int delete_rows(Client &client, const Purge &purge) {
-    const Row deleted = client.session().has("lease_purge_all") || !purge.keeps_last
-                            ? purge_all(client, purge)
-                            : purge_before_1_3(client, purge);
+    const Row deleted = call_purge(client, purge);
     const std::string runs = counted(std::stoull(*deleted[1]), "run");
     print("deleted " +
           (purge.name ? runs + " of " + quoted(*purge.name)
@@ -63,27 +75,47 @@ int delete_rows(Client &client, const Purge &purge) {
     return exit_ok;
 }
 
-} // namespace
-
-int purge_rows(const CommandLine &line) {
+Purge read_purge(const CommandLine &line) {
     const std::optional<std::string> older_than = line.period("older-than", "30d or 1year");
     if (!older_than)
         throw Failure(exit_usage, "--older-than is missing, for example --older-than 30d");
     // The user of "--older-than 30" does not mean seconds.
     if (line.lacks_unit("older-than"))
         throw line.invalid("period", "older-than", "a unit, for example 30d");
-    const Purge purge = {*older_than, line.operands.empty() ? Value() : line.operands.front(),
-                         !line.has("include-last")};
+    Purge purge = {*older_than, line.operands.empty() ? Value() : line.operands.front(),
+                   line.text("prefix"), !line.has("include-last")};
+    // An unset variable of a script must not purge all names.
+    if (purge.prefix == "")
+        throw Failure(exit_usage, "--prefix is empty: to purge all names, leave the option out");
+    if (line.all("prefix").size() > 1)
+        throw Failure(exit_usage, "--prefix is repeated: run one purge for each prefix");
+    if (purge.prefix && purge.name)
+        throw Failure(exit_usage, "NAME and --prefix cannot be used together");
+    return purge;
+}
+
+// Returns the functions and views that the purge uses, also through other functions.
+std::string objects_for(const Session &session, const Purge &purge) {
+    const std::string objects = objects_of_runs + ",dist_lock_own_run,dist_lock_purge_keys";
+    if (purge.prefix)
+        return objects + ",lease_purge_prefix,dist_lock_purge_leases,lease_purge_batches," +
+               objects_of_leases;
+    const std::string of_runs = objects + ",lease_purge_all,lease_run_purge,dist_lock_purge_runs";
+    if (purge.name)
+        return of_runs;
+    return of_runs + (session.has("lease_purge_batches") ? ",lease_purge_batches" : ",lease_purge");
+}
+
+} // namespace
+
+int purge_rows(const CommandLine &line) {
+    const Purge purge = read_purge(line);
     ConnectionOptions connection = connection_options(line);
     Client client(connection);
     client.connect();
     client.cancel_by_signals();
-    std::string objects = objects_of_runs + ",lease_purge_all,lease_run_purge,"
-                                            "dist_lock_purge_runs,dist_lock_own_run";
-    if (!purge.name)
-        objects +=
-            client.session().has("lease_purge_batches") ? ",lease_purge_batches" : ",lease_purge";
-    return client.with_advice(objects, [&] { return delete_rows(client, purge); });
+    return client.with_advice(objects_for(client.session(), purge),
+                              [&] { return delete_rows(client, purge); });
 }
 
 } // namespace leasectl

@@ -49,6 +49,23 @@ constexpr const char *fences_query =
     "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
     " ORDER BY since, who LIMIT 20";
 
+// Returns a row if a million leases are idle, with the commonest prefix in a sample of their names.
+// A prefix ends with a separator, or before a final number. Of those that are about equally common,
+// the longest one has the fewest names of jobs. NULL: no prefix has a tenth of the names.
+constexpr const char *idle_prefix_query = R"(
+    WITH sample AS (
+        SELECT * FROM (SELECT name, row_number() OVER () AS number FROM @.leases
+                       WHERE state IN ('free', 'expired') LIMIT 1000000) AS idle
+        WHERE (1000000 - number) % 997 = 0
+    ), prefixes AS (
+        SELECT prefix, count(*) FROM sample, generate_series(1, length(name) - 1) AS i, left(name, i) AS prefix
+        WHERE prefix ~ '[[:punct:] ]$' OR prefix = rtrim(name, '0123456789')
+        GROUP BY prefix
+    )
+    SELECT (SELECT prefix FROM prefixes WHERE count >= 100 AND count >= 0.9 * (SELECT max(count) FROM prefixes)
+            ORDER BY length(prefix) DESC, count DESC, prefix LIMIT 1)
+    FROM sample WHERE number = 1000000)";
+
 } // namespace
 
 // Reads the table if the role may do so, because the view does not show the TTL of released
@@ -97,6 +114,15 @@ void Examination::expired() {
               "no lease expired in the last 7 days without a new holder", [](const Row &lease) {
                   return "leasectl run " + shell_operands({*lease[0]}) + " true";
               });
+}
+
+void Examination::idle_names() {
+    for (const Row &row : look(idle_prefix_query))
+        hint("purge", std::string("at least 1,000,000 leases are idle") +
+                          (row[0] ? "" : ", and their names have no common prefix") +
+                          "; to delete names that are used once, run each minute: "
+                          "leasectl purge --prefix " +
+                          (row[0] ? shell_word(*row[0]) : "PREFIX") + " --older-than 10min");
 }
 
 } // namespace leasectl

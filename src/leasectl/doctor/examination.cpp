@@ -26,10 +26,15 @@ void Examination::examine() {
     runs();
     clock();
     old_rows();
+    idle_names();
 }
 
 void Examination::fine(const char *check, const std::string &message) {
     findings_.push_back({check, "ok", printable(message)});
+}
+
+void Examination::hint(const char *check, const std::string &message) {
+    findings_.push_back({check, "hint", printable(message)});
 }
 
 void Examination::warn(const char *check, const std::string &message) {

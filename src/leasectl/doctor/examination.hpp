@@ -33,6 +33,7 @@ private:
     void margins();
     void fences();
     void expired();
+    void idle_names();
 
     // check_runs.cpp
     void runs();
@@ -40,6 +41,7 @@ private:
     void old_rows();
 
     void fine(const char *check, const std::string &message);
+    void hint(const char *check, const std::string &message); // does not change the exit status
     void warn(const char *check, const std::string &message);
 
     // Adds a warning for each row. A row has the name, the message, and the number of all rows.

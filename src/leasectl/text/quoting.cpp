@@ -29,6 +29,8 @@ std::string in_octal(const std::string &text) {
     return out;
 }
 
+} // namespace
+
 std::string shell_word(const std::string &text) {
     if (printable(text) != text)
         return "$'" + in_octal(text) + "'";
@@ -36,8 +38,6 @@ std::string shell_word(const std::string &text) {
         return "'" + replaced(text, '\'', "'\\''") + "'";
     return quoted(text);
 }
-
-} // namespace
 
 std::string shell_operands(const std::vector<std::string> &operands) {
     std::string words;

@@ -7,6 +7,8 @@
 
 namespace leasectl {
 
+std::string shell_word(const std::string &text);
+
 // Returns operands of leasectl for a shell, after "--" if one looks like an option.
 std::string shell_operands(const std::vector<std::string> &operands);
 

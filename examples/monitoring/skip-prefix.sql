@@ -1,0 +1,1 @@
+ALTER ROLE monitor SET lease_exporter.skip_prefix = 'order-';
