@@ -2,7 +2,7 @@
 BY_HARNESS = demo test test-all test-server test-leasectl test-hosted test-clients test-examples test-drivers \
 	conformance test-pools accept test-majors test-upgrade test-odd test-memory test-package test-readme test-faults \
 	test-patroni test-citus soak soak-failover soak-runs soak-clients fuzz pictures lint coverage \
-	bench bench-hosted bench-clients bench-runs bench-peers bench-instructions
+	bench bench-hosted bench-clients bench-runs bench-names bench-peers bench-instructions
 .PHONY: $(BY_HARNESS) help
 $(BY_HARNESS):
 	@PG_CONFIG='$(PG_CONFIG)' exec $(TOP)/test/harness/run $@
