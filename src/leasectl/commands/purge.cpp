@@ -100,7 +100,7 @@ std::string objects_for(const Session &session, const Purge &purge) {
     if (purge.prefix)
         return objects + ",lease_purge_prefix,dist_lock_purge_leases,lease_purge_batches," +
                objects_of_leases;
-    const std::string of_runs = objects + ",lease_purge_all,lease_run_purge,dist_lock_purge_runs";
+    std::string of_runs = objects + ",lease_purge_all,lease_run_purge,dist_lock_purge_runs";
     if (purge.name)
         return of_runs;
     return of_runs + (session.has("lease_purge_batches") ? ",lease_purge_batches" : ",lease_purge");

@@ -29,6 +29,7 @@ std::string objects_for(const RunOptions &options) {
         objects += ",lease_period,lease_run_due,lease_run_check,lease_run_start,"
                    "lease_run_start_per,lease_run_finish,lease_fence,lease_token,dist_lock_add_run,"
                    "dist_lock_check_run,dist_lock_start_run,dist_lock_prepare_write,"
+                   "dist_lock_is_related,dist_lock_period_of,dist_lock_overdue,dist_lock_overlap,"
                    "dist_lock_new_run,dist_lock_held_run," +
                    objects_of_runs;
     return objects;
