@@ -16,6 +16,7 @@ type acquisition struct {
 	pollsUntil   instant         // because the wait had no connection
 	run          runCheck
 	isSilent     bool // the last request got no answer in time
+	hasAsked     bool // for a session
 }
 
 // A grant is the server's answer to a request that was sent then.
@@ -51,18 +52,19 @@ func (l *Lease) acquire(ctx context.Context) error {
 	return err
 }
 
-// demand lets no login outlast the wait.
+// demand gives a login 10 seconds, because no lease can expire meanwhile. Only the first one may outlast the wait.
 func (a *acquisition) demand(p purpose) demand {
-	d := newDemand(p, a.options.times)
-	if a.until > d.began {
+	d := demand{purpose: p, began: now(), until: never, login: tryLimit}
+	if a.hasAsked && a.until > d.began {
 		d.until = a.until
 	}
+	a.hasAsked = true
 	return d
 }
 
 // prepare lets the server refuse bad options before the wait and the work, and fixes the key of the run.
 func (a *acquisition) prepare() error {
-	return a.leases.connections.call(a.ctx, a.demand(forCall), func(s *session) (err error) {
+	return a.link.connections.call(a.ctx, a.demand(forCall), func(s *session) (err error) {
 		if a.options.keep != 0 {
 			_, err = s.ask(a.ctx, a.options.answer(), a.keepStatement())
 		}
@@ -76,6 +78,9 @@ func (a *acquisition) prepare() error {
 func (a *acquisition) takeInTurn() error {
 	if a.options.wait > 0 {
 		a.warnIfNested()
+		if a.outer != nil {
+			defer time.AfterFunc(nestedLimit, a.Lease.warnOfDeadlock).Stop()
+		}
 		leave, err := a.leases.waits.awaitTurn(a)
 		defer leave()
 		if err != nil {
@@ -86,13 +91,27 @@ func (a *acquisition) takeInTurn() error {
 }
 
 // warnIfNested does not fail, because the caller can be a goroutine that the outer work does not wait for.
-func (a *acquisition) warnIfNested() {
-	for outer := a.outer; outer != nil; outer = outer.outer {
-		for _, name := range a.Names {
+func (l *Lease) warnIfNested() {
+	for outer := l.outer; outer != nil; outer = outer.outer {
+		for _, name := range l.Names {
 			if outer.hasName(name) && outer.Err() == nil {
-				a.leases.log.say(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
+				l.leases.log.say(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
 			}
 		}
+	}
+}
+
+// warnOfDeadlock follows a long wait of a holder. Two holders that wait for each other renew their leases without end.
+func (l *Lease) warnOfDeadlock() {
+	var held []string
+	for outer := l.outer; outer != nil; outer = outer.outer {
+		if outer.Err() == nil {
+			held = append(held, outer.Names...)
+		}
+	}
+	if held != nil {
+		l.leases.log.say(fmt.Sprintf("the holder of lease %s has waited 10 s for lease %s, which can be a deadlock: "+
+			"take them together as a list of names, with lease.Also", title(held), title(l.Names)))
 	}
 }
 
@@ -110,7 +129,7 @@ func (a *acquisition) repeat(step func() error) error {
 		at := now()
 		// After a lost answer, the same owner asks again and gets the same tenure.
 		isInDoubt := a.mayHold.Load() && at-a.until < clamp(a.options.ttl, 0, doubtLimit)
-		isHopeless := isFinal(err) || refusesLogin(err) && !a.leases.connections.source.hasConnected.Load()
+		isHopeless := isFinal(err) || refusesLogin(err) && !a.link.connections.source.hasConnected.Load()
 		if isHopeless || at >= a.until && !isInDoubt {
 			return err
 		}
@@ -148,7 +167,7 @@ func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired
 
 func (a *acquisition) try() (got grant, err error) {
 	own := &change{lease: a.Lease, time: a.options.ttl, patience: a.options.answer(), demand: a.demand(forCall)}
-	switch answer := a.leases.batches.make(a.ctx, own, func() { got, err = a.tryAlone(own.demand) }); answer {
+	switch answer := a.link.batches.make(a.ctx, own, func() { got, err = a.tryAlone(own.demand) }); answer {
 	case "":
 	case "0":
 		a.mayHold.Store(false)
@@ -163,7 +182,7 @@ func (a *acquisition) try() (got grant, err error) {
 }
 
 func (a *acquisition) tryAlone(d demand) (got grant, err error) {
-	err = a.leases.connections.call(a.ctx, d, func(s *session) (err error) {
+	err = a.link.connections.call(a.ctx, d, func(s *session) (err error) {
 		got, err = a.request(s, a.options.answer(), a.tryStatement())
 		if a.options.wait > 0 && hasState(err, "42501") { // a role may have the right to wait, but not to try
 			got, err = a.request(s, a.options.answer(), a.waitStatement(now()))
@@ -202,7 +221,7 @@ func (a *acquisition) confirm(got grant) (grant, error) {
 		return got, nil
 	}
 	var renewed string
-	err := a.leases.connections.call(a.ctx, newDemand(forCall, a.options.times), func(s *session) (err error) {
+	err := a.link.connections.call(a.ctx, newDemand(forCall, a.options.times), func(s *session) (err error) {
 		got.sent = now()
 		renewed, err = s.ask(a.ctx, a.options.answer(), a.renewStatement(""))
 		return err
@@ -229,6 +248,6 @@ func (a *acquisition) accept(got grant) error {
 	}
 	a.server = got.server
 	a.countFrom(got.sent)
-	a.leases.renewer.add(a.Lease, got.sent)
+	a.link.renewer.add(a.Lease, got.sent)
 	return nil
 }

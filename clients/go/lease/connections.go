@@ -15,14 +15,10 @@ type connections struct {
 	source      *source
 	slots       chan struct{} // one for each call that has a session, in the order of arrival
 	answeredAt  atomic.Int64  // the instant of the last answer to a call
-	refusal     atomic.Pointer[refusal]
+	isRetired   atomic.Bool   // new connections have another role
 	isBorrowing atomic.Bool
-}
-
-// A refusal tells that the server had no room for a connection.
-type refusal struct {
-	err error
-	at  instant
+	refusal     atomic.Pointer[refusal]
+	lateLogin   atomic.Pointer[chan struct{}] // closed at the end of the last login that a Fallback had to replace
 }
 
 // A demand tells what a session is for, and how long to try for one.
@@ -31,6 +27,7 @@ type demand struct {
 	began, until instant       // it has at least 2 seconds
 	login        time.Duration // for each host
 	isRepeat     bool          // of a statement that got no answer
+	seat         int           // of a wait: the number of waits on the server, with this one
 }
 
 type purpose int
@@ -39,19 +36,33 @@ const (
 	forCall    purpose = iota // a statement that does not wait
 	forRenewal                // goes first
 	forCheck                  // a call that takes no session from a wait, and soon gives up
+	forRecord                 // a call that may wait for a lock if it gets a session beside that of the renewals
+	forRepeat                 // a call that is repeated often, and therefore does not log in beside an idle session
 	forWait                   // takes no session that others need
 )
 
 func newDemand(p purpose, t times) demand {
 	d := demand{purpose: p, began: now(), until: never, login: t.connect()}
-	if p == forCheck {
+	if p == forCheck || p == forRecord {
 		d.until = d.began
 	}
 	return d
 }
 
 func newConnections(source *source, calls int, background *tasks) *connections {
-	return &connections{stock: newStock(calls, background), source: source, slots: make(chan struct{}, calls)}
+	c := &connections{stock: newStock(calls, background), source: source, slots: make(chan struct{}, calls)}
+	c.isScarce = source.isScarce
+	c.sweeper.ring = func() {
+		c.closeWhile(c.hasRested)
+		c.endLoan()
+	}
+	return c
+}
+
+// retire keeps only the session that the present leases need.
+func (c *connections) retire() {
+	c.isRetired.Store(true)
+	c.close(true)
 }
 
 // ask sends a statement that may be repeated, and returns the first value of the answer.
@@ -102,7 +113,7 @@ func (c *connections) awaitSlot(ctx context.Context, d demand) bool {
 }
 
 func (c *connections) patienceFor(d demand) time.Duration {
-	return clamp(instant(c.answeredAt.Load()), d.began, never) + tryLimit - now()
+	return max(instant(c.answeredAt.Load()), d.began) + c.source.loginTime - now()
 }
 
 // with lends a session to the call. The drivers do not show that an idle connection has ended, or leads to a server
@@ -131,61 +142,50 @@ func (c *connections) with(ctx context.Context, d demand, call func(*session) er
 
 // get returns an idle session, or a new one, or one that comes back or is borrowed.
 func (c *connections) get(ctx context.Context, d demand) (*session, error) {
-	if s := c.take(d, c.source.connect != nil); s != nil {
+	if s := c.take(d, c.prefersNew(d)); s != nil {
 		return s, nil
 	}
-	d.until = clamp(d.until, now()+farewell, never)
+	if d.purpose != forRenewal {
+		c.source.follow(ctx)
+	}
+	d.until = max(d.until, now()+farewell)
 	for {
-		s, err := c.logIn(ctx, d)
+		s, err := c.open(ctx, d)
 		if err == nil {
 			return s, nil
 		}
-		if isShortage(err) || sqlstate(err) != "" || d.purpose == forRenewal {
-			if s = c.take(d, false); s != nil {
+		mayGetTurn := isShortage(err) || c.source.fallback != nil && !isFinal(err)
+		if mayGetTurn || sqlstate(err) != "" || d.purpose == forRenewal || d.purpose == forRecord {
+			if s := c.take(d, false); s != nil {
 				return s, nil
 			}
 		}
-		switch {
-		case d.purpose == forWait && c.source.connect == nil: // a Fallback has no limit for waits, so it serves none
-			return c.borrowForWait(ctx)
-		case d.purpose == forWait || !isShortage(err):
+		if !mayGetTurn {
 			return nil, notAsked{err}
 		}
-		if s, err = c.awaitTurn(ctx, d, err); s != nil || err != nil {
+		if d.purpose == forWait { // the waiter polls instead
+			return nil, notAsked{errNoConnection}
+		}
+		s, err = c.awaitTurn(ctx, d, err)
+		if s != nil || err != nil {
 			return s, err
 		}
 	}
 }
 
-func (c *connections) logIn(ctx context.Context, d demand) (*session, error) {
-	if c.source.connect == nil {
-		return nil, errPoolIsFull
-	}
-	if last := c.refusal.Load(); last != nil && now()-last.at < roundLimit {
-		return nil, last.err
-	}
-	limit := d.until - now()
-	if !c.source.limitsLogin {
-		limit = clamp(c.patienceFor(d), 0, limit)
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	s, err := await(ctx, func() (*session, error) { return c.source.logIn(d.login) }, c.adopt)
-	if err == nil {
-		c.add(s, d.purpose)
-	} else if isShortage(err) {
-		c.refusal.Store(&refusal{err, now()})
-	}
-	return s, err
+// prefersNew returns whether a new session is better than an idle one that is doubted, or that the renewals need.
+func (c *connections) prefersNew(d demand) bool {
+	return !c.isRetired.Load() && (d.purpose == forRecord || c.source.connect != nil && !c.source.isScarce())
 }
 
 // awaitTurn waits one round for a session that comes back or is borrowed. After nil and no error, another round is due.
 func (c *connections) awaitTurn(ctx context.Context, d demand, shortage error) (*session, error) {
 	turn, hasAny := c.queue(d.purpose)
 	left := clamp(c.patienceFor(d), 0, d.until-now())
+	mayBorrow := c.source.borrow != nil && !c.mustShare(d)
 	if c.source.borrow == nil && !hasAny {
 		left = 0
-	} else if c.source.borrow != nil && len(turn) == 0 && (!c.isBorrowing.Swap(true) || d.purpose == forRenewal) {
+	} else if mayBorrow && len(turn) == 0 && (!c.isBorrowing.Swap(true) || d.purpose == forRenewal) {
 		go c.borrow() // for a renewal also beside an earlier request, which may hang on a dead connection
 	}
 	timer := time.NewTimer(clamp(left, 0, roundLimit))
@@ -202,27 +202,4 @@ func (c *connections) awaitTurn(ctx context.Context, d demand, shortage error) (
 		return got.value, got.err
 	}
 	return nil, notAsked{shortage}
-}
-
-// borrow asks the pool for one connection, for the caller whose turn is the first by then.
-func (c *connections) borrow() {
-	ctx, cancel := context.WithTimeout(context.Background(), tryLimit)
-	defer cancel()
-	s, err := c.source.lend(ctx)
-	if c.isBorrowing.Store(false); err == nil {
-		c.adopt(s)
-	} else if !isShortage(err) {
-		c.refuse(err)
-	}
-}
-
-// borrowForWait soon gives up, because the waiter can poll instead.
-func (c *connections) borrowForWait(ctx context.Context) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*roundLimit)
-	defer cancel()
-	s, err := c.source.lend(ctx)
-	if err == nil {
-		c.add(s, forWait)
-	}
-	return s, err
 }

@@ -9,10 +9,11 @@ import (
 	"io"
 	"reflect"
 	"strings"
+	"time"
 )
 
-// This file reaches exported methods and fields of pgx and GORM by reflection, so that the module depends on neither.
-// If reflection finds nothing, a connection is used like that of any other driver.
+// The library reaches the drivers and GORM by reflection, so that the module depends on none. It reads a few private
+// fields, and writes none. If reflection finds nothing, a connection is used like that of any other driver.
 
 // Parts of the import paths of the drivers
 const (
@@ -32,6 +33,7 @@ type pgx struct {
 // A pgConn is a *pgconn.PgConn.
 type pgConn interface {
 	PID() uint32
+	ParameterStatus(string) string
 	CancelRequest(context.Context) error
 	Close(context.Context) error
 	CleanupDone() chan struct{}
@@ -93,6 +95,40 @@ func (s *session) askPgx(ctx context.Context, statement statement) (string, erro
 	return answer.String, err
 }
 
+// login returns the user of the connection if the driver knows it, or "".
+func (s *session) login() string {
+	if s.pgx == nil {
+		return ""
+	}
+	return s.pgx.conn.ParameterStatus("session_authorization")
+}
+
+// announcedPID returns the process ID that the driver has got at the login, or 0.
+func (s *session) announcedPID() (pid uint64) {
+	if s.pgx != nil {
+		return uint64(s.pgx.conn.PID())
+	}
+	_ = s.conn.Raw(func(conn any) error {
+		for _, name := range []string{"pid", "processID"} { // in newer and older versions of lib/pq
+			if found := field(conn, name); found.CanInt() {
+				pid = uint64(found.Int())
+			}
+		}
+		return nil
+	})
+	return pid
+}
+
+// timeoutOfConnector returns the connect_timeout of pgx or lib/pq, or that of the environment, or 0.
+func timeoutOfConnector(connector driver.Connector) time.Duration {
+	for _, name := range []string{"ConnConfig", "cfg"} {
+		if found := member(field(connector, name), "ConnectTimeout"); found.CanInt() {
+			return time.Duration(found.Int())
+		}
+	}
+	return timeoutOfDSN("")
+}
+
 // isOfPgxpool recognizes stdlib.GetPoolConnector, the only connector of pgx without a configuration.
 func isOfPgxpool(connector driver.Connector) bool {
 	config := field(connector, "ConnConfig")
@@ -118,8 +154,10 @@ func txOfGorm(tx any) (sqlTx, error) {
 // isFrom returns whether the type of a value is from that package.
 func isFrom(value any, path string) bool {
 	found := reflect.Indirect(reflect.ValueOf(value))
-	return found.IsValid() && strings.Contains(found.Type().PkgPath(), path)
+	return found.IsValid() && isOfPackage(found.Type(), path)
 }
+
+func isOfPackage(kind reflect.Type, path string) bool { return strings.Contains(kind.PkgPath(), path) }
 
 // get calls a chain of methods without arguments. It returns nil if one is missing.
 func get(value any, methods ...string) any {
@@ -135,11 +173,22 @@ func get(value any, methods ...string) any {
 }
 
 // field returns that field of a struct or of a pointer to one, or the zero Value.
-func field(value any, name string) reflect.Value {
-	if found := reflect.Indirect(reflect.ValueOf(value)); found.Kind() == reflect.Struct {
-		return found.FieldByName(name)
+func field(value any, name string) reflect.Value { return member(reflect.ValueOf(value), name) }
+
+// member is field for a Value, which may be a private field itself.
+func member(value reflect.Value, name string) reflect.Value {
+	for value.Kind() == reflect.Pointer || value.Kind() == reflect.Interface {
+		value = value.Elem()
 	}
-	return reflect.Value{}
+	if value.Kind() != reflect.Struct {
+		return reflect.Value{}
+	}
+	declared, exists := value.Type().FieldByName(name)
+	if !exists {
+		return reflect.Value{}
+	}
+	found, _ := value.FieldByIndexErr(declared.Index) // fails at an embedded nil
+	return found
 }
 
 // valueOf returns the value of an exported field, or nil.

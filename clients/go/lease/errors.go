@@ -24,6 +24,8 @@ var (
 	errNoConnection = errors.New("no connection became available in time")
 	errPoolIsFull   = fmt.Errorf("%w: all of the application's pool are in use, or the server is silent; "+
 		"with lease.Open or lease.OpenConnector, leases have connections of their own", errNoConnection)
+	errPoolHasLimit = fmt.Errorf("%w: all of the application's pool are in use, "+
+		"and the CONNECTION LIMIT of the role or database allows no other", errNoConnection)
 	errNotInstalled = stateError{"42704", "the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql"}
 	errNoRuns       = stateError{"0A000", "runs need version 1.2 of lease: run ALTER EXTENSION lease UPDATE, or the current hosted script"}
 )
@@ -49,6 +51,25 @@ func (e *lossError) Unwrap() error {
 		return ErrLost
 	}
 	return e.cause
+}
+
+const roleAdvice = "let all logins of the application use one role, with ALTER ROLE .. SET role"
+
+// whyRefused explains why a session of that server was told that the lease is not held.
+func (l *Lease) whyRefused(asked *server, usual string) string {
+	if asked == nil || asked.Role == l.server.Role {
+		return usual
+	}
+	return fmt.Sprintf("role %q has taken it, but the login now has role %q: %s", l.server.Role, asked.Role, roleAdvice)
+}
+
+// A slowLogin has not ended in time.
+type slowLogin struct{ error }
+
+func (e slowLogin) Unwrap() error { return e.error }
+
+func (e slowLogin) Error() string {
+	return e.error.Error() + "; the driver's setting connect_timeout can give the login more time"
 }
 
 // title returns the names for a message.
@@ -118,6 +139,11 @@ func isUnanswered(err error) bool {
 }
 
 func isSilence(err error) bool { return errors.Is(err, errSilent) }
+
+func isTimeout(err error) bool {
+	var limited interface{ Timeout() bool }
+	return isSilence(err) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &limited) && limited.Timeout()
+}
 
 // isShortage returns whether the pool or the server had no room for a connection.
 func isShortage(err error) bool { return errors.Is(err, errNoConnection) || hasState(err, "53300") }

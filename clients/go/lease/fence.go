@@ -3,13 +3,15 @@ package lease
 import (
 	"context"
 	"database/sql"
+	"fmt"
+	"strings"
 )
 
 // Fence lets the transaction commit only before the next owner gets the lease. Call it first in each
 // transaction that writes. The transaction must be in the database of the lease.
 // If the server refuses, the error is an ErrLost that wraps the driver's error.
 func (l *Lease) Fence(ctx context.Context, tx *sql.Tx) error {
-	return passFence(ctx, l, tx.ExecContext, l.fenceStatement())
+	return passFence(ctx, l, tx.ExecContext, watchSQL(tx), l.fenceStatement())
 }
 
 // A PgxTx is a pgx.Tx. A pool or a connection has no Commit, so a fence outside a transaction does not compile.
@@ -20,7 +22,7 @@ type PgxTx[Tag any] interface {
 
 // FencePgx is Fence for a pgx.Tx. Before Go 1.21, write FencePgx[pgconn.CommandTag].
 func FencePgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
-	return passFence(ctx, l, tx.Exec, l.fenceStatement())
+	return passFence(ctx, l, tx.Exec, watchPgx(tx), l.fenceStatement())
 }
 
 // A GormTx is the *gorm.DB that GORM's Transaction or Begin provides.
@@ -32,18 +34,33 @@ func FenceGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 	if err != nil {
 		return err
 	}
-	return passFence(ctx, l, found.ExecContext, l.fenceStatement())
+	return passFence(ctx, l, found.ExecContext, watchSQL(found), l.fenceStatement())
 }
 
 // passFence executes a statement that includes the fence, in a transaction of the application.
-func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), statement statement) error {
+func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), isOpen watch, statement statement) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
 	statement = statement.in(l.server.Schema, false)
 	_, err := execute(ctx, statement.text, statement.values...)
 	if hasState(err, "LEASE") {
-		return l.lose(oneLine(err), err)
+		return l.loseAtFence(err)
+	}
+	if err == nil && isOpen != nil {
+		l.fenced.Store(&isOpen)
 	}
 	return err
+}
+
+// loseAtFence follows a refusal. If the transaction has another role, the next lease gets a new login, too.
+func (l *Lease) loseAtFence(refusal error) error {
+	why := oneLine(refusal)
+	if strings.Contains(serverText(refusal, "Detail"), "privileges") {
+		why = fmt.Sprintf("role %q has taken it, but the transaction has another role: %s", l.server.Role, roleAdvice)
+		if l.leases.source.connect != nil && l.link == l.leases.link.Load() {
+			l.leases.followRole()
+		}
+	}
+	return l.lose(why, refusal)
 }

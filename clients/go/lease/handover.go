@@ -43,7 +43,7 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 		return false, l.lose("it has ended, or belongs to another role", nil)
 	}
 	loss := l.stopWork("it was handed over") // not nil if the work has been told of one meanwhile
-	l.leases.renewer.remove(l)
+	l.link.renewer.remove(l)
 	if loss == nil {
 		l.report("release", began)
 	}
@@ -53,10 +53,10 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 
 // loseUnlessHandedOver follows a refused renewal. A hand-over may be the reason, so its answer comes first.
 // The renewer does not wait for that answer.
-func (l *Lease) loseUnlessHandedOver() {
+func (l *Lease) loseUnlessHandedOver(why string) {
 	lose := func() {
 		defer l.ending.Unlock()
-		_ = l.lose("it has expired or was broken", nil)
+		_ = l.lose(why, nil)
 	}
 	if l.ending.TryLock() {
 		lose()

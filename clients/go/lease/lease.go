@@ -25,6 +25,7 @@ type Lease struct {
 
 	tenure
 	leases     *Leases
+	link       *link
 	options    options
 	tag        string  // the random part of Owner
 	server     *server // that has granted the lease
@@ -34,8 +35,9 @@ type Lease struct {
 	lateBatch  chan struct{} // closed at the end of a batch that a call has left behind, or nil
 	isAcquired bool          // by Acquire
 
-	mayHold    atomic.Bool // one of the names, for all that the server has answered
-	isFinished atomic.Bool // the work has called Finish
+	mayHold    atomic.Bool           // one of the names, for all that the server has answered
+	isFinished atomic.Bool           // the work has called Finish
+	fenced     atomic.Pointer[watch] // of the last transaction that has passed the fence
 
 	ending sync.Mutex // locked during a hand-over or release, and for end
 	end    *end       // nil before these

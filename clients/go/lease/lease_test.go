@@ -12,8 +12,10 @@ import (
 
 func withoutDriver(ctx context.Context, ttl time.Duration) *Lease {
 	noDriver := func(time.Duration) (*sql.DB, error) { return sql.Open("none", "") }
-	leases, _ := newLeases(&source{connect: &origin{newDB: noDriver}}, nil)
-	return newLease(ctx, leases, "job", ttl, nil)
+	leases, _ := newLeases(&source{connect: &origin{newDB: noDriver}, loginTime: tryLimit}, nil)
+	l := newLease(ctx, leases, "job", ttl, nil)
+	l.link = leases.link.Load()
+	return l
 }
 
 func TestLossDuringRenewal(t *testing.T) {

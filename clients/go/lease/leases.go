@@ -19,14 +19,14 @@ import (
 
 // Leases takes leases in one database. All goroutines of a process should use the same one.
 type Leases struct {
-	log         *logger
-	events      *events // or nil
-	clock       *clock
-	connections *connections
-	batches     *batches
-	renewer     *renewer
-	waits       *waits
-	background  tasks // that Close waits for
+	log        *logger
+	events     *events // or nil
+	clock      *clock
+	source     *source
+	calls      int                  // the setting Connections
+	link       atomic.Pointer[link] // for new calls
+	waits      *waits
+	background tasks // that Close waits for
 
 	busy     sync.WaitGroup // tenures, and releases in the background
 	mutex    sync.Mutex     // for a change of isClosed
@@ -61,7 +61,7 @@ func OpenDB(pool *sql.DB, settings ...Setting) (*Leases, error) {
 	if pool == nil || pool.Stats().MaxOpenConnections == 1 {
 		return nil, errors.New("leases need a pool of at least two connections, because the renewals keep one")
 	}
-	return newLeases(&source{borrow: originOfPool(pool)}, settings)
+	return newLeases(&source{borrow: originOfPool(pool), loginTime: tryLimit}, settings)
 }
 
 func newLeases(source *source, settings []Setting) (*Leases, error) {
@@ -72,14 +72,13 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
+	l := &Leases{clock: newClock(), source: source, calls: config.connections, waits: newWaits(config, source.connect != nil)}
 	if config.fallback != nil && source.borrow == nil {
-		source.borrow = originOfPool(config.fallback)
+		source.borrow, source.fallback = originOfPool(config.fallback), newFallback(source, l.followRole)
 	}
-	l := &Leases{clock: newClock(), waits: newWaits(config.waits)}
 	l.log = newLogger(config.log, &l.background)
 	l.events = newEvents(config.onEvent, l.log, &l.background)
-	l.connections = newConnections(source, config.connections, &l.background)
-	l.batches, l.renewer = &batches{connections: l.connections}, newRenewer(l.connections)
+	l.link.Store(l.newLink())
 	return l, nil
 }
 
@@ -122,7 +121,8 @@ func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, se
 
 // begin acquires the lease. acquiring ends with the caller's ctx, and at Shutdown. After nil, the caller has to retire it.
 func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error) {
-	if err = lease.options.check(); err == nil && !l.admit(lease) {
+	err = lease.options.check()
+	if err == nil && !l.admit(ctx, lease) {
 		err = ErrClosed
 	}
 	if err != nil {
@@ -138,13 +138,17 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 	return err
 }
 
-func (l *Leases) admit(lease *Lease) bool {
+func (l *Leases) admit(ctx context.Context, lease *Lease) bool {
+	if !l.isClosed.Load() {
+		l.source.follow(ctx)
+	}
+	lease.link = l.link.Load()
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	if l.isClosed.Load() {
 		return false
 	}
-	l.enter()
+	l.enter(lease)
 	l.clock.add(lease)
 	return true
 }
@@ -152,17 +156,17 @@ func (l *Leases) admit(lease *Lease) bool {
 func (l *Leases) retire(lease *Lease) {
 	lease.cancel(nil)
 	l.clock.remove(lease)
-	l.leave()
+	l.leave(lease)
 }
 
 // enter keeps a connection, and Shutdown waiting, until leave.
-func (l *Leases) enter() {
+func (l *Leases) enter(lease *Lease) {
 	l.busy.Add(1)
-	l.connections.tenures.Add(1)
+	lease.link.connections.tenures.Add(1)
 }
 
-func (l *Leases) leave() {
-	l.connections.leave()
+func (l *Leases) leave(lease *Lease) {
+	lease.link.connections.leave()
 	l.busy.Done()
 }
 
@@ -172,7 +176,7 @@ func (l *Leases) Close() {
 	until := now() + releaseLimit
 	l.log.flush()
 	l.background.wait(until)
-	l.connections.close(l.isClosed.Load())
+	l.connections().close(l.isClosed.Load())
 	l.background.wait(clamp(until, now()+requestLimit, never))
 }
 
@@ -213,7 +217,7 @@ func (l *Leases) ReleaseAll(ctx context.Context, owner string) ([]string, error)
 	defer cancel()
 	var names []string
 	// The statement can wait for a fence, so it does not occupy one of the connections for calls.
-	err := l.connections.with(asking, newDemand(forCall, usualTimes), func(s *session) error {
+	err := l.connections().with(asking, newDemand(forCall, usualTimes), func(s *session) error {
 		answer, err := s.ask(asking, never, releaseAllStatement(owner))
 		if err != nil {
 			return err

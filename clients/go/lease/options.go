@@ -72,6 +72,7 @@ type Setting func(*config)
 
 type config struct {
 	connections, waits int
+	hasWaits           bool // from the application
 	log                func(string)
 	onEvent            func(Event)
 	fallback           *sql.DB
@@ -83,12 +84,14 @@ func Connections(most int) Setting { return func(c *config) { c.connections = mo
 // Waits limits the connections that wait on the server, one for each awaited name. Further names are tried every 0.1
 // seconds. They have no place in the server's queue, so other processes can overtake them, and a hand-over does not see them.
 //
-// By default there is no limit. A pool of the application must have connections left for the work and the releases.
-// So there the default is a quarter of its SetMaxOpenConns, or 1 if that is not set.
-func Waits(most int) Setting { return func(c *config) { c.waits = most } }
+// By default, four names get a connection. Further ones do while the server uses less than half of max_connections,
+// unless there is a pooler or a CONNECTION LIMIT. A pool of the application must have connections left for the work
+// and the releases. So there the default is a quarter of its SetMaxOpenConns, or 1 if that is not set.
+func Waits(most int) Setting { return func(c *config) { c.waits, c.hasWaits = most, true } }
 
-// Fallback names a pool to borrow from while the server refuses more connections of the library's own.
-// For a pgxpool, pass stdlib.OpenDBFromPool(pool).
+// Fallback names the application's pool, which has the same role. The library borrows from it where connections are
+// scarce: under a CONNECTION LIMIT, and for a minute after a login has failed or taken a second. It also follows the pool
+// to another role. For a pgxpool, pass stdlib.OpenDBFromPool(pool).
 func Fallback(pool *sql.DB) Setting { return func(c *config) { c.fallback = pool } }
 
 // OnEvent passes each grant, renewal, release and loss to that function, one after the other. A goroutine of its own calls

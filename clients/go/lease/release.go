@@ -3,6 +3,8 @@ package lease
 import (
 	"context"
 	"errors"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -17,7 +19,8 @@ type end struct {
 // reports no loss, also if the work returns the error of its context. Release returns an ErrLost if the lease was lost
 // before. A second call changes nothing.
 //
-// A release goes on in the background after 0.2 seconds at an open fence, and after 5 seconds without the server.
+// A release goes on in the background at once if the transaction of Fence or Finish is still open. It also does after
+// 0.2 seconds at another open fence, and after 5 seconds without the server.
 // With Once or OncePer, call Finish first: only the holder can record the outcome.
 func (l *Lease) Release() error {
 	l.ending.Lock()
@@ -57,10 +60,13 @@ func (l *Lease) giveUp(failure error) *end {
 	}
 	r.expiry = l.expiresAt()
 	answer := r.run()
-	if err == nil && answer == no {
-		err = &lossError{l.Names, "it had ended before the work", nil}
-	}
-	if wasHeld && errors.Is(err, ErrLost) {
+	if answer == no && !errors.Is(err, ErrLost) {
+		loss := &lossError{l.Names, l.whyRefused(r.asked, "it had ended before the work"), nil}
+		l.announce(loss, "ended", l.lastRenewal())
+		if err == nil {
+			err = loss
+		}
+	} else if wasHeld && !r.isReported {
 		l.announce(err, "ended", l.lastRenewal())
 	}
 	if err == nil && answer == yes && failure == nil {
@@ -87,50 +93,78 @@ type release struct {
 	lease       *Lease
 	limit, keep time.Duration
 	expiry      instant
-	isReported  bool // as an event
+	isReported  bool // as an event, unless the caller learns of a loss
 
-	patience  time.Duration // for an answer
-	pause     time.Duration // after a lock
-	outage    outage
-	isInDoubt bool // an earlier request can have released the lease
-	answer    verdict
+	patience   time.Duration // for an answer
+	pause      time.Duration // after a lock
+	outage     outage
+	isInDoubt  bool // an earlier request can have released the lease
+	answer     verdict
+	sent       instant // the last request
+	asked      *server // that has given the answer
+	quietUntil instant // the caller's own transaction may still be open, so a lock is no error
 }
 
-func (r release) run() verdict {
+// errLocked is the 55P03 of a statement that does not raise it.
+var errLocked = stateError{"55P03", "the lease is locked"}
+
+func (r *release) run() verdict {
 	l := r.lease
-	l.leases.renewer.remove(l)
+	l.link.renewer.remove(l)
 	began, lateBatch := now(), l.lateBatch
 	if !l.mayHold.Load() && lateBatch == nil || began >= r.expiry {
+		r.report(began)
 		return unknown
 	}
-	r.patience = clamp(r.limit, 0, releaseLimit/2)
-	if (lateBatch == nil || isClosed(lateBatch)) && r.repeat(began, clamp(began+r.limit, 0, r.expiry), began+fenceLimit) {
+	r.patience = min(r.limit, releaseLimit/2)
+	if l.hasOpenFence() {
+		r.quietUntil = never
+	} else if (lateBatch == nil || isClosed(lateBatch)) && r.repeat(began, min(began+r.limit, r.expiry), began+fenceLimit) {
+		if r.answer != no {
+			r.report(r.sent)
+		}
 		return r.answer
 	}
-	l.leases.enter()
-	l.leases.background.start(func() {
-		defer l.leases.leave()
-		if lateBatch != nil { // whose grant could come after the release
-			<-lateBatch
-		}
-		if r.patience = tryLimit; !r.repeat(now(), r.expiry, r.expiry) && r.pause > 0 {
-			l.complain("release", errors.New("a transaction has used it until its expiry"))
-		}
-	})
+	rest := *r
+	l.leases.enter(l)
+	l.leases.background.start(func() { rest.goOn(lateBatch) })
 	return unknown
+}
+
+// goOn repeats the release in the background, until the lease expires.
+func (r *release) goOn(lateBatch <-chan struct{}) {
+	l := r.lease
+	defer l.leases.leave(l)
+	if lateBatch != nil { // whose grant could come after the release
+		<-lateBatch
+	}
+	r.patience, r.sent = tryLimit, now()
+	if !r.repeat(now(), r.expiry, r.expiry) && r.pause > 0 {
+		l.complain("release", errors.New("a transaction has used it until its expiry"))
+	}
+	r.report(r.sent)
+}
+
+func (r *release) report(since instant) {
+	if r.isReported {
+		r.lease.report("release", since)
+	}
 }
 
 // repeat asks until then, or at a lock until the second instant. It returns false if a later request could succeed.
 func (r *release) repeat(at, until, atLockUntil instant) (isOver bool) {
-	for l := r.lease; at < until; at = now() {
-		switch err := r.ask(at, until); {
+	for l, began := r.lease, at; at < until; at = now() {
+		r.sent = at
+		err := r.ask(at, until)
+		switch {
 		case err == nil:
-			if r.answer != no && r.isReported {
-				l.report("release", at)
-			}
 			return true
 		case hasState(err, "55P03"):
-			if r.pause = clamp(2*r.pause, 30*time.Millisecond, time.Second/2); now()+r.pause > atLockUntil {
+			r.pause = clamp(2*r.pause, 30*time.Millisecond, time.Second/2)
+			if err == errLocked {
+				r.pause = clamp((now()-began)/4, 5*time.Millisecond, time.Second/2)
+			}
+			if now()+r.pause > atLockUntil {
 				return false
 			}
 			time.Sleep(r.pause)
@@ -147,22 +181,25 @@ func (r *release) repeat(at, until, atLockUntil instant) (isOver bool) {
 
 func (r *release) ask(at, until instant) (err error) {
 	l, released := r.lease, ""
+	if r.quietUntil == never && !l.hasOpenFence() {
+		r.quietUntil = at + commitLimit
+	}
 	own := &change{lease: l, isRelease: true, time: r.keep, patience: clamp(r.patience, 0, until-at),
 		demand: demand{began: at, until: until, login: l.options.connect()}}
 	alone := func() {
 		r.isInDoubt = r.isInDoubt || own.isInDoubt
 		ctx, cancel := context.WithTimeout(context.Background(), until-now())
 		defer cancel()
-		err = l.leases.connections.call(ctx, own.demand, func(s *session) (err error) {
-			released, err = s.ask(ctx, r.patience, l.releaseStatement(s.server, r.keep))
+		err = l.link.connections.call(ctx, own.demand, func(s *session) (err error) {
+			released, err = r.send(ctx, s)
 			r.isInDoubt = r.isInDoubt || isUnanswered(err)
 			return err
 		})
 	}
-	if r.pause > 0 { // a batch could not tell of the lock
+	if r.pause > 0 || r.quietUntil > 0 { // a batch could not tell of the lock
 		alone()
-	} else if answer := l.leases.batches.make(context.Background(), own, alone); answer != "" {
-		released = answer
+	} else if answer := l.link.batches.make(context.Background(), own, alone); answer != "" {
+		released, r.asked = answer, own.batch.server
 	}
 	if released == "true" || released == "1" {
 		r.answer = yes
@@ -170,4 +207,20 @@ func (r *release) ask(at, until instant) (err error) {
 		r.answer = no
 	}
 	return err
+}
+
+// send spares the server's log an error for each request while the caller's own transaction is open.
+func (r *release) send(ctx context.Context, s *session) (string, error) {
+	r.asked = s.server
+	if now() >= r.quietUntil || !s.server.May["lease_release_each"] {
+		return s.ask(ctx, r.patience, r.lease.releaseStatement(s.server, r.keep))
+	}
+	answers, err := s.ask(ctx, r.patience, r.lease.quietReleaseStatement(r.keep))
+	if hasState(err, "42883", "42501") { // a pooler's session can have an older library, and a role can lose its rights
+		r.quietUntil, err = 0, errLocked
+	}
+	if strings.Contains(answers, "NULL") {
+		err = errLocked
+	}
+	return strconv.FormatBool(err == nil && !strings.Contains(answers, "0")), err
 }

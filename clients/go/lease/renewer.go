@@ -174,8 +174,9 @@ func (r *renewer) renewFirst(due []*renewal) []*renewal {
 	q := &request{first: due[0].lease, began: now(), cancel: cancel, done: make(chan struct{})}
 	defer close(q.done)
 	r.current, r.resumeAt = q, never
+	d := demand{purpose: forRenewal, began: q.began, until: never, login: loginLimit(patience), isRepeat: r.late != nil}
 	r.mutex.Unlock()
-	s, err := r.connections.get(ctx, demand{purpose: forRenewal, began: q.began, until: never, login: loginLimit(patience)})
+	s, err := r.connections.get(ctx, d)
 	if err == nil {
 		defer r.connections.put(s)
 		err = s.prepare(ctx, loginLimit(patience))
@@ -242,7 +243,7 @@ func (r *renewer) send(ctx context.Context, s *session, q *request, due []*renew
 	}
 	for i, verdict := range verdicts {
 		if n := r.held[leases[i]]; n != nil && n.sent <= q.began && n.due != never {
-			n.note(verdict, q.began)
+			n.note(verdict, q.began, s.server)
 		}
 	}
 	return due, err
@@ -285,7 +286,7 @@ func renewOne(ctx context.Context, s *session, leases []*Lease) ([]verdict, erro
 }
 
 // note takes the answer to a renewal that was sent then.
-func (n *renewal) note(answer verdict, sent instant) {
+func (n *renewal) note(answer verdict, sent instant, asked *server) {
 	l := n.lease
 	if answer == unknown {
 		l.noteTrouble(errPostponed)
@@ -293,7 +294,8 @@ func (n *renewal) note(answer verdict, sent instant) {
 		return
 	}
 	if answer == no {
-		if l.loseUnlessHandedOver(); len(l.Names) == 1 {
+		l.loseUnlessHandedOver(l.whyRefused(asked, "it has expired or was broken"))
+		if len(l.Names) == 1 {
 			l.mayHold.Store(false)
 			n.due = never
 			return

@@ -102,17 +102,27 @@ func (l *Lease) notDue() error {
 	return fmt.Errorf("%w: key %q has succeeded, or has no attempt left", l.notAcquired(), l.RunKey)
 }
 
-// startRun persists, because a start whose answer is lost has used up an attempt.
+// startRun persists, because a start whose answer is lost has used up an attempt. It tries for one ttl at most.
 func (a *acquisition) startRun() error {
 	if !a.options.run.isWanted() {
 		return nil
 	}
 	var attempt string
-	err := a.persist("start the run of", a.ctx.Done(), func(ctx context.Context, s *session) (err error) {
-		if attempt, err = s.ask(ctx, never, a.startStatement(s.server)); err == nil && attempt == "" && s.server.knowsPeriods() {
+	start := func(ctx context.Context, s *session) (err error) {
+		attempt, err = s.ask(ctx, never, a.startStatement(s.server))
+		if err == nil && attempt == "" && s.server.knowsPeriods() {
 			_ = a.checkRun(ctx, s) // logs if an unrelated role has just done the key
 		}
 		return err
+	}
+	began := now()
+	err := a.persist("start the run of", func() instant {
+		if a.ctx.Err() != nil {
+			return began
+		}
+		return min(a.expiresAt(), add(began, a.options.ttl))
+	}, func(deadline func() instant) error {
+		return a.callUntil(deadline(), newDemand(forCall, a.options.times), start)
 	})
 	if err != nil {
 		return err
@@ -129,101 +139,48 @@ func (a *acquisition) startRun() error {
 
 func (l *Lease) hasOpenRun() bool { return l.RunAttempt > 0 && !l.isFinished.Load() }
 
-// recordRun records the end of the work. After Finish, only the commit of its transaction makes the run a success.
-func (l *Lease) recordRun(failure error) error {
-	if l.RunAttempt == 0 || failure == nil && !l.hasOpenRun() {
-		return nil
-	}
-	if failure == nil {
-		return l.persist("record the run of", nil, l.recordSuccess)
-	}
-	detail := strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
-	err := l.recordFailure(detail)
-	if hasState(err, "22P05") { // the database's encoding lacks a character of the detail
-		err = l.recordFailure(fmt.Sprintf("%+q", detail))
-	}
-	return err
-}
-
-// recordSuccess looks at the record if the server refuses: a request whose answer was lost may have written it.
-func (l *Lease) recordSuccess(ctx context.Context, s *session) error {
-	_, err := s.ask(ctx, never, l.finishStatement(nil))
-	if hasState(err, "55000", "LEASE") {
-		if isRecorded, trouble := s.ask(ctx, never, l.succeededStatement()); trouble != nil || isRecorded == "true" {
-			return trouble
-		}
-	}
-	return err
-}
-
-// recordFailure soon gives up, because a run without an outcome counts as failed, too.
-func (l *Lease) recordFailure(detail string) error {
-	statement := l.finishStatement(detail)
-	if l.isFinished.Load() { // the transaction of Finish may still be open, and then decides
-		statement.text += withoutWaiting
-	}
-	return l.persist("record the run of", l.ctx.Done(), func(ctx context.Context, s *session) error {
-		if _, err := s.ask(ctx, never, statement); !hasState(err, "55000") { // or it has an outcome already
-			return err
-		}
-		return nil
-	})
-}
-
-// checkFinish follows the release, which shows that the transaction of Finish has ended. It returns an error if the
-// server answers that this transaction has not committed.
-func (l *Lease) checkFinish() error {
-	if l.isFinished.Load() {
-		if isRecorded, _ := l.leases.connections.ask(context.Background(), forCall, l.options.times, l.succeededStatement()); isRecorded == "false" {
-			return fmt.Errorf("the run of lease %s is no success: the transaction of Finish has not committed", title(l.Names))
-		}
-	}
-	return nil
-}
-
-// persist repeats a start or finish during an outage, as long as the lease lasts, and for one ttl at most.
-// It tries for 5 seconds in any case, and no longer once hurry is closed.
-func (l *Lease) persist(action string, hurry <-chan struct{}, call func(context.Context, *session) error) error {
-	began := now()
-	deadline := func() instant {
-		if isClosed(hurry) {
-			return began + releaseLimit
-		}
-		return clamp(l.expiresAt(), began+releaseLimit, add(began, l.options.ttl))
-	}
+// persist repeats a start or record during an outage until the limit, which can move. It tries for 5 seconds in any case.
+func (l *Lease) persist(action string, limit func() instant, attempt func(deadline func() instant) error) error {
+	least := now() + releaseLimit
+	deadline := func() instant { return max(limit(), least) }
 	var outage outage
 	for {
-		ctx, cancel := context.WithTimeout(context.Background(), deadline()-now())
-		err := l.leases.connections.call(ctx, newDemand(forCall, l.options.times), func(s *session) error {
-			asking, end := context.WithTimeout(ctx, clamp(l.options.renewal(), 2*time.Second, tryLimit))
-			defer end()
-			return call(asking, s)
-		})
-		cancel()
-		switch {
-		case err == nil:
+		err := attempt(deadline)
+		if err == nil {
 			return nil
-		case hasState(err, "LEASE"):
-			return &lossError{l.Names, oneLine(err), err}
-		case !hasState(err, "55P03") || !l.isFinished.Load():
-			again := outage.add(action, l, err, time.Second/2, time.Second)
-			if !isFinal(err) && !hasState(err, "55000") && again < deadline() {
-				sleep(nil, again)
-				continue
-			}
 		}
-		return fmt.Errorf("could not %s lease %s: %w", action, title(l.Names), explained{err})
+		if hasState(err, "LEASE") {
+			return &lossError{l.Names, oneLine(err), err}
+		}
+		again := outage.add(action, l, err, time.Second/2, time.Second)
+		if isFinal(err) || hasState(err, "55000") || again >= deadline() {
+			return fmt.Errorf("could not %s lease %s: %w", action, title(l.Names), explained{err})
+		}
+		sleep(nil, again)
 	}
+}
+
+// callUntil makes one attempt for persist.
+func (l *Lease) callUntil(until instant, d demand, call func(context.Context, *session) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), until-now())
+	defer cancel()
+	return l.link.connections.call(ctx, d, func(s *session) error {
+		asking, end := context.WithTimeout(ctx, clamp(l.options.renewal(), 2*time.Second, tryLimit))
+		defer end()
+		return call(asking, s)
+	})
 }
 
 // Finish passes the fence, and records the success of the run in the transaction of the work. So the writes of that
 // transaction commit at most once for a key. If the transaction does not commit, the run is no success, and Run returns an error.
 // Without Finish, Run records the outcome after the work.
-func (l *Lease) Finish(ctx context.Context, tx *sql.Tx) error { return finish(ctx, l, tx.ExecContext) }
+func (l *Lease) Finish(ctx context.Context, tx *sql.Tx) error {
+	return finish(ctx, l, tx.ExecContext, watchSQL(tx))
+}
 
 // FinishPgx is Finish for a pgx.Tx.
 func FinishPgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
-	return finish(ctx, l, tx.Exec)
+	return finish(ctx, l, tx.Exec, watchPgx(tx))
 }
 
 // FinishGorm is Finish for a transaction of GORM.
@@ -232,13 +189,13 @@ func FinishGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 	if err != nil {
 		return err
 	}
-	return finish(ctx, l, found.ExecContext)
+	return finish(ctx, l, found.ExecContext, watchSQL(found))
 }
 
-func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error)) error {
+func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), isOpen watch) error {
 	if l.RunAttempt == 0 {
 		return errors.New("only a run with Once or OncePer can be finished")
 	}
 	l.isFinished.Store(true)
-	return passFence(ctx, l, execute, l.finishStatement(nil))
+	return passFence(ctx, l, execute, isOpen, l.finishStatement(nil))
 }

@@ -19,6 +19,7 @@ type session struct {
 	isWanted   chan struct{} // asks a wait to give way
 	isBorrowed bool
 	isDirect   bool // known to have no pooler in between
+	mayBlock   bool // the stock has another session for the renewals meanwhile
 
 	server     *server // nil before identify
 	statements int     // sent so far
@@ -32,6 +33,9 @@ type server struct {
 	Schema string // quoted
 	PID    uint64
 	May    map[string]bool // has each function that exists
+	Role   string          // to which a grant belongs
+
+	login string // of the session that has asked
 }
 
 func (s *server) hasRuns() bool {
@@ -66,8 +70,8 @@ func (s *session) identify(ctx context.Context, patience time.Duration) error {
 	if err := json.Unmarshal([]byte(answer), found); err != nil {
 		return err
 	}
-	s.server = found
-	s.isDirect = s.pgx != nil && uint64(s.pgx.conn.PID()) == found.PID // a pooler invents the PID of the login
+	s.server, found.login = found, s.login()
+	s.isDirect = s.announcedPID() == found.PID // a pooler invents the PID of the login
 	s.source.known.Store(found)
 	return nil
 }
@@ -102,7 +106,7 @@ func (s *session) ask(ctx context.Context, patience time.Duration, statement sta
 	}
 	s.statements++
 	s.idleSince = now()
-	if isUnanswered(err) || hasMoved(err) || hasState(err, "25006") { // of a standby
+	if isUnanswered(err) || hasMoved(err) || hasState(err, "25006", "42704") { // of a standby, and after DROP ROLE
 		s.isBroken = true
 		s.source.known.Store(nil)
 	}
@@ -143,6 +147,15 @@ func (s *session) cancelNatively() bool {
 func (s *session) close() {
 	s.conn.Close()
 	s.closeDB()
+}
+
+// end closes a session that the stock does not have.
+func (s *session) end() {
+	if s.isBroken {
+		s.discard()
+	} else {
+		s.close()
+	}
 }
 
 func (s *session) closeDB() {

@@ -5,8 +5,10 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"fmt"
-	"math"
 	"os"
+	"reflect"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -16,7 +18,9 @@ import (
 type source struct {
 	connect     *origin
 	borrow      *origin
-	limitsLogin bool // the connection string has the user's time limit, or one for each of several hosts
+	fallback    *fallback     // if it has both
+	limitsLogin bool          // the connection string has the user's time limit, or one for each of several hosts
+	loginTime   time.Duration // for which a call waits for a connection: 10 seconds, or a longer connect_timeout
 
 	hasConnected atomic.Bool
 	known        atomic.Pointer[server] // for borrowed connections
@@ -26,6 +30,7 @@ type source struct {
 type origin struct {
 	pool  *sql.DB
 	newDB func(timeout time.Duration) (*sql.DB, error)
+	usage func() usage // of a pool
 
 	// Parameters can take a driver a second round trip, between which a pooler can change the server connection.
 	// Literals are safe, but each CALL with literals has an entry of its own in pg_stat_statements.
@@ -62,31 +67,60 @@ func sourceOfDSN(name, dsn string) (*source, error) {
 		return sql.Open(name, withDefaults(dsn, fmt.Sprintf("connect_timeout=%d", timeout/time.Second)))
 	}
 	limitsLogin := hasTimeout || strings.Contains(dsn, "connect_timeout") || strings.Contains(dsn+os.Getenv("PGHOST"), ",")
-	return &source{connect: own, limitsLogin: limitsLogin}, probe.Close()
+	return &source{connect: own, limitsLogin: limitsLogin, loginTime: max(tryLimit, timeoutOfDSN(dsn))}, probe.Close()
+}
+
+var timeoutSetting = regexp.MustCompile(`.*connect_timeout\s*=\s*'?(\d+)`)
+
+// timeoutOfDSN returns the user's connect_timeout, or 0.
+func timeoutOfDSN(dsn string) time.Duration {
+	text := os.Getenv("PGCONNECT_TIMEOUT")
+	if found := timeoutSetting.FindStringSubmatch(dsn); found != nil {
+		text = found[1]
+	}
+	seconds, _ := strconv.ParseUint(text, 10, 31)
+	return time.Duration(seconds) * time.Second
 }
 
 func sourceOfConnector(connector driver.Connector) *source {
 	made := &origin{inlinesCalls: isFrom(connector.Driver(), pqPath), newDB: func(time.Duration) (*sql.DB, error) {
 		return sql.OpenDB(struct{ driver.Connector }{connector}), nil // the struct hides a method Close, which the DB would call
 	}}
-	if isOfPgxpool(connector) {
-		return &source{borrow: made}
+	if !isOfPgxpool(connector) {
+		return &source{connect: made, loginTime: max(tryLimit, timeoutOfConnector(connector))}
 	}
-	return &source{connect: made}
+	made.usage = usageOfPgxpool(reflect.ValueOf(connector))
+	if made.usage == nil {
+		made.usage = unknownUsage
+	}
+	return &source{borrow: made, loginTime: tryLimit}
 }
 
 func originOfPool(pool *sql.DB) *origin {
-	return &origin{pool: pool, inlinesCalls: isFrom(pool.Driver(), pqPath)}
+	read := usageOfPgxpool(member(reflect.ValueOf(pool), "connector"))
+	if read == nil {
+		read = func() usage { return usageOfDB(pool) }
+	}
+	return &origin{pool: pool, usage: read, inlinesCalls: isFrom(pool.Driver(), pqPath)}
 }
 
 func (s *source) defaultWaits() int {
 	switch {
 	case s.connect != nil:
-		return math.MaxInt
-	case s.borrow.pool != nil && s.borrow.pool.Stats().MaxOpenConnections > 0:
-		return s.borrow.pool.Stats().MaxOpenConnections / 4
+		return usualWaits
+	case s.borrow.pool != nil:
+		return usageOfDB(s.borrow.pool).waits()
 	}
 	return 1
+}
+
+func (s *source) isScarce() bool { return s.fallback != nil && s.fallback.isScarce() }
+
+// follow lets a Fallback tell of a new role or limit.
+func (s *source) follow(ctx context.Context) {
+	if s.fallback != nil {
+		s.fallback.follow(ctx)
+	}
 }
 
 // mayBeStale returns how many connections in a row can have ended while they were idle. The library replaces all of its
@@ -112,12 +146,20 @@ func (s *source) shortage() error {
 
 // logIn opens a connection of our own. The timeout is for each host, in whole seconds.
 func (s *source) logIn(timeout time.Duration) (*session, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*timeout) // a connector may lack a time limit
+	ctx, cancel := context.WithTimeout(context.Background(), max(3*timeout, s.loginTime)) // a connector may lack a time limit
 	defer cancel()
 	if s.limitsLogin {
 		ctx = context.Background()
 	}
-	return s.open(ctx, s.connect, timeout)
+	made, err := s.open(ctx, s.connect, timeout)
+	if err != nil || s.fallback == nil {
+		return made, err
+	}
+	if err := s.fallback.examine(ctx, made); err != nil {
+		made.end()
+		return nil, err
+	}
+	return made, nil
 }
 
 // lend borrows a connection from the application's pool.
@@ -129,7 +171,10 @@ func (s *source) lend(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, notAsked{err}
 	}
-	made.isBorrowed, made.server = true, s.known.Load()
+	made.isBorrowed = true
+	if known := s.known.Load(); known != nil && known.login == made.login() {
+		made.server = known
+	}
 	return made, nil
 }
 

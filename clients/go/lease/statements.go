@@ -46,7 +46,7 @@ const (
 
 	// Finds the extension, or the functions of the hosted script, or functions in search_path. The answer is a server.
 	findServer = "SELECT pg_catalog.json_build_object('schema', pg_catalog.quote_ident(n.nspname), 'pid', pg_catalog.pg_backend_pid()" +
-		", 'may', (SELECT pg_catalog.json_object_agg(f.proname, pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))" +
+		", 'role', current_user, 'may', (SELECT pg_catalog.json_object_agg(f.proname, pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))" +
 		" FROM pg_catalog.pg_proc AS f WHERE f.pronamespace" + equals + "n.oid AND f.proname" + equals + "ANY ('{lease_renew_each," +
 		"lease_release_nowait,lease_run_start,lease_run_check,lease_run_start_per,lease_try_each,lease_release_each}')))" +
 		" FROM pg_catalog.pg_namespace AS n WHERE n.oid" + equals + "COALESCE(" +
@@ -56,6 +56,16 @@ const (
 		" AND 'search_path=lease_internal, pg_temp'" + equals + "ANY (p.proconfig) LIMIT 1), " +
 		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p" +
 		" WHERE p.oid" + equals + "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
+
+	// The CONNECTION LIMITs of the login's role and of the database, as l.most. A superuser has none.
+	limits = " FROM (SELECT rolconnlimit FROM pg_catalog.pg_roles WHERE rolname" + equals + "session_user UNION ALL" +
+		" SELECT datconnlimit FROM pg_catalog.pg_database WHERE datname" + equals + "pg_catalog.current_database()) AS l (most)" +
+		" WHERE l.most OPERATOR(pg_catalog.>=) 0 AND pg_catalog.current_setting('is_superuser')" + equals + "'off'"
+	findLimit = "SELECT pg_catalog.min(l.most)" + limits
+
+	// Returns whether the server uses less than half of max_connections, and has no other limit.
+	hasRoom = "SELECT NOT EXISTS (SELECT" + limits + ") AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2" +
+		" FROM pg_catalog.pg_stat_database) OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::bigint"
 
 	// For servers before 1.2, and for rare statements. A proxy may pin the connection because of set_config.
 	withoutWaiting = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
@@ -98,11 +108,9 @@ func batchStatement(releases, tries []*change) statement {
 func arraysOf(changes []*change) []any {
 	names, owners, times := make([]string, len(changes)), make([]string, len(changes)), make([]string, len(changes))
 	for i, c := range changes {
-		if names[i], owners[i], times[i] = c.lease.Names[0], c.lease.Owner, "NULL"; c.time != 0 {
-			times[i] = interval(c.time)
-		}
+		names[i], owners[i], times[i] = c.lease.Names[0], c.lease.Owner, intervalOrNull(c.time)
 	}
-	return []any{array(names), array(owners), "{" + strings.Join(times, ",") + "}"}
+	return []any{array(names), array(owners), plainArray(times)}
 }
 
 // waitStatement has a tag by which pg_stat_activity shows its session. pg_stat_statements ignores what follows the
@@ -154,6 +162,15 @@ func (l *Lease) releaseStatement(server *server, keep time.Duration) statement {
 		return query("SELECT pg_catalog.bool_and("+function+"(name, $2, $3))"+eachName+condition, array(l.Names), l.Owner, kept)
 	}
 	return query("SELECT "+function+"($1, $2, $3)"+condition, l.Names[0], l.Owner, kept)
+}
+
+// quietReleaseStatement returns an array with 1 or 0 for each name, or NULL where releaseStatement would fail with 55P03.
+func (l *Lease) quietReleaseStatement(keep time.Duration) statement {
+	var owners, keeps []string
+	for range l.Names {
+		owners, keeps = append(owners, l.Owner), append(keeps, intervalOrNull(keep))
+	}
+	return query("SELECT @.lease_release_each($1, $2, $3)", array(l.Names), array(owners), plainArray(keeps))
 }
 
 func releaseAllStatement(owner string) statement {
@@ -239,6 +256,9 @@ func array(texts []string) string {
 	return `{"` + strings.Join(escaped, `","`) + `"}`
 }
 
+// plainArray is array for elements that need no quotes, and for NULL.
+func plainArray(elements []string) string { return "{" + strings.Join(elements, ",") + "}" }
+
 // elements splits the text form of an array of numbers or booleans, or returns a single value.
 func elements(answer string) []string { return strings.Split(strings.Trim(answer, "{}"), ",") }
 
@@ -255,4 +275,11 @@ func digits(number int64) string { return strconv.FormatInt(number, 10) }
 
 func interval(duration time.Duration) string {
 	return digits(duration.Microseconds()) + " microseconds"
+}
+
+func intervalOrNull(duration time.Duration) string {
+	if duration == 0 {
+		return "NULL"
+	}
+	return interval(duration)
 }

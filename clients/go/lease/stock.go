@@ -21,9 +21,11 @@ type stock struct {
 	calls      int          // at the same time, at most
 	tenures    atomic.Int64 // held, awaited or being released
 	sweeper    alarm
+	isScarce   func() bool // then no spare session is kept
 
 	mutex     sync.Mutex
 	count     int        // of all sessions
+	blocking  int        // of the sessions that may wait for a lock
 	idle      []*session // the last one is used next
 	waits     map[*session]struct{}
 	turns     []turn  // the first one is served next
@@ -35,13 +37,11 @@ type stock struct {
 type turn chan result[*session]
 
 func newStock(calls int, background *tasks) *stock {
-	k := &stock{background: background, calls: calls, waits: make(map[*session]struct{})}
-	k.sweeper.ring = func() { k.closeWhile(k.hasRested) }
-	return k
+	return &stock{background: background, calls: calls, waits: make(map[*session]struct{})}
 }
 
 // take returns an idle session, or nil.
-func (k *stock) take(d demand, mayLogIn bool) *session {
+func (k *stock) take(d demand, prefersNew bool) *session {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	last := len(k.idle) - 1
@@ -49,27 +49,43 @@ func (k *stock) take(d demand, mayLogIn bool) *session {
 		return nil
 	}
 	s := k.idle[last]
+	if d.purpose == forRecord { // which may lose its session, so the renewals keep the one that has answered last
+		s = k.idle[0]
+	}
 	if d.purpose != forRenewal && d.began-s.idleSince > idleLimit { // a router may have forgotten it
 		k.doubtedAt = d.began
 	}
 	isForOthers := d.purpose != forRenewal && k.isNeeded(len(k.waits)+1)
-	isOnly := k.count-len(k.waits) == 1 // a second one spares the next renewal a login
-	if isForOthers && d.purpose == forWait || mayLogIn && (k.isDoubted(s) || isForOthers && isOnly) {
+	isOnly := k.available() == 1
+	wantsSecond := isOnly && (d.purpose == forRecord || isForOthers && d.purpose != forRepeat) // so the renewer needs no login
+	if isForOthers && d.purpose == forWait || prefersNew && (k.isDoubted(s) || wantsSecond) {
 		return nil
 	}
-	if k.idle = k.idle[:last]; d.purpose == forWait {
-		k.waits[s] = struct{}{}
-	}
+	k.idle = without(k.idle, s)
+	k.assign(s, d.purpose)
 	return s
 }
 
-// add notes a new session, which replaces the doubted ones.
+// available counts the sessions that are idle, or will be soon.
+func (k *stock) available() int { return k.count - len(k.waits) - k.blocking }
+
+func (k *stock) assign(s *session, p purpose) {
+	if p == forWait {
+		k.waits[s] = struct{}{}
+	} else if p == forRecord && k.available() > 1 {
+		s.mayBlock = true
+		k.blocking++
+	}
+}
+
+// add notes a new session, which replaces the doubted ones. A record leaves one of them, because it may lose its own.
 func (k *stock) add(s *session, p purpose) {
 	k.mutex.Lock()
-	if k.count++; p == forWait {
-		k.waits[s] = struct{}{}
-	}
-	k.closeAndUnlock(func(old *session) bool { return p != forWait && k.isDoubted(old) || k.isSurplus(old) })
+	k.count++
+	k.assign(s, p)
+	k.closeAndUnlock(func(old *session) bool {
+		return p != forWait && k.isDoubted(old) && (p != forRecord || len(k.idle) > 1) || k.isSurplus(old)
+	})
 }
 
 // adopt keeps a new session for the next caller.
@@ -84,7 +100,12 @@ func (k *stock) put(s *session) {
 		k.doubt()
 	}
 	k.mutex.Lock()
-	switch delete(k.waits, s); {
+	delete(k.waits, s)
+	if s.mayBlock {
+		s.mayBlock = false
+		k.blocking--
+	}
+	switch {
 	case s.isBroken || s.isSpent:
 		k.count--
 		k.background.start(s.discard)
@@ -103,6 +124,19 @@ func (k *stock) doubt() {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	k.doubtedAt = now()
+}
+
+func (k *stock) hasSessions() bool {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	return k.count > 0
+}
+
+// keepsLoan returns whether an idle session is borrowed.
+func (k *stock) keepsLoan() bool {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	return len(k.idle) > 0 && k.idle[0].isBorrowed
 }
 
 // queue returns a turn for the next session that comes back, and whether there is any that could.
@@ -194,7 +228,7 @@ func (k *stock) isNeeded(waits int) bool {
 func (k *stock) isDoubted(s *session) bool { return s.idleSince < k.doubtedAt }
 
 func (k *stock) isSurplus(s *session) bool {
-	return (s.isBorrowed || k.isClosed || len(k.idle)-spareIdle > k.calls) && !k.isNeeded(len(k.waits))
+	return (s.isBorrowed || k.isClosed || len(k.idle)-spareIdle > k.calls || k.isScarce()) && !k.isNeeded(len(k.waits))
 }
 
 func (k *stock) hasRested(s *session) bool {

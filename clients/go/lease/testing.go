@@ -12,7 +12,7 @@ func (l *Leases) FreeAll(ctx context.Context) error {
 		lease.loseForTest()
 	}
 	const mine = " AND pg_catalog.pg_has_role(role, 'USAGE')"
-	return l.connections.with(ctx, newDemand(forCall, usualTimes), func(s *session) error {
+	return l.connections().with(ctx, newDemand(forCall, usualTimes), func(s *session) error {
 		texts := []string{
 			"SELECT pg_catalog.count(@.lease_release(name, owner)) FROM @.leases WHERE state" + equals + "'held'" + mine,
 			"SELECT pg_catalog.count(@.lease_reopen(name)) FROM @.leases WHERE state" + equals + "'cooling'" + mine,

@@ -12,8 +12,10 @@ const (
 	slack        = 5 * time.Second  // for the answer to a wait, after the end of the wait
 	farewell     = 2 * time.Second  // for the answer to a request that was given up
 	releaseLimit = 5 * time.Second
-	lossLimit    = time.Second     // for the release after a loss
-	fenceLimit   = time.Second / 5 // until a release that waits for a fence moves to the background
+	lossLimit    = time.Second      // for the release after a loss
+	commitLimit  = time.Second      // for the commit of a fenced transaction, after the driver shows its end
+	nestedLimit  = 10 * time.Second // until a holder that waits for another lease is warned
+	fenceLimit   = time.Second / 5  // until a release that waits for a fence moves to the background
 )
 
 // An instant is a time on a clock that cannot be set.
@@ -62,6 +64,21 @@ func (t times) connect() time.Duration { return loginLimit(t.patience()) }
 
 func loginLimit(patience time.Duration) time.Duration {
 	return clamp((patience + time.Second - 1).Truncate(time.Second), 2*time.Second, tryLimit)
+}
+
+// Go has min and max only since version 1.21.
+func min(a, b time.Duration) time.Duration {
+	if a < b {
+		return a
+	}
+	return b
+}
+
+func max(a, b time.Duration) time.Duration {
+	if a > b {
+		return a
+	}
+	return b
 }
 
 // clamp returns the duration, or the limit that it exceeds.

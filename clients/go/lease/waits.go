@@ -3,6 +3,7 @@ package lease
 import (
 	"container/list"
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,22 +11,35 @@ import (
 )
 
 const (
-	pollPause = time.Second / 10
-	pollLimit = 3 * time.Second // then a waiter that had no connection asks for one again
+	pollPause  = time.Second / 10
+	pollLimit  = 3 * time.Second // then a waiter that had no connection asks for one again
+	usualWaits = 4
 )
+
+const pollingMessage = "further awaited names get no connection: they are tried every 0.1 s, " +
+	"without a place in the server's queue; the setting lease.Waits allows more waits on the server"
 
 // waits lets the waiters for one name form a queue in the process. Only the first of them asks the server.
 // The next one then joins the end of the server's queue, so processes take turns.
 type waits struct {
-	slots   chan struct{} // one for each wait on the server
-	polling atomic.Int64  // waiters without a slot
+	slots     chan struct{} // one for each wait on the server
+	growth    chan struct{} // lets one waiter at a time ask for a connection beyond the slots, or nil
+	fullUntil atomic.Int64  // the instant until which the server counts as having no room for that
+	seated    atomic.Int64  // waits on the server
+	polling   atomic.Int64  // waiters without a slot
+	isNoted   atomic.Bool   // the application knows that names can be polled
 
 	mutex  sync.Mutex
 	queues map[string]*list.List // of channels, each closed when it is the first
 }
 
-func newWaits(most int) *waits {
-	return &waits{slots: make(chan struct{}, most), queues: make(map[string]*list.List)}
+func newWaits(config config, canLogIn bool) *waits {
+	w := &waits{slots: make(chan struct{}, config.waits), queues: make(map[string]*list.List)}
+	w.isNoted.Store(config.hasWaits)
+	if canLogIn && !config.hasWaits {
+		w.growth = make(chan struct{}, 1)
+	}
+	return w
 }
 
 // awaitTurn returns when the lease is the first of its queue. The caller has to leave the queue, also after an error.
@@ -68,31 +82,77 @@ func (w *waits) leave(key string, place *list.Element) {
 // wait follows a failed try. It waits on the server if it gets a slot, and else tries again after a pause. All pauses
 // end together, so that the tries share a statement. If they cannot, each waiter adds a millisecond to the pause.
 func (a *acquisition) wait() (grant, error) {
-	at, slots, pause := now(), a.leases.waits.slots, pollPause
+	w, at, pause := a.leases.waits, now(), pollPause
+	slots, growth := w.slots, w.growth
+	if at < instant(w.fullUntil.Load()) || len(slots) < cap(slots) {
+		growth = nil
+	}
 	if at < a.pollsUntil {
-		slots = nil
+		slots, growth = nil, nil
 	}
-	if polling := a.leases.waits.polling.Add(1); !a.leases.batches.arePossible(at) {
-		pause = clamp(time.Duration(polling)*time.Millisecond, pause, never)
+	polling := w.polling.Add(1)
+	defer w.polling.Add(-1)
+	if !a.link.batches.arePossible(at) {
+		pause = max(pause, time.Duration(polling)*time.Millisecond)
 	}
-	defer a.leases.waits.polling.Add(-1)
-	timer := time.NewTimer(clamp(pause-at%pollPause, 0, a.until-at))
+	timer := time.NewTimer(min(pause-at%pollPause, a.until-at))
 	defer timer.Stop()
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
-		return a.waitOnServer()
+		return a.waitOnServer(func() {})
+	case growth <- struct{}{}:
+		return a.waitBeyondSlots()
 	case <-timer.C:
+		isSoonServed := growth != nil && at-a.began < time.Second
+		if slots != nil && len(slots) == cap(slots) && !isSoonServed && !w.isNoted.Swap(true) {
+			a.leases.log.say(pollingMessage)
+		}
 		return a.try()
 	case <-a.ctx.Done():
 		return grant{}, a.ctx.Err()
 	}
 }
 
-func (a *acquisition) waitOnServer() (got grant, err error) {
+// waitBeyondSlots waits on the server if that has room. The next waiter asks when the server counts this connection.
+func (a *acquisition) waitBeyondSlots() (grant, error) {
+	w := a.leases.waits
+	var once sync.Once
+	passOn := func() { once.Do(func() { <-w.growth }) }
+	defer passOn()
+	if now() < instant(w.fullUntil.Load()) {
+		return grant{}, nil
+	}
+	if !a.hasRoom() {
+		w.fullUntil.Store(int64(now() + pollLimit))
+		return grant{}, nil
+	}
+	return a.waitOnServer(passOn)
+}
+
+// hasRoom returns false behind a pooler, whose limit the server does not know, and after any error.
+func (a *acquisition) hasRoom() bool {
+	connections, times := a.link.connections, a.options.times
+	answer, _ := await(a.ctx, func() (answer string, err error) { // the end of a.ctx would break the session
+		err = connections.call(context.Background(), newDemand(forCheck, times), func(s *session) (err error) {
+			if s.isDirect {
+				answer, err = s.ask(context.Background(), times.answer(), query(hasRoom))
+			}
+			return err
+		})
+		return answer, err
+	}, func(string) {})
+	return answer == "true"
+}
+
+func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 	waiting, cancel := context.WithTimeout(a.ctx, a.until-now())
 	defer cancel()
-	err = a.leases.connections.with(waiting, a.demand(forWait), func(s *session) (err error) {
+	d := a.demand(forWait)
+	d.seat = int(a.leases.waits.seated.Add(1))
+	defer a.leases.waits.seated.Add(-1)
+	err = a.link.connections.with(waiting, d, func(s *session) (err error) {
+		onSession()
 		for {
 			began := now()
 			got, err = a.request(s, add(clamp(a.until-began, 0, never), slack), a.waitStatement(a.until))
@@ -108,7 +168,7 @@ func (a *acquisition) waitOnServer() (got grant, err error) {
 			}
 		}
 	})
-	if isShortage(err) || err == (notAsked{errSilent}) && waiting.Err() != nil { // the try has had the last answer
+	if isShortage(err) || errors.As(err, &notAsked{}) && isSilence(err) && waiting.Err() != nil { // the try has had the last answer
 		a.pollsUntil = now() + pollLimit
 		return grant{}, a.ctx.Err()
 	}
@@ -156,7 +216,7 @@ func (l *Lease) checkWait(asking context.Context, end func()) {
 			return
 		case <-timer.C:
 		}
-		switch mayWait, err := l.leases.connections.ask(context.Background(), forCheck, timesFor(soon), l.mayWaitStatement()); {
+		switch mayWait, err := l.link.connections.ask(context.Background(), forCheck, timesFor(soon), l.mayWaitStatement()); {
 		case err != nil:
 			timer.Reset(soon)
 		case mayWait == "false":
@@ -172,7 +232,7 @@ func (l *Lease) cancelWait(asking context.Context) {
 	ctx, cancel := context.WithTimeout(context.Background(), farewell)
 	defer cancel()
 	for asking.Err() == nil && ctx.Err() == nil {
-		_, _ = l.leases.connections.ask(ctx, forCall, l.options.times, l.cancelStatement())
+		_, _ = l.link.connections.ask(ctx, forCall, l.options.times, l.cancelStatement())
 		sleep(asking.Done(), now()+farewell/100)
 	}
 }

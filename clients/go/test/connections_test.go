@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -175,6 +177,59 @@ func TestUserTimeoutOfAURLWins(t *testing.T) {
 		s.is(s.run("job"), nil)
 		s.equal(s.query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'mine'"), "1")
 	}, "pgx/v5", "pgx/v4", "postgres")
+}
+
+// slowAddress returns the settings for a way to the server on which each login takes that long.
+func (s *stage) slowAddress(delay time.Duration) string {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	s.Cleanup(func() { listener.Close() })
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			time.AfterFunc(delay, func() {
+				defer client.Close()
+				server := must(net.Dial("tcp", net.JoinHostPort(os.Getenv("PGHOST"), os.Getenv("PGPORT"))))
+				defer server.Close()
+				go io.Copy(client, server)
+				io.Copy(server, client)
+			})
+		}
+	}()
+	return fmt.Sprintf("port=%d ", listener.Addr().(*net.TCPAddr).Port)
+}
+
+func TestConnectTimeoutGivesALoginMoreThanTenSeconds(t *testing.T) {
+	test(t, func(s *stage) {
+		dsn := s.dsn + s.slowAddress(11*time.Second) + "connect_timeout=60"
+		var results []<-chan error
+		for i, leases := range []*lease.Leases{
+			must(lease.Open("pgx/v5", dsn)),
+			must(lease.Open("postgres", dsn)),
+			must(lease.OpenConnector(stdlib.GetConnector(*must(pgx.ParseConfig(dsn))))),
+			must(lease.OpenConnector(must(pq.NewConnector(dsn)))),
+			must(lease.OpenWith("pgx/v5", dsn, lease.Fallback(s.pool(dsn)))),
+		} {
+			defer leases.Close()
+			results = append(results, start(func() error {
+				return leases.Run(background, fmt.Sprint(i), time.Minute, idle, lease.Wait(time.Second))
+			}))
+		}
+		for _, result := range results {
+			s.is(<-result, nil)
+		}
+	}, "pgx/v5")
+}
+
+func TestRecordOfARunNeedsNoSetConfig(t *testing.T) {
+	testSources(t, func(s *stage, _ func() int) {
+		s.exec("CREATE EXTENSION pg_stat_statements")
+		s.is(s.run("job", lease.Once("key")), nil)
+		s.equal(s.query(`SELECT array_agg(query ~ 'set_config') FROM pg_stat_statements JOIN pg_database ON oid = dbid
+			WHERE datname = current_database() AND query ~ 'lease_run_finish\('`), "{f}")
+	})
 }
 
 func TestLeasesWithoutATenureKeepNoConnection(t *testing.T) {

@@ -19,7 +19,10 @@ func TestRequestsThatFillAPgxpoolTakeLeasesWithItsHooks(t *testing.T) {
 	test(t, func(s *stage) {
 		config := must(pgxpool.ParseConfig(s.dsn + "user=secret pool_max_conns=4"))
 		config.BeforeConnect = func(_ context.Context, config *pgx.ConnConfig) error {
-			config.Password = "right"
+			if config.RuntimeParams["lock_timeout"] != "" {
+				s.Error("the hook sees what it has set for another login")
+			}
+			config.Password, config.RuntimeParams["lock_timeout"] = "right", "1h"
 			return nil
 		}
 		config.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {

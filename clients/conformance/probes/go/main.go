@@ -195,6 +195,7 @@ func outcome(err error) string {
 	case err == nil:
 		return "done"
 	case errors.Is(err, lease.ErrLost):
+		fmt.Fprintln(os.Stderr, err)
 		return "lost"
 	case errors.Is(err, lease.ErrNotAcquired), errors.Is(err, context.Canceled):
 		return "busy"

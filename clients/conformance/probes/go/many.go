@@ -9,14 +9,17 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"lease"
 )
 
+var fenced sync.Map // the transactions that the order "fence" has left open, by ID
+
 // many runs jobs in one process, by the orders of the input.
 func many() {
-	var settings []lease.Setting
+	settings := eventSettings()
 	for variable, setting := range map[string]func(int) lease.Setting{"PROBE_CONNECTIONS": lease.Connections, "PROBE_WAITS": lease.Waits} {
 		if number := os.Getenv(variable); number != "" {
 			settings = append(settings, setting(must(strconv.Atoi(number))))
@@ -41,6 +44,11 @@ func many() {
 			go keepConnection(words[1], borrow, jobs[words[1]])
 		case "cancel":
 			cancels[words[1]]()
+		case "commit":
+			tx, _ := fenced.Load(words[1])
+			if err := tx.(*sql.Tx).Commit(); err != nil {
+				panic(err)
+			}
 		case "close":
 			go shutDown()
 		default:
@@ -123,6 +131,15 @@ func obey(ctx context.Context, id string, l *lease.Lease, order string) (err err
 		if err = l.Finish(ctx, tx); err == nil {
 			err = tx.Commit()
 		}
+	case "fence":
+		tx := must(must(sql.Open(driver, "")).Begin())
+		fenced.Store(id, tx)
+		if l.RunAttempt > 0 {
+			return l.Finish(ctx, tx)
+		}
+		err = l.Fence(ctx, tx)
+	case "await":
+		err = leases.Run(ctx, "inner", ttl, func(context.Context, *lease.Lease) error { return nil }, lease.Wait(time.Minute))
 	case "hand_over":
 		_, err = l.HandOver(ctx, db, "")
 	case "nest":

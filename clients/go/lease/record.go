@@ -1,0 +1,146 @@
+package lease
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	recordLimit = time.Hour       // for the record of a success
+	blockLimit  = 2 * time.Second // for a record that may wait for a lock
+	lockedTime  = time.Second / 2 // until the next request for a record that has met a lock
+)
+
+// A recorder keeps the records of many runs from using up the connections while the table of the runs is locked.
+type recorder struct {
+	lockedUntil atomic.Int64  // the instant until which no record waits for a lock
+	turn        chan struct{} // lets one record at a time ask again
+}
+
+func newRecorder() *recorder { return &recorder{turn: make(chan struct{}, 1)} }
+
+func (r *recorder) isLocked() bool { return now() < instant(r.lockedUntil.Load()) }
+func (r *recorder) noteLock()      { r.lockedUntil.Store(int64(now() + 2*blockLimit)) }
+
+// A record writes the outcome of a run, while the lease is still renewed.
+//
+// Invariant: it waits for no lock on the session that the renewals need. A statement that waits for none needs
+// set_config, after which a proxy may pin the connection. So the first request asks for another session.
+type record struct {
+	*Lease
+	failure any // the detail, or nil for a success
+
+	isRepeat, isInDoubt, hasWaited bool
+}
+
+// recordRun records the end of the work. After Finish, only the commit of its transaction makes the run a success.
+func (l *Lease) recordRun(failure error) error {
+	if l.RunAttempt == 0 || failure == nil && !l.hasOpenRun() {
+		return nil
+	}
+	if failure == nil {
+		return l.record(nil)
+	}
+	detail := strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
+	err := l.record(detail)
+	if hasState(err, "22P05") { // the database's encoding lacks a character of the detail
+		err = l.record(fmt.Sprintf("%+q", detail))
+	}
+	return err
+}
+
+// record tries as long as the lease lasts, until Shutdown, and for an hour at most. A failure soon gives up, because
+// a run without an outcome counts as failed, too.
+func (l *Lease) record(failure any) error {
+	r, began := &record{Lease: l, failure: failure}, now()
+	return l.persist("record the run of", func() instant {
+		if failure != nil || l.leases.isClosed.Load() {
+			return began
+		}
+		return min(l.expiresAt(), began+recordLimit)
+	}, r.write)
+}
+
+// write asks until the record meets no lock, or until the deadline.
+func (r *record) write(deadline func() instant) error {
+	err := r.ask(deadline())
+	if r.isFinished.Load() && hasState(err, "55P03") { // the transaction of Finish is still open, and decides
+		return nil
+	}
+	for hasState(err, "55P03") && now() < deadline() {
+		if !r.hasWaited {
+			r.hasWaited = true
+			r.leases.log.sayRarely("record", fmt.Errorf("the record of the run of lease %s waits for a lock; the lease is renewed meanwhile", title(r.Names)))
+		}
+		err = r.askInTurn(deadline, err)
+	}
+	return err
+}
+
+// askInTurn returns the error of the lock if it has got no turn. The turn includes the pause after a lock.
+func (r *record) askInTurn(deadline func() instant, lock error) error {
+	turn, timer := r.link.recorder.turn, time.NewTimer(lockedTime)
+	defer timer.Stop()
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+	case <-timer.C:
+		return lock
+	}
+	err := r.ask(max(deadline(), now()+blockLimit))
+	if hasState(err, "55P03") {
+		time.Sleep(lockedTime)
+	}
+	return err
+}
+
+func (r *record) ask(until instant) error {
+	recorder, d := r.link.recorder, newDemand(forRecord, r.options.times)
+	if r.isRepeat || r.isFinished.Load() || recorder.isLocked() {
+		d = newDemand(forRepeat, r.options.times)
+	}
+	defer func() { r.isRepeat = true }()
+	return r.callUntil(until, d, func(ctx context.Context, s *session) error {
+		statement, patience := r.finishStatement(r.failure), blockLimit
+		if !s.mayBlock || r.isRepeat || recorder.isLocked() {
+			statement.text, patience = statement.text+withoutWaiting, never
+		}
+		_, err := s.ask(ctx, patience, statement)
+		if isSilence(err) || hasState(err, "55P03") && !r.isFinished.Load() {
+			recorder.noteLock()
+		}
+		r.isRepeat, r.isInDoubt = true, r.isInDoubt || isUnanswered(err)
+		return r.interpret(ctx, s, err)
+	})
+}
+
+// interpret returns nil for a refusal if the run has its outcome. A request whose answer was lost may have written it.
+func (r *record) interpret(ctx context.Context, s *session, err error) error {
+	hasOutcome := hasState(err, "55000")
+	if r.failure != nil && hasOutcome {
+		return nil
+	}
+	if r.failure == nil && (hasOutcome || hasState(err, "LEASE") && r.isInDoubt) {
+		isRecorded, trouble := s.ask(ctx, never, r.succeededStatement())
+		if trouble != nil || isRecorded == "true" {
+			return trouble
+		}
+	}
+	return err
+}
+
+// checkFinish follows the release, which shows that the transaction of Finish has ended. It returns an error if the
+// server answers that this transaction has not committed.
+func (l *Lease) checkFinish() error {
+	if !l.isFinished.Load() {
+		return nil
+	}
+	isRecorded, _ := l.link.connections.ask(context.Background(), forCall, l.options.times, l.succeededStatement())
+	if isRecorded == "false" {
+		return fmt.Errorf("the run of lease %s is no success: the transaction of Finish has not committed", title(l.Names))
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package lease
+
+import (
+	"database/sql"
+	"reflect"
+)
+
+// A usage describes a pool of the application at one moment.
+type usage struct {
+	size, inUse int
+	turnover
+}
+
+// A turnover changes when a pool opens or closes a connection.
+type turnover struct {
+	open   int
+	opened int64
+}
+
+func (u usage) isFull() bool { return u.inUse >= u.size }
+
+// waits returns how many connections the waits may borrow.
+func (u usage) waits() int {
+	if u.size == noLimit {
+		return 1
+	}
+	return u.size / 4
+}
+
+func unknownUsage() usage { return usage{size: noLimit} }
+
+func usageOfDB(db *sql.DB) usage {
+	stats := db.Stats()
+	closed := stats.MaxIdleClosed + stats.MaxIdleTimeClosed + stats.MaxLifetimeClosed
+	found := usage{stats.MaxOpenConnections, stats.InUse, turnover{stats.OpenConnections, int64(stats.OpenConnections) + closed}}
+	if found.size == 0 {
+		found.size = noLimit
+	}
+	return found
+}
+
+// A pgxpoolStat is a *pgxpool.Stat.
+type pgxpoolStat interface {
+	MaxConns() int32
+	TotalConns() int32
+	IdleConns() int32
+	NewConnsCount() int64
+}
+
+// usageOfPgxpool returns a function that asks the pool behind a connector of stdlib.GetPoolConnector, or nil.
+func usageOfPgxpool(connector reflect.Value) func() usage {
+	pool := member(connector, "pool")
+	if pool.Kind() != reflect.Pointer || pool.IsNil() || !isOfPackage(pool.Type().Elem(), pgx5Path) {
+		return nil
+	}
+	stat := reflect.NewAt(pool.Type().Elem(), pool.UnsafePointer()).MethodByName("Stat")
+	return func() usage {
+		read := stat.Call(nil)[0].Interface().(pgxpoolStat)
+		open := int(read.TotalConns())
+		return usage{int(read.MaxConns()), open - int(read.IdleConns()), turnover{open, read.NewConnsCount()}}
+	}
+}
