@@ -170,24 +170,30 @@ inline std::string qualified(std::string sql, const std::string &schema) {
     return sql;
 }
 
-inline std::string element(const std::string &text) {
-    std::string quoted = "\"";
-    for (const char byte : text) {
-        if (byte == '"' || byte == '\\')
-            quoted += '\\';
-        quoted += byte;
-    }
-    return quoted + '"';
+// Appends to a list such as "a", "b", which is quoted as in an array of PostgreSQL.
+inline void add_element(std::string &list, const std::string &text) {
+    list += list.empty() ? "\"" : ", \"";
+    if (text.find('"') == std::string::npos && text.find('\\') == std::string::npos)
+        list += text;
+    else
+        for (const char byte : text) {
+            if (byte == '"' || byte == '\\')
+                list += '\\';
+            list += byte;
+        }
+    list += '"';
 }
-inline std::string element(const std::optional<std::string> &text) {
-    return text ? element(*text) : "NULL";
+inline void add_element(std::string &list, const std::optional<std::string> &text) {
+    if (text)
+        add_element(list, *text);
+    else
+        list += list.empty() ? "NULL" : ", NULL";
 }
 
-// Returns "a", "b" as in an array of PostgreSQL.
 template <class Texts> std::string list_of(const Texts &texts) {
     std::string list;
     for (const auto &text : texts)
-        list += (list.empty() ? "" : ", ") + element(text);
+        add_element(list, text);
     return list;
 }
 template <class Texts> std::string array_of(const Texts &texts) {
@@ -198,7 +204,7 @@ template <class Texts> std::string array_of(const Texts &texts) {
 inline std::vector<std::string> elements(const std::string &array) {
     std::vector<std::string> all;
     for (std::size_t at = 1; at + 1 < array.size(); at += all.back().size() + 1)
-        all.push_back(array.substr(at, array.find_first_of(",}", at) - at));
+        all.push_back(array.substr(at, std::min(array.find(',', at), array.size() - 1) - at));
     return all;
 }
 
@@ -565,6 +571,14 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
+// Answers as getpid(), which would be ten system calls for each lease.
+inline pid_t this_process() {
+    static std::atomic<pid_t> known{getpid()};
+    static const bool follows_forks =
+        pthread_atfork(nullptr, nullptr, [] { known = getpid(); }) == 0;
+    return follows_forks ? known.load() : getpid();
+}
+
 // Unlike its ID, the number of a thread that has ended goes to no other.
 inline std::uint64_t this_thread_number() {
     static std::atomic<std::uint64_t> count{0};
@@ -881,12 +895,17 @@ inline Answer read_result(const PGresult *result) {
     return {Answer::Kind::refusal, "", message, sqlstate != nullptr ? sqlstate : ""};
 }
 
+inline void refuse_zero_byte(const std::string &text) {
+    if (text.find('\0') != std::string::npos)
+        throw Error("a text for the database must not contain a zero byte", "22021");
+}
+
 inline std::vector<const char *> pointers(const Values &values) {
     std::vector<const char *> texts;
     texts.reserve(values.size());
     for (const auto &value : values) {
-        if (value && value->find('\0') != std::string::npos)
-            throw Error("a text for the database must not contain a zero byte", "22021");
+        if (value)
+            refuse_zero_byte(*value);
         texts.push_back(value ? value->c_str() : nullptr);
     }
     return texts;
@@ -1028,21 +1047,29 @@ private:
 // src/claim.hpp
 // Describes a lease that is wanted or held, or several that belong together.
 
+#include <array>
 #include <random>
 
 namespace pg_lease::detail {
 
 // An owner for each tenure, so that two calls of one process exclude each other.
 inline std::string unique_owner() {
-    char host[65] = {};
-    gethostname(host, sizeof host - 1);
+    static const auto host = [] {
+        std::array<char, 65> name = {};
+        gethostname(name.data(), name.size() - 1);
+        return name;
+    }();
     static std::atomic<std::uint64_t> count = [] {
         std::random_device random;
         return (std::uint64_t{random()} << 32U) | random();
     }();
     // A forked child inherits the count, and can get the process ID of an earlier child.
     const std::uint64_t number = count++ + (static_cast<std::uint64_t>(now().count()) << 20U);
-    return std::string(host) + ":" + std::to_string(getpid()) + ":" + std::to_string(number);
+    std::string owner;
+    owner.reserve(100);
+    owner.append(host.data()).append(":").append(std::to_string(this_process())).append(":");
+    owner += std::to_string(number);
+    return owner;
 }
 
 // Names the leases in messages.
@@ -1056,7 +1083,7 @@ struct Claim {
           log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
-        pointers({name}); // refuses a zero byte, which would fail a whole batch
+        refuse_zero_byte(name); // which would fail a whole batch
     }
 
     Instant began = now();
@@ -1286,7 +1313,7 @@ public:
     std::atomic<bool> is_handing_over{false};
     std::atomic<bool> is_released{false}; // or its release has begun
 
-    bool is_of_this_process() const { return process_ == getpid(); }
+    bool is_of_this_process() const { return process_ == this_process(); }
     Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
     Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
 
@@ -1432,7 +1459,7 @@ private:
         changed_.notify_all();
     }
 
-    const pid_t process_ = getpid();
+    const pid_t process_ = this_process();
     std::atomic<Instant> counted_from_;
     Events &events_;
 
@@ -2211,18 +2238,20 @@ private:
     }
 
     static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {
-        Values names;
-        Values owners;
-        Values times;
+        std::string names;
+        std::string owners;
+        std::string times;
         for (Call &call : batch.calls)
             if (call.kind == kind) {
                 calls.push_back(&call);
-                names.emplace_back(call.name);
-                owners.emplace_back(call.owner);
-                times.push_back(call.time);
+                add_element(names, call.name);
+                add_element(owners, call.owner);
+                add_element(times, call.time);
             }
-        if (!names.empty())
-            values.insert(values.end(), {array_of(names), array_of(owners), array_of(times)});
+        if (names.empty())
+            return;
+        for (const std::string *const list : {&names, &owners, &times})
+            values.emplace_back("{" + *list + "}");
     }
 
     static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent,
@@ -2682,7 +2711,7 @@ public:
         : events(on_event), connections(source, limits.connections), waits(limits.waits),
           records(std::max(1, limits.connections - 1)) {}
 
-    const pid_t process = getpid();
+    const pid_t process = this_process();
     Events events;
     Connections connections;
     Batches batches{connections};
@@ -2764,7 +2793,7 @@ public:
     }
     ~Shared() {
         Parts *const last = parts_;
-        if (last->process != getpid())
+        if (last->process != this_process())
             return; // its threads do not exist in this child
         const Uninterrupted destructor;
         last->releases.drain();
@@ -2775,7 +2804,7 @@ public:
 
     Parts &parts() {
         Parts *known = parts_;
-        if (known->process == getpid())
+        if (known->process == this_process())
             return *known;
         auto fresh = std::make_unique<Parts>(source_, limits_, on_event_);
         return parts_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;
@@ -2848,7 +2877,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (!is_in_autocommit(connection))
         throw Error("hand_over() needs an idle connection, outside of a transaction", "25001");
     tenure.check();
-    pointers({successor}); // refuses a zero byte
+    refuse_zero_byte(successor.value_or(""));
     if (tenure.is_handing_over.exchange(true))
         throw Error("another hand_over() has not returned yet", "55006");
     const Answer answer = request(connection, qualified(hand_over_statement, claim.server->schema),

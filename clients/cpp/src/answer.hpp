@@ -85,12 +85,17 @@ inline Answer read_result(const PGresult *result) {
     return {Answer::Kind::refusal, "", message, sqlstate != nullptr ? sqlstate : ""};
 }
 
+inline void refuse_zero_byte(const std::string &text) {
+    if (text.find('\0') != std::string::npos)
+        throw Error("a text for the database must not contain a zero byte", "22021");
+}
+
 inline std::vector<const char *> pointers(const Values &values) {
     std::vector<const char *> texts;
     texts.reserve(values.size());
     for (const auto &value : values) {
-        if (value && value->find('\0') != std::string::npos)
-            throw Error("a text for the database must not contain a zero byte", "22021");
+        if (value)
+            refuse_zero_byte(*value);
         texts.push_back(value ? value->c_str() : nullptr);
     }
     return texts;

@@ -182,18 +182,20 @@ private:
     }
 
     static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {
-        Values names;
-        Values owners;
-        Values times;
+        std::string names;
+        std::string owners;
+        std::string times;
         for (Call &call : batch.calls)
             if (call.kind == kind) {
                 calls.push_back(&call);
-                names.emplace_back(call.name);
-                owners.emplace_back(call.owner);
-                times.push_back(call.time);
+                add_element(names, call.name);
+                add_element(owners, call.owner);
+                add_element(times, call.time);
             }
-        if (!names.empty())
-            values.insert(values.end(), {array_of(names), array_of(owners), array_of(times)});
+        if (names.empty())
+            return;
+        for (const std::string *const list : {&names, &owners, &times})
+            values.emplace_back("{" + *list + "}");
     }
 
     static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent,

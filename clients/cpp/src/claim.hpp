@@ -4,21 +4,29 @@
 #include "answer.hpp"
 #include "log.hpp"
 
+#include <array>
 #include <random>
 
 namespace pg_lease::detail {
 
 // An owner for each tenure, so that two calls of one process exclude each other.
 inline std::string unique_owner() {
-    char host[65] = {};
-    gethostname(host, sizeof host - 1);
+    static const auto host = [] {
+        std::array<char, 65> name = {};
+        gethostname(name.data(), name.size() - 1);
+        return name;
+    }();
     static std::atomic<std::uint64_t> count = [] {
         std::random_device random;
         return (std::uint64_t{random()} << 32U) | random();
     }();
     // A forked child inherits the count, and can get the process ID of an earlier child.
     const std::uint64_t number = count++ + (static_cast<std::uint64_t>(now().count()) << 20U);
-    return std::string(host) + ":" + std::to_string(getpid()) + ":" + std::to_string(number);
+    std::string owner;
+    owner.reserve(100);
+    owner.append(host.data()).append(":").append(std::to_string(this_process())).append(":");
+    owner += std::to_string(number);
+    return owner;
 }
 
 // Names the leases in messages.
@@ -32,7 +40,7 @@ struct Claim {
           log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
-        pointers({name}); // refuses a zero byte, which would fail a whole batch
+        refuse_zero_byte(name); // which would fail a whole batch
     }
 
     Instant began = now();

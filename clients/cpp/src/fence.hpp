@@ -56,7 +56,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (!is_in_autocommit(connection))
         throw Error("hand_over() needs an idle connection, outside of a transaction", "25001");
     tenure.check();
-    pointers({successor}); // refuses a zero byte
+    refuse_zero_byte(successor.value_or(""));
     if (tenure.is_handing_over.exchange(true))
         throw Error("another hand_over() has not returned yet", "55006");
     const Answer answer = request(connection, qualified(hand_over_statement, claim.server->schema),

@@ -15,7 +15,7 @@ public:
         : events(on_event), connections(source, limits.connections), waits(limits.waits),
           records(std::max(1, limits.connections - 1)) {}
 
-    const pid_t process = getpid();
+    const pid_t process = this_process();
     Events events;
     Connections connections;
     Batches batches{connections};
@@ -97,7 +97,7 @@ public:
     }
     ~Shared() {
         Parts *const last = parts_;
-        if (last->process != getpid())
+        if (last->process != this_process())
             return; // its threads do not exist in this child
         const Uninterrupted destructor;
         last->releases.drain();
@@ -108,7 +108,7 @@ public:
 
     Parts &parts() {
         Parts *known = parts_;
-        if (known->process == getpid())
+        if (known->process == this_process())
             return *known;
         auto fresh = std::make_unique<Parts>(source_, limits_, on_event_);
         return parts_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;

@@ -23,24 +23,30 @@ inline std::string qualified(std::string sql, const std::string &schema) {
     return sql;
 }
 
-inline std::string element(const std::string &text) {
-    std::string quoted = "\"";
-    for (const char byte : text) {
-        if (byte == '"' || byte == '\\')
-            quoted += '\\';
-        quoted += byte;
-    }
-    return quoted + '"';
+// Appends to a list such as "a", "b", which is quoted as in an array of PostgreSQL.
+inline void add_element(std::string &list, const std::string &text) {
+    list += list.empty() ? "\"" : ", \"";
+    if (text.find('"') == std::string::npos && text.find('\\') == std::string::npos)
+        list += text;
+    else
+        for (const char byte : text) {
+            if (byte == '"' || byte == '\\')
+                list += '\\';
+            list += byte;
+        }
+    list += '"';
 }
-inline std::string element(const std::optional<std::string> &text) {
-    return text ? element(*text) : "NULL";
+inline void add_element(std::string &list, const std::optional<std::string> &text) {
+    if (text)
+        add_element(list, *text);
+    else
+        list += list.empty() ? "NULL" : ", NULL";
 }
 
-// Returns "a", "b" as in an array of PostgreSQL.
 template <class Texts> std::string list_of(const Texts &texts) {
     std::string list;
     for (const auto &text : texts)
-        list += (list.empty() ? "" : ", ") + element(text);
+        add_element(list, text);
     return list;
 }
 template <class Texts> std::string array_of(const Texts &texts) {
@@ -51,7 +57,7 @@ template <class Texts> std::string array_of(const Texts &texts) {
 inline std::vector<std::string> elements(const std::string &array) {
     std::vector<std::string> all;
     for (std::size_t at = 1; at + 1 < array.size(); at += all.back().size() + 1)
-        all.push_back(array.substr(at, array.find_first_of(",}", at) - at));
+        all.push_back(array.substr(at, std::min(array.find(',', at), array.size() - 1) - at));
     return all;
 }
 

@@ -20,7 +20,7 @@ public:
     std::atomic<bool> is_handing_over{false};
     std::atomic<bool> is_released{false}; // or its release has begun
 
-    bool is_of_this_process() const { return process_ == getpid(); }
+    bool is_of_this_process() const { return process_ == this_process(); }
     Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
     Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
 
@@ -166,7 +166,7 @@ private:
         changed_.notify_all();
     }
 
-    const pid_t process_ = getpid();
+    const pid_t process_ = this_process();
     std::atomic<Instant> counted_from_;
     Events &events_;
 

@@ -132,6 +132,14 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
+// Answers as getpid(), which would be ten system calls for each lease.
+inline pid_t this_process() {
+    static std::atomic<pid_t> known{getpid()};
+    static const bool follows_forks =
+        pthread_atfork(nullptr, nullptr, [] { known = getpid(); }) == 0;
+    return follows_forks ? known.load() : getpid();
+}
+
 // Unlike its ID, the number of a thread that has ended goes to no other.
 inline std::uint64_t this_thread_number() {
     static std::atomic<std::uint64_t> count{0};
