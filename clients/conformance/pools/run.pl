@@ -61,7 +61,7 @@ sub play
 	my $passes = eval {
 		$cell = Pools::Cell->new($node, { run => command(@$job{qw(language pool)}) }, $job->{id});
 		$surroundings{ $job->{column} }[1]->($cell);
-		$cell->await(sub { !$cell->held }, 'all leases are released');
+		$cell->await_releases;
 		1;
 	};
 	my $failure = $@;

@@ -17,6 +17,7 @@ import java.util.concurrent.CountDownLatch;
 import javax.sql.DataSource;
 import org.apache.commons.dbcp2.BasicDataSource;
 import pg_lease.Lease;
+import pg_lease.LeaseSettings;
 import pg_lease.Leases;
 
 /** The application of ../README.md. */
@@ -62,18 +63,19 @@ public final class Application {
   private final Leases leases;
   private final Map<String, CountDownLatch> gates = new ConcurrentHashMap<>();
 
-  private Application(Pool pool) {
+  private Application(Pool pool, LeaseSettings settings) {
     this.pool = pool;
-    this.leases = new Leases(pool.source());
+    this.leases = new Leases(pool.source(), settings);
   }
 
   /** Serves each line of the input in a new thread. */
   public static void main(String[] arguments) throws IOException {
-    Application application = new Application(switch (arguments[0]) {
-      case "hikari" -> hikari();
-      case "dbcp" -> dbcp();
+    Application application = switch (arguments[0]) {
+      case "hikari" -> new Application(hikari(), new LeaseSettings());
+      case "dbcp" -> new Application(dbcp(), new LeaseSettings());
+      case "dbcp_waits" -> new Application(dbcp(), new LeaseSettings().waits(2)); // as 1.2 asked
       default -> throw new IllegalArgumentException(arguments[0]);
-    });
+    };
     new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8)).lines()
         .forEach(line -> new Thread(() -> application.serve(line)).start());
     System.exit(0);

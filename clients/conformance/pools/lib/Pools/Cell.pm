@@ -86,6 +86,8 @@ sub wait_for
 	return $self->await_ends(@ids);
 }
 
+sub await_releases { my ($self) = @_; return $self->await(sub { !$self->held }, 'all leases are released') }
+
 sub await_renewal
 {
 	my ($self, $name) = @_;

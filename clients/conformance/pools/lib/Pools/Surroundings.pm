@@ -54,11 +54,17 @@ sub beside_idle_pool
 }
 
 # Gives the pool a new role, as Vault does. Returns a function that drops the old role.
+# Some pools take back an old connection that was in use, so that function lets them close their idle ones again.
 sub rotate
 {
 	my ($cell) = @_;
-	$cell->serve('login:' . $cell->role('second'));
-	return sub { $cell->sql("DROP ROLE $cell->{user}") };
+	my $login = 'login:' . $cell->role('second');
+	$cell->serve($login);
+	return sub {
+		$cell->await_releases;
+		$cell->serve($login);
+		$cell->sql("DROP ROLE $cell->{user}");
+	};
 }
 
 our %surroundings = (
@@ -66,6 +72,7 @@ our %surroundings = (
 		my ($cell) = @_;
 		$cell->start;
 		my $give_back = fill_pool($cell);
+		$cell->serve('lease:first:60:0');
 		my $step_down = lead($cell);
 		$cell->wait_for(['awaited'], '');
 		$cell->await_renewal('leader');
@@ -84,6 +91,7 @@ our %surroundings = (
 	roomy => [ 'the CONNECTION LIMIT has room, and a leader needs the whole pool at once', sub {
 		my ($cell) = @_;
 		$cell->start(login => 'CONNECTION LIMIT ' . 4 * $size);
+		orders($cell);
 		my $step_down = lead($cell);
 		$cell->await_renewal('leader');
 		fill_pool($cell)->();
@@ -103,6 +111,7 @@ our %surroundings = (
 		my ($cell) = @_;
 		$cell->start;
 		usual_work($cell);
+		$cell->await_releases;
 		my $drop_old_role = rotate($cell);
 		orders($cell);
 		$drop_old_role->();
@@ -117,7 +126,6 @@ our %surroundings = (
 		orders($cell);
 		$cell->await_renewal('leader');
 		$step_down->();
-		$cell->await(sub { !$cell->held }, "the leader's release");
 		$drop_old_role->();
 		orders($cell);
 	} ],

@@ -21,6 +21,7 @@ python   django               +     +     +     +       +           +       +   
 python   asyncio              +     +     +     +       +           +       +       +     +       +
 java     hikari               +     +     +     +       +           +       +       +     +       +
 java     dbcp                 +     +     +     +       +           +       +       +     +       +
+java     dbcp_waits           +     +     +     +       +           +       +       +     +       +
 go       pgxpool_example      +     +     +     +       +           +       +       +     +       +
 go       pgxpool_settings     +     +     +     +       +           +       +       +     +       +
 go       pgxpool_lending      +     +     +     +       +           +       +       +     +       +
