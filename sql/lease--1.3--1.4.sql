@@ -16,6 +16,131 @@ COMMENT ON FUNCTION dist_lock_purge_leases(text[], interval) IS
 
 -- Begin of the copy of sql/runs, which sql/runs/embed renews.
 
+-- Locks the views and tables that an update changes, while jobs go on. Errors: 55P03 after lock_timeout.
+-- Invariant: it does not lock dist_lock, and no job waits for it long enough to be the victim of a deadlock.
+--
+-- Each round takes all locks or none. It waits in the queue of each lock, so that open transactions end and new ones
+-- wait. Jobs lock the views in different orders. So the next round begins with the view at which this one has failed.
+
+DO $$
+DECLARE
+    lock_timeout CONSTANT text := current_setting('lock_timeout');
+    gives_up_at CONSTANT timestamptz := clock_timestamp() + NULLIF(lock_timeout, '0')::interval;
+    round_time CONSTANT interval := LEAST(current_setting('deadlock_timeout')::interval, interval '1 s') * float8 '0.8';
+    pause interval := interval '0';
+    round_ends_at timestamptz;
+    names text[] := '{lease_runs,dist_lock_new_run,dist_lock_held_run,dist_lock_own_run}';
+    relation record;
+BEGIN
+    LOOP
+        round_ends_at := LEAST(clock_timestamp() + round_time, gives_up_at);
+        BEGIN
+            -- A query locks a view before its table.
+            FOR relation IN
+                SELECT n.name, c.relowner::regrole AS owner
+                  FROM pg_catalog.unnest(names) WITH ORDINALITY AS n (name, place)
+                       JOIN pg_class AS c ON c.oid = to_regclass(n.name)::oid
+                 ORDER BY c.relkind DESC, n.place
+            LOOP
+                PERFORM set_config('lock_timeout', pg_catalog.format('%ss',
+                    GREATEST(date_part('epoch', round_ends_at - clock_timestamp()), 0.001)), true);
+                -- LOCK TABLE would follow a view into dist_lock.
+                EXECUTE pg_catalog.format('ALTER TABLE %I OWNER TO %s', relation.name, relation.owner);
+            END LOOP;
+            EXIT;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF clock_timestamp() >= gives_up_at THEN
+                RAISE;
+            END IF;
+        END;
+        names := pg_catalog.array_prepend(relation.name, pg_catalog.array_remove(names, relation.name));
+        pause := LEAST(pause + interval '50 ms', interval '2 s'); -- beside a long transaction, the jobs get most of the time
+        PERFORM pg_catalog.pg_sleep_for(LEAST(pause, gives_up_at - clock_timestamp()));
+    END LOOP;
+    PERFORM set_config('lock_timeout', lock_timeout, true);
+END $$;
+
+-- The views through which roles read and change the runs. The functions have the rights of their caller.
+-- Invariant: no role has both INSERT and UPDATE on one view, because ON CONFLICT DO UPDATE reaches rows that a view hides.
+
+CREATE OR REPLACE FUNCTION dist_lock_require(condition boolean, code text, message text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF condition THEN
+        RETURN true;
+    END IF;
+    RAISE USING ERRCODE = code, MESSAGE = message;
+END $$;
+COMMENT ON FUNCTION dist_lock_require(boolean, text, text) IS 'Internal. Raises an error in a view.';
+
+-- No column reads the clock, so that the planner can use the table's indexes, and omit the join where `state` is not read.
+-- The view needs the right to read "leases", because the dump of an older version closes only that view.
+-- In older versions, a role could store any time, any length of detail, and a period whose double overflows.
+CREATE OR REPLACE VIEW lease_runs AS
+SELECT r.name, r.key, r.attempt, r.token,
+       CASE WHEN caller.may_see THEN r.owner END AS owner,
+       r.started_at,
+       CASE WHEN isfinite(r.finished_at) THEN r.finished_at END AS finished_at,
+       CASE WHEN caller.may_see THEN left(r.detail, 1000) END AS detail,
+       CASE WHEN r.succeeded THEN 'succeeded'
+            WHEN NOT r.succeeded THEN 'failed'
+            WHEN d.name IS NOT NULL THEN 'running'
+            ELSE 'lost'
+       END AS state,
+       r.succeeded, r.role,
+       CASE WHEN date_trunc('month', r.period) >= '0' AND r.period <= '100 years'
+             AND date_trunc('day', r.period) BETWEEN date_trunc('month', r.period) AND r.period THEN r.period END AS period,
+       r.period_start, r.period_end
+  FROM (SELECT * FROM dist_lock_run
+         WHERE dist_lock_require(pg_catalog.has_table_privilege('leases'::regclass, 'SELECT'),
+                                 '42501'::text, 'permission denied for view leases'::text)) AS r
+       LEFT JOIN ONLY dist_lock AS d
+              ON (d.name, d.token, d.owner) = (r.name, r.token, r.owner) AND d.expiry > clock_timestamp(),
+       LATERAL (SELECT pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
+                       OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE')) AS caller (may_see);
+COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outcome.';
+
+-- UPDATE or DELETE on a view allows LOCK TABLE, which follows the view into its tables with the rights of the view's
+-- owner. In this view it goes on with the caller's rights, and fails, because roles may only read pg_cursors. So each view
+-- that roles change names this one before dist_lock.
+CREATE OR REPLACE VIEW dist_lock_guard WITH (security_invoker) AS SELECT FROM pg_catalog.pg_cursors WHERE false;
+COMMENT ON VIEW dist_lock_guard IS 'Internal. Has no rows, and keeps roles from locking dist_lock through the views of the runs.';
+
+-- Shows the runs of the caller's tenures, and accepts only values that the functions write. These are no constraints
+-- of the table, because each row of version 1.2 must restore.
+CREATE OR REPLACE VIEW dist_lock_held_run WITH (security_barrier) AS
+SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period, period_start, period_end
+  FROM dist_lock_run AS r
+ WHERE NOT EXISTS (TABLE dist_lock_guard)
+   AND (SELECT bool_or(d.granted_to IS NULL
+                       OR pg_catalog.pg_has_role(current_user, to_regrole(quote_ident(d.granted_to)), 'USAGE')
+                       OR lease_token(d.name, d.owner) = d.token) -- knows the holder after its role was renamed
+          FROM ONLY dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
+   AND octet_length(key) BETWEEN 1 AND 255 AND attempt > 0
+   AND (succeeded IS NULL) = (finished_at IS NULL)
+   AND (finished_at BETWEEN LEAST(started_at, clock_timestamp() - interval '1 min') AND clock_timestamp() + interval '1 min'
+        AND length(detail) <= 1000
+        AND period BETWEEN '1 s' AND '100 years'
+        -- Huge months, days and hours of different signs can add up to a short period.
+        AND date_trunc('month', period) >= '0' AND date_trunc('day', period) BETWEEN date_trunc('month', period) AND period
+        AND isfinite(period_start) AND isfinite(period_end)) IS NOT FALSE
+  WITH CHECK OPTION;
+COMMENT ON VIEW dist_lock_held_run IS 'Internal. The runs that the caller may finish, by UPDATE.';
+
+CREATE OR REPLACE VIEW dist_lock_new_run AS
+SELECT name, key, attempt, token, owner, period, period_start, period_end FROM dist_lock_held_run;
+COMMENT ON VIEW dist_lock_new_run IS 'Internal. The runs that the caller may start, by INSERT.';
+
+CREATE OR REPLACE VIEW dist_lock_own_run WITH (security_barrier) AS
+SELECT name, key FROM dist_lock_run AS r
+ WHERE NOT EXISTS (TABLE dist_lock_guard)
+   AND (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
+        OR pg_catalog.has_table_privilege(tableoid, 'DELETE'))
+   AND (succeeded IS NOT NULL
+        OR (SELECT max(d.expiry) FROM ONLY dist_lock AS d
+             WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner)) > clock_timestamp() IS NOT TRUE);
+COMMENT ON VIEW dist_lock_own_run IS 'Internal. The runs that the caller may delete: its own, unless they are running.';
+
 -- Tells whether a key is due.
 -- Invariant: it only reads.
 --
@@ -201,12 +326,13 @@ LANGUAGE plpgsql COST 10000 AS $$
 DECLARE
     run record := dist_lock_check_run(name, every, zone, start, attempts, key);
     numbers integer[];
+    has_written boolean;
     started record;
 BEGIN
     PERFORM dist_lock_prepare_write(name, token);
-    -- The last attempt may have an outcome that this call cannot see. A conflict with its row waits for an uncommitted
-    -- outcome, and raises 40001 for one that a fixed snapshot lacks.
-    IF run.unfinished IS NOT NULL THEN
+    -- The last attempt may have changed in a way that this call cannot see, so the call offers its row again. The conflict
+    -- waits for an uncommitted outcome, and raises 40001 for a row that a fixed snapshot lacks.
+    IF run.due AND run.attempt > 0 THEN
         numbers := ARRAY[run.attempt];
     END IF;
     -- If the unfinished attempt belongs to this tenure, the call is a repetition.
@@ -217,15 +343,22 @@ BEGIN
     SELECT name, run.key, n.attempt, token, owner, justify_hours(every), run.period_start, run.period_end
       FROM pg_catalog.unnest(numbers) AS n (attempt)
         ON CONFLICT DO NOTHING;
-    IF FOUND AND run.overlap IS NOT NULL THEN
-        RAISE WARNING USING MESSAGE = run.overlap;
-    END IF;
+    has_written := FOUND;
 
     SELECT r.key, r.attempt INTO started FROM lease_runs AS r
      WHERE r.name = name COLLATE "C" AND r.token = token AND r.succeeded IS NULL;
     IF started.key <> run.key COLLATE "C" THEN
         RAISE object_not_in_prerequisite_state USING
             MESSAGE = pg_catalog.format('lease "%s" has an unfinished run of key "%s"', name, started.key);
+    END IF;
+    -- Without a conflict, the key was forgotten. It may have succeeded since, with a lower number.
+    IF has_written AND started.attempt = run.attempt
+       AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RAISE serialization_failure USING MESSAGE =
+            pg_catalog.format('key "%s" of lease "%s" was forgotten after the transaction''s snapshot', run.key, name);
+    END IF;
+    IF has_written AND run.overlap IS NOT NULL THEN
+        RAISE WARNING USING MESSAGE = run.overlap;
     END IF;
     RETURN started.attempt;
 END $$;

@@ -466,7 +466,7 @@ COMMENT ON FUNCTION dist_lock_require(boolean, text, text) IS 'Internal. Raises 
 
 -- No column reads the clock, so that the planner can use the table's indexes, and omit the join where `state` is not read.
 -- The view needs the right to read "leases", because the dump of an older version closes only that view.
--- In version 1.2, a role could store any time and any length of detail.
+-- In older versions, a role could store any time, any length of detail, and a period whose double overflows.
 CREATE VIEW lease_runs AS
 SELECT r.name, r.key, r.attempt, r.token,
        CASE WHEN caller.may_see THEN r.owner END AS owner,
@@ -478,7 +478,10 @@ SELECT r.name, r.key, r.attempt, r.token,
             WHEN d.name IS NOT NULL THEN 'running'
             ELSE 'lost'
        END AS state,
-       r.succeeded, r.role, r.period, r.period_start, r.period_end
+       r.succeeded, r.role,
+       CASE WHEN date_trunc('month', r.period) >= '0' AND r.period <= '100 years'
+             AND date_trunc('day', r.period) BETWEEN date_trunc('month', r.period) AND r.period THEN r.period END AS period,
+       r.period_start, r.period_end
   FROM (SELECT * FROM dist_lock_run
          WHERE dist_lock_require(pg_catalog.has_table_privilege('leases'::regclass, 'SELECT'),
                                  '42501'::text, 'permission denied for view leases'::text)) AS r
@@ -488,12 +491,19 @@ SELECT r.name, r.key, r.attempt, r.token,
                        OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE')) AS caller (may_see);
 COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outcome.';
 
+-- UPDATE or DELETE on a view allows LOCK TABLE, which follows the view into its tables with the rights of the view's
+-- owner. In this view it goes on with the caller's rights, and fails, because roles may only read pg_cursors. So each view
+-- that roles change names this one before dist_lock.
+CREATE VIEW dist_lock_guard WITH (security_invoker) AS SELECT FROM pg_catalog.pg_cursors WHERE false;
+COMMENT ON VIEW dist_lock_guard IS 'Internal. Has no rows, and keeps roles from locking dist_lock through the views of the runs.';
+
 -- Shows the runs of the caller's tenures, and accepts only values that the functions write. These are no constraints
 -- of the table, because each row of version 1.2 must restore.
 CREATE VIEW dist_lock_held_run WITH (security_barrier) AS
 SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period, period_start, period_end
   FROM dist_lock_run AS r
- WHERE (SELECT bool_or(d.granted_to IS NULL
+ WHERE NOT EXISTS (TABLE dist_lock_guard)
+   AND (SELECT bool_or(d.granted_to IS NULL
                        OR pg_catalog.pg_has_role(current_user, to_regrole(quote_ident(d.granted_to)), 'USAGE')
                        OR lease_token(d.name, d.owner) = d.token) -- knows the holder after its role was renamed
           FROM ONLY dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
@@ -501,7 +511,10 @@ SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period,
    AND (succeeded IS NULL) = (finished_at IS NULL)
    AND (finished_at BETWEEN LEAST(started_at, clock_timestamp() - interval '1 min') AND clock_timestamp() + interval '1 min'
         AND length(detail) <= 1000
-        AND period BETWEEN '1 s' AND '100 years' AND isfinite(period_start) AND isfinite(period_end)) IS NOT FALSE
+        AND period BETWEEN '1 s' AND '100 years'
+        -- Huge months, days and hours of different signs can add up to a short period.
+        AND date_trunc('month', period) >= '0' AND date_trunc('day', period) BETWEEN date_trunc('month', period) AND period
+        AND isfinite(period_start) AND isfinite(period_end)) IS NOT FALSE
   WITH CHECK OPTION;
 COMMENT ON VIEW dist_lock_held_run IS 'Internal. The runs that the caller may finish, by UPDATE.';
 
@@ -511,12 +524,16 @@ COMMENT ON VIEW dist_lock_new_run IS 'Internal. The runs that the caller may sta
 
 CREATE VIEW dist_lock_own_run WITH (security_barrier) AS
 SELECT name, key FROM dist_lock_run AS r
- WHERE (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
+ WHERE NOT EXISTS (TABLE dist_lock_guard)
+   AND (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
         OR pg_catalog.has_table_privilege(tableoid, 'DELETE'))
    AND (succeeded IS NOT NULL
         OR (SELECT max(d.expiry) FROM ONLY dist_lock AS d
              WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner)) > clock_timestamp() IS NOT TRUE);
 COMMENT ON VIEW dist_lock_own_run IS 'Internal. The runs that the caller may delete: its own, unless they are running.';
+
+-- Describes the columns of the table and the views of runs.
+-- Invariant: columns of the same name have the same comment.
 
 DO $$
 DECLARE
@@ -789,12 +806,13 @@ LANGUAGE plpgsql COST 10000 AS $$
 DECLARE
     run record := dist_lock_check_run(name, every, zone, start, attempts, key);
     numbers integer[];
+    has_written boolean;
     started record;
 BEGIN
     PERFORM dist_lock_prepare_write(name, token);
-    -- The last attempt may have an outcome that this call cannot see. A conflict with its row waits for an uncommitted
-    -- outcome, and raises 40001 for one that a fixed snapshot lacks.
-    IF run.unfinished IS NOT NULL THEN
+    -- The last attempt may have changed in a way that this call cannot see, so the call offers its row again. The conflict
+    -- waits for an uncommitted outcome, and raises 40001 for a row that a fixed snapshot lacks.
+    IF run.due AND run.attempt > 0 THEN
         numbers := ARRAY[run.attempt];
     END IF;
     -- If the unfinished attempt belongs to this tenure, the call is a repetition.
@@ -805,15 +823,22 @@ BEGIN
     SELECT name, run.key, n.attempt, token, owner, justify_hours(every), run.period_start, run.period_end
       FROM pg_catalog.unnest(numbers) AS n (attempt)
         ON CONFLICT DO NOTHING;
-    IF FOUND AND run.overlap IS NOT NULL THEN
-        RAISE WARNING USING MESSAGE = run.overlap;
-    END IF;
+    has_written := FOUND;
 
     SELECT r.key, r.attempt INTO started FROM lease_runs AS r
      WHERE r.name = name COLLATE "C" AND r.token = token AND r.succeeded IS NULL;
     IF started.key <> run.key COLLATE "C" THEN
         RAISE object_not_in_prerequisite_state USING
             MESSAGE = pg_catalog.format('lease "%s" has an unfinished run of key "%s"', name, started.key);
+    END IF;
+    -- Without a conflict, the key was forgotten. It may have succeeded since, with a lower number.
+    IF has_written AND started.attempt = run.attempt
+       AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RAISE serialization_failure USING MESSAGE =
+            pg_catalog.format('key "%s" of lease "%s" was forgotten after the transaction''s snapshot', run.key, name);
+    END IF;
+    IF has_written AND run.overlap IS NOT NULL THEN
+        RAISE WARNING USING MESSAGE = run.overlap;
     END IF;
     RETURN started.attempt;
 END $$;

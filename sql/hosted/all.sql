@@ -25,6 +25,9 @@ BEGIN
 IF NOT is_current THEN
 \ir version.sql
 \ir names.sql
+SET LOCAL lock_timeout = '10s'; -- for all rounds together
+\ir ../runs/lock.sql
+SET LOCAL lock_timeout = '2s';
 \ir ../runs/from-1.2.sql
 \ir ../runs/table.sql
 \ir tables.sql
@@ -48,6 +51,7 @@ IF NOT is_current THEN
 \ir unsupported.sql
 \ir views.sql
 \ir ../runs/views.sql
+\ir ../runs/comments.sql
 \ir ../runs/period.sql
 \ir ../runs/check.sql
 \ir ../runs/start.sql

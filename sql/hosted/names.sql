@@ -40,6 +40,7 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_watch', 'EXECUTE', NULL),
            -- runs
            ('dist_lock_run', NULL, 'dist_lock'),
+           ('dist_lock_guard', NULL, NULL),
            ('dist_lock_held_run', 'SELECT, UPDATE', 'lease_try'),
            ('dist_lock_own_run', 'SELECT, DELETE', 'lease_try'),
            ('lease_runs', 'SELECT', 'leases'),

@@ -1,15 +1,6 @@
 -- Creates the tables, and upgrades those of an earlier version.
 -- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
 
--- Locks each view before those that it reads, as queries do. LOCK TABLE would lock their tables, too.
-DECLARE
-    old_view pg_catalog.text;
-BEGIN
-    FOREACH old_view IN ARRAY ARRAY['lease_recovery', 'leases', 'lease_waiters'] LOOP
-        EXECUTE pg_catalog.format('ALTER VIEW IF EXISTS %I OWNER TO CURRENT_USER', old_view);
-    END LOOP;
-END;
-
 IF installed IS NULL THEN
     CREATE TABLE IF NOT EXISTS dist_lock (
         name          text COLLATE "C" PRIMARY KEY CHECK (pg_catalog.octet_length(name) BETWEEN 1 AND 255),

@@ -30,12 +30,13 @@ LANGUAGE plpgsql COST 10000 AS $$
 DECLARE
     run record := dist_lock_check_run(name, every, zone, start, attempts, key);
     numbers integer[];
+    has_written boolean;
     started record;
 BEGIN
     PERFORM dist_lock_prepare_write(name, token);
-    -- The last attempt may have an outcome that this call cannot see. A conflict with its row waits for an uncommitted
-    -- outcome, and raises 40001 for one that a fixed snapshot lacks.
-    IF run.unfinished IS NOT NULL THEN
+    -- The last attempt may have changed in a way that this call cannot see, so the call offers its row again. The conflict
+    -- waits for an uncommitted outcome, and raises 40001 for a row that a fixed snapshot lacks.
+    IF run.due AND run.attempt > 0 THEN
         numbers := ARRAY[run.attempt];
     END IF;
     -- If the unfinished attempt belongs to this tenure, the call is a repetition.
@@ -46,15 +47,22 @@ BEGIN
     SELECT name, run.key, n.attempt, token, owner, justify_hours(every), run.period_start, run.period_end
       FROM pg_catalog.unnest(numbers) AS n (attempt)
         ON CONFLICT DO NOTHING;
-    IF FOUND AND run.overlap IS NOT NULL THEN
-        RAISE WARNING USING MESSAGE = run.overlap;
-    END IF;
+    has_written := FOUND;
 
     SELECT r.key, r.attempt INTO started FROM lease_runs AS r
      WHERE r.name = name COLLATE "C" AND r.token = token AND r.succeeded IS NULL;
     IF started.key <> run.key COLLATE "C" THEN
         RAISE object_not_in_prerequisite_state USING
             MESSAGE = pg_catalog.format('lease "%s" has an unfinished run of key "%s"', name, started.key);
+    END IF;
+    -- Without a conflict, the key was forgotten. It may have succeeded since, with a lower number.
+    IF has_written AND started.attempt = run.attempt
+       AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RAISE serialization_failure USING MESSAGE =
+            pg_catalog.format('key "%s" of lease "%s" was forgotten after the transaction''s snapshot', run.key, name);
+    END IF;
+    IF has_written AND run.overlap IS NOT NULL THEN
+        RAISE WARNING USING MESSAGE = run.overlap;
     END IF;
     RETURN started.attempt;
 END $$;

@@ -13,7 +13,7 @@ COMMENT ON FUNCTION dist_lock_require(boolean, text, text) IS 'Internal. Raises 
 
 -- No column reads the clock, so that the planner can use the table's indexes, and omit the join where `state` is not read.
 -- The view needs the right to read "leases", because the dump of an older version closes only that view.
--- In version 1.2, a role could store any time and any length of detail.
+-- In older versions, a role could store any time, any length of detail, and a period whose double overflows.
 CREATE OR REPLACE VIEW lease_runs AS
 SELECT r.name, r.key, r.attempt, r.token,
        CASE WHEN caller.may_see THEN r.owner END AS owner,
@@ -25,7 +25,10 @@ SELECT r.name, r.key, r.attempt, r.token,
             WHEN d.name IS NOT NULL THEN 'running'
             ELSE 'lost'
        END AS state,
-       r.succeeded, r.role, r.period, r.period_start, r.period_end
+       r.succeeded, r.role,
+       CASE WHEN date_trunc('month', r.period) >= '0' AND r.period <= '100 years'
+             AND date_trunc('day', r.period) BETWEEN date_trunc('month', r.period) AND r.period THEN r.period END AS period,
+       r.period_start, r.period_end
   FROM (SELECT * FROM dist_lock_run
          WHERE dist_lock_require(pg_catalog.has_table_privilege('leases'::regclass, 'SELECT'),
                                  '42501'::text, 'permission denied for view leases'::text)) AS r
@@ -35,12 +38,19 @@ SELECT r.name, r.key, r.attempt, r.token,
                        OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE')) AS caller (may_see);
 COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outcome.';
 
+-- UPDATE or DELETE on a view allows LOCK TABLE, which follows the view into its tables with the rights of the view's
+-- owner. In this view it goes on with the caller's rights, and fails, because roles may only read pg_cursors. So each view
+-- that roles change names this one before dist_lock.
+CREATE OR REPLACE VIEW dist_lock_guard WITH (security_invoker) AS SELECT FROM pg_catalog.pg_cursors WHERE false;
+COMMENT ON VIEW dist_lock_guard IS 'Internal. Has no rows, and keeps roles from locking dist_lock through the views of the runs.';
+
 -- Shows the runs of the caller's tenures, and accepts only values that the functions write. These are no constraints
 -- of the table, because each row of version 1.2 must restore.
 CREATE OR REPLACE VIEW dist_lock_held_run WITH (security_barrier) AS
 SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period, period_start, period_end
   FROM dist_lock_run AS r
- WHERE (SELECT bool_or(d.granted_to IS NULL
+ WHERE NOT EXISTS (TABLE dist_lock_guard)
+   AND (SELECT bool_or(d.granted_to IS NULL
                        OR pg_catalog.pg_has_role(@caller@, to_regrole(quote_ident(d.granted_to)), 'USAGE')
                        OR lease_token(d.name, d.owner) = d.token) -- knows the holder after its role was renamed
           FROM ONLY dist_lock AS d WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner))
@@ -48,7 +58,10 @@ SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period,
    AND (succeeded IS NULL) = (finished_at IS NULL)
    AND (finished_at BETWEEN LEAST(started_at, clock_timestamp() - interval '1 min') AND clock_timestamp() + interval '1 min'
         AND length(detail) <= 1000
-        AND period BETWEEN '1 s' AND '100 years' AND isfinite(period_start) AND isfinite(period_end)) IS NOT FALSE
+        AND period BETWEEN '1 s' AND '100 years'
+        -- Huge months, days and hours of different signs can add up to a short period.
+        AND date_trunc('month', period) >= '0' AND date_trunc('day', period) BETWEEN date_trunc('month', period) AND period
+        AND isfinite(period_start) AND isfinite(period_end)) IS NOT FALSE
   WITH CHECK OPTION;
 COMMENT ON VIEW dist_lock_held_run IS 'Internal. The runs that the caller may finish, by UPDATE.';
 
@@ -58,37 +71,10 @@ COMMENT ON VIEW dist_lock_new_run IS 'Internal. The runs that the caller may sta
 
 CREATE OR REPLACE VIEW dist_lock_own_run WITH (security_barrier) AS
 SELECT name, key FROM dist_lock_run AS r
- WHERE (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
+ WHERE NOT EXISTS (TABLE dist_lock_guard)
+   AND (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
         OR pg_catalog.has_table_privilege(tableoid, 'DELETE'))
    AND (succeeded IS NOT NULL
         OR (SELECT max(d.expiry) FROM ONLY dist_lock AS d
              WHERE (d.name, d.token, d.owner) = (r.name, r.token, r.owner)) > clock_timestamp() IS NOT TRUE);
 COMMENT ON VIEW dist_lock_own_run IS 'Internal. The runs that the caller may delete: its own, unless they are running.';
-
-DO $$
-DECLARE
-    command text;
-BEGIN
-    FOR command IN
-        SELECT pg_catalog.format('COMMENT ON COLUMN %s.%I IS %L', attrelid::regclass, attname, meaning)
-          FROM (VALUES ('name', 'Name of the lease.'),
-                       ('key', 'The piece of work, for example the beginning of a period.'),
-                       ('attempt', 'Number of the run for this key, from 1.'),
-                       ('token', 'Token of the tenure in which the run started.'),
-                       ('owner', 'Owner of that tenure.'),
-                       ('role', 'Role that started the run.'),
-                       ('started_at', 'Time of the start.'),
-                       ('finished_at', 'Time of lease_run_finish(), or NULL.'),
-                       ('succeeded', 'Outcome, or NULL if the run was not finished.'),
-                       ('detail', 'Text from lease_run_finish().'),
-                       ('state', 'running, succeeded, failed, or lost if the tenure ended first.'),
-                       ('period', 'Length of the period, or NULL if the run was started without one.'),
-                       ('period_start', 'Beginning of the period.'),
-                       ('period_end', 'End of the period. A purge keeps the run until then.')) AS c (name, meaning)
-               JOIN pg_attribute ON attname = name::name
-         WHERE attrelid = ANY ('{dist_lock_run, lease_runs, dist_lock_held_run, dist_lock_new_run, dist_lock_own_run}'
-                               ::regclass[]::oid[])
-    LOOP
-        EXECUTE command;
-    END LOOP;
-END $$;

@@ -1,4 +1,4 @@
-# The script upgrades version 1.2, and runs again, while jobs start runs.
+# The script upgrades versions 1.2 and 1.3, and runs again, while jobs start runs.
 use strict;
 use warnings;
 use FindBin;
@@ -14,26 +14,34 @@ use Test::More;
 local $ENV{HOSTED} = 1;
 my $node = Lease::Node::make('upgrade_runs');
 sub script { my ($name) = @_; return Lease::Hosted::script($node, 'postgres', $name, '-U', 'tenant') }
-is(script('remove-hosted') . script('../build/1.2/sql/lease-hosted'), '', 'version 1.2 is installed');
 $node->safe_psql('postgres', 'CREATE ROLE app LOGIN; CREATE ROLE guest');
 my ($owner, $app) = map { Lease::Session->connect($node, user => $_) } qw(tenant app);
-$owner->must(q{CALL lease_internal.admit('app'); CALL lease_internal.lock_down()});
-my $token = $app->must(q{SELECT lease_try_once('long', 'a', '1 h', 'key')});
 
-my $load = Lease::Node::pgbench_start($node, '-U app -c 4', slurp_file("$Lease::Hosted::top/test/upgrade/runs.pgbench"));
-for my $what ('upgrades version 1.2', ('runs again') x 8)
+for my $version ('1.2', '1.3')
 {
-	my $count = $owner->must('SELECT count(*) FROM lease_runs');
-	eventually($owner, "SELECT count(*) > $count + 4 FROM lease_runs") or BAIL_OUT('the jobs have stopped');
-	is(script('lease-hosted'), '', "the script $what while jobs start runs");
-}
-Lease::Node::pgbench_stop($load, 'no call fails meanwhile');
+	my $released = "../build/$version/sql/lease-hosted";
+	is(script('remove-hosted') . script($released), '', "version $version is installed");
+	$owner->must(q{CALL lease_internal.admit('app'); CALL lease_internal.lock_down()});
+	my $token = $app->must(q{SELECT lease_try_once('long', 'a', '1 h', 'key')});
 
-is($app->query("SELECT lease_run_finish('long', $token), lease_run_start_per('long', 'a', '1 h')"), '|1', 'a run of 1.2 is finished, and the next has a period');
-is($owner->must(q{SELECT r, has_table_privilege(r, 'dist_lock_held_run', 'INSERT'), has_table_privilege(r, 'dist_lock_new_run', 'INSERT'),
-	has_function_privilege(r, 'lease_try_once_per'::regproc, 'EXECUTE') FROM unnest('{app,guest}'::name[]) AS r}),
-	"app|f|t|t\nguest|f|f|f", 'the new objects have the rights of their models');
-like(script('../build/1.2/sql/lease-hosted'), qr/newer than this script.*status 3$/s, 'the script of 1.2 refuses the upgraded installation');
+	my $load = Lease::Node::pgbench_start($node, '-U app -c 4', slurp_file("$Lease::Hosted::top/test/upgrade/runs.pgbench"));
+	for my $what ("upgrades version $version", ('runs again') x 4)
+	{
+		my $count = $owner->must('SELECT count(*) FROM lease_runs');
+		eventually($owner, "SELECT count(*) > $count + 4 FROM lease_runs") or BAIL_OUT('the jobs have stopped');
+		is(script('lease-hosted'), '', "the script $what while jobs start runs");
+	}
+	Lease::Node::pgbench_stop($load, 'no call fails meanwhile');
+	eventually($owner, q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'pgbench'}) or BAIL_OUT('the jobs do not end');
+
+	is($app->query("SELECT lease_run_finish('long', $token), lease_run_start_per('long', 'a', '1 h'), lease_run_purge('1 d')"),
+		'|1|0', "a run of $version is finished, and the next has a period");
+	is($owner->must(q{SELECT r, has_table_privilege(r, 'dist_lock_held_run', 'INSERT'), has_table_privilege(r, 'dist_lock_new_run', 'INSERT'),
+		has_function_privilege(r, 'lease_try_once_per'::regproc, 'EXECUTE'), has_function_privilege(r, 'dist_lock_purge_keys'::regproc, 'EXECUTE')
+		FROM unnest('{app,guest}'::name[]) AS r}), "app|f|t|t|t\nguest|f|f|f|f", 'the new objects have the rights of their models');
+	is($app->query('SELECT; LOCK dist_lock_own_run'), '42501', "the rights of $version allow no lock on dist_lock");
+	like(script($released), qr/newer than this script.*status 3$/s, "the script of $version refuses the upgraded installation");
+}
 
 $owner->must('GRANT ALL ON dist_lock_held_run, dist_lock_new_run TO app');
 is(script('lease-hosted') . $owner->must(q{SELECT has_table_privilege('app', 'dist_lock_held_run', 'INSERT'), has_table_privilege('app', 'dist_lock_new_run', 'UPDATE')}),

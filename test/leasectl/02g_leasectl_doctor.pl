@@ -60,6 +60,12 @@ unlike(warned('rights'), qr/^app/m, 'doctor accepts a right that the role has on
 sql($_) for 'REVOKE UPDATE ON dist_lock_run FROM app', warned('rights') =~ /(REVOKE .*)/g, 'REVOKE UPDATE ON dist_lock_new_run FROM app';
 is(warned('rights'), '', 'the suggested REVOKE closes the view');
 
+sql('GRANT ALL ON leases TO app');
+like(warned('rights'), qr/^app may lock dist_lock through leases, and so can stop all renewals/m, 'doctor names a role that can lock the leases');
+sql($_) for warned('rights') =~ /(REVOKE .*)/g;
+is((Lease::Node::answer($node, 'BEGIN; SET LOCAL ROLE app; LOCK leases'))[1], '42501', 'the suggested REVOKE ends that');
+sql('REVOKE ALL ON leases FROM app');
+
 sql('CREATE ROLE anon; CREATE ROLE authenticated');
 like(warned('rights'), qr/^visitors of a web API can read or block leases as anon, authenticated;/, 'doctor names the roles of a web API');
 

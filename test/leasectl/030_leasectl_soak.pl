@@ -1,5 +1,5 @@
-# Machines with leasectl 1.2 and with the current one do the same job once in each second, and a second job has only
-# current ones. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the duration,
+# Machines with leasectl 1.2, 1.3 and the current one do the same job once in each second, and a second job has only
+# the last two. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the duration,
 # and SEED repeats the choice of the faults.
 use strict;
 use warnings;
@@ -14,15 +14,16 @@ use Time::HiRes qw(sleep time);
 
 my $seed = $ENV{SEED} // 1;
 srand $seed;
-my $released = "$FindBin::Bin/../../build/1.2";
-plan skip_all => '!!! THE SOURCES OF RELEASE 1.2 ARE MISSING' if !-e "$released/Makefile";
+my %released = map { $_ => "$FindBin::Bin/../../build/$_" } '1.2', '1.3';
+plan skip_all => '!!! THE SOURCES OF RELEASES 1.2 AND 1.3 ARE MISSING' if grep { !-e "$_/Makefile" } values %released;
 my $node = Lease::Node::make('soak', restart_after_crash => 'on');
 my $dir = $node->basedir;
 
 # Most of the compiler's time would go into the standard library.
 append_to_file("$dir/std.hpp", join '', map { "#include <$_>\n" } qw(algorithm functional map memory optional stdexcept string vector));
 system_or_bail($ENV{CXX} // 'g++', '-std=c++17', '-pthread', "$dir/std.hpp", '-o', "$dir/std.hpp.gch");
-system_or_bail('make', '-s', '-j2', '-C', $released, "PG_CONFIG=$ENV{PG_CONFIG}", "CXXFLAGS=-include $dir/std.hpp", 'SCDOC=', 'leasectl');
+system_or_bail('make', '-s', '-j2', '-C', $_, "PG_CONFIG=$ENV{PG_CONFIG}", "CXXFLAGS=-include $dir/std.hpp", 'SCDOC=', 'leasectl')
+  for values %released;
 
 sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
 
@@ -33,12 +34,17 @@ sql(q{CREATE TABLE purged AS SELECT *, now() AS purged_at FROM dist_lock_run;
 
 my @job = qw(--once-per 1s --attempts 3 --ttl 1s --wait 1s);
 my @steered = (@job, qw(--retry-after 100ms --timeout 500ms));
-my %old = (PATH => "$released/build/leasectl:$ENV{PATH}");
 my @machines = (
-	(map { { name => 'mixed', version => 'old', options => \@job, environment => \%old } } 1 .. 2),
-	(map { { name => 'mixed', version => 'new', options => \@steered } } 1 .. 2),
-	(map { { name => 'new', version => 'new', options => [ @steered, qw(--within 900ms) ] } } 1 .. 2));
+	(map { { name => 'mixed', version => '1.2', options => \@job } } 1 .. 2),
+	(map { { name => 'mixed', version => $_, options => \@steered } } '1.3', 'current'),
+	(map { { name => 'new', version => $_, options => [ @steered, qw(--within 900ms) ] } } '1.3', 'current'));
 my ($purge, @exits);
+
+sub environment_of
+{
+	my ($version) = @_;
+	return $released{$version} ? { PATH => "$released{$version}/build/leasectl:$ENV{PATH}" } : {};
+}
 
 # The command notes its start outside the database, where a crash cannot undo it.
 sub start_machine
@@ -47,7 +53,7 @@ sub start_machine
 	my $work = rand() < 0.1 ? 0.7 : rand 0.1;
 	return $machine->{run} = Lease::Ctl::start($node, 'run', $machine->{name}, @{ $machine->{options} }, 'sh', '-c',
 		qq{echo \$LEASE_TOKEN; echo "\$LEASE_TOKEN\t$machine->{version}" >>$dir/starts; sleep $work; exit } . (rand() < 0.4 ? 1 : 0),
-		$machine->{environment} // {});
+		environment_of($machine->{version}));
 }
 
 sub note_exit
@@ -75,7 +81,7 @@ sub disturb
 {
 	my ($round) = @_;
 	$purge->status if $purge;
-	$purge = Lease::Ctl::start($node, qw(purge --older-than 0), rand() < 0.3 ? qw(new --include-last) : ());
+	$purge = Lease::Ctl::start($node, qw(purge --older-than 0), rand() < 0.3 ? qw(new --include-last) : (), environment_of($round % 2 ? '1.3' : 'current'));
 	my $victim = $machines[ rand @machines ]{run};
 	my $signal = (qw(STOP STOP TERM KILL))[ rand 4 ];
 	$victim->signal($signal) if !$victim->ends(0);
@@ -96,6 +102,7 @@ $purge->status;
 sql("CREATE TABLE start (token bigint, version text); COPY start FROM '$dir/starts'; CREATE INDEX ON purged (name, key); ANALYZE");
 diag("seed $seed: " . sql(q{SELECT format('%s runs, %s of them by 1.2, %s retries, %s succeeded, %s lost, %s purged', count(*), count(*) - count(period),
                                           sum((attempt > 1)::int), sum(succeeded::int), count(*) - count(succeeded), sum(isfinite(purged_at)::int)) FROM run}));
+diag('commands by version: ' . sql(q{SELECT string_agg(version || ': ' || count, ', ') FROM (SELECT version, count(*) FROM start GROUP BY 1 ORDER BY 1) AS s}));
 
 # A purge may forget periods that have ended, and runs of 1.2. Only then may a key start anew.
 my $pairs = 'run AS r JOIN run AS earlier USING (name, key) WHERE earlier.token < r.token AND earlier.purged_at > r.started_at';
@@ -106,9 +113,9 @@ is(sql(q{SELECT key FROM run WHERE name = 'new' GROUP BY key HAVING sum(succeede
 	'with --within, that holds across purges, too');
 is(sql("SELECT * FROM $pairs AND r.period IS NOT NULL AND r.started_at < COALESCE(earlier.finished_at, earlier.started_at) + '100 ms'"), '',
 	'no retry comes before the end of its pause');
-is(sql(q{SELECT token FROM start LEFT JOIN run USING (token) GROUP BY token HAVING count(*) > 1 OR bool_or(name IS NULL OR (version = 'old') <> (period IS NULL))}),
+is(sql(q{SELECT token FROM start LEFT JOIN run USING (token) GROUP BY token HAVING count(*) > 1 OR bool_or(name IS NULL OR (version = '1.2') <> (period IS NULL))}),
 	'', 'each command that started has one run, with a period unless its leasectl is 1.2');
-is(sql("SELECT unnest('{@{[ join ',', @exits ]}}'::bigint[]) EXCEPT SELECT token FROM run WHERE succeeded EXCEPT SELECT token FROM start WHERE version = 'old'"),
+is(sql("SELECT unnest('{@{[ join ',', @exits ]}}'::bigint[]) EXCEPT SELECT token FROM run WHERE succeeded EXCEPT SELECT token FROM start WHERE version = '1.2'"),
 	'', 'status 0 after a command means a success on record');
 
 Lease::Node::unhurt($node, killed => 1);

@@ -105,6 +105,7 @@ DROP FUNCTION who(aclitem[], oid);
 DROP EXTENSION lease;
 
 -- Default privileges open no table, view or sequence of an update. lease_recovery is public, and cannot be changed.
+-- dist_lock_guard has neither rows nor columns.
 CREATE EXTENSION lease VERSION '1.0';
 ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO regress_lease_nobody;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON SEQUENCES TO regress_lease_nobody;

@@ -58,6 +58,12 @@ UPDATE dist_lock_run SET finished_at = 'infinity', detail = repeat('x', 20000000
 SELECT state, finished_at - started_at AS took, length(detail) FROM lease_runs WHERE key = 'today';
 SELECT lease_run_purge('0');
 
+-- Nor does a period of version 1.3 whose double overflows.
+SELECT lease_try_once_per('odd', 'a', '1 h', '1 h') > 0 AS has_started;
+UPDATE dist_lock_run SET period = '71582788 months -2147483630 days' WHERE name = 'odd';
+SELECT state, 2 * period AS twice FROM lease_runs WHERE name = 'odd';
+SELECT due, warning FROM lease_run_check('odd', '1 h');
+
 DROP FUNCTION past;
 DROP EXTENSION lease;
 DROP ROLE regress_lease_job;

@@ -98,8 +98,6 @@ bool explain_conflict(Session &session, const std::string &name) {
 std::string with_helpers(std::string objects) {
     if (objects.find("dist_lock_check_run") != std::string::npos)
         objects += ",dist_lock_is_related,dist_lock_overdue,dist_lock_overlap,dist_lock_period_of";
-    if (objects.find("dist_lock_purge_runs") != std::string::npos)
-        objects += ",dist_lock_purge_keys";
     return objects;
 }
 

@@ -86,6 +86,19 @@ constexpr const char *upserts_query = R"(
                                   to_regclass($1::text || '.dist_lock_run'), privilege_type)
     ORDER BY 1)";
 
+// With these rights, LOCK TABLE follows a view into dist_lock. They serve no other purpose there.
+constexpr const char *locks_query = R"(
+    SELECT format('%1$s may lock dist_lock through %2$s, and so can stop all renewals; to close this: '
+                  'REVOKE %3$s ON %4$s.%2$s FROM %1$s',
+                  CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, relname,
+                  string_agg(DISTINCT privilege_type, ', '), $1::text)
+    FROM pg_class, aclexplode(relacl)
+    WHERE relnamespace = $1::text::regnamespace AND relname IN ('leases', 'lease_runs')
+      AND privilege_type IN ('UPDATE', 'DELETE', 'TRUNCATE', 'MAINTAIN')
+      AND NOT has_table_privilege(CASE grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(grantee) END,
+                                  to_regclass($1::text || '.dist_lock'), 'UPDATE, DELETE, TRUNCATE')
+    GROUP BY grantee, relname ORDER BY 1)";
+
 // Password rotation alternates between a login and a member with a longer name, such as app_clone.
 constexpr const char *rotating_logins_query = R"(
     SELECT DISTINCT format('the login %1$I cannot renew the leases of its member %2$I; if they '
@@ -114,7 +127,8 @@ void Examination::web_roles() {
 }
 
 void Examination::detours() {
-    for (const std::string &query : {detours_query, std::string(database_owner_query)})
+    for (const std::string &query :
+         {detours_query, std::string(database_owner_query), std::string(locks_query)})
         for (const Row &row : look(query, {client_.session().schema()}))
             warn("rights", *row[0]);
 }

@@ -47,6 +47,26 @@ for my $level ('REPEATABLE READ', 'SERIALIZABLE')
 	$late->query($_) for try_once($level, 'b', 1), 'COMMIT';
 	is(states($level), 'lost', "$level: a snapshot in which the last attempt still runs allows no further attempt");
 	is(sql("SELECT state FROM leases WHERE name = '$level'"), 'free', "$level: a try that starts no run keeps no lease");
+
+	for my $failures (1, 2)
+	{
+		my $name = "$level forgotten $failures";
+		my $fail = "SELECT lease_run_finish('$name', lease_token('$name', 'a'), false)";
+		$holder->must($_) for((try_once($name, 'a', 3), $fail) x $failures, "SELECT lease_release('$name', 'a')");
+		$late->must("BEGIN ISOLATION LEVEL $level; SELECT 1");
+		$holder->must($_) for "SELECT lease_run_forget('$name', 'key')", try_once($name, 'a', 3), finish($name), "SELECT lease_release('$name', 'a')";
+		is($late->query(try_once($name, 'b', 3)), '40001', "$level: a snapshot with $failures forgotten failures allows no start after the success");
+		$late->must('ROLLBACK');
+	}
+
+	my $name = "$level same tenure";
+	$holder->must($_) for try_once($name, 'a', 3), "SELECT lease_run_finish('$name', lease_token('$name', 'a'), false)";
+	$late->must("BEGIN ISOLATION LEVEL $level; SELECT 1");
+	is($late->query("SELECT lease_run_start('$name', 'a', 'key', 3)"), 2, "$level: a snapshot that is current allows the next attempt");
+	$late->must("ROLLBACK; BEGIN ISOLATION LEVEL $level; SELECT 1");
+	$holder->must($_) for "SELECT lease_run_forget('$name', 'key')", "SELECT lease_run_start('$name', 'a', 'key', 3)", finish($name);
+	is($late->query("SELECT lease_run_start('$name', 'a', 'key', 3)"), '40001', "$level: a success in the same tenure prevents the start, too");
+	$late->must('ROLLBACK');
 }
 
 $holder->must($_) for try_once('twice', 'a', 1), 'BEGIN', finish('twice');

@@ -1,4 +1,4 @@
-# A new database and each path of updates end with the same objects and rights. The update to 1.3 keeps the runs of 1.2,
+# A new database and each path of updates end with the same objects and rights. An update keeps the runs of 1.2 and 1.3,
 # opens nothing that was closed, and stops no job.
 use strict;
 use warnings;
@@ -40,7 +40,7 @@ for my $case (sort keys %defaults)
 	my $lines = sub { [ grep { !@{ $defaults{$case} } || !/^rights at first/ } split /\n/, $node->safe_psql('db', $objects) ] };
 	install('1.4');
 	my $new = $lines->();
-	for my $path ([ '1.0' ], [ '1.1' ], [ '1.2' ], [ '1.0', map { "$update TO '$_'" } '1.1', '1.2' ])
+	for my $path ([ '1.0' ], [ '1.1' ], [ '1.2' ], [ '1.3' ], [ '1.0', map { "$update TO '$_'" } '1.1', '1.2', '1.3' ])
 	{
 		install(@$path, $update);
 		is_deeply($lines->(), $new, "$case: @$path, then the update, equals a new database");
@@ -49,7 +49,7 @@ for my $case (sort keys %defaults)
 }
 
 my @dump_by_owner = ('pg_dump', '-U', 'boss', '-f', $dump, $node->connstr('db'));
-for my $version ('1.4', '1.0', '1.2')
+for my $version ('1.4', '1.0', '1.2', '1.3')
 {
 	install($version, $update);
 	command_ok(\@dump_by_owner, "$version: the owner of the database dumps it without a grant");
@@ -64,48 +64,68 @@ my @close = ('REVOKE ALL ON ALL TABLES IN SCHEMA public FROM PUBLIC; REVOKE ALL 
 	'GRANT SELECT ON leases TO app; GRANT ALL ON ALL ROUTINES IN SCHEMA public TO app');
 my $open_views = q{SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace
 	AND relkind <> 'i' AND has_table_privilege('guest', oid, 'SELECT, INSERT, UPDATE, DELETE')};
+my $open_routines = q{SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('guest', oid, 'EXECUTE')};
 my $run = q{SET LOCAL ROLE app; SELECT lease_run_finish('job', lease_try_once_per('job', 'a', '1 h', '1 h')); SELECT lease_run_forget(name, key) FROM lease_runs};
 install('1.1', @close, $update);
-is($admin->must("$open_views UNION SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('guest', oid, 'EXECUTE')"),
-	'', 'a closed database of 1.1 stays closed');
+is($admin->must("$open_views UNION $open_routines"), '', 'a closed database of 1.1 stays closed');
 is($admin->query($run), "\nt", 'its admitted role uses runs');
 install('1.1', @close, "$update TO '1.2'", $update);
 is($admin->must($open_views), '', 'the update closes the views that the update to 1.2 has opened');
 is($admin->query($run), "\nt", 'the admitted role still uses runs');
+install('1.3', @close, 'GRANT SELECT ON lease_runs, dist_lock_held_run, dist_lock_own_run TO app; GRANT UPDATE ON dist_lock_held_run TO app',
+	'GRANT INSERT ON dist_lock_new_run TO app; GRANT DELETE ON dist_lock_own_run TO app', $update);
+is($admin->must("$open_views UNION $open_routines"), '', 'a closed database of 1.3 stays closed');
+is($admin->query("$run; SELECT lease_run_purge('0')"), "\nt\n0", 'its admitted role uses and purges runs');
 
-install('1.2', q{
-	REVOKE ALL ON dist_lock_held_run FROM PUBLIC; GRANT ALL ON dist_lock_held_run TO app;
-	REVOKE ALL ON FUNCTION dist_lock_add_run, dist_lock_prepare_write, lease_try_once FROM PUBLIC;
-	GRANT ALL ON FUNCTION dist_lock_add_run, dist_lock_prepare_write, lease_try_once TO app;
-	SET LOCAL ROLE app;
-	SELECT lease_run_finish('done', lease_try_once('done', 'a', '1 h', 'key')), lease_try_once('running', 'a', '1 h', 'key'), lease_try_once('odd', 'a', '1 h', 'key');
-	UPDATE dist_lock_held_run SET succeeded = true, finished_at = 'infinity', detail = repeat('x', 2000) WHERE name = 'odd'});
-my $rows = 'SELECT name, key, attempt, token, owner, role, started_at, finished_at, succeeded, detail FROM dist_lock_run ORDER BY 1';
-my $before = $admin->must($rows);
-$node->safe_psql('postgres', 'CREATE DATABASE restored');
-system_or_bail('pg_dump', '-Fc', '-f', $dump, $node->connstr('db'));
-system_or_bail('pg_restore', '--exit-on-error', '-d', $node->connstr('restored'), $dump);
-$admin->must($update);
-for my $database (qw(db restored))
+# Each version let a role store values that the next one refuses.
+my %odd = (
+	'1.2' => q{succeeded = true, finished_at = 'infinity', detail = repeat('x', 2000)},
+	'1.3' => q{period = '71582788 months -2147483630 days'});
+my ($metrics) = slurp_file("$top/monitoring/queries.yml") =~ /^lease_run:\n  query: \|\n(.*?)^  metrics:/ms;
+for my $version (sort keys %odd)
 {
-	my $session = Lease::Session->connect($node, database => $database);
-	is($session->must($rows), $before, "$database: all runs of 1.2 are there");
-	is($session->query(q{SET ROLE app; SELECT lease_try_once('done', 'b', '1 h', 'key'), lease_run_finish('running', lease_token('running', 'a')),
-		lease_try_once('new', 'a', '1 h', 'key') > 0, lease_run_purge('0')}), '||t|0', "$database: the role goes on with its runs");
+	install($version, qq{
+		REVOKE ALL ON dist_lock_held_run FROM PUBLIC; GRANT ALL ON dist_lock_held_run TO app;
+		REVOKE ALL ON FUNCTION dist_lock_add_run, dist_lock_prepare_write, lease_try_once FROM PUBLIC;
+		GRANT ALL ON FUNCTION dist_lock_add_run, dist_lock_prepare_write, lease_try_once TO app;
+		SET LOCAL ROLE app;
+		SELECT lease_run_finish('done', lease_try_once('done', 'a', '1 h', 'key')), lease_try_once('running', 'a', '1 h', 'key'), lease_try_once('odd', 'a', '1 h', 'key');
+		UPDATE dist_lock_held_run SET $odd{$version} WHERE name = 'odd'});
+	my $columns = $admin->must(q{SELECT string_agg(attname, ', ') FROM pg_attribute WHERE attrelid = 'dist_lock_run'::regclass AND attnum > 0});
+	my $rows = "SELECT $columns FROM dist_lock_run ORDER BY name";
+	my $before = $admin->must($rows);
+	$node->safe_psql('postgres', 'DROP DATABASE IF EXISTS restored WITH (FORCE); CREATE DATABASE restored');
+	system_or_bail('pg_dump', '-Fc', '-f', $dump, $node->connstr('db'));
+	system_or_bail('pg_restore', '--exit-on-error', '-d', $node->connstr('restored'), $dump);
+	$admin->must($update);
+	for my $database (qw(db restored))
+	{
+		my $session = Lease::Session->connect($node, database => $database);
+		is($session->must($rows), $before, "$database: all runs of $version are there");
+		is($session->send($metrics)->answer->{state}, '', "$database: the metrics read them");
+		is($session->query('SET LOCAL ROLE app; LOCK dist_lock_held_run'), '42501', "$database: the grants of $version allow no lock on dist_lock");
+		is($session->query(q{SET ROLE app; SELECT lease_try_once('done', 'b', '1 h', 'key'), lease_run_finish('running', lease_token('running', 'a')),
+			lease_try_once('new', 'a', '1 h', 'key') > 0, lease_run_purge('0')}), '||t|0', "$database: the role goes on with its runs of $version");
+	}
+	next if $version ne '1.2';
+	is($admin->must(q{SELECT r, has_table_privilege(r, 'dist_lock_held_run', 'INSERT'), has_table_privilege(r, 'dist_lock_new_run', 'INSERT'),
+		has_function_privilege(r, 'lease_try_once_per'::regproc, 'EXECUTE') FROM unnest('{app,guest}'::name[]) AS r}),
+		"app|f|t|t\nguest|f|f|f", 'the new objects have the rights of their models');
 }
-is($admin->must(q{SELECT r, has_table_privilege(r, 'dist_lock_held_run', 'INSERT'), has_table_privilege(r, 'dist_lock_new_run', 'INSERT'),
-	has_function_privilege(r, 'lease_try_once_per'::regproc, 'EXECUTE') FROM unnest('{app,guest}'::name[]) AS r}),
-	"app|f|t|t\nguest|f|f|f", 'the new objects have the rights of their models');
 
 $admin = Lease::Session->connect($node);
-install('1.2');
-my $load = Lease::Node::pgbench_start($node, '-c 4', slurp_file("$top/test/upgrade/runs.pgbench"));
-ok(eventually($admin, 'SELECT count(*) > 10 FROM lease_runs'), 'jobs run in version 1.2');
-$admin->must("BEGIN; $update");
-is(Lease::Session->connect($node)->query(q{SELECT lease_try('plain', 'a', '1 h'), lease_renew('plain', 'a', '1 h')}), 't|t', 'an open update blocks no lease');
-my $count = $admin->must('SELECT count(*) FROM lease_runs; COMMIT');
-ok(eventually($admin, "SELECT count(*) > $count + 30 FROM lease_runs"), 'the jobs go on after the update');
-Lease::Node::pgbench_stop($load, 'no call fails during the update');
+for my $version ('1.2', '1.3')
+{
+	install($version);
+	my $load = Lease::Node::pgbench_start($node, '-c 4', slurp_file("$top/test/upgrade/runs.pgbench"));
+	ok(eventually($admin, 'SELECT count(*) > 10 FROM lease_runs'), "jobs run in version $version");
+	$admin->must("BEGIN; $update");
+	is(Lease::Session->connect($node)->query(q{SELECT lease_try('plain', 'a', '1 h'), lease_renew('plain', 'a', '1 h')}), 't|t', 'an open update blocks no lease');
+	my $count = $admin->must('SELECT count(*) FROM lease_runs; COMMIT');
+	ok(eventually($admin, "SELECT count(*) > $count + 30 FROM lease_runs"), 'the jobs go on after the update');
+	Lease::Node::pgbench_stop($load, "no call fails during the update from $version");
+	eventually($admin, q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'pgbench'}) or BAIL_OUT('the jobs do not end');
+}
 
 Lease::Node::unhurt($node);
 $node->stop;

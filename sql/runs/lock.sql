@@ -1,0 +1,43 @@
+-- Locks the views and tables that an update changes, while jobs go on. Errors: 55P03 after lock_timeout.
+-- Invariant: it does not lock dist_lock, and no job waits for it long enough to be the victim of a deadlock.
+--
+-- Each round takes all locks or none. It waits in the queue of each lock, so that open transactions end and new ones
+-- wait. Jobs lock the views in different orders. So the next round begins with the view at which this one has failed.
+
+DO $$
+DECLARE
+    lock_timeout CONSTANT text := current_setting('lock_timeout');
+    gives_up_at CONSTANT timestamptz := clock_timestamp() + NULLIF(lock_timeout, '0')::interval;
+    round_time CONSTANT interval := LEAST(current_setting('deadlock_timeout')::interval, interval '1 s') * float8 '0.8';
+    pause interval := interval '0';
+    round_ends_at timestamptz;
+    names text[] := '{@locked@}';
+    relation record;
+BEGIN
+    LOOP
+        round_ends_at := LEAST(clock_timestamp() + round_time, gives_up_at);
+        BEGIN
+            -- A query locks a view before its table.
+            FOR relation IN
+                SELECT n.name, c.relowner::regrole AS owner
+                  FROM pg_catalog.unnest(names) WITH ORDINALITY AS n (name, place)
+                       JOIN pg_class AS c ON c.oid = to_regclass(n.name)::oid
+                 ORDER BY c.relkind DESC, n.place
+            LOOP
+                PERFORM set_config('lock_timeout', pg_catalog.format('%ss',
+                    GREATEST(date_part('epoch', round_ends_at - clock_timestamp()), 0.001)), true);
+                -- LOCK TABLE would follow a view into dist_lock.
+                EXECUTE pg_catalog.format('ALTER TABLE %I OWNER TO %s', relation.name, relation.owner);
+            END LOOP;
+            EXIT;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF clock_timestamp() >= gives_up_at THEN
+                RAISE;
+            END IF;
+        END;
+        names := pg_catalog.array_prepend(relation.name, pg_catalog.array_remove(names, relation.name));
+        pause := LEAST(pause + interval '50 ms', interval '2 s'); -- beside a long transaction, the jobs get most of the time
+        PERFORM pg_catalog.pg_sleep_for(LEAST(pause, gives_up_at - clock_timestamp()));
+    END LOOP;
+    PERFORM set_config('lock_timeout', lock_timeout, true);
+END $$;

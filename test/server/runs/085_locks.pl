@@ -1,0 +1,46 @@
+# No role stops the renewals or the runs by LOCK TABLE on a view, also with the grants that older versions have advised.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../../harness/lib";
+
+use Lease::Node;
+use Lease::Session;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $node = Lease::Node::make('locks');
+$node->safe_psql('postgres', q{CREATE ROLE guest LOGIN; CREATE ROLE app LOGIN;
+	GRANT ALL ON dist_lock_held_run, dist_lock_new_run, dist_lock_own_run TO app});
+my $holder = Lease::Session->connect($node, lock_timeout => '1s');
+$holder->must(q{SELECT lease_try('held', 'a', '1 h')});
+my @relations = split /\n/, $holder->must(q{SELECT oid::regclass FROM pg_class WHERE relkind IN ('r', 'v')
+	AND relnamespace IN ('public'::regnamespace, to_regnamespace('lease_internal'))});
+my $work = q{SELECT lease_renew('held', 'a', '1 h'), lease_run_finish('job', lease_try_once('job', 'a', '1 h', 'key')), lease_run_forget('job', 'key')};
+
+for my $role (qw(guest app))
+{
+	my $session = Lease::Session->connect($node, user => $role);
+	for my $mode ('SHARE UPDATE EXCLUSIVE', 'SHARE', 'SHARE ROW EXCLUSIVE', 'EXCLUSIVE', 'ACCESS EXCLUSIVE')
+	{
+		my @locked = grep { $session->query("SELECT; LOCK $_ IN $mode MODE") ne '42501' } @relations;
+		is_deeply(\@locked, [], "$role locks no view or table in $mode mode");
+	}
+	$session->must('BEGIN');
+	for my $mode ('ACCESS SHARE', 'ROW SHARE', 'ROW EXCLUSIVE')
+	{
+		$session->must("DO \$\$ BEGIN LOCK $_ IN $mode MODE; EXCEPTION WHEN insufficient_privilege THEN END \$\$") for @relations;
+	}
+	is($holder->query($work), 't||t', "the weaker locks of $role stop no renewal and no run");
+	$session->must('ROLLBACK');
+}
+
+my $guest = Lease::Session->connect($node, user => 'guest', lock_timeout => '1s');
+$holder->must(q{BEGIN; SELECT lease_renew('held', 'a', '1 h')});
+is($guest->query("SELECT; LOCK $_"), '42501', "a refused lock on $_ does not wait for dist_lock, where renewals would queue behind it")
+  for qw(dist_lock_held_run dist_lock_own_run);
+$holder->must('COMMIT');
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();

@@ -1,0 +1,71 @@
+# The update of both forms ends while transactions use the runs without a gap, and none of them fails.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../../harness/lib";
+
+use Lease::Hosted;
+use Lease::Node;
+use Lease::Queue qw(eventually);
+use Lease::Session;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+plan skip_all => '!!! THE SOURCES OF RELEASE 1.3 ARE MISSING' if !-e "$Lease::Hosted::top/build/1.3/sql";
+my $node = Lease::Node::make('busy');
+my $admin = Lease::Session->connect($node);
+$admin->must('DROP EXTENSION lease');
+
+my $start = q{SELECT lease_try_once('job :client_id', 'a', '1 h', gen_random_uuid()::text)};
+my $finish = q{SELECT lease_run_finish('job :client_id', lease_token('job :client_id', 'a'))};
+# Each script keeps its transactions open for 0.4 s. The four clients are 0.1 s apart.
+my %transactions = (
+	'start and finish' => "BEGIN; $start; SELECT pg_sleep(0.4); $finish; COMMIT;",
+	'finish and start' => "BEGIN; $finish; SELECT pg_sleep(0.4); $start; COMMIT;");
+my %forms = (
+	extension => { install => sub { "CREATE EXTENSION lease VERSION '$_[0]'" }, update => 'ALTER EXTENSION lease UPDATE' },
+	hosted => {
+		install => sub { slurp_file("$Lease::Hosted::top/build/$_[0]/sql/lease-hosted-plain.sql") },
+		update => slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql") });
+
+sub install
+{
+	my ($form, $version) = @_;
+	$admin->must('DROP SCHEMA IF EXISTS public, lease_internal CASCADE; CREATE SCHEMA public');
+	return $admin->must($forms{$form}{install}->($version));
+}
+
+for my $form (sort keys %forms)
+{
+	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ])
+	{
+		my ($version, $kind) = @$case;
+		install($form, $version);
+		$admin->must($start =~ s/:client_id/$_/r) for $kind eq 'finish and start' ? 0 .. 3 : ();
+		my $load = Lease::Node::pgbench_start($node, '-c 4 -D first=1',
+			"\\if :first\nSELECT pg_sleep(0.1 * :client_id);\n\\set first 0\n\\endif\n" . $transactions{$kind} =~ s/; /;\n/gr);
+		my $has_finished = q{SELECT count(DISTINCT name) = 4 FROM lease_runs WHERE finished_at > '%s'};
+		eventually($admin, sprintf $has_finished, '-infinity') or BAIL_OUT('the jobs do not run');
+		my $answer = $admin->send($forms{$form}{update})->answer;
+		is($answer->{state}, '', "$form: the update from $version ends beside transactions that $kind runs");
+		note("it took $answer->{seconds} s");
+		ok(eventually($admin, sprintf $has_finished, $admin->must('SELECT now()')), "$form: the jobs of $version go on");
+		Lease::Node::pgbench_stop($load, "$form: no call fails during the update from $version");
+		eventually($admin, q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'pgbench'}) or BAIL_OUT('the jobs do not end');
+	}
+}
+
+install('extension', '1.3');
+my $reader = Lease::Session->connect($node);
+$reader->must('BEGIN; TABLE lease_runs');
+is($admin->query(q{SET LOCAL lock_timeout = '100ms'; ALTER EXTENSION lease UPDATE}), '55P03', 'lock_timeout limits the wait for an open transaction');
+$admin->send('ALTER EXTENSION lease UPDATE');
+ok(eventually($reader, "SELECT pg_backend_pid() = ANY (pg_blocking_pids($admin->{pid}))"), 'without it, the update waits');
+is(Lease::Session->connect($node)->query(q{SELECT lease_run_finish('job', lease_try_once('job', 'a', '1 h', 'key')), true}), '|t', 'a job runs meanwhile');
+$reader->must('COMMIT; BEGIN; TABLE dist_lock_run');
+is($admin->answer->{state}, '', 'the update from 1.3 does not wait for a reader of the table, such as a dump');
+$reader->must('COMMIT');
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
