@@ -41,7 +41,10 @@ export interface LeaseEvent {
 export interface LeasesOptions {
   /** The most connections for tries and releases. Renewals have one more. Default: 4. */
   connections?: number | undefined;
-  /** The most connections for waits. Further names are tried every 100 ms, outside the server's queue. Default: no limit. */
+  /**
+   * The most connections for waits. Further names are tried every 100 ms, outside the server's queue. Default: 4, and
+   * more while the server uses less than half of `max_connections`, but not behind a pooler or with a CONNECTION LIMIT.
+   */
   waits?: number | undefined;
   /** Gets a line for each trouble. Default: `console.warn`. */
   log?: ((line: string) => void) | undefined;

@@ -18,7 +18,7 @@ class Parts {
    * @param {import('../index.js').LeasesOptions} options
    * @param {import('./events.js').Events} events
    */
-  constructor(source, { connections = 4, waits = Infinity }, events) {
+  constructor(source, { connections = 4, waits }, events) {
     this.connections = new Connections(source, connections, events);
     const batches = new Batches(this.connections);
     this.releases = new Releases(this.connections, batches);

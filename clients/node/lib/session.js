@@ -22,6 +22,8 @@ class Session {
   sql = NO_SERVER;
   /** False after a cancel request, too: it could hit a later statement. */
   isUsable = false;
+  /** False behind a pooler. */
+  isDirect = false;
   /** Whether the renewer has lent it. A caller that gives up then cancels nothing, because that costs the session. */
   isShared = false;
   /** When the session was last given back, or 0 if it is new. */
@@ -79,7 +81,8 @@ class Session {
     const why = 'the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql';
     if (!schema) throw Object.assign(new Error(why), { code: '42704' });
     this.sql = statementsOf(schema, functions?.match(/\w+/g) ?? []);
-    if (!driver.isDirect(this.#client, pid)) return;
+    this.isDirect = driver.isDirect(this.#client, pid);
+    if (!this.isDirect) return;
     const { one, tryEach, releaseEach, releaseAndTryEach } = this.sql;
     for (const text of [one.try, one.release, tryEach, releaseEach, releaseAndTryEach])
       this.#names.set(text, `pg_lease_${this.#names.size}`);

@@ -27,6 +27,13 @@ const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.p
     (SELECT pronamespace FROM pg_catalog.pg_proc AS p
       WHERE p.oid ${IS} pg_catalog.to_regprocedure('lease_try(${TEXT},${TEXT},${INTERVAL})')))`;
 
+/** Returns a row if the server is less than half full, and neither the role nor the database has a CONNECTION LIMIT. */
+const HAS_ROOM = `SELECT 1 FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d
+  WHERE r.rolname ${IS} SESSION_USER AND d.datname ${IS} pg_catalog.current_database()
+    AND GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0
+    AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2 FROM pg_catalog.pg_stat_database)
+      OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8`;
+
 /**
  * Returns a row in a transaction block. The two times are equal only in the first message of a transaction, and a
  * statement without parameters is one message.
@@ -150,6 +157,7 @@ function statementsOf(schema, functions) {
 /** @typedef {ReturnType<typeof statementsOf>} Statements */
 
 exports.FIND_SCHEMA = FIND_SCHEMA;
+exports.HAS_ROOM = HAS_ROOM;
 exports.IN_TRANSACTION = IN_TRANSACTION;
 exports.NO_SERVER = statementsOf('public', []);
 exports.array = array;
