@@ -4,6 +4,7 @@
 const { Call } = require('./batches.js');
 const { now, settles, sleep } = require('./clock.js');
 const { NoAnswer, Outage, isFinal, isLoginRefusal, isRefusal } = require('./errors.js');
+const { watchWait } = require('./nesting.js');
 const { interval } = require('./statements.js');
 const { columnsOf } = require('./tenure.js');
 const { CANCEL_TIME } = require('./times.js');
@@ -40,6 +41,7 @@ class Acquisition {
   async take(tenure, run) {
     const { stop, times } = tenure;
     const until = now() + times.wait;
+    const warning = times.wait > 0 ? watchWait(tenure) : undefined;
     let isChecked = !run && times.keep === undefined;
     let endTurn, outage, doubtEnd;
     try {
@@ -69,6 +71,7 @@ class Acquisition {
       }
     } finally {
       endTurn?.();
+      warning?.clear();
     }
   }
 

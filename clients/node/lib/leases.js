@@ -1,7 +1,6 @@
 // Runs work under leases. index.d.ts documents the calls.
 // Invariant: a lease is released only after its work has ended, or by that work.
 'use strict';
-const { AsyncLocalStorage } = require('#host').asyncHooks;
 const { setMaxListeners } = require('#host').events;
 
 const { now, sleep } = require('./clock.js');
@@ -9,6 +8,7 @@ const { isCancelling } = require('./driver.js');
 const { afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
+const { begin, enclosing } = require('./nesting.js');
 const { checkOptions, checkResult, checkSettings, checkWork, namesOf } = require('./options.js');
 const { Parts } = require('./parts.js');
 const { Run, asksForRun } = require('./runs.js');
@@ -19,9 +19,6 @@ const { RELEASE_TIME, timesOf } = require('./times.js');
 /** @import * as Api from '../index.js' */
 
 const CLOSED = 'the Leases object is closed';
-
-/** @type {import('node:async_hooks').AsyncLocalStorage<Tenure[]>} the tenures whose work has led to the current call */
-const enclosing = new AsyncLocalStorage();
 
 /** @type {WeakMap<object, () => {parts: Parts, tenures: Tenure[]}>} by Leases object, for testing.js */
 const insides = new WeakMap();
@@ -139,7 +136,7 @@ class Leases {
       else if (tenure.state === 'wanted') tenure.abort(new Error(CLOSED));
     }
     for (const { records } of this.#parts) records.close();
-    const callers = this.#enclosing().length; // their work waits for this call
+    const callers = enclosing().filter((tenure) => this.#tenures.has(tenure)).length; // their work waits for this call
     await this.#disconnectAfter(() => this.#tenures.size > callers);
     for (const { title, state, onLoss } of this.#tenures.keys())
       if (onLoss && state === 'held')
@@ -179,7 +176,6 @@ class Leases {
   #admit(tenure, parts, signal) {
     if (this.#isClosed) throw new Error(CLOSED);
     signal?.throwIfAborted();
-    if (tenure.times.wait > 0) this.#warnOfOwnLease(tenure);
     if (!signal) return void this.#tenures.set(tenure, { parts });
     const abort = () => tenure.abort(signal.reason);
     setMaxListeners(0, signal); // many leases may share it
@@ -192,31 +188,6 @@ class Leases {
     this.#tenures.get(tenure)?.untie?.();
     this.#tenures.delete(tenure);
   }
-
-  #enclosing() {
-    return enclosing.getStore()?.filter((tenure) => this.#tenures.has(tenure)) ?? [];
-  }
-
-  /**
-   * No error, because the work need not await the call.
-   *
-   * @param {Tenure} tenure
-   */
-  #warnOfOwnLease({ names }) {
-    const own = this.#enclosing().find((outer) => !outer.isOver && outer.names.some((name) => names.includes(name)));
-    if (!own) return;
-    this.#events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
-  }
-}
-
-/**
- * @param {Api.Work} work
- * @param {Tenure} tenure
- * @param {Lease} lease
- */
-function begin(work, tenure, lease) {
-  const outer = enclosing.getStore()?.filter(({ state }) => state === 'held') ?? [];
-  return enclosing.run([...outer, tenure], work, lease);
 }
 
 exports.Leases = Leases;

@@ -1,0 +1,56 @@
+// Knows the leases whose work has led to a call, and warns of a wait that these leases may keep from ending.
+// Invariant: only the async context of the work of run() counts, so unrelated callers cause no warning.
+'use strict';
+const { AsyncLocalStorage } = require('#host').asyncHooks;
+
+const { Alarm, now } = require('./clock.js');
+
+/** @import { Tenure } from './tenure.js' */
+
+const SUSPICIOUS_TIME = 10_000;
+
+/** @type {import('node:async_hooks').AsyncLocalStorage<Tenure[]>} */
+const context = new AsyncLocalStorage();
+
+/** Returns the tenures whose work has led to the current call, the innermost last. */
+const enclosing = () => context.getStore() ?? [];
+
+/**
+ * @param {import('../index.js').Work} work
+ * @param {Tenure} tenure
+ * @param {import('./lease.js').Lease} lease
+ */
+function begin(work, tenure, lease) {
+  const outer = enclosing().filter(({ state }) => state === 'held');
+  return context.run([...outer, tenure], work, lease);
+}
+
+/**
+ * Warns instead of throwing, because the work need not await the call. Returns an alarm to clear after the wait.
+ *
+ * @param {Tenure} tenure that is about to wait
+ */
+function watchWait({ names, title, events }) {
+  const held = enclosing().filter(({ isOver }) => !isOver);
+  if (held.length === 0) return undefined;
+  // The same name of another Leases object may belong to another database.
+  const own = held.find((outer) => outer.events === events && outer.names.some((name) => names.includes(name)));
+  if (own) {
+    events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
+    return undefined;
+  }
+  const alarm = new Alarm(() => {
+    const holders = held.filter(({ isOver }) => !isOver).map((outer) => outer.title);
+    if (holders.length === 0) return;
+    const line =
+      `the work of ${holders.join(' and ')} has waited 10 s for ${title}. ` +
+      'If another caller takes them in the other order, both wait without end. Take them together, as a list of names';
+    events.logFirst(line, line);
+  });
+  alarm.set(now() + SUSPICIOUS_TIME);
+  return alarm;
+}
+
+exports.begin = begin;
+exports.enclosing = enclosing;
+exports.watchWait = watchWait;
