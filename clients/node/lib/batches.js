@@ -136,6 +136,13 @@ const columnsOf = (calls) => [
   array(calls.map(({ time }) => time)),
 ];
 
+/** @param {import('./session.js').Rows} rows with one array */
+const answersOf = ([[array]]) =>
+  String(array)
+    .slice(1, -1)
+    .split(',')
+    .map((answer) => (answer === 'NULL' ? undefined : answer));
+
 /**
  * Releases first, so that a try can get a lease that the same statement releases.
  *
@@ -153,9 +160,8 @@ async function ask(session, batch, until) {
   const sent = now();
   for (const call of calls) call.sent = sent;
   try {
-    const [[result]] = await session.ask(text, values, until);
-    const answers = String(result).slice(1, -1).split(',');
-    calls.forEach((call, i) => (call.answer = answers[i] === 'NULL' ? undefined : answers[i]));
+    const answers = answersOf(await session.ask(text, values, until));
+    calls.forEach((call, i) => (call.answer = answers[i]));
     for (const { tenure } of tries) tenure.sql = sql;
   } catch (error) {
     if (!isRolledBack(error)) for (const call of calls) call.isInDoubt = true;
@@ -165,3 +171,4 @@ async function ask(session, batch, until) {
 
 exports.Batches = Batches;
 exports.Call = Call;
+exports.answersOf = answersOf;

@@ -46,6 +46,29 @@ async function isInTransaction(client) {
 }
 
 /**
+ * Returns the object that shows whether a transaction is open. Prisma has none, and neither has pg before 8.21.
+ *
+ * @param {any} transaction
+ * @param {Client} client
+ */
+const witnessOf = (transaction, client) =>
+  client.getTransactionStatus ? client : (transaction.queryRunner ?? transaction);
+
+/**
+ * @param {any} witness a client of pg, a QueryRunner of TypeORM or a transaction of Knex
+ * @returns {boolean}
+ */
+const isOpen = (witness) =>
+  witness.getTransactionStatus?.() === 'T' || witness.isTransactionActive === true || witness.isCompleted?.() === false;
+
+/**
+ * Returns whether the driver shows that a transaction of fence() or finish() is open. It may be a later one of that client.
+ *
+ * @param {import('./tenure.js').Tenure} tenure
+ */
+const hasOpenFence = (tenure) => tenure.fences?.some(isOpen) ?? false;
+
+/**
  * Sends a statement that passes the fence of a tenure.
  *
  * @param {import('./tenure.js').Tenure} tenure
@@ -57,6 +80,9 @@ async function isInTransaction(client) {
 const fence = (tenure, transaction, call, text, values) =>
   withClient(transaction, async (client) => {
     if (!(await isInTransaction(client))) throw new Error(`${call} needs a client in a transaction: BEGIN`);
+    const witness = witnessOf(transaction, client);
+    const others = tenure.fences?.filter((other) => other !== witness && isOpen(other)) ?? [];
+    tenure.fences = [...others, witness];
     try {
       await client.query(text, values);
     } catch (error) {
@@ -90,4 +116,5 @@ async function query(db, text, values) {
 
 exports.asLoss = asLoss;
 exports.fence = fence;
+exports.hasOpenFence = hasOpenFence;
 exports.query = query;

@@ -1,9 +1,10 @@
 // Releases leases.
 // Invariant: a release keeps no connection while it waits for a fence, and its caller waits only for a limited time.
 'use strict';
-const { Call } = require('./batches.js');
+const { Call, answersOf } = require('./batches.js');
 const { Alarm, doze, now, sleep } = require('./clock.js');
 const { Outage, isFinal, isRolledBack } = require('./errors.js');
+const { hasOpenFence } = require('./fence.js');
 const { interval } = require('./statements.js');
 const { RELEASE_TIME } = require('./times.js');
 
@@ -12,6 +13,7 @@ const { RELEASE_TIME } = require('./times.js');
 const RELEASE_TIME_AFTER_LOSS = 1000;
 const FENCE_TIME = 200; // then a release goes on in the background, because the fence may be the caller's own
 const FENCE_PAUSES = { first: 30, longest: 500 };
+const COMMIT_POLL_TIME = 5; // asks only the driver
 
 class Releases {
   /** The number of releases that have not ended. */
@@ -52,31 +54,28 @@ class Releases {
     const patience = tenure.loss ? RELEASE_TIME_AFTER_LOSS : RELEASE_TIME;
     const expiry = Math.min(tenure.expiry, began + tenure.times.ttl);
     let hasReturned = false;
-    const alarm = new Alarm(() => {
+    const leave = () => {
       hasReturned = true;
       letReturn();
-    });
-    alarm.set(began + patience);
+    };
+    const alarm = new Alarm(leave);
+    alarm.set(began + (hasOpenFence(tenure) ? FENCE_TIME : patience));
     this.count++;
     const call = new Call(tenure, keep, letReturn);
     let pause = FENCE_PAUSES.first;
     let outage;
     for (let time = began; time < expiry; time = now()) {
       try {
-        call.error = undefined;
-        await new Promise((end) => {
-          call.end = end;
-          this.#batches.add('releases', call);
-        });
-        if (call.error) throw call.error;
-        if (!call.answer) await this.#askAlone(call, owner, patience, expiry);
+        await this.#ask(call, owner, patience, expiry);
         const hadEnded = call.answer === '0' && !call.isInDoubt;
         if (hadEnded && tenure.state === 'released' && !hasReturned) tenure.lose('it had ended before the work');
         break;
       } catch (/** @type {any} */ error) {
         if (error?.code === '55P03' && !this.isClosed && now() + pause < expiry) {
-          alarm.set(began + FENCE_TIME);
-          await sleep(now() + pause);
+          if (hasOpenFence(tenure))
+            leave(); // the caller cannot commit before it has returned
+          else alarm.set(began + FENCE_TIME);
+          await sleepBehindFence(tenure, now() + pause);
           pause = Math.min(2 * pause, FENCE_PAUSES.longest);
           continue;
         }
@@ -93,26 +92,35 @@ class Releases {
   }
 
   /**
-   * @param {Call} call gets the answer as from a batch
+   * Asks in a batch, and alone if that gives no answer. Throws 55P03 at a fence.
+   *
+   * @param {Call} call gets the answer
    * @param {string} owner
    * @param {number} patience
    * @param {number} expiry
    */
-  #askAlone(call, owner, patience, expiry) {
-    const { kind, subject, times } = call.tenure;
-    const limits = { connect: Math.min(times.connect, patience), answer: patience };
-    return this.#connections.use({ times: limits, mayHold: true, until: expiry }, async (session, until) => {
+  async #ask(call, owner, patience, expiry) {
+    call.error = undefined;
+    await new Promise((end) => {
+      call.end = end;
+      this.#batches.add('releases', call);
+    });
+    if (call.error) throw call.error;
+    if (call.answer) return;
+    const limits = { connect: Math.min(call.tenure.times.connect, patience), answer: patience };
+    await this.#connections.use({ times: limits, mayHold: true, until: expiry }, async (session, until) => {
       call.sent = now();
       // Just before the expiry, a shorter limit would cost a sound connection.
       const limit = Math.max(until, call.sent + RELEASE_TIME_AFTER_LOSS);
+      const ask = session.sql.hasBatches && hasOpenFence(call.tenure) ? askQuietly : askPlainly;
       try {
-        const rows = await session.ask(session.sql[kind].release, [subject, owner, call.time], limit);
-        call.answer = rows[0][0] === 't' ? '1' : '0';
+        call.answer = await ask(session, call, owner, limit);
       } catch (error) {
         call.isInDoubt ||= !isRolledBack(error);
         throw error;
       }
     });
+    if (!call.answer) throw Object.assign(new Error('a fenced transaction is still open'), { code: '55P03' });
   }
 
   /**
@@ -135,6 +143,40 @@ class Releases {
       await session.close();
     }
   }
+}
+
+/**
+ * @callback Ask returns the answer as a batch would
+ * @param {import('./session.js').Session} session
+ * @param {Call} call
+ * @param {string} owner
+ * @param {number} until
+ * @returns {Promise<string | undefined>}
+ */
+
+/** @type {Ask} */
+async function askPlainly(session, { tenure, time }, owner, until) {
+  const rows = await session.ask(session.sql[tenure.kind].release, [tenure.subject, owner, time], until);
+  return rows[0][0] === 't' ? '1' : '0';
+}
+
+/** @type {Ask} At a fence it gets no answer, and the server logs no error. */
+async function askQuietly(session, { tenure: { names }, time }, owner, until) {
+  const columns = [names, names.map(() => owner), names.map(() => time)];
+  const answers = answersOf(await session.ask(session.sql.releaseEach, columns, until));
+  if (answers.includes(undefined)) return undefined;
+  return answers.includes('0') ? '0' : '1';
+}
+
+/**
+ * Wakes early when the caller's own fenced transaction has ended.
+ *
+ * @param {Tenure} tenure
+ * @param {number} until
+ */
+async function sleepBehindFence(tenure, until) {
+  if (!hasOpenFence(tenure)) return sleep(until);
+  while (hasOpenFence(tenure) && now() < until) await sleep(now() + COMMIT_POLL_TIME);
 }
 
 exports.Releases = Releases;

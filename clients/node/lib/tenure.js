@@ -35,6 +35,8 @@ class Tenure {
   sent = Infinity;
   /** The statements for the server that has granted the lease. */
   sql = NO_SERVER;
+  /** @type {unknown[] | undefined} what fence.js knows of the transactions that may be open */
+  fences;
   /** @type {(() => void) | undefined} */
   onLoss;
   /** @type {Error | undefined} */

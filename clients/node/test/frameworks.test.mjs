@@ -1,6 +1,7 @@
 // The library beside Knex, Drizzle, TypeORM, Prisma, Jest and the oldest pg that it supports.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { PrismaPg } from '@prisma/adapter-pg';
 import axios from 'axios';
@@ -26,6 +27,7 @@ import {
   queued,
   renewed,
   sql,
+  state,
   until,
 } from './server.mjs';
 
@@ -133,6 +135,26 @@ for (const [name, [main, transact, execute]] of Object.entries(frameworks)) {
     assert.equal(await sql('SELECT owner FROM leases WHERE name = $1', name), 'next');
   });
 }
+
+for (const name of ['Knex', 'Drizzle', 'TypeORM'])
+  test(`${name}: a release beside the caller's open transaction causes no error in the server's log`, async () => {
+    const [, transact] = frameworks[name];
+    const countErrors = () => readFileSync(process.env.LEASE_LOG, 'utf8').split('ERROR:').length;
+    const before = countErrors();
+    await transact((transaction) => leases.run(`quiet ${name}`, { ttl: 600_000 }, (lease) => lease.fence(transaction)));
+    await until(`SELECT state = 'free' FROM leases WHERE name = 'quiet ${name}'`);
+    assert.equal(countErrors(), before);
+  });
+
+test('a later transaction of the same client does not end the call before its release', async () => {
+  await leases.run('reused client', async (lease) => {
+    await db.query('BEGIN');
+    await lease.fence(db);
+    await db.query('COMMIT; BEGIN');
+  });
+  await db.query('COMMIT');
+  assert.equal(await state('reused client'), 'free, released');
+});
 
 test('fence() refuses a wrapper that gives each statement a transaction', async () => {
   const wrapper = { query: (text, values) => inTransaction(pool, (client) => client.query(text, values)) };
