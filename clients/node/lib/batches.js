@@ -57,7 +57,6 @@ class Batches {
     const { times, names } = call.tenure;
     if (names.length > 1 || !this.#connections.hasBatches) return call.end(call);
     const queue = this.#queues.get(times.answer) ?? this.#newQueue(times);
-    if (times.connect > queue.times.connect) queue.times = times;
     queue[kind].push(call);
   }
 

@@ -12,6 +12,8 @@ const { Slots } = require('./slots.js');
 /** @typedef {{connect: number, answer: number}} Limits */
 /** @typedef {{times: Limits, mayHold?: boolean, stop?: Stop, until?: number}} Caller */
 
+const LOGIN_TIME = 10_000; // for a call that holds no lease
+const SLOW_LOGIN = 'no answer in time to the login: connectionTimeoutMillis of pg sets a longer limit';
 const SHORTAGE_TIME = 5000; // from a login that has failed until the next, while the open sessions serve
 const ROLE_DROPPED = '42704';
 /** The server is a standby, the functions have moved to another schema, or the session's role was dropped. */
@@ -197,19 +199,26 @@ class Connections {
     return this.#idle.take();
   }
 
-  /** @param {Caller} caller */
-  async open({ times, stop, until = Infinity }) {
+  /**
+   * A caller that holds a lease soon tries anew. Others give a server time to wake up, also behind a pooler.
+   *
+   * @param {Caller} caller
+   */
+  async open({ times, mayHold, stop, until = Infinity }) {
     const session = new Session(this.#source);
-    const patience = Number(this.#source.settings.connectionTimeoutMillis ?? times.connect) || Infinity;
+    const setting = this.#source.settings.connectionTimeoutMillis;
+    const patience = Number(setting ?? (mayHold ? times.connect : LOGIN_TIME)) || Infinity;
+    const answer = mayHold ? times.answer : Math.max(LOGIN_TIME, Number(setting ?? 0));
     try {
-      await session.connect(Math.min(until, now() + patience), stop);
+      await session.connect(Math.min(until, now() + patience), stop, mayHold ? 0 : until);
       this.hasLoggedIn = true;
       this.#idle.noteLogin(session.address);
-      await session.findSchema(Math.min(until, now() + times.answer), stop);
+      await session.findSchema(Math.min(until, now() + answer), stop);
       this.hasBatches = session.sql.hasBatches;
       return session;
     } catch (error) {
       void session.close();
+      if (error instanceof NoAnswer && !mayHold && now() < until) throw new NoAnswer(SLOW_LOGIN);
       throw error;
     }
   }

@@ -27,6 +27,9 @@ const isNew = (client) => client.readyForQuery === undefined;
 const isDirect = (client, pid) => String(client.processID) === pid;
 
 /** @param {any} client */
+const loginTime = (client) => Number(client._connectionTimeoutMillis) || 0;
+
+/** @param {any} client */
 const destroy = (client) => client.connection.stream.destroy();
 
 /**
@@ -83,4 +86,5 @@ exports.isCancelling = () => cancels > 0;
 exports.isDirect = isDirect;
 exports.isNew = isNew;
 exports.isOwnClient = isOwnClient;
+exports.loginTime = loginTime;
 exports.prepare = prepare;

@@ -26,8 +26,8 @@ class Lost extends Error {
 }
 
 class NoAnswer extends Error {
-  constructor() {
-    super('no answer in time');
+  constructor(message = 'no answer in time') {
+    super(message);
   }
 }
 

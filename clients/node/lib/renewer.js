@@ -189,7 +189,10 @@ class Renewer {
     const connect = this.#least(({ tenure }) => tenure.times.connect);
     const limit = Math.max(connect, Math.min(answer, this.#slowness));
     try {
-      return await this.#connections.open({ times: { connect: limit, answer: Math.min(limit, answer) } });
+      return await this.#connections.open({
+        times: { connect: limit, answer: Math.min(limit, answer) },
+        mayHold: true,
+      });
     } catch (error) {
       await this.#connections.makeRoom(error); // for the next try
       throw error;

@@ -56,16 +56,21 @@ class Session {
 
   /**
    * @param {number} until
-   * @param {Stop} [stop]
+   * @param {Stop | undefined} stop
+   * @param {number} latest how far the connectionTimeoutMillis of a function's client may extend `until`
    */
-  async connect(until, stop) {
+  async connect(until, stop, latest) {
+    /** @param {import('pg').Client} client */
+    const onClient = (client) => {
+      this.#adopt(client);
+      const wanted = Math.min(now() + driver.loginTime(client), latest);
+      if (wanted > until) this.#deadline.set(wanted);
+    };
     await this.#call(until, stop, (done) => {
-      this.#source
-        .connect((client) => this.#adopt(client))
-        .then(
-          () => done(),
-          (error) => done(error ?? new Error('could not connect')),
-        );
+      this.#source.connect(onClient).then(
+        () => done(),
+        (error) => done(error ?? new Error('could not connect')),
+      );
     });
     driver.prepare(this.#client, this.#source.settings);
     this.#loginSteps = 0;

@@ -37,7 +37,7 @@ function timesOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl / 4)
     silence: ttl / 6,
     /** Limit for the answer to a try or a hand-over. */
     answer: Math.min(ttl, 10_000),
-    /** Limit for a connection, in whole seconds. */
+    /** Limit for a connection that a held lease needs, in whole seconds. */
     connect: Math.ceil(Math.min(Math.max(ttl / 6000, 2), 10)) * 1000,
   };
 }

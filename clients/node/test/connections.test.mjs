@@ -68,13 +68,22 @@ test('a function is asked for each connection, so the password may change', asyn
   }
 });
 
-test('a function that hangs or returns no client of its own fails the call', async (t) => {
+test('a function that returns no client of its own fails the call', async (t) => {
   for (const source of [() => {}, () => pool.connect()])
     await assert.rejects(open(t, source)[0].run('none', { wait: Infinity }, fail), /must return a new pg.Client/);
   assert.equal(pool.idleCount, pool.totalCount);
+});
+
+test('a login that hangs fails the call, and connectionTimeoutMillis allows one of more than 10 s', async (t) => {
+  const password = () => setTimeout(10_500, 'right');
+  const slow = { database, user: 'secret', password, connectionTimeoutMillis: 60_000 };
+  const patient = [slow, new pg.Pool(slow), () => new pg.Client(slow)].map((source, i) =>
+    open(t, source)[0].run(`slow login ${i}`, { ttl: 6000 }, () => {}),
+  );
   let connects = 0;
   const [own] = open(t, () => new Promise(() => connects++), { connections: 1 });
   await Promise.all(['a', 'b', 'c'].map((name) => assert.rejects(own.run(name, { ttl: 1000 }, fail), /in time/)));
+  assert.deepEqual(await Promise.all(patient), [true, true, true]);
   assert.equal(connects, 1, 'the calls in the queue fail with the first');
 });
 
