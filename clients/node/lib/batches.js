@@ -23,6 +23,8 @@ class Call {
   /** Whether a statement without an answer may have made the change. */
   isInDoubt = false;
   sent = Infinity;
+  /** The role of the session that has sent it. */
+  role = '';
 
   /**
    * @param {Tenure} tenure
@@ -33,6 +35,15 @@ class Call {
     this.tenure = tenure;
     this.time = time;
     this.end = end;
+  }
+
+  /**
+   * @param {import('./session.js').Session} session
+   * @param {number} sent
+   */
+  noteSending({ role }, sent) {
+    this.role = role;
+    this.sent = sent;
   }
 }
 
@@ -157,11 +168,11 @@ async function ask(session, batch, until) {
   const text = tries.length === 0 ? sql.releaseEach : releases.length === 0 ? sql.tryEach : sql.releaseAndTryEach;
   const values = text === sql.releaseAndTryEach ? [...columnsOf(releases), ...columnsOf(tries)] : columnsOf(calls);
   const sent = now();
-  for (const call of calls) call.sent = sent;
+  for (const call of calls) call.noteSending(session, sent);
   try {
     const answers = answersOf(await session.ask(text, values, until));
     calls.forEach((call, i) => (call.answer = answers[i]));
-    for (const { tenure } of tries) tenure.sql = sql;
+    for (const { tenure } of tries) tenure.noteSession(session);
   } catch (error) {
     if (!isRolledBack(error)) for (const call of calls) call.isInDoubt = true;
     throw error;

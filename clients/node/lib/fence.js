@@ -98,7 +98,9 @@ const fence = (tenure, transaction, call, text, values) =>
  */
 function asLoss(tenure, error) {
   const refusal = causesOf(error).find(({ code }) => code === 'LEASE');
-  return refusal ? tenure.lose(refusal.message, refusal) : error;
+  if (!refusal) return error;
+  const isOtherRole = /^The lease was granted to/.test(refusal.detail); // in the extension and the hosted script
+  return tenure.lose(isOtherRole ? `the transaction lacks ${tenure.roleAdvice}` : refusal.message, refusal);
 }
 
 /**

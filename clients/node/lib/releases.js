@@ -68,7 +68,8 @@ class Releases {
       try {
         await this.#ask(call, owner, patience, expiry);
         const hadEnded = call.answer === '0' && !call.isInDoubt;
-        if (hadEnded && tenure.state === 'released' && !hasReturned) tenure.lose('it had ended before the work');
+        if (hadEnded && tenure.state === 'released' && !hasReturned)
+          tenure.loseAs('it had ended before the work', call.role);
         break;
       } catch (/** @type {any} */ error) {
         if (error?.code === '55P03' && !this.isClosed && now() + pause < expiry) {
@@ -109,7 +110,7 @@ class Releases {
     if (call.answer) return;
     const limits = { connect: Math.min(call.tenure.times.connect, patience), answer: patience };
     await this.#connections.use({ times: limits, mayHold: true, until: expiry }, async (session, until) => {
-      call.sent = now();
+      call.noteSending(session, now());
       // Just before the expiry, a shorter limit would cost a sound connection.
       const limit = Math.max(until, call.sent + RELEASE_TIME_AFTER_LOSS);
       const ask = session.sql.hasBatches && hasOpenFence(call.tenure) ? askQuietly : askPlainly;

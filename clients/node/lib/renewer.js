@@ -179,7 +179,8 @@ class Renewer {
       for (const entry of entries) entry.batch = batch;
       const answers = await batch;
       this.#slowness = 2 * (now() - sent);
-      for (const entry of entries) this.#record(entry, answers.splice(0, entry.tenure.names.length), sent);
+      for (const entry of entries)
+        this.#record(entry, answers.splice(0, entry.tenure.names.length), sent, session.role);
     } while (due.length > 0 && now() < end);
   }
 
@@ -225,15 +226,16 @@ class Renewer {
    * @param {Entry} entry
    * @param {(string | null)[]} answers
    * @param {number} sent
+   * @param {string} role
    */
-  #record(entry, answers, sent) {
+  #record(entry, answers, sent, role) {
     const { tenure } = entry;
     entry.batch = undefined;
     if (!this.#entries.has(tenure)) return;
     entry.isLocked = answers.includes(null);
     entry.dueAt = entry.isLocked ? now() + PAUSE : sent + tenure.times.renewal;
     // During a hand-over, only the answer to that call tells whether this is a loss.
-    if (answers.includes('f') && !tenure.isHandingOver) tenure.lose('it has expired or was broken');
+    if (answers.includes('f') && !tenure.isHandingOver) tenure.loseAs('it has expired or was broken', role);
     if (entry.isLocked) tenure.trouble = 'its row is locked, or the server refuses its ttl';
     else if (answers.includes('t')) {
       tenure.countFrom(sent);

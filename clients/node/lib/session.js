@@ -20,6 +20,7 @@ const AS_TEXT = { getTypeParser: () => String };
 
 class Session {
   sql = NO_SERVER;
+  role = '';
   /** False after a cancel request, too: it could hit a later statement. */
   isUsable = false;
   /** False behind a pooler. */
@@ -82,10 +83,11 @@ class Session {
    * @param {Stop} [stop]
    */
   async findSchema(until, stop) {
-    const [[schema, functions, pid] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
+    const [[schema, functions, pid, role] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
     const why = 'the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql';
     if (!schema) throw Object.assign(new Error(why), { code: '42704' });
     this.sql = statementsOf(schema, functions?.match(/\w+/g) ?? []);
+    this.role = String(role);
     this.isDirect = driver.isDirect(this.#client, pid);
     if (!this.isDirect) return;
     const { one, tryEach, releaseEach, releaseAndTryEach } = this.sql;

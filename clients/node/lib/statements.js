@@ -15,10 +15,10 @@ const FEATURES = {
   hasPeriods: ['lease_run_check', 'lease_run_start_per'],
 };
 
-/** Returns the schema of the extension or of the hosted script, those functions that the role can use, and the process. */
+/** Returns the schema of the extension or the hosted script, the functions that the role can use, the process and the role. */
 const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS f
     WHERE f.pronamespace ${IS} n.oid AND f.proname ${IS} ANY ('{${Object.values(FEATURES).flat()}}')
-      AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), pg_catalog.pg_backend_pid()
+      AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), pg_catalog.pg_backend_pid(), CURRENT_USER
   FROM pg_catalog.pg_namespace AS n WHERE n.oid ${IS} COALESCE(
     (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname ${IS} 'lease'),
     (SELECT pronamespace FROM pg_catalog.pg_proc JOIN pg_catalog.pg_namespace AS i ON i.nspowner ${IS} proowner

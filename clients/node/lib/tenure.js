@@ -35,6 +35,8 @@ class Tenure {
   sent = Infinity;
   /** The statements for the server that has granted the lease. */
   sql = NO_SERVER;
+  /** The role that the lease was granted to. */
+  role = '';
   /** @type {unknown[] | undefined} what fence.js knows of the transactions that may be open */
   fences;
   /** @type {(() => void) | undefined} */
@@ -68,6 +70,11 @@ class Tenure {
   /** The names, for a message. */
   get title() {
     return `${this.kind === 'one' ? 'lease' : 'leases'} ${this.names.map((name) => `"${name}"`).join(', ')}`;
+  }
+
+  /** The end of a message about a session with another role. */
+  get roleAdvice() {
+    return `the lease's role "${this.role}". Let all logins of an application use one role: ALTER ROLE .. SET role`;
   }
 
   get expiry() {
@@ -116,7 +123,7 @@ class Tenure {
    */
   async claim(session, until, wait) {
     const sent = now();
-    this.sql = session.sql;
+    this.noteSession(session);
     const { try: withoutWait, acquire } = session.sql[this.kind];
     const values = [this.subject, this.owner, this.times.interval];
     if (wait !== undefined) values.push(wait);
@@ -127,6 +134,12 @@ class Tenure {
       if (!isRolledBack(error)) this.mayHold = true;
       throw error;
     }
+  }
+
+  /** @param {Session} session that asks for the lease */
+  noteSession({ sql, role }) {
+    this.sql = sql;
+    this.role = role;
   }
 
   /**
@@ -170,6 +183,16 @@ class Tenure {
       this.abort(this.loss);
     }
     return this.loss;
+  }
+
+  /**
+   * Loses the lease after the server has refused a renewal or the release.
+   *
+   * @param {string} why the usual reason
+   * @param {string} role of the session that has asked
+   */
+  loseAs(why, role) {
+    this.lose(role === this.role ? why : `${why}, or role "${role}" lacks ${this.roleAdvice}`);
   }
 
   /** @param {number} sent when the grant or the renewal was asked for */

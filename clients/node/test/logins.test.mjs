@@ -86,6 +86,15 @@ test("new calls follow a pool's new user, and a held lease stays with the old on
   assert.deepEqual(lines, []);
 });
 
+test('a fence with another role names the role of the lease, and the cure', async (t) => {
+  const [own] = await openAs(t, 'granted', '');
+  const run = own.run('other role', async (lease) => {
+    await db.query('BEGIN; SET LOCAL ROLE app');
+    await lease.fence(db).finally(() => db.query('ROLLBACK'));
+  });
+  await assert.rejects(run, /^Lost: .*role "granted".*ALTER ROLE .. SET role/);
+});
+
 test('a session whose role was dropped is not used again', async (t) => {
   await sql('CREATE ROLE dropped LOGIN');
   let user = 'dropped';
