@@ -13,6 +13,7 @@ import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -91,12 +92,13 @@ final class Jobs {
     return thread;
   }
 
-  /** Waits for an order. An interrupt stays pending. */
-  private String nextOrder(String id) {
+  /** Waits for an order. An interrupt runs the reaction, and stays pending. */
+  private String nextOrder(String id, Runnable reaction) {
     try {
       return orders.get(id).take();
     } catch (InterruptedException error) {
-      String order = nextOrder(id);
+      reaction.run();
+      String order = nextOrder(id, reaction);
       Thread.currentThread().interrupt();
       return order;
     }
@@ -105,7 +107,7 @@ final class Jobs {
   private boolean borrow(String id) throws SQLException {
     Connection db = pool.getConnection();
     Probe.tell("held " + id);
-    nextOrder(id);
+    nextOrder(id, () -> { });
     db.close();
     return true;
   }
@@ -136,10 +138,16 @@ final class Jobs {
   }
 
   private void work(String id, Lease lease) throws Exception {
-    lease.onLost(() -> Probe.tell("told " + id));
+    AtomicBoolean isTold = new AtomicBoolean();
+    Runnable tell = () -> {
+      if (lease.tenure.isLost() && !isTold.getAndSet(true)) {
+        Probe.tell("told " + id);
+      }
+    };
+    lease.onLost(tell::run); // for a work inside the driver, which ignores the interrupt
     Probe.tell("held " + id + " " + Probe.tokens(lease)
         + (lease.runKey() == null ? "" : " " + lease.runKey() + " " + lease.runAttempt()));
-    for (String order; !(order = nextOrder(id)).equals("return");) {
+    for (String order; !(order = nextOrder(id, tell)).equals("return");) {
       obey(id, order, lease);
       Probe.tell("did " + id);
     }

@@ -6,8 +6,8 @@ import java.util.concurrent.locks.LockSupport;
 /**
  * Runs an action at a time of the {@link Clock}. One thread serves all alarms, while there are any.
  *
- * <p>Invariant: an action only sets flags and hands tasks to the {@link Background}. So each work
- * learns of its loss in time.
+ * <p>Invariant: an action only sets flags, interrupts threads, and hands tasks to the
+ * {@link Background}. So each work learns of its loss in time.
  */
 final class Alarm implements Comparable<Alarm> {
   private static final TreeSet<Alarm> PENDING = new TreeSet<>();

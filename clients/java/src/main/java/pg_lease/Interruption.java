@@ -5,7 +5,8 @@ import java.sql.SQLException;
 import java.util.concurrent.CompletionException;
 
 /**
- * Interrupts the thread that works, if the lease is lost.
+ * Interrupts the thread that works, if the lease is lost. The clock's own thread does that, because
+ * a new thread can start seconds later on a busy machine.
  *
  * <p>Invariant: the thread is not interrupted after {@link #end}, because it then does other work.
  */
@@ -15,7 +16,7 @@ final class Interruption {
   private boolean isOver;
 
   Interruption(Lease lease) {
-    lease.onLost(this::send);
+    lease.tenure.signalBy(this::send);
   }
 
   private synchronized void send() {

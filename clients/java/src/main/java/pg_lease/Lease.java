@@ -18,9 +18,10 @@ public final class Lease implements AutoCloseable {
   private static final String[] ROLLED_BACK =
       {"0A", "22", "25006", "40001", "40P01", "42", Errors.LOCKED};
 
+  final Tenure tenure;
+
   private final Calls calls;
   private final Tenures tenures;
-  private final Tenure tenure;
   private final Runs run; // null without the option once or oncePer
   private final Object handingOver = new Object();
   private final AtomicBoolean isEnding = new AtomicBoolean();
@@ -109,7 +110,8 @@ public final class Lease implements AutoCloseable {
 
   /**
    * Runs a function once, in a separate thread, if the lease is lost before the work ends. This can
-   * end a long statement: {@code lease.onLost(statement::cancel)}.
+   * end a long statement: {@code lease.onLost(statement::cancel)}. On a busy machine, that thread
+   * can start after the expiry. The interrupt of run() needs no new thread, so it comes in time.
    */
   public void onLost(Reaction reaction) {
     tenure.onLost(reaction);

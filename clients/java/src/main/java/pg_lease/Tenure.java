@@ -46,6 +46,7 @@ final class Tenure {
   // Guarded by this object
   private final List<Lease.Reaction> reactions = new ArrayList<>();
   private final List<CompletableFuture<?>> running = new ArrayList<>();
+  private Runnable signal = () -> { };
   private Alarm deadline;
   private long confirmedAt; // by the answer to the grant or to the last renewal
   private boolean isReleased;
@@ -155,9 +156,20 @@ final class Tenure {
       why = reason;
       Alarm.cancel(deadline);
       over.countDown();
+      if (!isStopped) {
+        signal.run();
+      }
       react();
       events.send("loss", tokens, confirmedAt);
       log.accept("lost " + title() + ": " + why, null);
+    }
+  }
+
+  /** Sets what tells the work of a loss. The thread that notices the loss runs it at once. */
+  synchronized void signalBy(Runnable action) {
+    signal = action;
+    if (isLost() && !isStopped) {
+      action.run();
     }
   }
 

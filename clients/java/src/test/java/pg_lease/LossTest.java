@@ -10,7 +10,9 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.Test;
 import org.postgresql.util.PSQLException;
 import org.springframework.dao.DataAccessException;
@@ -41,6 +43,25 @@ final class LossTest extends Fixture {
         throw new IllegalStateException(error);
       }
     }));
+  }
+
+  @Test
+  void clockInterruptsWithoutAnotherThread() throws Exception {
+    CompletableFuture<Boolean> isByClock = new CompletableFuture<>();
+    Runnable call = new FutureTask<>(() -> leases.run("clock", Duration.ofSeconds(3), lease -> {
+      lease.stopRenewing();
+      Thread.sleep(60_000);
+    }));
+    Thread worker = new Thread(call) {
+      @Override
+      public void interrupt() {
+        isByClock.complete(Alarm.isCurrentThread());
+        super.interrupt();
+      }
+    };
+    worker.start();
+    worker.join();
+    assertTrue(isByClock.getNow(false));
   }
 
   @Test
