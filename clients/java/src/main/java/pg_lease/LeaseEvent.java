@@ -3,7 +3,9 @@ package pg_lease;
 import java.time.Duration;
 
 /**
- * What has happened to one lease, for {@link LeaseSettings#onEvent}.
+ * What has happened to one lease, for {@link LeaseSettings#onEvent}. Each grant has exactly one
+ * last event: a release or a loss. A hand-over counts as a release, and so does a release that the
+ * library gives up.
  *
  * @param kind {@code grant}, {@code renewal}, {@code release} or {@code loss}
  * @param name of the lease

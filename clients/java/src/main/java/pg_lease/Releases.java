@@ -36,8 +36,8 @@ final class Releases {
    * @param then runs when the release has succeeded or is given up
    */
   void release(Tenure tenure, boolean hasWorked, Runnable then) {
-    long began = Clock.now();
     Release release = new Release(tenure, hasWorked, tenure.expiry, then);
+    long began = release.began;
     long until = Math.min(began + (tenure.isLost() ? TIME_AFTER_LOSS : TIME), release.expiry);
     while (!release.attempt(until) && !release.isFenced && release.again < until) {
       Interruption.defer(release::pause);
@@ -62,6 +62,7 @@ final class Releases {
 
   private final class Release {
     private final CompletableFuture<Void> done = new CompletableFuture<>();
+    private final long began = Clock.now();
     private final Outage outage = new Outage(500);
     private final Tenure tenure;
     private final boolean hasWorked;
@@ -69,13 +70,13 @@ final class Releases {
     private final Runnable then;
     private boolean isUnsure; // an earlier statement may have succeeded
     private boolean isFenced; // at the last attempt
-    private long again = Clock.now();
+    private long again = began;
     private long fencePause = FIRST_PAUSE;
 
     Release(Tenure tenure, boolean hasWorked, long expiry, Runnable then) {
       this.tenure = tenure;
       this.hasWorked = hasWorked;
-      this.expiry = Math.min(expiry, again + tenure.times.ttl);
+      this.expiry = Math.min(expiry, began + tenure.times.ttl);
       this.then = then;
     }
 
@@ -141,6 +142,7 @@ final class Releases {
     }
 
     private void end() {
+      tenure.noteRelease(began); // also if the server has never confirmed it
       then.run();
       done.complete(null);
     }

@@ -112,15 +112,21 @@ final class Tenure {
   synchronized void noteRenewal(long sent) {
     countFrom(sent);
     confirmedAt = Clock.now();
-    events.send("renewal", tokens, sent);
+    if (!hasHadLastEvent()) { // renewals go on after a loss
+      events.send("renewal", tokens, sent);
+    }
   }
 
   /** Notes a release or hand-over that was sent at that time. A lost lease has had its event. */
   synchronized void noteRelease(long sent) {
-    if (why == null && !isReleased) {
+    if (!hasHadLastEvent()) {
       isReleased = true;
       events.send("release", tokens, sent);
     }
+  }
+
+  private boolean hasHadLastEvent() {
+    return why != null || isReleased;
   }
 
   /** Lets the ttl count from that time. */
@@ -152,7 +158,7 @@ final class Tenure {
   }
 
   private synchronized void lose(String reason, BiConsumer<String, Throwable> log) {
-    if (why == null && !isReleased) {
+    if (!hasHadLastEvent()) {
       why = reason;
       Alarm.cancel(deadline);
       over.countDown();
