@@ -21,9 +21,7 @@ final class Acquisition {
   private static final long POLL_PAUSE = 100 * Times.MILLISECOND;
   private static final long BORROW_TIME = 500 * Times.MILLISECOND; // for a wait, which can poll
 
-  private final Connections connections;
-  private final Calls calls;
-  private final Batches batches;
+  private final Logins logins;
   private final Waits waits;
   private final Tenures tenures;
   private final Tenure tenure;
@@ -32,17 +30,16 @@ final class Acquisition {
   private final long until;
   private final boolean isRequest;
   private final Outage outage = new Outage(500);
+  private Connections connections; // of the tenure's Login
   private Waits.Place place;
   private boolean shouldTry = true; // before a wait, which needs a connection of its own
   private boolean mayHold; // one of the names, for all that the server has answered
   private long doubtUntil;
+  private boolean hasMetDroppedRole;
 
   /** A request, unlike a leader, may have a connection of the pool while it waits. */
-  Acquisition(Connections connections, Calls calls, Batches batches, Waits waits, Tenures tenures,
-      Tenure tenure, boolean isRequest) {
-    this.connections = connections;
-    this.calls = calls;
-    this.batches = batches;
+  Acquisition(Logins logins, Waits waits, Tenures tenures, Tenure tenure, boolean isRequest) {
+    this.logins = logins;
     this.waits = waits;
     this.tenures = tenures;
     this.tenure = tenure;
@@ -58,14 +55,15 @@ final class Acquisition {
    */
   boolean take(Runs run) throws SQLException, InterruptedException {
     boolean isHeld = false;
-    tenures.add(tenure);
+    tenures.add(tenure, logins.current());
+    connections = tenure.login.connections;
     try {
-      if (run != null && !ask(run::isDue)) {
+      if (run != null && !ask(Purpose.RUN, run::isDue)) {
         return false;
       }
       if (tenure.keep != null) {
-        ask((session, limit) -> session.ask(limit, Statements.CHECK_KEEP, tenure.names.get(0),
-            tenure.owner, Statements.interval(tenure.keep)));
+        ask(Purpose.CALL, (session, limit) -> session.ask(limit, Statements.CHECK_KEEP,
+            tenure.names.get(0), tenure.owner, Statements.interval(tenure.keep)));
       }
       if (times.patience > 0) {
         awaitTurn();
@@ -88,9 +86,26 @@ final class Acquisition {
   }
 
   /** Sends statements that change nothing. They outlast the same errors as the wait does. */
-  private <T> T ask(Question<T> question) throws SQLException, InterruptedException {
-    return persist(() -> calls.use(connectBy(), times,
-        session -> question.on(session, answerBy(Clock.now()))));
+  private <T> T ask(Purpose purpose, Question<T> question)
+      throws SQLException, InterruptedException {
+    return persist(() -> tenure.login.calls.use(purpose, connectBy(), times.connect(), session -> {
+      try {
+        return question.on(session, answerBy(Clock.now()));
+      } catch (SQLException error) {
+        if (session.mustNotWait && Errors.has(error, Errors.LOCKED)) {
+          doubtUntil = began + times.answer(); // as long as another session would have waited
+        }
+        throw error;
+      }
+    }));
+  }
+
+  /** Goes on as the application's current user, whose transactions are going to pass the fence. */
+  private void followLogin() {
+    if (connections.isOutdated()) {
+      tenures.move(tenure, logins.current());
+      connections = tenure.login.connections;
+    }
   }
 
   /**
@@ -134,12 +149,17 @@ final class Acquisition {
       throws SQLException, InterruptedException {
     while (true) {
       waits.checkOpen();
+      followLogin();
       long asked = Clock.now();
       try {
         return step.run();
       } catch (SQLException error) {
         waits.checkOpen();
         long now = Clock.now();
+        if (Errors.isOfDroppedRole(error) && !hasMetDroppedRole) {
+          hasMetDroppedRole = true;
+          continue;
+        }
         if (error instanceof Unanswered && doubtUntil <= until) {
           doubtUntil = now + Math.min(times.ttl, DOUBT_TIME);
         }
@@ -148,7 +168,7 @@ final class Acquisition {
           limit = Math.min(limit, began + Connections.CONNECT_TIME);
         }
         if (Errors.isFinal(error) || now >= limit
-            || !connections.hasConnected && Errors.isLoginRefusal(error)) {
+            || !connections.source.hasConnected && Errors.isLoginRefusal(error)) {
           throw Errors.forCaller(error);
         }
         if (error instanceof Unanswered && now - asked > Times.SECOND) {
@@ -161,6 +181,7 @@ final class Acquisition {
 
   private boolean compete() throws SQLException, InterruptedException {
     do {
+      followLogin();
       boolean isTry = shouldTry || Clock.now() >= until;
       shouldTry = false;
       if (accept(isTry ? tryOnce(Kind.TRY) : waits.seat(place) ? waitOnServer() : poll())) {
@@ -173,7 +194,7 @@ final class Acquisition {
   private Answer tryOnce(Kind kind) throws SQLException, InterruptedException {
     Batches.Call call = new Batches.Call(kind, tenure, tenure.ttl(), connectBy(), this::answerBy);
     try {
-      return batches.ask(call, this::askToTry);
+      return tenure.login.batches.ask(call, this::askToTry);
     } catch (Unanswered error) {
       mayHold = true;
       throw error;
@@ -239,18 +260,20 @@ final class Acquisition {
         sent + left + SLACK, times.patience == Times.NEVER ? null : Duration.ofNanos(left)));
     answer.whenComplete((value, error) -> place.wake());
     boolean isAnswered = false;
+    boolean isPoolShort;
     try {
       do {
         isAnswered = waits.await(answer::isDone,
-            session.isBorrowed ? Clock.now() + Connections.AT_ONCE : Times.NEVER);
-      } while (!isAnswered && !connections.isPoolShort());
+            Clock.now() + (session.isBorrowed ? Connections.AT_ONCE : Times.SECOND));
+        isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort();
+      } while (!isAnswered && !isPoolShort && !connections.isOutdated());
     } finally {
       if (!isAnswered) {
         mayHold = true;
         session.cancel(answer); // a release before its answer would miss a late grant
       }
     }
-    if (!isAnswered) {
+    if (isPoolShort) {
       waits.unseat(place);
     }
     try {
@@ -269,6 +292,7 @@ final class Acquisition {
     boolean isGranted = answer.value() != null;
     mayHold = mayHold || isGranted;
     long sent = answer.sent();
+    Calls calls = tenure.login.calls;
     if (isGranted && Clock.now() - sent > times.renewal()) {
       // The grant came at an unknown time since then. A renewal has a better one.
       sent = Clock.now();

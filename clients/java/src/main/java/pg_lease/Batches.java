@@ -9,6 +9,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.LongUnaryOperator;
+import pg_lease.Connections.Purpose;
 import pg_lease.Errors.Unanswered;
 import pg_lease.Session.Answer;
 
@@ -49,7 +50,7 @@ final class Batches {
   Answer ask(Call call, Connections.Use<Answer> single) throws SQLException, InterruptedException {
     if (!join(call)) {
       try {
-        return calls.use(call.connectBy, call.tenure.times, single);
+        return sendAlone(call, single);
       } finally {
         synchronized (this) {
           alone--;
@@ -58,7 +59,12 @@ final class Batches {
     }
     Answer answer = call.kind == Kind.RELEASE
         ? Interruption.defer(() -> await(call)) : awaitUnlessInterrupted(call);
-    return answer != null ? answer : calls.use(call.connectBy, call.tenure.times, single);
+    return answer != null ? answer : sendAlone(call, single);
+  }
+
+  private Answer sendAlone(Call call, Connections.Use<Answer> single)
+      throws SQLException, InterruptedException {
+    return calls.use(Purpose.CALL, call.connectBy, call.tenure.times.connect(), single);
   }
 
   private synchronized boolean join(Call call) {
@@ -130,7 +136,8 @@ final class Batches {
       Answer answer = null;
       SQLException doubt = null;
       try {
-        answer = calls.use(Times.NEVER, Calls.USUAL, session -> send(session, batch));
+        answer = calls.use(Purpose.CALL, Times.NEVER, Calls.USUAL.connect(),
+            session -> send(session, batch));
       } catch (Unanswered error) {
         doubt = Errors.forCaller(error);
       } catch (SQLException | InterruptedException | RuntimeException | Error error) {

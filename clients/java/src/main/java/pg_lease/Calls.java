@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.function.LongSupplier;
+import java.util.function.ToLongFunction;
 import pg_lease.Connections.Purpose;
 import pg_lease.Errors.Unconnected;
 
@@ -20,8 +21,12 @@ final class Calls {
     turns = new Semaphore(count, true);
   }
 
-  /** Makes a call, if there is a session by that time, and within 10 seconds. */
-  <T> T use(long until, Times times, Connections.Use<T> call)
+  /**
+   * Makes a call, if there is a session by that time, and within 10 seconds.
+   *
+   * @param seconds for a new connection
+   */
+  <T> T use(Purpose purpose, long until, int seconds, Connections.Use<T> call)
       throws SQLException, InterruptedException {
     long now = Clock.now();
     long limit = Math.min(until, now + Connections.CONNECT_TIME);
@@ -29,7 +34,7 @@ final class Calls {
       throw connections.shortage();
     }
     try {
-      return connections.use(Purpose.CALL, limit, times.connect(), call);
+      return connections.use(purpose, limit, seconds, call);
     } finally {
       turns.release();
     }
@@ -38,27 +43,50 @@ final class Calls {
   /** Sends a statement once. The connection and the answer must come by that time. */
   Object ask(long until, Times times, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return use(until, times, session -> session.ask(until, statement, values)).value();
+    return use(Purpose.CALL, until, times.connect(),
+        session -> session.ask(until, statement, values)).value();
   }
 
-  /** Sends a statement until the server answers, or until the deadline, which may move. */
-  Object insist(LongSupplier deadline, Times times, String statement, Object... values)
+  /** Sends a statement until the server answers, or until that time. */
+  Object insist(long until, Times times, String statement, Object... values)
       throws SQLException, InterruptedException {
     Outage outage = new Outage(200);
+    return repeat(() -> until, error -> outage.next("complete a call", error, until),
+        () -> ask(Math.min(until, Clock.now() + times.answer()), times, statement, values));
+  }
+
+  /**
+   * Repeats a step after errors that may pass, until the deadline, which may move.
+   *
+   * @param pace gives the time of the next try
+   */
+  Object repeat(LongSupplier deadline, ToLongFunction<SQLException> pace,
+      Interruption.Step<Object, SQLException> step) throws SQLException, InterruptedException {
     while (true) {
       try {
-        return ask(Math.min(deadline.getAsLong(), Clock.now() + times.answer()), times,
-            statement, values);
+        return step.run();
       } catch (SQLException error) {
-        long until = deadline.getAsLong();
-        boolean mayPass = error instanceof Unconnected ? connections.hasConnected
-            : Errors.has(error, "40", "53", "57", "25006", Errors.LOCKED);
-        long again = mayPass ? outage.next("complete a call", error, until) : until;
-        if (again >= until) {
+        if (!mayPass(error) || !sleep(pace.applyAsLong(error), deadline)) {
           throw Errors.forCaller(error);
         }
-        TimeUnit.NANOSECONDS.sleep(again - Clock.now());
       }
     }
+  }
+
+  private boolean mayPass(SQLException error) {
+    return error instanceof Unconnected ? connections.source.hasConnected
+        : Errors.has(error, "40", "53", "57", "25006", Errors.LOCKED);
+  }
+
+  /** Returns false as soon as that time is past the deadline. */
+  private static boolean sleep(long until, LongSupplier deadline) throws InterruptedException {
+    while (until < deadline.getAsLong()) {
+      long left = until - Clock.now();
+      if (left <= 0) {
+        return true;
+      }
+      TimeUnit.NANOSECONDS.sleep(Math.min(left, Connections.AT_ONCE));
+    }
+    return false;
   }
 }

@@ -2,7 +2,9 @@ package pg_lease;
 
 import java.sql.SQLException;
 import java.util.ArrayDeque;
+import java.util.Arrays;
 import java.util.Deque;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
@@ -10,15 +12,19 @@ import pg_lease.Errors.Crowded;
 import pg_lease.Errors.Unconnected;
 
 /**
- * Lends sessions to the renewer, the calls and the waits of a Leases object.
+ * Lends sessions to the renewer, the calls and the waits of a {@link Login}.
  *
  * <p>Invariant: while a lease is held or awaited, the last session is not given away. Renewals go
  * first on that session, and calls use it if no other comes at once. So a full pool or server costs
  * no lease. Other sessions go back to their pool, or are {@link Idle}.
+ *
+ * <p>When the source has a new user, this object is outdated. Its leases then share the last
+ * session, because the new user may lack the right to renew and release them.
  */
 final class Connections {
   static final long CONNECT_TIME = 9500 * Times.MILLISECOND; // so that a call fails within 10 s
   static final long AT_ONCE = 200 * Times.MILLISECOND;
+  private static final long RUN_TIME = Times.SECOND; // until a run takes the last session
   private static final long POOL_TIME = 30 * Times.SECOND; // after which a pool is asked again
   private static final long SHORTEST_IDLE_TIME = 2 * Times.SECOND;
   private static final long LONGEST_IDLE_TIME = 60 * Times.SECOND;
@@ -26,11 +32,13 @@ final class Connections {
   final Source source;
   final AtomicReference<Statements> statements = new AtomicReference<>(); // null: unknown
   volatile boolean isRenewing;
-  volatile boolean hasConnected; // at least once
   volatile long lastUse = Long.MIN_VALUE; // of a session
 
   private final long created = Clock.now();
+  private final Object user;
+  private final Object key; // of the idle sessions
   private volatile long mostIdle;
+  private volatile boolean isOutdated;
 
   // Guarded by this object
   private final Deque<Request> requests = new ArrayDeque<>(); // that wait for a session
@@ -40,10 +48,26 @@ final class Connections {
   private int tenures; // from their call to their release
   private long refusedUntil = Long.MIN_VALUE;
   private long nextLook = Long.MIN_VALUE;
+  private boolean isWatchingLoan;
 
   Connections(Source source, int connections) {
     this.source = source;
+    user = source.user();
+    key = Arrays.asList(source.identity, user);
     mostIdle = 2L * connections; // as many again for waits
+  }
+
+  boolean isOutdated() {
+    if (!isOutdated && !Objects.equals(user, source.user())) {
+      outdate();
+    }
+    return isOutdated;
+  }
+
+  /** Notes that the application has a new user, although the source may not tell. */
+  void outdate() {
+    isOutdated = true;
+    Background.run(this::close);
   }
 
   /**
@@ -57,11 +81,18 @@ final class Connections {
       Session session = take(new Request(purpose, seconds), until);
       try {
         if (!session.hasEnded()) {
-          hasConnected = true;
+          source.hasConnected = true;
           session.known = statements;
           return call.on(session);
         }
+      } catch (SQLException error) {
+        if (Errors.isOfDroppedRole(error)) {
+          session.spoil();
+          outdate();
+        }
+        throw error;
       } finally {
+        session.mustNotWait = false;
         lastUse = Clock.now();
         giveBack(session, purpose);
       }
@@ -98,8 +129,11 @@ final class Connections {
       return;
     }
     boolean mayTakeKept = request.purpose == Purpose.RENEWAL || !isKeptNeeded();
-    Session session = mayTakeKept && kept != null ? takeKept() : Idle.take(source);
-    if (session == null && request.purpose == Purpose.CALL && isTight()) {
+    Session session = mayTakeKept ? takeKept() : null;
+    if (session == null && !isOutdated()) {
+      session = Idle.take(key);
+    }
+    if (session == null && hasNoOtherSession(request.purpose)) {
       session = takeKept();
     }
     if (session != null) {
@@ -117,10 +151,16 @@ final class Connections {
     return isRenewing && lent(Purpose.RENEWAL) == 0;
   }
 
-  /** Returns whether the source gives no connection at once. */
-  private boolean isTight() {
+  /** Returns whether a statement has waited long enough to take the renewer's session. */
+  private boolean hasNoOtherSession(Purpose purpose) {
+    return purpose != Purpose.WAIT && isTight(purpose == Purpose.RUN ? RUN_TIME : AT_ONCE);
+  }
+
+  /** Returns whether the source gives no connection within that time. */
+  private boolean isTight(long time) {
     long now = Clock.now();
-    return now < refusedUntil || !openings.isEmpty() && now - openings.getFirst() >= AT_ONCE;
+    return isOutdated || now < refusedUntil
+        || !openings.isEmpty() && now - openings.getFirst() >= time;
   }
 
   private Session takeKept() {
@@ -131,6 +171,8 @@ final class Connections {
 
   private void lend(Request request, Session session) {
     requests.remove(request);
+    session.mustNotWait = request.purpose == Purpose.RUN && kept == null && isKeptNeeded()
+        && hasNoOtherSession(Purpose.RUN);
     lent[request.purpose.ordinal()]++;
     request.result.complete(session);
   }
@@ -147,6 +189,9 @@ final class Connections {
 
   /** Asks the source, unless enough recent openings are under way. */
   private void openFor(Request request) {
+    if (isOutdated && (kept != null || Arrays.stream(lent).sum() > 0)) {
+      return;
+    }
     long since = Clock.now() - (source.isBorrowing ? POOL_TIME : request.seconds * Times.SECOND);
     if (openings.stream().filter(began -> began > since).count()
         < requests.stream().filter(each -> each.refusal == null).count()) {
@@ -175,47 +220,97 @@ final class Connections {
   /** Fails a request whose connection has failed, unless another session can serve it. */
   private void refuse(Request request, Unconnected error) {
     offer(request, false);
-    if (Errors.isRefusal(error.getCause()) && lent(Purpose.CALL) + lent(Purpose.RENEWAL) > 0) {
+    if (Errors.isRefusal(error.getCause()) && Arrays.stream(lent).sum() > lent(Purpose.WAIT)) {
       request.refusal = error;
     } else {
       fail(request, error);
     }
+    openForNext();
+  }
+
+  private void openForNext() {
     requests.stream().filter(each -> each.refusal == null).findFirst().ifPresent(this::openFor);
   }
 
   /** Takes back a session that was lent for that purpose. Null: it was not lent. */
   private void giveBack(Session session, Purpose purpose) {
-    boolean isPlaced = place(session, purpose);
+    Session spare = place(session, purpose);
     if (session.isBroken()) { // the others probably share its fault
-      Idle.close(source);
+      Idle.close(key);
       dropKept(true);
+    }
+    if (spare != null && !leaveIdle(spare)) {
+      spare.disconnect();
+    }
+  }
+
+  private boolean leaveIdle(Session session) {
+    if (session.isSpoiled() || session.isBorrowed || isOutdated || source.isScarce()) {
+      return false;
     }
     long now = Clock.now();
     // A young object may be made for one request, so its connections close soon.
     long idleTime = Math.max(Math.min(now - created, LONGEST_IDLE_TIME), SHORTEST_IDLE_TIME);
-    if (!isPlaced && (session.isSpoiled() || session.isBorrowed || now >= session.retireAt
-        || !Idle.put(source, session, mostIdle, now + idleTime))) {
-      session.disconnect();
-    }
+    long until = Math.min(session.lastUse + idleTime, session.retireAt);
+    return now < until && Idle.put(key, session, mostIdle, until);
   }
 
-  /** Passes a session to the first request, or keeps it. Returns false if neither needs it. */
-  private synchronized boolean place(Session session, Purpose purpose) {
+  /** Passes a session to the first request, or keeps it. Returns a spare session, or null. */
+  private synchronized Session place(Session session, Purpose purpose) {
     if (purpose != null) {
       lent[purpose.ordinal()]--;
     }
     if (session.isSpoiled()) {
-      return false;
+      if (isOutdated) { // its requests have waited for this session
+        openForNext();
+      }
+      return session;
     }
+    boolean isRenewers = kept == null && isKeptNeeded();
     for (Request request : requests) {
-      if (request.purpose != Purpose.WAIT || kept != null || !isKeptNeeded()) {
+      if (!isRenewers || request.purpose == Purpose.RENEWAL || request.purpose == Purpose.CALL
+          || hasNoOtherSession(request.purpose)) {
         lend(request, session);
-        return true;
+        return null;
       }
     }
-    boolean isKept = kept == null && tenures > lent(Purpose.WAIT);
-    kept = isKept ? session : kept;
-    return isKept;
+    boolean replacesLoan = kept != null && kept.isBorrowed && !session.isBorrowed && !isOutdated;
+    if (!replacesLoan && (kept != null || tenures <= lent(Purpose.WAIT))) {
+      return session;
+    }
+    final Session loan = takeKept();
+    kept = session;
+    if (purpose == null) { // a request may have opened it
+      openForNext();
+    }
+    watchLoan();
+    return loan;
+  }
+
+  /** Logs in to replace a kept session as soon as the application needs its whole pool. */
+  private void watchLoan() {
+    if (isWatchingLoan || kept == null || !kept.isBorrowed || !source.isScarce()) {
+      return;
+    }
+    isWatchingLoan = true;
+    Alarm.at(Clock.now() + AT_ONCE, () -> Background.run(this::lookAtLoan));
+  }
+
+  private synchronized void lookAtLoan() {
+    isWatchingLoan = false;
+    if (kept != null && kept.isBorrowed && source.wantsLoanBack()) {
+      openSpare();
+    }
+    watchLoan();
+  }
+
+  /** Asks the source without a request, unless an opening is under way. */
+  private void openSpare() {
+    if (openings.isEmpty() && !isOutdated()) {
+      Request nobody = new Request(Purpose.WAIT, (int) (CONNECT_TIME / Times.SECOND));
+      nobody.result.cancel(false);
+      open(nobody);
+    }
   }
 
   /** Counts tenures that begin or end. No session is kept after the last of them. */
@@ -246,27 +341,29 @@ final class Connections {
    * the library ends up with one connection of a pool that has no other, and calls can use it.
    */
   synchronized boolean isPoolShort() {
-    if (Clock.now() < nextLook || !source.isBorrowing) {
+    boolean isScarce = source.isScarce();
+    if (Clock.now() < nextLook || !source.isBorrowing && !isScarce) {
       return false;
     }
     nextLook = Clock.now() + AT_ONCE;
     boolean hasSeveral = lent(Purpose.WAIT) > 1 || kept != null || isRenewing;
-    if (hasSeveral && openings.isEmpty()) {
-      Request sample = new Request(Purpose.WAIT, (int) (CONNECT_TIME / Times.SECOND));
-      sample.result.cancel(false); // only shows whether the pool has a connection
-      open(sample);
+    if (hasSeveral && !isScarce) { // there, the answer could be a login
+      openSpare(); // shows whether the pool has a connection
     }
-    return isTight() && (hasSeveral || !requests.isEmpty());
+    boolean isShort = isTight(AT_ONCE) || isScarce && source.isAwaited();
+    return isShort && (hasSeveral || !requests.isEmpty()) || source.wantsLoanBack();
   }
 
   /** Keeps no idle session from now on. Work that still runs can release its lease. */
   void close() {
     mostIdle = 0;
-    Idle.close(source);
+    Idle.close(key);
   }
 
   enum Purpose {
-    RENEWAL, CALL, WAIT
+    RENEWAL, CALL, WAIT,
+    /** A call about runs. It can wait for their table, where renewals would pass. */
+    RUN
   }
 
   /** What a caller does with a session. */

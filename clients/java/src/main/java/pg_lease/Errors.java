@@ -38,6 +38,12 @@ final class Errors {
     return has(error, "53", "28", "08004", "08P01") || isOfPool(error); // 08P01: pgbouncer
   }
 
+  /** Returns whether the role of the session no longer exists. */
+  static boolean isOfDroppedRole(SQLException error) {
+    return error instanceof PSQLException answer && answer.getServerErrorMessage() != null
+        && "GetUserNameFromId".equals(answer.getServerErrorMessage().getRoutine());
+  }
+
   /** A pool that is full or closed has no SQLSTATE to tell. */
   private static boolean isOfPool(Throwable error) {
     return error instanceof SQLException && Stream.iterate(error, Objects::nonNull,

@@ -8,11 +8,11 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * The idle sessions of the process. Leases objects with the same source share them, so that a new
- * object for each request does not fill the server.
+ * The idle sessions of the process. Leases objects with the same source and user share them, so
+ * that a new object for each request does not fill the server. A key stands for both.
  */
 final class Idle {
-  // By the identity of their source. The last used comes first.
+  // The last used comes first.
   private static final Map<Object, Deque<Session>> SESSIONS = new HashMap<>();
   private static boolean isSweepPlanned;
 
@@ -20,23 +20,29 @@ final class Idle {
   }
 
   /** Returns the session that was used last, or null. */
-  static synchronized Session take(Source source) {
-    Deque<Session> sessions = SESSIONS.get(source.identity);
-    return sessions == null ? null : sessions.pollFirst();
+  static synchronized Session take(Object key) {
+    Deque<Session> sessions = SESSIONS.get(key);
+    Session session = sessions == null ? null : sessions.peekFirst();
+    // After a pause of the process, a call can come before the sweep.
+    return session == null || session.closeAt <= Clock.now() ? null : sessions.pollFirst();
   }
 
-  /** Keeps a session until that time. Returns false if the source has enough of them. */
-  static synchronized boolean put(Source source, Session session, long most, long until) {
-    Deque<Session> sessions = SESSIONS.computeIfAbsent(source.identity, key -> new ArrayDeque<>());
+  /** Keeps a session until that time. Returns false if the key has enough of them. */
+  static synchronized boolean put(Object key, Session session, long most, long until) {
+    Deque<Session> sessions = SESSIONS.computeIfAbsent(key, absent -> new ArrayDeque<>());
     planSweep();
     session.closeAt = until;
     return sessions.size() < most && sessions.offerFirst(session);
   }
 
-  /** Ends the idle sessions of a source. */
-  static void close(Source source) {
-    for (Session session; (session = take(source)) != null;) {
-      session.disconnect();
+  /** Ends the idle sessions of a key. */
+  static void close(Object key) {
+    Deque<Session> sessions;
+    synchronized (Idle.class) {
+      sessions = SESSIONS.remove(key);
+    }
+    if (sessions != null) {
+      sessions.forEach(Session::disconnect);
     }
   }
 

@@ -20,15 +20,13 @@ public final class Lease implements AutoCloseable {
 
   final Tenure tenure;
 
-  private final Calls calls;
   private final Tenures tenures;
   private final Runs run; // null without the option once or oncePer
   private final Object handingOver = new Object();
   private final AtomicBoolean isEnding = new AtomicBoolean();
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  Lease(Calls calls, Tenures tenures, Tenure tenure, Runs run) {
-    this.calls = calls;
+  Lease(Tenures tenures, Tenure tenure, Runs run) {
     this.tenures = tenures;
     this.tenure = tenure;
     this.run = run;
@@ -159,7 +157,7 @@ public final class Lease implements AutoCloseable {
   /** Throws Lost if the error is that of a fence. Otherwise returns the error. */
   private SQLException unlessLost(SQLException error) {
     if (Errors.has(error, "LEASE")) {
-      tenure.lose(Errors.oneLine(error));
+      tenure.lose(Roles.explainFence(tenure, error));
       throw loss(error);
     }
     return error;
@@ -338,6 +336,9 @@ public final class Lease implements AutoCloseable {
     try {
       run.succeed();
     } catch (SQLException error) {
+      if (Clock.now() >= tenure.expiry && !Errors.has(error, "LEASE")) {
+        tenure.lose("it has expired before its run was recorded");
+      }
       throw unlessLost(error);
     }
   }
@@ -373,7 +374,7 @@ public final class Lease implements AutoCloseable {
   }
 
   void stopRenewing() {
-    tenures.renewer.remove(tenure);
+    tenure.login.renewer.remove(tenure);
   }
 
   /** Sets another ttl after stopRenewing(). An error is a loss, because the ttl may be shorter. */
@@ -382,12 +383,13 @@ public final class Lease implements AutoCloseable {
     long sent = Clock.now();
     long until = sent + Math.min(times.answer(), times.useful());
     tenure.times = times;
+    Calls calls = tenure.login.calls;
     try {
-      if ((Boolean) Interruption.defer(() -> calls.insist(() -> until, times, Statements.RENEW,
+      if ((Boolean) Interruption.defer(() -> calls.insist(until, times, Statements.RENEW,
           tenure.array(), owner(), tenure.ttl(), tenure.array()))) {
         tenure.noteRenewal(sent);
       } else {
-        tenure.noteRefusedRenewal();
+        tenure.noteRefusedRenewal(null);
       }
     } catch (SQLException error) {
       tenure.lose(Errors.oneLine(error));

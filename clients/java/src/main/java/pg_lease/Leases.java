@@ -18,11 +18,9 @@ import javax.sql.DataSource;
  * SQLException of the driver. Messages go to the System.Logger named {@code pg_lease}.
  */
 public final class Leases implements AutoCloseable {
-  final Tenures tenures;
+  final Tenures tenures = new Tenures();
 
-  private final Connections connections;
-  private final Calls calls;
-  private final Batches batches;
+  private final Logins logins;
   private final Waits waits;
   private final Events events;
 
@@ -44,7 +42,8 @@ public final class Leases implements AutoCloseable {
 
   /**
    * Opens separate connections with the settings of a HikariDataSource. From any other data source,
-   * a call borrows a connection, and one stays borrowed while a lease is held or awaited.
+   * a call borrows a connection, and one stays borrowed while a lease is held or awaited. HikariCP
+   * also lends them under a CONNECTION LIMIT, and after a login has failed or was slow.
    */
   public Leases(DataSource source) {
     this(source, new LeaseSettings());
@@ -66,11 +65,8 @@ public final class Leases implements AutoCloseable {
   }
 
   private Leases(Source source, LeaseSettings settings) {
-    connections = new Connections(source, settings.connections);
-    calls = new Calls(connections, settings.connections);
-    batches = new Batches(connections, calls, settings.connections);
+    logins = new Logins(source, settings.connections);
     waits = new Waits(settings.waits == null ? source::usualWaits : () -> settings.waits);
-    tenures = new Tenures(connections, new Renewer(connections), new Releases(batches));
     events = new Events(settings.listener);
   }
 
@@ -196,8 +192,10 @@ public final class Leases implements AutoCloseable {
     final long until = Clock.now() + Releases.TIME;
     waits.close();
     tenures.loseAll("the Leases object was closed");
-    connections.close();
+    Login login = logins.close();
+    login.connections.close();
     tenures.close(until);
+    login.releases.close();
     Session.CANCELS.finish();
     events.finish(until);
     Log.endOutage();
@@ -208,7 +206,7 @@ public final class Leases implements AutoCloseable {
   Object ask(String statement, Object... values) throws SQLException, InterruptedException {
     waits.checkOpen();
     long until = Clock.now() + Calls.USUAL.answer();
-    return calls.insist(() -> until, Calls.USUAL, statement, values);
+    return logins.current().calls.insist(until, Calls.USUAL, statement, values);
   }
 
   /** Does as tryAcquire() for a lock, whose interface allows no SQLException. */
@@ -226,9 +224,9 @@ public final class Leases implements AutoCloseable {
     Duration wait = Objects.requireNonNullElse(options.wait, usualWait);
     Times times = new Times(options.ttl, wait, options.grace);
     Tenure tenure = new Tenure(names, times, options.keep, events);
-    Runs run = options.plan == Runs.Plan.NONE ? null : new Runs(calls, tenure, options.plan);
-    return new Acquisition(connections, calls, batches, waits, tenures, tenure, isLock).take(run)
-        ? new Lease(calls, tenures, tenure, run) : null;
+    Runs run = options.plan == Runs.Plan.NONE ? null : new Runs(tenure, options.plan);
+    return new Acquisition(logins, waits, tenures, tenure, isLock).take(run)
+        ? new Lease(tenures, tenure, run) : null;
   }
 
   /** Opens a connection. Several threads may call it at once. */

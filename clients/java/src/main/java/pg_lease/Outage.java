@@ -10,15 +10,22 @@ final class Outage {
     shortestPause = shortestMilliseconds * Times.MILLISECOND;
   }
 
+  /** Logs the first error. Returns when to repeat the call, like the method below. */
+  long next(String what, Throwable error, long limit) {
+    if (errors == 0) {
+      Log.FAILED_CALLS.warn("could not " + what + ": " + Errors.oneLine(error), null);
+    }
+    return next(limit);
+  }
+
   /**
    * Returns when to repeat the call. The first time, that is at once. Then the pauses get longer,
    * but leave time for some more tries before the limit.
    */
-  long next(String what, Throwable error, long limit) {
+  long next(long limit) {
     long now = Clock.now();
     if (errors++ == 0) {
       since = now;
-      Log.FAILED_CALLS.warn("could not " + what + ": " + Errors.oneLine(error), null);
       return now;
     }
     long pause = Math.min((now - since) / 4, (limit - now) / 10);

@@ -1,141 +1,167 @@
 package pg_lease;
 
-import java.lang.reflect.Method;
-import java.sql.Connection;
+import static pg_lease.Getters.get;
+
 import java.sql.SQLException;
-import java.sql.Statement;
-import java.util.Objects;
-import java.util.Properties;
-import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import javax.sql.DataSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
 /**
  * A data source of the application. HikariCP gives its settings, so that a full pool delays
- * nothing. Other data sources lend connections. So does HikariCP if the server refuses a new one.
+ * nothing. Other data sources lend connections.
  *
- * <p>Reflection calls the public getters, because the library depends on no pool.
+ * <p>Invariant: where connections are scarce, the library logs in beside HikariCP only if the pool
+ * is full or slow. So it takes no connection that the pool is about to open.
  */
 final class Pool extends Source {
-  // A subclass or another proxy may choose the database or the password itself.
-  private static final String HIKARI = "com.zaxxer.hikari.HikariDataSource";
-  private static final String HIKARI_DRIVER = "com.zaxxer.hikari.util.DriverDataSource";
-  private static final Set<String> PLAIN_PROXIES = Set.of(
-      "org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy",
-      "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
   private static final String SPRING =
       "org.springframework.transaction.support.TransactionSynchronizationManager";
-  private static final long REFUSAL_TIME = 5 * Times.SECOND; // until the next login
+  private static final long SLOW = Times.SECOND; // for a login or a loan; then the other is tried
 
   private final DataSource source;
-  private final Log.Topic refusals = new Log.Topic();
-  private volatile long borrowsUntil = Long.MIN_VALUE;
-  private volatile String refusal; // of the last login, or null
+  private final Scarcity scarcity;
+  private volatile Hikari hikari; // as of the last connection; null for another pool
 
   Pool(DataSource source) {
     super(source, false);
     this.source = source;
+    scarcity = Scarcity.of(source);
+    hikari = Hikari.behind(source);
   }
 
   @Override
   Session connect(int seconds) throws SQLException {
-    Object pool = source;
-    while (PLAIN_PROXIES.contains(pool.getClass().getName())) {
-      pool = get(pool, "getTargetDataSource");
+    Hikari pool = Hikari.behind(source); // a proxy may have a new target
+    hikari = pool;
+    Session session = pool != null && pool.isPlain ? borrowOrLogIn(pool, seconds) : null;
+    if (session == null) {
+      isBorrowing = !(source instanceof PGSimpleDataSource);
+      return adopt(source.getConnection());
     }
-    if (pool.getClass().getName().equals(HIKARI) && Clock.now() >= borrowsUntil) {
-      Session own = connectLike((DataSource) pool, seconds);
-      if (own != null) {
-        return own;
-      }
-    }
-    isBorrowing = !(source instanceof PGSimpleDataSource);
-    return adopt(source.getConnection());
+    isBorrowing = session.isBorrowed;
+    return session;
   }
 
-  /** Returns null if the library has to borrow. */
-  private Session connectLike(DataSource pool, int seconds) throws SQLException {
-    Connection db;
-    refusal = null;
+  /** Returns null if the library has to wait for the pool. */
+  private Session borrowOrLogIn(Hikari pool, int seconds) throws SQLException {
+    Session loan = null;
+    if (Clock.now() < scarcity.nextLogin || isScarce() && !pool.isFull()) {
+      isBorrowing = true;
+      loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + SLOW), null);
+    }
+    if (loan != null) {
+      return loan;
+    }
+    boolean wasScarce = isScarce();
+    CompletableFuture<Session> login = Background.start(() -> logIn(pool, seconds));
+    boolean isSlow = !Background.endsBy(login, Clock.now() + SLOW);
+    if (isSlow || login.isCompletedExceptionally()) {
+      loan = pool.isEmpty() ? null
+          : borrow(pool, Clock.now() + (isSlow ? seconds * Times.SECOND : SLOW), login);
+      if (loan != null) {
+        scarcity.noteTrouble(isSlow);
+      }
+    } else if (!wasScarce && isScarce() && !pool.isFull()) { // this login has found the limit
+      loan = borrow(pool, Clock.now() + SLOW, null);
+    }
+    if (loan != null) {
+      discard(login);
+      return loan;
+    }
+    return await(login);
+  }
+
+  /** Returns null if the way to connect is unknown. */
+  private Session logIn(Hikari pool, int seconds) throws SQLException {
+    Session session = null;
     try {
-      db = logIn(pool, seconds);
+      session = pool.logIn(seconds);
+      if (session != null) {
+        // Also shows whether a pooler that has accepted the login has a session for it.
+        long until = Clock.now() + seconds * Times.SECOND;
+        scarcity.noteLogin(session.confirms(until, Statements.IS_LIMITED));
+      }
+      return session;
     } catch (SQLException error) {
-      if (!Errors.isRefusal(error)) {
-        isBorrowing = false;
-        throw error;
+      if (session != null) {
+        session.disconnect();
       }
-      borrowsUntil = Clock.now() + REFUSAL_TIME;
-      refusal = "a connection of the library's own failed: " + Errors.oneLine(error);
-      refusals.warn("borrowing from the pool, because " + refusal, null);
-      return null;
-    }
-    if (db == null) {
-      return null;
-    }
-    try (Statement statement = db.createStatement()) {
-      if (get(pool, "getSchema") instanceof String schema) {
-        db.setSchema(schema);
+      SQLException cause = Errors.forCaller(error);
+      if (Errors.isRefusal(cause)) {
+        scarcity.noteRefusal(cause);
       }
-      if (get(pool, "getConnectionInitSql") instanceof String sql) {
-        statement.execute(sql);
-      }
-    } catch (SQLException | RuntimeException error) {
-      db.close();
-      throw error;
+      throw cause;
     }
-    Session session = Session.of(db, get(pool, "getDataSource") != null);
-    isBorrowing = session.isBorrowed;
-    if (get(pool, "getMaxLifetime") instanceof Long lifetime && lifetime > 0) {
-      session.retireAt = Clock.now() + Math.min(lifetime, Integer.MAX_VALUE) * Times.MILLISECOND;
+  }
+
+  /** Returns null if the server has refused the login, or if the way to connect is unknown. */
+  private Session await(CompletableFuture<Session> login) throws SQLException {
+    try {
+      return login.join();
+    } catch (CompletionException failure) {
+      Throwable error = failure.getCause();
+      if (Errors.isRefusal(error)) {
+        return null;
+      }
+      isBorrowing = false;
+      throw error instanceof SQLException known
+          ? known : new SQLException(error.getMessage(), "08006", error);
+    }
+  }
+
+  /**
+   * Returns null if the pool lends no connection by that time.
+   *
+   * @param login ends the wait if it succeeds; may be null
+   */
+  private static Session borrow(Hikari pool, long until, CompletableFuture<Session> login) {
+    CompletableFuture<Session> loan = Background.start(() -> Session.of(pool.lend(until), true));
+    CompletableFuture<Void> decided = new CompletableFuture<>();
+    loan.whenComplete((session, error) -> decided.complete(null));
+    if (login != null) {
+      login.thenRun(() -> decided.complete(null));
+    }
+    Background.endsBy(decided, until);
+    Session session = loan.exceptionally(error -> null).getNow(null);
+    if (session == null) {
+      discard(loan);
     }
     return session;
   }
 
-  /** Connects as HikariCP does, with its current password. Returns null if that is unknown. */
-  private static Connection logIn(DataSource pool, int seconds) throws SQLException {
-    Object login = credentials(pool);
-    if (login == null) {
-      return null;
-    }
-    String user = (String) get(login, "getUsername");
-    String password = (String) get(login, "getPassword");
-    DataSource inner = (DataSource) get(pool, "getDataSource");
-    if (inner == null && get(pool, "getDataSourceClassName") != null) {
-      if (!pool.isWrapperFor(PGSimpleDataSource.class)) { // another class, or no start so far
-        return null;
+  private static void discard(CompletableFuture<Session> opening) {
+    opening.thenAccept(session -> {
+      if (session != null) {
+        session.disconnect();
       }
-      inner = pool.unwrap(PGSimpleDataSource.class);
-    }
-    if (inner != null) {
-      return user == null ? inner.getConnection() : inner.getConnection(user, password);
-    }
-    if (!(get(pool, "getJdbcUrl") instanceof String url)) {
-      return null;
-    }
-    Properties given = (Properties) get(pool, "getDataSourceProperties");
-    DataSource driver = driverOf(pool, url, settings(given, user, password, seconds));
-    return driver == null ? null : driver.getConnection();
+    });
   }
 
-  /**
-   * Returns HikariCP's own way to the driver, or null. Its versions differ in whether a property
-   * counts that is no String, such as true for "ssl". The driver would ignore that property.
-   */
-  private static DataSource driverOf(DataSource pool, String url, Properties settings) {
-    try {
-      return (DataSource) Class.forName(HIKARI_DRIVER, true, pool.getClass().getClassLoader())
-          .getConstructor(String.class, String.class, Properties.class, String.class, String.class)
-          .newInstance(url, get(pool, "getDriverClassName"), settings, null, null);
-    } catch (ReflectiveOperationException absent) {
-      return null;
-    }
+  /** The only connection of a pool is left to the work. */
+  @Override
+  boolean isScarce() {
+    Hikari pool = hikari;
+    return scarcity.isScarce() && pool != null && pool.size() > 1;
   }
 
-  /** Returns an object with the user and the password. Older versions have fewer places for it. */
-  private static Object credentials(DataSource pool) {
-    Object provider = get(pool, "getCredentialsProvider");
-    return provider != null ? get(provider, "getCredentials")
-        : Objects.requireNonNullElse(get(pool, "getCredentials"), pool);
+  @Override
+  boolean isAwaited() {
+    Hikari pool = hikari;
+    return pool != null && pool.isAwaited();
+  }
+
+  @Override
+  boolean wantsLoanBack() {
+    Hikari pool = hikari;
+    return isScarce() && scarcity.mayHaveRoom() && pool.isAwaited() && pool.isFull();
+  }
+
+  @Override
+  Object user() {
+    Hikari pool = hikari;
+    return pool == null ? null : pool.user();
   }
 
   /** Two less than HikariCP's size, also behind a proxy of Spring. */
@@ -151,7 +177,7 @@ final class Pool extends Source {
 
   @Override
   String shortage() {
-    String why = refusal;
+    String why = scarcity.refusal;
     return why == null ? super.shortage() : "the application's pool has none free, and " + why;
   }
 
@@ -162,17 +188,6 @@ final class Pool extends Source {
           .getMethod("isActualTransactionActive").invoke(null);
     } catch (ReflectiveOperationException absent) {
       return false;
-    }
-  }
-
-  /** Calls a getter. Returns null if the object has none of that name, or if it fails. */
-  private static Object get(Object object, String getter) {
-    try {
-      Method method = object.getClass().getMethod(getter);
-      method.trySetAccessible(); // its class may be private
-      return method.invoke(object);
-    } catch (ReflectiveOperationException absent) {
-      return null;
     }
   }
 }

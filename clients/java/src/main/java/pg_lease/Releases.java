@@ -137,8 +137,13 @@ final class Releases {
       if ((Boolean) answer.value() || isUnsure) {
         tenure.noteRelease(answer.sent());
       } else if (hasWorked) {
-        tenure.lose("it had ended before the work");
+        tenure.lose(explainRefusal());
       }
+    }
+
+    private String explainRefusal() {
+      String usual = "it had ended before the work";
+      return tenure.isLost() ? usual : Roles.explainRelease(tenure).orElse(usual);
     }
 
     private void end() {

@@ -183,12 +183,7 @@ final class Renewer {
       List<Object> answers =
           Arrays.asList((Object[]) session.ask(until, Statements.RENEW_EACH, columns).value());
       noteDuration(sent, true);
-      int first = 0;
-      for (Entry entry : batch) {
-        int end = first + entry.tenure.names.size();
-        note(entry, answers.subList(first, end), sent);
-        first = end;
-      }
+      note(session, batch, answers, sent);
     } catch (SQLException error) {
       noteDuration(sent, false);
       // Before version 1.2, one locked row or one refused ttl fails the whole statement.
@@ -206,13 +201,33 @@ final class Renewer {
     }
   }
 
-  private synchronized void note(Entry entry, List<Object> answers, long sent) {
+  /** Notes the refused renewals last, because their reason needs another statement. */
+  private void note(Session session, List<Entry> batch, List<Object> answers, long sent) {
+    List<Entry> refused = new ArrayList<>();
+    int first = 0;
+    for (Entry entry : batch) {
+      List<Object> own = answers.subList(first, first + entry.tenure.names.size());
+      first += own.size();
+      if (own.stream().allMatch(Boolean.FALSE::equals)) {
+        refused.add(entry);
+      } else {
+        note(entry, own, sent, null);
+      }
+    }
+    if (!refused.isEmpty()) {
+      Map<Tenure, String> reasons = Roles.explain(session, Clock.now() + patience(),
+          refused.stream().map(entry -> entry.tenure).toList());
+      refused.forEach(entry -> note(entry, Arrays.asList(false), sent, reasons.get(entry.tenure)));
+    }
+  }
+
+  private synchronized void note(Entry entry, List<Object> answers, long sent, String refusal) {
     Tenure tenure = entry.tenure;
     if (!entries.containsKey(tenure)) {
       return;
     }
     if (answers.contains(false)) {
-      tenure.noteRefusedRenewal();
+      tenure.noteRefusedRenewal(refusal);
     }
     if (answers.contains(null)) {
       repeatSoon(entry, "its row is locked, or the server refuses its ttl");

@@ -5,15 +5,17 @@ import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.Locale;
 import java.util.Objects;
+import java.util.function.LongSupplier;
 
 /** The options that name a piece of work, and the record of an attempt at it. */
 final class Runs {
+  private static final long LONGEST_RECORD = 3600 * Times.SECOND;
+
   String key; // fixed before the wait
   int attempt;
   volatile boolean isFinishedByWork;
   boolean hasSucceeded; // as the library has recorded
 
-  private final Calls calls;
   private final Tenure tenure;
   private final Plan plan;
   private final String start;
@@ -22,9 +24,8 @@ final class Runs {
   private Object warning; // the last one that was logged
   private Object overlap;
 
-  Runs(Calls calls, Tenure tenure, Plan plan) {
+  Runs(Tenure tenure, Plan plan) {
     plan.check(tenure);
-    this.calls = calls;
     this.tenure = tenure;
     this.plan = plan;
     key = plan.key;
@@ -70,27 +71,38 @@ final class Runs {
   boolean start() throws SQLException, InterruptedException {
     long until = Math.max(tenure.stopWorkAt, Clock.now() + Releases.TIME_AFTER_LOSS);
     Object number = hasPeriods
-        ? calls.insist(() -> until, tenure.times, Statements.RUN_START_PER,
+        ? insist(() -> until, Statements.RUN_START_PER,
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
-        : calls.insist(() -> until, tenure.times, Statements.RUN_START,
-            tenure.subject(), tenure.owner, key, attempts);
+        : insist(() -> until, Statements.RUN_START, tenure.subject(), tenure.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
     if (number == null && hasPeriods) { // an unrelated role may have run it during the wait
-      read(calls.insist(() -> until, tenure.times, Statements.RUN_CHECK, valuesOfCheck()));
+      read(insist(() -> until, Statements.RUN_CHECK, valuesOfCheck()));
     } else if (overlap != null) {
       Log.warn(overlap.toString(), null);
     }
     return number != null;
   }
 
+  private Object insist(LongSupplier deadline, String statement, Object... values)
+      throws SQLException, InterruptedException {
+    return tenure.login.records.insist(tenure, deadline, statement, values);
+  }
+
+  /** Returns how long to record an outcome from now on: up to an hour, until expiry or close(). */
+  private LongSupplier recordDeadline() {
+    long last = Clock.now() + LONGEST_RECORD;
+    return () -> Math.min(Math.min(tenure.expiry, tenure.recordBy), last);
+  }
+
   /**
-   * Records a success, as long as the lease lasts. An interrupt stays pending, because it must not
-   * cost the record. Returns only if the success is on record.
+   * Records a success. An interrupt stays pending, because it must not cost the record. Returns
+   * only if the success is on record.
    */
   void succeed() throws SQLException {
+    LongSupplier deadline = recordDeadline();
     try {
-      Interruption.defer(() -> calls.insist(() -> tenure.expiry, tenure.times,
-          Statements.RUN_FINISH, tenure.subject(), token(), true, null));
+      Interruption.defer(
+          () -> insist(deadline, Statements.RUN_FINISH, tenure.subject(), token(), true, null));
     } catch (SQLException error) {
       // Both also follow a first statement that has succeeded, but whose answer was lost.
       if (!Errors.has(error, "55000", "LEASE")
@@ -114,8 +126,8 @@ final class Runs {
   }
 
   private boolean isOnRecord(long until) throws SQLException {
-    return "succeeded".equals(Interruption.defer(() -> calls.insist(() -> until, tenure.times,
-        Statements.RUN_STATE, tenure.subject(), key, token())));
+    return "succeeded".equals(Interruption.defer(
+        () -> insist(() -> until, Statements.RUN_STATE, tenure.subject(), key, token())));
   }
 
   private long token() {
@@ -131,11 +143,13 @@ final class Runs {
 
   private void fail(String detail) {
     long until = Clock.now() + (tenure.isLost() ? Releases.TIME_AFTER_LOSS : tenure.times.answer());
+    LongSupplier whileHeld = recordDeadline();
+    LongSupplier deadline = () -> tenure.isLost() ? until : whileHeld.getAsLong();
     Object[] values = {tenure.subject(), token(), false, detail};
     try {
       Interruption.defer(() -> isFinishedByWork
-          ? calls.ask(until, tenure.times, Statements.RUN_FINISH + Statements.NO_WAIT, values)
-          : calls.insist(() -> until, tenure.times, Statements.RUN_FINISH, values));
+          ? tenure.login.records.askWithoutWaiting(tenure, until, Statements.RUN_FINISH, values)
+          : insist(deadline, Statements.RUN_FINISH, values));
     } catch (SQLException error) {
       String plain = detail.replaceAll("\\P{ASCII}", "?");
       // The run is already finished, or the open transaction of the work decides.

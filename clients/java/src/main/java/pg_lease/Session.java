@@ -32,6 +32,8 @@ final class Session {
   AtomicReference<Statements> known; // to the Leases object that uses this session
   long closeAt; // if it stays idle
   long retireAt = Times.NEVER;
+  long lastUse = Clock.now();
+  boolean mustNotWait; // for a lock, until the session is given back
 
   private final Connection db;
   private final PGConnection driver; // null if a wrapper hides it
@@ -41,7 +43,6 @@ final class Session {
   private volatile boolean isSpoiled;
   private volatile boolean isBroken;
   private Statements statements; // of the last call
-  private long lastUse = Clock.now();
   private long asked;
   private boolean isDirect; // known to have no pooler before the server
   private Alarm limit; // while a statement runs
@@ -97,17 +98,40 @@ final class Session {
 
   /** Sends one of the Statements. Throws Unanswered if there is no answer by that time. */
   Answer ask(long until, String statement, Object... values) throws SQLException {
+    return within(until, () -> {
+      long sent = Clock.now();
+      try {
+        return new Answer(send(statement, values), sent, statements);
+      } catch (SQLException error) {
+        if (statements != null && Errors.has(error, "42", "3F")) {
+          known.set(statements.without(statement));
+        }
+        throw error;
+      }
+    });
+  }
+
+  /** Returns whether a query of the catalogs has a row that the role may read. Throws as ask(). */
+  boolean confirms(long until, String query, Object... values) throws SQLException {
+    try {
+      return within(until, () -> firstValue(db, query, values)) != null;
+    } catch (SQLException error) {
+      if (Errors.has(error, "42501")) {
+        return false;
+      }
+      throw error;
+    }
+  }
+
+  private <T> T within(long until, Interruption.DriverCall<T> call) throws SQLException {
     return Interruption.shield(() -> {
       long sent = Clock.now();
       setLimit(until);
       try {
-        Object value = send(statement, values);
+        T result = call.run();
         Log.endOutage();
-        return new Answer(value, sent, statements);
+        return result;
       } catch (SQLException | RuntimeException error) {
-        if (statements != null && Errors.has(error, "42", "3F")) {
-          known.set(statements.without(statement));
-        }
         throw explain(error, sent);
       } finally {
         endLimit();
@@ -126,9 +150,10 @@ final class Session {
       // A pooler that shares sessions announces a process ID of its own, for cancel requests.
       isDirect = firstValue(db, Statements.BACKEND).equals(driver.getBackendPID());
     }
+    String text = statements.text(statement);
     while (true) {
       try {
-        return query(db, isDirect, statements.text(statement), values);
+        return query(db, isDirect, mustNotWait ? Statements.LIMIT_LOCKS + text : text, values);
       } catch (SQLException error) {
         // With REPEATABLE READ or SERIALIZABLE as the default, a new snapshot gives the answer.
         if (!Errors.has(error, "40001") || isSpoiled || db.isClosed()) {
@@ -198,7 +223,11 @@ final class Session {
       for (int i = 0; i < values.length; i++) {
         statement.setObject(i + 1, values[i]);
       }
-      try (ResultSet rows = statement.executeQuery()) {
+      statement.execute();
+      if (sql.startsWith(Statements.LIMIT_LOCKS)) {
+        statement.getMoreResults();
+      }
+      try (ResultSet rows = statement.getResultSet()) {
         Object value = rows.next() ? rows.getObject(1) : null;
         return value instanceof Array ? ((Array) value).getArray() : value;
       }
@@ -238,6 +267,10 @@ final class Session {
     if (socket != null) {
       Internals.keepAlive(socket);
     }
+  }
+
+  void spoil() {
+    isSpoiled = true;
   }
 
   /** Returns whether this session must not be used again. */

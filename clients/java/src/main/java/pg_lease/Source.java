@@ -11,6 +11,7 @@ import java.util.Properties;
 abstract class Source {
   final Object identity; // equal for sources with the same connections
   volatile boolean isBorrowing; // from a pool, for all that is known
+  volatile boolean hasConnected; // at least once
 
   Source(Object identity, boolean isBorrowing) {
     this.identity = identity;
@@ -19,6 +20,26 @@ abstract class Source {
 
   /** Connects, if possible within that time. */
   abstract Session connect(int seconds) throws SQLException;
+
+  /** Returns whether a connection of the library's own could take the place of the pool's. */
+  boolean isScarce() {
+    return false;
+  }
+
+  /** Returns whether threads are known to wait for the application's pool. */
+  boolean isAwaited() {
+    return false;
+  }
+
+  /** Returns whether the pool needs all its connections, and a login may replace a loan. */
+  boolean wantsLoanBack() {
+    return false;
+  }
+
+  /** Returns the user of the next connection, or null if the source does not tell. */
+  Object user() {
+    return null;
+  }
 
   /** Returns how many connections may wait, unless the application sets a limit. */
   int usualWaits() {

@@ -41,6 +41,13 @@ final class Statements {
       """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ').replace("%s", Stream
       .of(Feature.values()).flatMap(each -> each.functions.stream()).collect(joining(",")));
 
+  private static final String LIMITS = """
+      SELECT 1 FROM pg_catalog.pg_roles, pg_catalog.pg_database
+      WHERE rolname = SESSION_USER AND datname = pg_catalog.current_database()
+        AND GREATEST(rolconnlimit, datconnlimit)
+      """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
+  static final String IS_LIMITED = LIMITS + "OPERATOR(pg_catalog.>=) 0";
+
   static final String BACKEND = "SELECT pg_catalog.pg_backend_pid()";
 
   // One lease needs only the functions of version 1.0.
@@ -71,6 +78,14 @@ final class Statements {
   static final String HAND_OVER =
       "SELECT CASE WHEN @.lease_hand_over(?, ?, ?, ?) THEN 'handed over'"
       + " WHEN @.lease_token(?, ?) OPERATOR(pg_catalog.=) ? THEN 'held' ELSE 'ended' END";
+  // Gives the role of each tenure that is still held. The flag includes the session's roles.
+  static final String ROLES = """
+      SELECT ARRAY(SELECT (SELECT l.role::text FROM @.leases AS l
+          WHERE l.name = c.name AND l.token = c.token AND l.state = 'held' AND (? OR NOT EXISTS (
+            SELECT FROM pg_catalog.pg_roles AS r
+            WHERE r.rolname::text = l.role::text AND pg_catalog.pg_has_role(r.oid, 'USAGE'))))
+        FROM ROWS FROM (unnest(?::text[]), unnest(?::int8[])) AS c (name, token))
+      """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
   static final String RUN_CHECK = "SELECT ARRAY[key, due::text, warning, overlap]"
       + " FROM @.lease_run_check(?, ?::interval, ?, ?::interval, ?, ?)";
   static final String RUN_START_PER =
@@ -84,8 +99,10 @@ final class Statements {
       .replace(" = ", " OPERATOR(pg_catalog.=) ");
 
   // For servers before 1.2, and for rare statements: RDS Proxy pins a connection that calls it.
-  static final String NO_WAIT =
-      " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+  private static final String LOCK_TIMEOUT = "pg_catalog.set_config('lock_timeout', '10ms', true)";
+  private static final String NO_WAIT = " WHERE " + LOCK_TIMEOUT + " IS NOT NULL";
+  // Goes before a statement, in the same transaction. So it also covers the tables of a view.
+  static final String LIMIT_LOCKS = "SELECT " + LOCK_TIMEOUT + "; ";
   private static final Map<String, String> BEFORE_1_2 = Map.of(
       RELEASE, RELEASE.replace("_nowait", "") + NO_WAIT,
       RELEASE_SEVERAL, RELEASE_SEVERAL.replace("_nowait", "") + NO_WAIT,

@@ -31,12 +31,14 @@ final class Tenure {
   final Thread taker = Thread.currentThread();
   final CountDownLatch over = new CountDownLatch(1); // ends each sleep
   final CompletableFuture<Void> gone = new CompletableFuture<>(); // after its release
+  volatile Login login; // changes only before the grant
   volatile Times times;
   volatile Duration keep;
   volatile Statements statements;
   volatile Map<String, Long> tokens = Map.of();
   volatile long expiry = Times.NEVER;
   volatile long stopWorkAt = Times.NEVER;
+  volatile long recordBy = Times.NEVER; // for its run, after close()
   volatile String trouble; // of the last renewal
   volatile boolean isStopped; // the work has ended
   volatile boolean isHandedOver;
@@ -52,7 +54,7 @@ final class Tenure {
   private boolean isReleased;
   private String why; // the lease was lost
   private boolean isHandingOver;
-  private boolean isRenewalRefused;
+  private String refusal; // of a renewal
 
   Tenure(List<String> names, Times times, Duration keep, Events events) {
     if (names.isEmpty()) {
@@ -219,15 +221,16 @@ final class Tenure {
       isHandedOver = true;
       noteRelease(sent);
       stop();
-    } else if (isRenewalRefused) {
-      noteRefusedRenewal();
+    } else if (refusal != null) {
+      noteRefusedRenewal(refusal);
     }
   }
 
-  synchronized void noteRefusedRenewal() {
-    isRenewalRefused = true;
+  /** Takes the reason, or null if no special one is known. */
+  synchronized void noteRefusedRenewal(String reason) {
+    refusal = Objects.requireNonNullElse(reason, "it has expired or was broken");
     if (!isHandingOver) {
-      lose("it has expired or was broken");
+      lose(refusal);
     }
   }
 

@@ -6,29 +6,27 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /** The tenures of a Leases object, each from its call to the end of its release. */
 final class Tenures {
-  final Renewer renewer;
-
-  private final Connections connections;
-  private final Releases releases;
   private final Set<Tenure> all = ConcurrentHashMap.newKeySet();
   private final Map<String, Tenure> held = new ConcurrentHashMap<>();
 
-  Tenures(Connections connections, Renewer renewer, Releases releases) {
-    this.connections = connections;
-    this.renewer = renewer;
-    this.releases = releases;
+  void add(Tenure tenure, Login login) {
+    tenure.login = login;
+    all.add(tenure);
+    login.connections.count(1);
   }
 
-  void add(Tenure tenure) {
-    all.add(tenure);
-    connections.count(1);
+  /** Lets another Login serve a tenure that has no grant yet. */
+  void move(Tenure tenure, Login login) {
+    Login earlier = tenure.login;
+    add(tenure, login);
+    earlier.connections.count(-1);
   }
 
   /** Watches and renews a lease whose grant was requested at that time. */
   void hold(Tenure tenure, long sent) {
     tenure.countFrom(sent);
     tenure.names.forEach(name -> held.put(name, tenure));
-    renewer.add(tenure, sent);
+    tenure.login.renewer.add(tenure, sent);
   }
 
   /** Returns the latest tenure with that name whose work has not ended, or null. */
@@ -39,12 +37,12 @@ final class Tenures {
   /** Ends the renewals and releases the lease. */
   void release(Tenure tenure, boolean hasWorked) {
     forget(tenure);
-    releases.release(tenure, hasWorked, () -> leave(tenure));
+    tenure.login.releases.release(tenure, hasWorked, () -> leave(tenure));
   }
 
   /** Releases a grant that came after its caller had given up, once the tenure is over. */
   void releaseLateGrant(Tenure tenure) {
-    tenure.gone.thenRun(() -> releases.releaseLater(tenure));
+    tenure.gone.thenRun(() -> tenure.login.releases.releaseLater(tenure));
   }
 
   /** Ends a tenure that needs no release. */
@@ -55,13 +53,13 @@ final class Tenures {
 
   private void forget(Tenure tenure) {
     tenure.names.forEach(name -> held.remove(name, tenure));
-    renewer.remove(tenure);
+    tenure.login.renewer.remove(tenure);
   }
 
   private void leave(Tenure tenure) {
     if (tenure.gone.complete(null)) {
       all.remove(tenure);
-      connections.count(-1);
+      tenure.login.connections.count(-1);
     }
   }
 
@@ -72,11 +70,12 @@ final class Tenures {
 
   /** Waits until all calls have ended and all leases are released, except this thread's work. */
   void close(long until) {
+    all.forEach(tenure -> tenure.recordBy = until - Releases.TIME_AFTER_LOSS);
     for (Tenure tenure : all) {
       if (tenure.taker != Thread.currentThread() || !tenure.hasWork()) {
         Background.endsBy(tenure.gone, until);
       }
     }
-    releases.close();
+    all.forEach(tenure -> tenure.login.releases.close());
   }
 }

@@ -1,0 +1,152 @@
+package pg_lease;
+
+import static pg_lease.Getters.get;
+
+import java.lang.reflect.Method;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Objects;
+import java.util.Properties;
+import java.util.Set;
+import javax.sql.DataSource;
+import org.postgresql.ds.PGSimpleDataSource;
+
+/** Reads the settings and the state of a HikariDataSource, and logs in as it does. */
+final class Hikari {
+  // A subclass or another proxy may choose the database or the password itself.
+  private static final String POOL = "com.zaxxer.hikari.HikariDataSource";
+  private static final String DRIVER = "com.zaxxer.hikari.util.DriverDataSource";
+  private static final Set<String> PLAIN_PROXIES = Set.of(
+      "org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy",
+      "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
+
+  final boolean isPlain; // the application gets the pool's connections as they are
+
+  private final DataSource pool;
+  private final Method username; // each call needs it
+
+  private Hikari(DataSource pool, boolean isPlain) {
+    this.pool = pool;
+    this.isPlain = isPlain;
+    username = Getters.find(pool, "getUsername");
+  }
+
+  /** Returns the pool, also behind proxies of Spring. Returns null for another data source. */
+  static Hikari behind(DataSource source) {
+    boolean isPlain = true;
+    for (Object each = source; each != null; each = get(each, "getTargetDataSource")) {
+      if (each.getClass().getName().equals(POOL)) {
+        return new Hikari((DataSource) each, isPlain);
+      }
+      isPlain = isPlain && PLAIN_PROXIES.contains(each.getClass().getName());
+    }
+    return null;
+  }
+
+  Object user() {
+    return Getters.call(pool, username);
+  }
+
+  int size() {
+    return (Integer) get(pool, "getMaximumPoolSize");
+  }
+
+  boolean isFull() {
+    return count("getActiveConnections") >= size();
+  }
+
+  boolean isEmpty() {
+    return count("getTotalConnections") == 0;
+  }
+
+  boolean isAwaited() {
+    return count("getThreadsAwaitingConnection") > 0;
+  }
+
+  private int count(String getter) {
+    Object running = get(pool, "getHikariPoolMXBean");
+    return running != null && get(running, getter) instanceof Integer count ? count : 0;
+  }
+
+  /** Borrows a connection. The pool should give up at that time, but its checks can take longer. */
+  Connection lend(long until) throws SQLException, ReflectiveOperationException {
+    Object running = get(pool, "getHikariPoolMXBean");
+    if (running == null) {
+      return pool.getConnection(); // starts it
+    }
+    return (Connection) running.getClass().getMethod("getConnection", long.class)
+        .invoke(running, Math.max(until - Clock.now(), 0) / Times.MILLISECOND);
+  }
+
+  /** Opens a connection beside the pool. Returns null if the way to connect is unknown. */
+  Session logIn(int seconds) throws SQLException {
+    Connection db = connect(seconds);
+    if (db == null) {
+      return null;
+    }
+    try (Statement statement = db.createStatement()) {
+      if (get(pool, "getSchema") instanceof String schema) {
+        db.setSchema(schema);
+      }
+      if (get(pool, "getConnectionInitSql") instanceof String sql) {
+        statement.execute(sql);
+      }
+    } catch (SQLException | RuntimeException error) {
+      db.close();
+      throw error;
+    }
+    Session session = Session.of(db, get(pool, "getDataSource") != null);
+    if (get(pool, "getMaxLifetime") instanceof Long lifetime && lifetime > 0) {
+      session.retireAt = Clock.now() + Math.min(lifetime, Integer.MAX_VALUE) * Times.MILLISECOND;
+    }
+    return session;
+  }
+
+  /** Connects as HikariCP does, with its current password. Returns null if that is unknown. */
+  private Connection connect(int seconds) throws SQLException {
+    Object login = credentials();
+    if (login == null) {
+      return null;
+    }
+    String user = (String) get(login, "getUsername");
+    String password = (String) get(login, "getPassword");
+    DataSource inner = (DataSource) get(pool, "getDataSource");
+    if (inner == null && get(pool, "getDataSourceClassName") != null) {
+      if (!pool.isWrapperFor(PGSimpleDataSource.class)) { // another class, or no start so far
+        return null;
+      }
+      inner = pool.unwrap(PGSimpleDataSource.class);
+    }
+    if (inner != null) {
+      return user == null ? inner.getConnection() : inner.getConnection(user, password);
+    }
+    if (!(get(pool, "getJdbcUrl") instanceof String url)) {
+      return null;
+    }
+    Properties given = (Properties) get(pool, "getDataSourceProperties");
+    DataSource driver = driverOf(url, Source.settings(given, user, password, seconds));
+    return driver == null ? null : driver.getConnection();
+  }
+
+  /**
+   * Returns HikariCP's own way to the driver, or null. Its versions differ in whether a property
+   * counts that is no String, such as true for "ssl". The driver would ignore that property.
+   */
+  private DataSource driverOf(String url, Properties settings) {
+    try {
+      return (DataSource) Class.forName(DRIVER, true, pool.getClass().getClassLoader())
+          .getConstructor(String.class, String.class, Properties.class, String.class, String.class)
+          .newInstance(url, get(pool, "getDriverClassName"), settings, null, null);
+    } catch (ReflectiveOperationException absent) {
+      return null;
+    }
+  }
+
+  /** Returns an object with the user and the password. Older versions have fewer places for it. */
+  private Object credentials() {
+    Object provider = get(pool, "getCredentialsProvider");
+    return provider != null ? get(provider, "getCredentials")
+        : Objects.requireNonNullElse(get(pool, "getCredentials"), pool);
+  }
+}

@@ -1,0 +1,86 @@
+package pg_lease;
+
+import java.sql.SQLException;
+import java.util.function.LongSupplier;
+import pg_lease.Connections.Purpose;
+import pg_lease.Errors.Unanswered;
+
+/**
+ * Sends the statements that record runs. VACUUM FULL or an update can lock their table for long.
+ *
+ * <p>Invariant: a locked table occupies a connection for two seconds at most. From then on, the
+ * statements of all runs fail at a lock and are repeated. Other calls and renewals go on between.
+ */
+final class Records {
+  private static final long LOCK_TIME = 2 * Times.SECOND; // for a statement that may wait
+  private static final long MEMORY = 5 * Times.SECOND; // of a locked table
+
+  private final Calls calls;
+  private volatile long lockedUntil = Long.MIN_VALUE;
+
+  Records(Calls calls) {
+    this.calls = calls;
+  }
+
+  /** Sends a statement until the server answers, or until the deadline, which may move. */
+  Object insist(Tenure tenure, LongSupplier deadline, String statement, Object... values)
+      throws SQLException, InterruptedException {
+    return new Attempts(tenure, deadline, statement, values).insist();
+  }
+
+  /** Sends a statement once. It fails at a lock. */
+  Object askWithoutWaiting(Tenure tenure, long until, String statement, Object... values)
+      throws SQLException, InterruptedException {
+    return new Attempts(tenure, () -> until, statement, values).send(true);
+  }
+
+  private final class Attempts {
+    private final Outage outage = new Outage(200);
+    private final Tenure tenure;
+    private final LongSupplier deadline;
+    private final String statement;
+    private final Object[] values;
+    private boolean hasFailed;
+    private boolean seemsLocked;
+
+    Attempts(Tenure tenure, LongSupplier deadline, String statement, Object[] values) {
+      this.tenure = tenure;
+      this.deadline = deadline;
+      this.statement = statement;
+      this.values = values;
+    }
+
+    Object insist() throws SQLException, InterruptedException {
+      return calls.repeat(deadline, this::pace, () -> send(false));
+    }
+
+    Object send(boolean mustNotWait) throws SQLException, InterruptedException {
+      long until = Math.min(deadline.getAsLong(), Clock.now() + tenure.times.answer());
+      return calls.use(Purpose.RUN, until, tenure.times.connect(), session -> {
+        long sent = Clock.now();
+        session.mustNotWait |= mustNotWait || seemsLocked || sent < lockedUntil;
+        long limit = session.mustNotWait ? until : Math.min(until, sent + LOCK_TIME);
+        try {
+          return session.ask(limit, statement, values).value();
+        } catch (SQLException error) {
+          // An answer that is missing at its limit may have a lock as its cause.
+          if (error instanceof Unanswered && Clock.now() >= limit
+              || Errors.has(error, Errors.LOCKED, "57014") && !mustNotWait) {
+            seemsLocked = true;
+            lockedUntil = Clock.now() + MEMORY;
+          }
+          throw error;
+        }
+      });
+    }
+
+    private long pace(SQLException error) {
+      if (!hasFailed) {
+        hasFailed = true;
+        Log.warn("the record of the run of " + tenure.title() + " waits: " + Errors.oneLine(error),
+            null);
+      }
+      return outage.next(deadline.getAsLong());
+    }
+  }
+}

@@ -1,0 +1,64 @@
+package pg_lease;
+
+import java.sql.SQLException;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import pg_lease.Connections.Purpose;
+
+/** Finds out whether the server refuses a lease only because another role has taken it. */
+final class Roles {
+  private Roles() {
+  }
+
+  /** Returns the reason for each tenure whose role this session lacks. An error gives none. */
+  static Map<Tenure, String> explain(Session session, long until, List<Tenure> refused) {
+    try {
+      return ask(session, until, refused, false);
+    } catch (SQLException error) {
+      return Map.of(); // the losses are reported all the same
+    }
+  }
+
+  /** Returns the reason for a refused release, if the library's login lacks the tenure's role. */
+  static Optional<String> explainRelease(Tenure tenure) {
+    return askAlone(tenure, false);
+  }
+
+  /** Returns why the server has refused a fence. After a change of roles, new calls log in anew. */
+  static String explainFence(Tenure tenure, SQLException refusal) {
+    String reason = Errors.oneLine(refusal);
+    if (reason.contains("whose privileges")) { // each lost lease has the same SQLSTATE
+      reason = askAlone(tenure, true).orElse(reason);
+      tenure.login.connections.outdate();
+    }
+    return reason;
+  }
+
+  private static Optional<String> askAlone(Tenure tenure, boolean includesOwnRole) {
+    long until = Clock.now() + Releases.TIME_AFTER_LOSS;
+    try {
+      return Optional.ofNullable(Interruption.defer(() -> tenure.login.calls.use(Purpose.CALL,
+          until, tenure.times.connect(),
+          session -> ask(session, until, List.of(tenure), includesOwnRole).get(tenure))));
+    } catch (SQLException error) {
+      return Optional.empty();
+    }
+  }
+
+  private static Map<Tenure, String> ask(Session session, long until, List<Tenure> tenures,
+      boolean includesOwnRole) throws SQLException {
+    Object[] roles = (Object[]) session.ask(until, Statements.ROLES, includesOwnRole,
+        Statements.array(tenures, tenure -> tenure.names.get(0)),
+        Statements.array(tenures, tenure -> tenure.tokens.get(tenure.names.get(0)))).value();
+    Map<Tenure, String> reasons = new HashMap<>();
+    for (int i = 0; i < roles.length; i++) {
+      if (roles[i] != null) {
+        reasons.put(tenures.get(i), "it belongs to role \"" + roles[i] + "\", but the login has"
+            + " another role. Let all logins use one role: ALTER ROLE .. SET role");
+      }
+    }
+    return reasons;
+  }
+}

@@ -1,0 +1,64 @@
+package pg_lease;
+
+import java.sql.SQLException;
+import java.util.Map;
+import java.util.WeakHashMap;
+import javax.sql.DataSource;
+
+/**
+ * What the library's own logins have shown about the room beside a pool. All Leases objects of the
+ * pool share it, so that an object for each request does not repeat a refused login.
+ */
+final class Scarcity {
+  private static final long PAUSE = 5 * Times.SECOND; // until the next login
+  private static final long MEMORY = 60 * Times.SECOND;
+  private static final Map<DataSource, Scarcity> BY_POOL = new WeakHashMap<>();
+
+  volatile long nextLogin = Long.MIN_VALUE;
+  volatile String refusal; // of the last login, or null
+
+  private final Log.Topic refusals = new Log.Topic();
+  private volatile boolean isLimited; // by a CONNECTION LIMIT of the role or the database
+  private volatile long scarceUntil = Long.MIN_VALUE;
+  private volatile long refusedUntil = Long.MIN_VALUE;
+
+  private Scarcity() {
+  }
+
+  static synchronized Scarcity of(DataSource pool) {
+    return BY_POOL.computeIfAbsent(pool, key -> new Scarcity());
+  }
+
+  boolean isScarce() {
+    return isLimited || Clock.now() < scarceUntil;
+  }
+
+  /** Returns whether a login is worth trying although the library has a connection. */
+  boolean mayHaveRoom() {
+    return Clock.now() >= Math.max(nextLogin, refusedUntil);
+  }
+
+  void noteLogin(boolean hasLimit) {
+    isLimited = hasLimit;
+    refusal = null;
+  }
+
+  /** Notes a login that has failed or is slow, while the pool has served. */
+  void noteTrouble(boolean isSlow) {
+    long now = Clock.now();
+    scarceUntil = now + MEMORY;
+    if (isSlow) { // more of them would pile up
+      nextLogin = now + PAUSE;
+    }
+  }
+
+  void noteRefusal(SQLException error) {
+    long now = Clock.now();
+    nextLogin = now + PAUSE;
+    scarceUntil = now + MEMORY;
+    refusedUntil = now + MEMORY;
+    String why = "a connection of the library's own failed: " + Errors.oneLine(error);
+    refusal = why;
+    refusals.warn("borrowing from the pool, because " + why, null);
+  }
+}
