@@ -10,10 +10,12 @@ import java.time.Duration;
 import java.time.ZoneId;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -22,6 +24,8 @@ import javax.sql.DataSource;
 final class Jobs {
   private final Map<String, LinkedBlockingQueue<String>> orders = new ConcurrentHashMap<>();
   private final Map<String, Thread> threads = new ConcurrentHashMap<>();
+  private final Set<String> cancelled = ConcurrentHashMap.newKeySet();
+  private final Map<String, Connection> transactions = new ConcurrentHashMap<>();
   private final Duration ttl;
   private final Leases leases;
   private HikariDataSource pool;
@@ -35,6 +39,9 @@ final class Jobs {
     if (System.getenv("PROBE_WAITS") != null) {
       settings = settings.waits(Integer.parseInt(System.getenv("PROBE_WAITS")));
     }
+    if (System.getenv("PROBE_EVENTS") != null) {
+      settings = withEvents(settings);
+    }
     if (System.getenv("PROBE_POOL") == null) {
       leases = new Leases(Probe.url(), null, null, settings);
       return;
@@ -43,6 +50,23 @@ final class Jobs {
     pool.setJdbcUrl(Probe.url());
     pool.setMaximumPoolSize(Integer.parseInt(System.getenv("PROBE_POOL")));
     leases = new Leases(System.getenv("PROBE_HIDDEN") == null ? pool : hidden(pool), settings);
+  }
+
+  /** Uses reflection, because the probe is also built with version 1.2, which has no events. */
+  private static LeaseSettings withEvents(LeaseSettings settings) {
+    Consumer<Object> print = event -> System.err.print(
+        "event " + call(event, "kind") + " " + call(event, "name") + " " + call(event, "token")
+            + "\n");
+    return (LeaseSettings) call(settings, "onEvent", print);
+  }
+
+  private static Object call(Object target, String name, Object... arguments) {
+    try {
+      return Stream.of(target.getClass().getMethods()).filter(each -> each.getName().equals(name))
+          .findFirst().orElseThrow().invoke(target, arguments);
+    } catch (ReflectiveOperationException error) {
+      throw new IllegalStateException(error);
+    }
   }
 
   /** Returns a source that lends the connections of the pool, and tells nothing about it. */
@@ -71,7 +95,11 @@ final class Jobs {
       case "run" -> start(words[1], () -> leases.run(
           List.of(words[2].split(",")), options(words), lease -> work(words[1], lease)));
       case "borrow" -> start(words[1], () -> borrow(words[1]));
-      case "cancel" -> threads.get(words[1]).interrupt();
+      case "cancel" -> {
+        cancelled.add(words[1]);
+        threads.get(words[1]).interrupt();
+      }
+      case "commit" -> commit(words[1]);
       case "close" -> startThread(() -> {
         leases.close();
         Probe.tell("closed");
@@ -92,13 +120,15 @@ final class Jobs {
     return thread;
   }
 
-  /** Waits for an order. An interrupt runs the reaction, and stays pending. */
-  private String nextOrder(String id, Runnable reaction) {
+  /** Waits for an order. An interrupt stays pending. Without a cancel, it signals a loss. */
+  private String nextOrder(String id, Runnable onLoss) {
     try {
       return orders.get(id).take();
     } catch (InterruptedException error) {
-      reaction.run();
-      String order = nextOrder(id, reaction);
+      if (!cancelled.contains(id)) {
+        onLoss.run();
+      }
+      String order = nextOrder(id, onLoss);
       Thread.currentThread().interrupt();
       return order;
     }
@@ -140,7 +170,7 @@ final class Jobs {
   private void work(String id, Lease lease) throws Exception {
     AtomicBoolean isTold = new AtomicBoolean();
     Runnable tell = () -> {
-      if (lease.tenure.isLost() && !isTold.getAndSet(true)) {
+      if (!isTold.getAndSet(true)) {
         Probe.tell("told " + id);
       }
     };
@@ -159,6 +189,9 @@ final class Jobs {
       case "fail" -> throw new Probe.OwnException();
       case "release" -> lease.release();
       case "finish" -> finish(lease);
+      case "fence" -> fence(id, lease);
+      case "await" -> leases.run("inner",
+          new Leases.Options(ttl).waitFor(Duration.ofSeconds(60)), inner -> { });
       case "hand_over" -> handOver(lease);
       case "nest" -> leases.run(lease.name(),
           new Leases.Options(ttl).waitFor(Duration.ofSeconds(1)), Lease::check);
@@ -181,6 +214,26 @@ final class Jobs {
       Probe.writeTokens(lease, db);
       lease.finish(db);
       db.commit();
+    }
+  }
+
+  /** Leaves the transaction open. */
+  private void fence(String id, Lease lease) throws SQLException {
+    Connection db = Probe.connect();
+    transactions.put(id, db);
+    db.setAutoCommit(false);
+    if (lease.runKey() == null) {
+      lease.fence(db);
+    } else {
+      lease.finish(db);
+    }
+  }
+
+  private void commit(String id) {
+    try (Connection db = transactions.remove(id)) {
+      db.commit();
+    } catch (SQLException error) {
+      error.printStackTrace();
     }
   }
 

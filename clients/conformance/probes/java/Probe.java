@@ -224,6 +224,7 @@ final class Probe {
     } catch (NotAcquired | InterruptedException error) {
       return "busy";
     } catch (Lost error) {
+      System.err.println(error.getMessage());
       return "lost";
     } catch (OwnException error) {
       return "own";

@@ -208,7 +208,7 @@ final class Renewer {
     for (Entry entry : batch) {
       List<Object> own = answers.subList(first, first + entry.tenure.names.size());
       first += own.size();
-      if (own.stream().allMatch(Boolean.FALSE::equals)) {
+      if (own.stream().allMatch(Boolean.FALSE::equals) && entry.tenure.mindsRefusal()) {
         refused.add(entry);
       } else {
         note(entry, own, sent, null);

@@ -226,6 +226,11 @@ final class Tenure {
     }
   }
 
+  /** Returns whether a refused renewal would now be reported as a loss. */
+  synchronized boolean mindsRefusal() {
+    return !isHandingOver && !hasHadLastEvent();
+  }
+
   /** Takes the reason, or null if no special one is known. */
   synchronized void noteRefusedRenewal(String reason) {
     refusal = Objects.requireNonNullElse(reason, "it has expired or was broken");
