@@ -2,50 +2,28 @@ package pg_lease;
 
 import static pg_lease.Getters.get;
 
-import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Objects;
 import java.util.Properties;
-import java.util.Set;
 import javax.sql.DataSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
 /** Reads the settings and the state of a HikariDataSource, and logs in as it does. */
 final class Hikari {
-  // A subclass or another proxy may choose the database or the password itself.
   private static final String POOL = "com.zaxxer.hikari.HikariDataSource";
   private static final String DRIVER = "com.zaxxer.hikari.util.DriverDataSource";
-  private static final Set<String> PLAIN_PROXIES = Set.of(
-      "org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy",
-      "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
-
-  final boolean isPlain; // the application gets the pool's connections as they are
 
   private final DataSource pool;
-  private final Method username; // each call needs it
 
-  private Hikari(DataSource pool, boolean isPlain) {
+  private Hikari(DataSource pool) {
     this.pool = pool;
-    this.isPlain = isPlain;
-    username = Getters.find(pool, "getUsername");
   }
 
-  /** Returns the pool, also behind proxies of Spring. Returns null for another data source. */
-  static Hikari behind(DataSource source) {
-    boolean isPlain = true;
-    for (Object each = source; each != null; each = get(each, "getTargetDataSource")) {
-      if (each.getClass().getName().equals(POOL)) {
-        return new Hikari((DataSource) each, isPlain);
-      }
-      isPlain = isPlain && PLAIN_PROXIES.contains(each.getClass().getName());
-    }
-    return null;
-  }
-
-  Object user() {
-    return Getters.call(pool, username);
+  /** Returns null for another class. A subclass may choose the database or the password itself. */
+  static Hikari of(Object pool) {
+    return pool.getClass().getName().equals(POOL) ? new Hikari((DataSource) pool) : null;
   }
 
   int size() {
@@ -54,6 +32,10 @@ final class Hikari {
 
   boolean isFull() {
     return count("getActiveConnections") >= size();
+  }
+
+  boolean hasAllConnections() {
+    return count("getTotalConnections") >= size();
   }
 
   boolean isEmpty() {

@@ -1,8 +1,11 @@
 package pg_lease;
 
 import static pg_lease.Getters.get;
+import static pg_lease.Scarcity.SLOW;
 
+import java.lang.reflect.Method;
 import java.sql.SQLException;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import javax.sql.DataSource;
@@ -16,26 +19,29 @@ import org.postgresql.ds.PGSimpleDataSource;
  * is full or slow. So it takes no connection that the pool is about to open.
  */
 final class Pool extends Source {
+  // Another proxy may choose the database or the password itself.
+  private static final Set<String> PLAIN_PROXIES = Set.of(
+      "org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy",
+      "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
   private static final String SPRING =
       "org.springframework.transaction.support.TransactionSynchronizationManager";
-  private static final long SLOW = Times.SECOND; // for a login or a loan; then the other is tried
 
   private final DataSource source;
   private final Scarcity scarcity;
-  private volatile Hikari hikari; // as of the last connection; null for another pool
+  private volatile Target target; // as of the last connection
 
   Pool(DataSource source) {
     super(source, false);
     this.source = source;
     scarcity = Scarcity.of(source);
-    hikari = Hikari.behind(source);
+    target = Target.of(source);
   }
 
   @Override
   Session connect(int seconds) throws SQLException {
-    Hikari pool = Hikari.behind(source); // a proxy may have a new target
-    hikari = pool;
-    Session session = pool != null && pool.isPlain ? borrowOrLogIn(pool, seconds) : null;
+    target = Target.of(source); // a proxy may have a new one
+    Hikari pool = target.hikari;
+    Session session = pool == null ? null : borrowOrLogIn(pool, seconds);
     if (session == null) {
       isBorrowing = !(source instanceof PGSimpleDataSource);
       return adopt(source.getConnection());
@@ -46,16 +52,24 @@ final class Pool extends Source {
 
   /** Returns null if the library has to wait for the pool. */
   private Session borrowOrLogIn(Hikari pool, int seconds) throws SQLException {
+    CompletableFuture<Session> login = null;
+    while (login == null) {
+      if (Clock.now() < scarcity.nextLogin || isScarce() && !pool.isFull()) {
+        isBorrowing = true;
+        Session loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + SLOW), null);
+        if (loan != null) {
+          return loan;
+        }
+      }
+      login = scarcity.startInTurn(() -> logIn(pool, seconds));
+    }
+    return awaitOrBorrow(pool, login, seconds);
+  }
+
+  /** Prefers a loan if the login is slow, fails, or finds a limit while the pool has room. */
+  private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> login, int seconds)
+      throws SQLException {
     Session loan = null;
-    if (Clock.now() < scarcity.nextLogin || isScarce() && !pool.isFull()) {
-      isBorrowing = true;
-      loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + SLOW), null);
-    }
-    if (loan != null) {
-      return loan;
-    }
-    boolean wasScarce = isScarce();
-    CompletableFuture<Session> login = Background.start(() -> logIn(pool, seconds));
     boolean isSlow = !Background.endsBy(login, Clock.now() + SLOW);
     if (isSlow || login.isCompletedExceptionally()) {
       loan = pool.isEmpty() ? null
@@ -63,7 +77,7 @@ final class Pool extends Source {
       if (loan != null) {
         scarcity.noteTrouble(isSlow);
       }
-    } else if (!wasScarce && isScarce() && !pool.isFull()) { // this login has found the limit
+    } else if (isScarce() && !pool.hasAllConnections()) {
       loan = borrow(pool, Clock.now() + SLOW, null);
     }
     if (loan != null) {
@@ -142,37 +156,34 @@ final class Pool extends Source {
   /** The only connection of a pool is left to the work. */
   @Override
   boolean isScarce() {
-    Hikari pool = hikari;
+    Hikari pool = target.hikari;
     return scarcity.isScarce() && pool != null && pool.size() > 1;
   }
 
   @Override
   boolean isAwaited() {
-    Hikari pool = hikari;
+    Hikari pool = target.hikari;
     return pool != null && pool.isAwaited();
   }
 
   @Override
   boolean wantsLoanBack() {
-    Hikari pool = hikari;
-    return isScarce() && scarcity.mayHaveRoom() && pool.isAwaited() && pool.isFull();
+    Hikari pool = target.hikari;
+    return pool != null && isScarce() && scarcity.mayHaveRoom()
+        && pool.isAwaited() && pool.isFull();
   }
 
   @Override
   Object user() {
-    Hikari pool = hikari;
-    return pool == null ? null : pool.user();
+    Target pool = target;
+    return Getters.call(pool.object, pool.userGetter);
   }
 
   /** Two less than HikariCP's size, also behind a proxy of Spring. */
   @Override
   int usualWaits() {
-    for (Object pool = source; pool != null; pool = get(pool, "getTargetDataSource")) {
-      if (get(pool, "getMaximumPoolSize") instanceof Integer size && size > 0) {
-        return Math.max(size - 2, 1);
-      }
-    }
-    return super.usualWaits();
+    return get(target.object, "getMaximumPoolSize") instanceof Integer size && size > 0
+        ? Math.max(size - 2, 1) : super.usualWaits();
   }
 
   @Override
@@ -188,6 +199,24 @@ final class Pool extends Source {
           .getMethod("isActualTransactionActive").invoke(null);
     } catch (ReflectiveOperationException absent) {
       return false;
+    }
+  }
+
+  /**
+   * The pool behind the proxies of Spring.
+   *
+   * @param userGetter null if the pool has none. Each call needs it, so it is looked up once.
+   * @param hikari null unless the library can log in as this pool does
+   */
+  private record Target(Object object, Method userGetter, Hikari hikari) {
+    static Target of(DataSource source) {
+      Object pool = source;
+      boolean isPlain = true;
+      while (get(pool, "getTargetDataSource") instanceof DataSource inner && inner != pool) {
+        isPlain = isPlain && PLAIN_PROXIES.contains(pool.getClass().getName());
+        pool = inner;
+      }
+      return new Target(pool, Getters.find(pool, "getUsername"), isPlain ? Hikari.of(pool) : null);
     }
   }
 }

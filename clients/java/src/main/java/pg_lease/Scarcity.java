@@ -3,6 +3,8 @@ package pg_lease;
 import java.sql.SQLException;
 import java.util.Map;
 import java.util.WeakHashMap;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import javax.sql.DataSource;
 
 /**
@@ -10,6 +12,8 @@ import javax.sql.DataSource;
  * pool share it, so that an object for each request does not repeat a refused login.
  */
 final class Scarcity {
+  static final long SLOW = Times.SECOND; // for a login or a loan; then the other is tried
+
   private static final long PAUSE = 5 * Times.SECOND; // until the next login
   private static final long MEMORY = 60 * Times.SECOND;
   private static final Map<DataSource, Scarcity> BY_POOL = new WeakHashMap<>();
@@ -18,9 +22,14 @@ final class Scarcity {
   volatile String refusal; // of the last login, or null
 
   private final Log.Topic refusals = new Log.Topic();
+  private volatile boolean isKnown; // a login has succeeded
   private volatile boolean isLimited; // by a CONNECTION LIMIT of the role or the database
   private volatile long scarceUntil = Long.MIN_VALUE;
   private volatile long refusedUntil = Long.MIN_VALUE;
+
+  // Guarded by this object
+  private CompletableFuture<Void> turn = CompletableFuture.completedFuture(null); // of a login
+  private long turnEnds;
 
   private Scarcity() {
   }
@@ -38,8 +47,31 @@ final class Scarcity {
     return Clock.now() >= Math.max(nextLogin, refusedUntil);
   }
 
+  /**
+   * Starts a login. Where it may be refused, one login goes at a time, for a second at most.
+   *
+   * @return null after a wait for another login, whose outcome may change the caller's choice
+   */
+  CompletableFuture<Session> startInTurn(Callable<Session> logIn) {
+    CompletableFuture<Void> other;
+    long until;
+    synchronized (this) {
+      other = turn;
+      until = turnEnds;
+      if (isKnown && !isScarce() || other.isDone() || Clock.now() >= until) {
+        CompletableFuture<Session> login = Background.start(logIn);
+        turn = login.handle((session, error) -> null);
+        turnEnds = Clock.now() + SLOW;
+        return login;
+      }
+    }
+    Background.endsBy(other, until);
+    return null;
+  }
+
   void noteLogin(boolean hasLimit) {
     isLimited = hasLimit;
+    isKnown = true;
     refusal = null;
   }
 
