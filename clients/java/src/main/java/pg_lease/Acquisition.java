@@ -4,6 +4,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.function.BooleanSupplier;
 import pg_lease.Batches.Kind;
 import pg_lease.Connections.Purpose;
 import pg_lease.Errors.Crowded;
@@ -18,6 +19,7 @@ import pg_lease.Session.Answer;
 final class Acquisition {
   private static final long DOUBT_TIME = 5 * Times.SECOND; // to learn whether a try got the lease
   private static final long SLACK = 5 * Times.SECOND; // for the answer to a wait, after its end
+  private static final long LONG_WAIT = 10 * Times.SECOND; // for a thread that holds a lease
   private static final long POLL_PAUSE = 100 * Times.MILLISECOND;
   private static final long BORROW_TIME = 500 * Times.MILLISECOND; // for a wait, which can poll
 
@@ -34,6 +36,7 @@ final class Acquisition {
   private Waits.Place place;
   private boolean shouldTry = true; // before a wait, which needs a connection of its own
   private boolean mayHold; // one of the names, for all that the server has answered
+  private long warnAt = began + LONG_WAIT;
   private long doubtUntil;
   private boolean hasMetDroppedRole;
 
@@ -88,7 +91,7 @@ final class Acquisition {
   /** Sends statements that change nothing. They outlast the same errors as the wait does. */
   private <T> T ask(Purpose purpose, Question<T> question)
       throws SQLException, InterruptedException {
-    return persist(() -> tenure.login.calls.use(purpose, connectBy(), times.connect(), session -> {
+    Connections.Use<T> use = session -> {
       try {
         return question.on(session, answerBy(Clock.now()));
       } catch (SQLException error) {
@@ -97,7 +100,9 @@ final class Acquisition {
         }
         throw error;
       }
-    }));
+    };
+    return persist(
+        () -> tenure.login.calls.use(purpose, connectBy(), connections.loginSeconds, use));
   }
 
   /** Goes on as the application's current user, whose transactions are going to pass the fence. */
@@ -122,8 +127,12 @@ final class Acquisition {
       return Times.NEVER;
     }
     long now = Clock.now();
-    return Math.min(Math.max(until, now + times.connect() * Times.SECOND), !isStarved()
-        ? Times.NEVER : Math.max(began + Connections.CONNECT_TIME, now + Connections.AT_ONCE));
+    long loginEnds = began + connections.connectTime;
+    if (isStarved()) {
+      return Math.max(loginEnds, now + Connections.AT_ONCE);
+    }
+    // A short wait does not shorten the first login.
+    return Math.max(Math.max(until, loginEnds), now + times.connect() * Times.SECOND);
   }
 
   private long answerBy(long sent) {
@@ -141,7 +150,24 @@ final class Acquisition {
     }
     place = waits.join(tenure.names);
     shouldTry = place.isFirst;
-    waits.await(() -> place.isFirst, until);
+    await(() -> place.isFirst, until);
+  }
+
+  private boolean await(BooleanSupplier condition, long time) throws InterruptedException {
+    if (warnAt < time && !waits.await(condition, warnAt)) {
+      warnAt = Times.NEVER;
+      warnOfDeadlock();
+    }
+    return waits.await(condition, time);
+  }
+
+  /** Two holders that wait for each other both renew, so their waits would last in silence. */
+  private void warnOfDeadlock() {
+    Tenure held = tenures.otherOfTaker(tenure);
+    if (held != null) {
+      Log.warn("this thread holds " + held.title() + ", and has waited 10 s for " + tenure.title()
+          + ": if two holders wait for each other, take the leases as one list of names", null);
+    }
   }
 
   /** Repeats a step after errors, during the wait and for a while after a lost answer. */
@@ -165,7 +191,7 @@ final class Acquisition {
         }
         long limit = Math.max(until, doubtUntil);
         if (error instanceof Crowded && isStarved()) {
-          limit = Math.min(limit, began + Connections.CONNECT_TIME);
+          limit = Math.min(limit, began + connections.connectTime);
         }
         if (Errors.isFinal(error) || now >= limit
             || !connections.source.hasConnected && Errors.isLoginRefusal(error)) {
@@ -174,7 +200,7 @@ final class Acquisition {
         if (error instanceof Unanswered && now - asked > Times.SECOND) {
           outage.end(); // the server was there until now
         }
-        waits.await(() -> false, outage.next("take " + tenure.title(), error, limit));
+        await(() -> false, outage.next("take " + tenure.title(), error, limit));
       }
     }
   }
@@ -229,16 +255,16 @@ final class Acquisition {
 
   /** All threads poll at the same moments, so that their tries share statements. */
   private Answer poll() throws SQLException, InterruptedException {
-    waits.await(() -> false, Math.min(until, (Clock.now() / POLL_PAUSE + 1) * POLL_PAUSE));
+    await(() -> false, Math.min(until, (Clock.now() / POLL_PAUSE + 1) * POLL_PAUSE));
     return tryOnce(Kind.POLL);
   }
 
   /** Returns null if the wait has ended without an answer, and has to go on. */
   private Answer waitOnServer() throws SQLException, InterruptedException {
     long limit = Math.min(connectBy(),
-        Clock.now() + (connections.source.isBorrowing ? BORROW_TIME : Connections.CONNECT_TIME));
+        Clock.now() + (connections.source.isBorrowing ? BORROW_TIME : connections.connectTime));
     try {
-      return connections.use(Purpose.WAIT, limit, times.connect(), this::waitOn);
+      return connections.use(Purpose.WAIT, limit, connections.loginSeconds, this::waitOn);
     } catch (SQLException error) {
       boolean isCancelled = Errors.has(error, "57014"); // statement_timeout is no outage
       mayHold = mayHold || isCancelled || error instanceof Unanswered;
@@ -254,6 +280,9 @@ final class Acquisition {
   /** Another thread sends the statement, because the driver does not react to an interrupt. */
   private Answer waitOn(Session session) throws SQLException, InterruptedException {
     session.keepAlive();
+    if (waits.needsRoom()) {
+      waits.noteRoom(session.hasRoom(answerBy(Clock.now())));
+    }
     long sent = Clock.now();
     long left = Math.max(until - sent, 0);
     CompletableFuture<Answer> answer = Background.start(() -> askToWait(session,
@@ -263,7 +292,7 @@ final class Acquisition {
     boolean isPoolShort;
     try {
       do {
-        isAnswered = waits.await(answer::isDone,
+        isAnswered = await(answer::isDone,
             Clock.now() + (session.isBorrowed ? Connections.AT_ONCE : Times.SECOND));
         isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort();
       } while (!isAnswered && !isPoolShort && !connections.isOutdated());

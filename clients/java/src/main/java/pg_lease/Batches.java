@@ -64,7 +64,9 @@ final class Batches {
 
   private Answer sendAlone(Call call, Connections.Use<Answer> single)
       throws SQLException, InterruptedException {
-    return calls.use(Purpose.CALL, call.connectBy, call.tenure.times.connect(), single);
+    int seconds =
+        call.kind == Kind.RELEASE ? call.tenure.times.connect() : connections.loginSeconds;
+    return calls.use(Purpose.CALL, call.connectBy, seconds, single);
   }
 
   private synchronized boolean join(Call call) {
@@ -136,7 +138,7 @@ final class Batches {
       Answer answer = null;
       SQLException doubt = null;
       try {
-        answer = calls.use(Purpose.CALL, Times.NEVER, Calls.USUAL.connect(),
+        answer = calls.use(Purpose.CALL, Times.NEVER, connections.loginSeconds,
             session -> send(session, batch));
       } catch (Unanswered error) {
         doubt = Errors.forCaller(error);
@@ -255,7 +257,7 @@ final class Batches {
       this.kind = kind;
       this.tenure = tenure;
       this.time = time;
-      this.connectBy = Math.min(connectBy, Clock.now() + Connections.CONNECT_TIME);
+      this.connectBy = Math.min(connectBy, Clock.now() + tenure.login.connections.connectTime);
       this.answerBy = answerBy;
     }
 

@@ -22,14 +22,14 @@ final class Calls {
   }
 
   /**
-   * Makes a call, if there is a session by that time, and within 10 seconds.
+   * Makes a call, if there is a session by that time, and within the time for a login.
    *
    * @param seconds for a new connection
    */
   <T> T use(Purpose purpose, long until, int seconds, Connections.Use<T> call)
       throws SQLException, InterruptedException {
     long now = Clock.now();
-    long limit = Math.min(until, now + Connections.CONNECT_TIME);
+    long limit = Math.min(until, now + connections.connectTime);
     if (!turns.tryAcquire(limit - now, TimeUnit.NANOSECONDS)) {
       throw connections.shortage();
     }

@@ -22,14 +22,16 @@ import pg_lease.Errors.Unconnected;
  * session, because the new user may lack the right to renew and release them.
  */
 final class Connections {
-  static final long CONNECT_TIME = 9500 * Times.MILLISECOND; // so that a call fails within 10 s
   static final long AT_ONCE = 200 * Times.MILLISECOND;
+  private static final int LOGIN_SECONDS = 10; // unless the driver's connectTimeout is longer
   private static final long RUN_TIME = Times.SECOND; // until a run takes the last session
   private static final long POOL_TIME = 30 * Times.SECOND; // after which a pool is asked again
   private static final long SHORTEST_IDLE_TIME = 2 * Times.SECOND;
   private static final long LONGEST_IDLE_TIME = 60 * Times.SECOND;
 
   final Source source;
+  final int loginSeconds; // the driver's limit for a call that holds nothing yet
+  final long connectTime; // until a call has a session
   final AtomicReference<Statements> statements = new AtomicReference<>(); // null: unknown
   volatile boolean isRenewing;
   volatile long lastUse = Long.MIN_VALUE; // of a session
@@ -52,6 +54,9 @@ final class Connections {
 
   Connections(Source source, int connections) {
     this.source = source;
+    int seconds = Math.max(source.connectTimeout(), LOGIN_SECONDS);
+    connectTime = seconds * Times.SECOND;
+    loginSeconds = seconds + 1; // the call gives up before the driver, and so names the cause
     user = source.user();
     key = Arrays.asList(source.identity, user);
     mostIdle = 2L * connections; // as many again for waits
@@ -307,7 +312,7 @@ final class Connections {
   /** Asks the source without a request, unless an opening is under way. */
   private void openSpare() {
     if (openings.isEmpty() && !isOutdated()) {
-      Request nobody = new Request(Purpose.WAIT, (int) (CONNECT_TIME / Times.SECOND));
+      Request nobody = new Request(Purpose.WAIT, loginSeconds);
       nobody.result.cancel(false);
       open(nobody);
     }

@@ -23,10 +23,7 @@ final class Internals {
   /** Returns the socket of a connection, or null if the driver hides it. */
   static Socket socketOf(PGConnection driver) {
     try {
-      Object executor = call(driver, "getQueryExecutor");
-      Field stream = executor.getClass().getSuperclass().getDeclaredField("pgStream");
-      stream.setAccessible(true);
-      return (Socket) call(stream.get(executor), "getSocket");
+      return (Socket) call(readExecutor(driver, "pgStream"), "getSocket");
     } catch (ReflectiveOperationException | RuntimeException error) {
       warnOfKeepAlive(error);
       return null;
@@ -67,6 +64,26 @@ final class Internals {
     } catch (ReflectiveOperationException | RuntimeException expected) {
       // The statement goes on until the server notices that its client is gone.
     }
+  }
+
+  /**
+   * Returns whether a transaction is known to be open. The driver's own getter would wait while
+   * another thread uses the connection, which may be back in its pool.
+   */
+  static boolean showsTransaction(PGConnection driver) {
+    try {
+      return !"IDLE".equals(String.valueOf(readExecutor(driver, "transactionState")));
+    } catch (ReflectiveOperationException | RuntimeException error) {
+      return false;
+    }
+  }
+
+  private static Object readExecutor(PGConnection driver, String name)
+      throws ReflectiveOperationException {
+    Object executor = call(driver, "getQueryExecutor");
+    Field field = executor.getClass().getSuperclass().getDeclaredField(name);
+    field.setAccessible(true);
+    return field.get(executor);
   }
 
   private static Object call(Object target, String method) throws ReflectiveOperationException {

@@ -147,6 +147,7 @@ public final class Lease implements AutoCloseable {
       throw new SQLException(
           call + " needs a transaction, but the connection is in autocommit mode", "25P01");
     }
+    tenure.fenced = Session.driverOf(db);
     try {
       ask(db, statement, values);
     } catch (SQLException error) {
@@ -248,8 +249,8 @@ public final class Lease implements AutoCloseable {
   }
 
   /**
-   * Releases the lease. If a fenced transaction is still open, the call returns after 0.2 seconds,
-   * and the release follows that transaction.
+   * Releases the lease. If the transaction of fence() or finish() is still open, the call returns
+   * at once, and the release follows that transaction. Other fences delay it by up to 0.2 seconds.
    *
    * @throws Lost if the lease was lost before
    * @throws IllegalStateException with once or oncePer, before {@link #finish}

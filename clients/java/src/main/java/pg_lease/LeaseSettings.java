@@ -9,7 +9,8 @@ public final class LeaseSettings {
   final Consumer<LeaseEvent> listener;
 
   /**
-   * Allows four connections for tries and releases, and one for each awaited name. With
+   * Allows four connections for tries and releases, and four for waits. More names get one while
+   * the server is less than half full, unless there is a pooler or a CONNECTION LIMIT. With
    * HikariCP, waits use two connections less than the pool has, but at least one.
    */
   public LeaseSettings() {

@@ -5,6 +5,8 @@ import static pg_lease.Scarcity.SLOW;
 
 import java.lang.reflect.Method;
 import java.sql.SQLException;
+import java.util.Objects;
+import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -153,6 +155,17 @@ final class Pool extends Source {
     });
   }
 
+  @Override
+  int connectTimeout() {
+    Object pool = target.object;
+    Object inner = Objects.requireNonNullElse(get(pool, "getDataSource"), pool);
+    if (inner instanceof PGSimpleDataSource simple) {
+      return simple.getConnectTimeout();
+    }
+    return get(pool, "getDataSourceProperties") instanceof Properties given
+        ? connectTimeoutOf(String.valueOf(get(pool, "getJdbcUrl")), given) : 0;
+  }
+
   /** The only connection of a pool is left to the work. */
   @Override
   boolean isScarce() {
@@ -181,9 +194,12 @@ final class Pool extends Source {
 
   /** Two less than HikariCP's size, also behind a proxy of Spring. */
   @Override
-  int usualWaits() {
-    return get(target.object, "getMaximumPoolSize") instanceof Integer size && size > 0
-        ? Math.max(size - 2, 1) : super.usualWaits();
+  Integer usualWaits() {
+    Target pool = target;
+    if (Getters.call(pool.object, pool.sizeGetter) instanceof Integer size && size > 0) {
+      return Math.max(size - 2, 1);
+    }
+    return null;
   }
 
   @Override
@@ -203,12 +219,12 @@ final class Pool extends Source {
   }
 
   /**
-   * The pool behind the proxies of Spring.
+   * The pool behind the proxies of Spring. Its getters are null if it lacks them. Calls need
+   * them often, so they are looked up once.
    *
-   * @param userGetter null if the pool has none. Each call needs it, so it is looked up once.
    * @param hikari null unless the library can log in as this pool does
    */
-  private record Target(Object object, Method userGetter, Hikari hikari) {
+  private record Target(Object object, Method userGetter, Method sizeGetter, Hikari hikari) {
     static Target of(DataSource source) {
       Object pool = source;
       boolean isPlain = true;
@@ -216,7 +232,8 @@ final class Pool extends Source {
         isPlain = isPlain && PLAIN_PROXIES.contains(pool.getClass().getName());
         pool = inner;
       }
-      return new Target(pool, Getters.find(pool, "getUsername"), isPlain ? Hikari.of(pool) : null);
+      return new Target(pool, Getters.find(pool, "getUsername"),
+          Getters.find(pool, "getMaximumPoolSize"), isPlain ? Hikari.of(pool) : null);
     }
   }
 }

@@ -1,9 +1,12 @@
 package pg_lease;
 
 import java.sql.SQLException;
+import java.util.Arrays;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.LongUnaryOperator;
+import java.util.stream.IntStream;
 import pg_lease.Errors.Crowded;
 import pg_lease.Errors.Unanswered;
 import pg_lease.Session.Answer;
@@ -18,6 +21,7 @@ final class Releases {
   static final long TIME_AFTER_LOSS = Times.SECOND;
   private static final long CALLER_TIME = 200 * Times.MILLISECOND; // at a fence
   private static final long FIRST_PAUSE = 30 * Times.MILLISECOND;
+  private static final long FIRST_OWN_PAUSE = 5 * Times.MILLISECOND; // the commit is usually next
   private static final long LONGEST_PAUSE = 500 * Times.MILLISECOND;
   private static final Exit BLOCKED = new Exit(TIME); // a process may exit right after its commit
 
@@ -43,7 +47,7 @@ final class Releases {
       Interruption.defer(release::pause);
     }
     release.repeatLater();
-    if (release.isFenced) {
+    if (release.isFenced && !release.isInOwnFence) {
       Background.endsBy(release.done, began + CALLER_TIME);
     }
   }
@@ -68,16 +72,22 @@ final class Releases {
     private final boolean hasWorked;
     private final long expiry;
     private final Runnable then;
+    private final boolean isInOwnFence; // the transaction of its work is still open
+    private List<String> left; // to release; only a release in its own fence can be partial
+    private boolean hasMissed; // a lease that had already ended
     private boolean isUnsure; // an earlier statement may have succeeded
     private boolean isFenced; // at the last attempt
     private long again = began;
-    private long fencePause = FIRST_PAUSE;
+    private long fencePause;
 
     Release(Tenure tenure, boolean hasWorked, long expiry, Runnable then) {
       this.tenure = tenure;
       this.hasWorked = hasWorked;
       this.expiry = Math.min(expiry, began + tenure.times.ttl);
       this.then = then;
+      isInOwnFence = tenure.fenced != null && Internals.showsTransaction(tenure.fenced);
+      fencePause = isInOwnFence ? FIRST_OWN_PAUSE : FIRST_PAUSE;
+      left = tenure.names;
     }
 
     private Void pause() throws InterruptedException {
@@ -128,13 +138,41 @@ final class Releases {
       String keep = Statements.interval(hasWorked ? tenure.keep : null);
       LongUnaryOperator answerBy = sent -> Math.max(until, sent + TIME_AFTER_LOSS);
       return batches.ask(new Batches.Call(Batches.Kind.RELEASE, tenure, keep, until, answerBy),
-          session -> session.ask(answerBy.applyAsLong(Clock.now()),
-              tenure.isSingle() ? Statements.RELEASE : Statements.RELEASE_SEVERAL,
-              tenure.subject(), tenure.owner, keep));
+          session -> sendAlone(session, answerBy.applyAsLong(Clock.now()), keep));
+    }
+
+    private Answer sendAlone(Session session, long until, String keep) throws SQLException {
+      if (isInOwnFence && session.has(until, Statements.Feature.BATCHES)) {
+        try {
+          return sendQuietly(session, until, keep);
+        } catch (SQLException error) {
+          if (!Errors.has(error, "42")) { // a session behind a pooler may have an old library
+            throw error;
+          }
+        }
+      }
+      return tenure.isSingle()
+          ? session.ask(until, Statements.RELEASE, tenure.subject(), tenure.owner, keep)
+          : session.ask(until, Statements.RELEASE_SEVERAL, Statements.array(left), tenure.owner,
+              keep);
+    }
+
+    /** Fails at a fence as the usual statement does, but leaves no ERROR in the server's log. */
+    private Answer sendQuietly(Session session, long until, String keep) throws SQLException {
+      Answer answer = session.ask(until, Statements.RELEASE_EACH, Statements.array(left),
+          Statements.array(left, name -> tenure.owner), Statements.array(left, name -> keep));
+      List<Object> results = Arrays.asList((Object[]) answer.value());
+      hasMissed = hasMissed || results.contains(0L);
+      left = IntStream.range(0, results.size()).filter(i -> results.get(i) == null)
+          .mapToObj(left::get).toList();
+      if (!left.isEmpty()) {
+        throw new SQLException("a fence is open", Errors.LOCKED);
+      }
+      return new Answer(true, answer.sent(), answer.statements());
     }
 
     private void note(Answer answer) {
-      if ((Boolean) answer.value() || isUnsure) {
+      if ((Boolean) answer.value() && !hasMissed || isUnsure) {
         tenure.noteRelease(answer.sent());
       } else if (hasWorked) {
         tenure.lose(explainRefusal());

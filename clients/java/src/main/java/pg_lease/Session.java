@@ -71,7 +71,8 @@ final class Session {
     }
   }
 
-  private static PGConnection driverOf(Connection db) throws SQLException {
+  /** Returns null if a wrapper hides the driver. */
+  static PGConnection driverOf(Connection db) throws SQLException {
     return db.isWrapperFor(PGConnection.class) ? db.unwrap(PGConnection.class) : null;
   }
 
@@ -121,6 +122,11 @@ final class Session {
       }
       throw error;
     }
+  }
+
+  /** Returns whether the server is less than half full, with no pooler or CONNECTION LIMIT. */
+  boolean hasRoom(long until) throws SQLException {
+    return driver != null && confirms(until, Statements.HAS_ROOM, driver.getBackendPID());
   }
 
   private <T> T within(long until, Interruption.DriverCall<T> call) throws SQLException {

@@ -6,9 +6,13 @@ import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.util.Arrays;
 import java.util.Properties;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /** What the application has passed to get connections from. */
 abstract class Source {
+  private static final Pattern CONNECT_TIMEOUT = Pattern.compile("[?&]connectTimeout=([^&]*)");
+
   final Object identity; // equal for sources with the same connections
   volatile boolean isBorrowing; // from a pool, for all that is known
   volatile boolean hasConnected; // at least once
@@ -20,6 +24,11 @@ abstract class Source {
 
   /** Connects, if possible within that time. */
   abstract Session connect(int seconds) throws SQLException;
+
+  /** Returns the application's connectTimeout for the driver, in seconds, or 0. */
+  int connectTimeout() {
+    return 0;
+  }
 
   /** Returns whether a connection of the library's own could take the place of the pool's. */
   boolean isScarce() {
@@ -41,9 +50,9 @@ abstract class Source {
     return null;
   }
 
-  /** Returns how many connections may wait, unless the application sets a limit. */
-  int usualWaits() {
-    return Integer.MAX_VALUE;
+  /** Returns how many connections may wait, or null if the source sets no limit. */
+  Integer usualWaits() {
+    return null;
   }
 
   /** Returns why a call may have got no connection. */
@@ -51,7 +60,8 @@ abstract class Source {
     return isBorrowing
         ? "the application's pool has none free, or cannot connect. With a URL or a plain"
             + " HikariDataSource, Leases needs no connection of the pool"
-        : "the server does not answer, or other calls occupy all connections";
+        : "the server does not answer, or other calls occupy all connections."
+            + " The driver's setting connectTimeout gives a login more time";
   }
 
   /** Takes a connection of unknown origin. A wrapper around the driver's is taken for a pool's. */
@@ -80,11 +90,23 @@ abstract class Source {
     }
     return new Source(Arrays.asList(url, user, password), false) {
       @Override
+      int connectTimeout() {
+        return connectTimeoutOf(url, new Properties());
+      }
+
+      @Override
       Session connect(int seconds) throws SQLException {
         Properties settings = settings(new Properties(), user, password, seconds);
         return Session.of(driver.connect(url, settings), false);
       }
     };
+  }
+
+  /** Returns the setting connectTimeout, or 0. The driver reports a value that is no number. */
+  static int connectTimeoutOf(String url, Properties given) {
+    Matcher inUrl = CONNECT_TIMEOUT.matcher(url);
+    String value = inUrl.find() ? inUrl.group(1) : String.valueOf(given.get("connectTimeout"));
+    return value.matches("\\d{1,6}") ? Integer.parseInt(value) : 0;
   }
 
   /** Returns the settings of the driver. Those of the application and of its URL win. */
@@ -95,6 +117,7 @@ abstract class Source {
     settings.setProperty("cancelSignalTimeout", "30"); // pgbouncer must be the first to give up
     settings.setProperty("connectTimeout", String.valueOf(seconds));
     settings.setProperty("socketTimeout", String.valueOf(seconds)); // until it is connected
+    settings.setProperty("sslResponseTimeout", String.valueOf(1000 * seconds));
     settings.setProperty("tcpKeepAlive", "true");
     settings.putAll(given);
     if (user != null) {

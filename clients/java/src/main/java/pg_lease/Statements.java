@@ -47,6 +47,12 @@ final class Statements {
         AND GREATEST(rolconnlimit, datconnlimit)
       """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
   static final String IS_LIMITED = LIMITS + "OPERATOR(pg_catalog.>=) 0";
+  // A pooler has a limit that the server does not know. It announces a process ID of its own.
+  static final String HAS_ROOM = LIMITS + "OPERATOR(pg_catalog.<) 0"
+      + " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ?"
+      + " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
+      + " FROM pg_catalog.pg_stat_database)"
+      + " OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8";
 
   static final String BACKEND = "SELECT pg_catalog.pg_backend_pid()";
 

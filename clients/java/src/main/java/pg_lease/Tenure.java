@@ -14,6 +14,7 @@ import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.function.BiConsumer;
+import org.postgresql.PGConnection;
 
 /**
  * The state of one lease, or of several that are taken together. It has no thread or connection.
@@ -35,6 +36,7 @@ final class Tenure {
   volatile Times times;
   volatile Duration keep;
   volatile Statements statements;
+  volatile PGConnection fenced; // the connection of the last fence, or null
   volatile Map<String, Long> tokens = Map.of();
   volatile long expiry = Times.NEVER;
   volatile long stopWorkAt = Times.NEVER;

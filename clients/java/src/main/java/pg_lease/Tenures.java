@@ -1,5 +1,6 @@
 package pg_lease;
 
+import java.util.Collections;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -32,6 +33,12 @@ final class Tenures {
   /** Returns the latest tenure with that name whose work has not ended, or null. */
   Tenure find(String name) {
     return held.get(name);
+  }
+
+  /** Returns a tenure with other names that the same thread has taken and still holds, or null. */
+  Tenure otherOfTaker(Tenure tenure) {
+    return held.values().stream().filter(other -> other.taker == tenure.taker && !other.isLost()
+        && Collections.disjoint(other.names, tenure.names)).findAny().orElse(null);
   }
 
   /** Ends the renewals and releases the lease. */

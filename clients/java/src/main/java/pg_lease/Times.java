@@ -60,7 +60,7 @@ final class Times {
     return Math.min(ttl, 10 * SECOND);
   }
 
-  /** Returns the time limit for a connection, in whole seconds. */
+  /** Returns the time limit for a connection of a holder, in whole seconds. */
   int connect() {
     return (int) Math.min(Math.max((ttl / 6 + SECOND - 1) / SECOND, 2), 10);
   }

@@ -4,31 +4,39 @@ import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
-import java.util.function.IntSupplier;
+import java.util.function.Supplier;
 
 /**
  * The queues of the threads that wait for leases. Only the first thread for a name asks the server.
  * It needs a seat to wait in the server's queue. The oldest name gets the next free seat.
+ *
+ * <p>Without a limit from the application or its pool, there are four seats. The thread that takes
+ * the last seat adds one, while the server has room.
  */
 final class Waits {
+  private static final int LEAST = 4; // seats, without a limit
   private static final long REGAIN_TIME = 5 * Times.SECOND; // for each seat, after a shortage
 
-  private final IntSupplier seats;
+  private final Supplier<Integer> limit; // gives null if there is none
 
   // Guarded by this object
   private final Map<List<String>, Set<Place>> queues = new HashMap<>();
   private final Set<Place> standing = new LinkedHashSet<>();
   private int seated;
+  private int room = LEAST; // the seats, without a limit
+  private boolean hasToldOfPolls;
+  private boolean isServerFull;
   private int seatsAtShortage = Integer.MAX_VALUE;
   private long shortageAt = Clock.now();
 
   private volatile boolean isClosed;
 
-  Waits(IntSupplier seats) {
-    this.seats = seats;
+  Waits(Supplier<Integer> limit) {
+    this.limit = limit;
   }
 
   synchronized Place join(List<String> names) {
@@ -45,11 +53,28 @@ final class Waits {
       standing.add(place);
       giveSeat();
     }
+    if (!place.isSeated && isServerFull && seated >= room && !hasToldOfPolls) {
+      hasToldOfPolls = true;
+      Log.warn("further awaited names are polled, and have no place in the server's queue,"
+          + " because connections are scarce: LeaseSettings.waits() sets how many get one", null);
+    }
     return place.isSeated;
   }
 
+  /** Returns whether the thread that has just got its connection has to call noteRoom(). */
+  synchronized boolean needsRoom() {
+    return seated >= LEAST && limit.get() == null;
+  }
+
+  /** Notes whether the server can spare a connection for another name. */
+  synchronized void noteRoom(boolean hasRoom) {
+    isServerFull = !hasRoom;
+    room = Math.max(hasRoom ? seated + 1 : seated - 1, LEAST);
+    giveSeat();
+  }
+
   private void giveSeat() {
-    if (!standing.isEmpty() && seated < seats.getAsInt()
+    if (!standing.isEmpty() && seated < Objects.requireNonNullElse(limit.get(), room)
         && seated < seatsAtShortage + (Clock.now() - shortageAt) / REGAIN_TIME) {
       Place oldest = standing.iterator().next();
       standing.remove(oldest);
@@ -70,6 +95,7 @@ final class Waits {
   synchronized void leave(Place place) {
     standing.remove(place);
     if (place.isSeated) {
+      room = Math.max(Math.min(room, seated), LEAST);
       seated--;
       giveSeat();
     }
