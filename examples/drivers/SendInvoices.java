@@ -2,20 +2,21 @@ import java.lang.management.ManagementFactory;
 import java.sql.*;
 import java.util.UUID;
 
+// One attempt at the job, with its own owner.
 class SendInvoices {
-    static final String OWNER = ManagementFactory.getRuntimeMXBean().getName() + ":" + UUID.randomUUID();
-    static Connection lease; // only for the lease
-    static volatile long stopAt;
+    final String owner = ManagementFactory.getRuntimeMXBean().getName() + ":" + UUID.randomUUID();
+    Connection lease; // only for the lease
+    volatile long stopAt;
 
-    static boolean call(String function) throws SQLException {
+    boolean call(String function) throws SQLException {
         try (PreparedStatement statement = lease.prepareStatement("SELECT " + function)) {
-            statement.setString(1, OWNER);
+            statement.setString(1, owner);
             ResultSet row = statement.executeQuery();
             return row.next() && row.getBoolean(1);
         }
     }
 
-    static void renew() {
+    void renew() {
         try {
             while (true) {
                 Thread.sleep(10_000);
@@ -28,10 +29,14 @@ class SendInvoices {
     }
 
     public static void main(String[] args) throws Exception {
-        lease = DriverManager.getConnection(args[0]);
+        new SendInvoices().attempt(args[0]);
+    }
+
+    void attempt(String url) throws Exception {
+        lease = DriverManager.getConnection(url);
         stopAt = System.nanoTime() + 25_000_000_000L;
         if (!call("lease_try('invoices', ?, '30 s')")) return; // another process does the job
-        Thread renewals = new Thread(SendInvoices::renew);
+        Thread renewals = new Thread(this::renew);
         renewals.setDaemon(true);
         renewals.start();
         while (Invoices.sendNext())

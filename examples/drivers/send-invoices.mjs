@@ -3,7 +3,7 @@ import os from 'node:os';
 import pg from 'pg';
 import { sendNext } from './invoices.mjs';
 
-const owner = `${os.hostname()}:${randomUUID()}`;
+const owner = `${os.hostname()}:${randomUUID()}`; // new for each attempt
 const lease = new pg.Client(); // only for the lease
 await lease.connect();
 let stopAt = performance.now() + 25_000;

@@ -2,7 +2,7 @@ import socket, sys, threading, time, uuid
 import psycopg
 from invoices import send_next
 
-owner = f"{socket.gethostname()}:{uuid.uuid4()}"
+owner = f"{socket.gethostname()}:{uuid.uuid4()}"  # new for each attempt
 lease = psycopg.connect(autocommit=True)  # only for the lease
 stop_at = time.monotonic() + 25
 

@@ -65,7 +65,7 @@ missing() {
     case $1 in
         test) missing_for_suites ;;
         test-faults) programs patch && SUITES='server chaos' missing_for_suites ;;
-        lint) programs patch clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils ;;
+        lint) programs patch clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils rubocop phpcs:php-codesniffer ;;
         test-memory) programs valgrind bzip2 ;;
         coverage) programs gcovr ;;
         bench | bench-instructions) programs valgrind pgrep:procps ;;
@@ -86,9 +86,11 @@ missing_languages() {
 missing_drivers() {
     local module
     programs prometheus promtool:prometheus prometheus-postgres-exporter javac:default-jdk-headless npm
-    for module in psycopg2 psycopg; do
-        /usr/bin/python3 -c "import $module" 2>/dev/null || echo "python3-$module"
+    for module in psycopg2 psycopg psycopg_pool; do
+        /usr/bin/python3 -c "import $module" 2>/dev/null || echo "python3-${module/_/-}"
     done
+    ruby -ractive_record -rpg -e '' 2>/dev/null || printf '%s\n' ruby-activerecord ruby-pg
+    php -r 'new ReflectionExtension("pdo_pgsql");' >/dev/null 2>&1 || printf '%s\n' php-cli php-pgsql
     [ -e /usr/share/java/postgresql.jar ] || echo libpostgresql-jdbc-java
     [ -e /usr/include/pqxx/pqxx ] || echo libpqxx-dev
     LANGS=go missing_languages probe

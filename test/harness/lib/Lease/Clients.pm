@@ -44,6 +44,11 @@ my %clients = (
 	pgx => { has => sub { -x "$go/pgx" }, run => sub { ("$go/pgx", $_[0]) } },
 	pq => { has => sub { -x "$go/pq" }, run => sub { ("$go/pq", $_[0]) } });
 
+# These have no program here, but one in examples/requests.
+my %has_example = (
+	php => sub { works('php', '-r', 'exit(extension_loaded("pdo_pgsql") ? 0 : 1);') },
+	ruby => sub { works('ruby', '-ractive_record', '-rpg', '-e', '') });
+
 sub works
 {
 	my @command = @_;
@@ -68,7 +73,7 @@ sub clients
 	$ENV{NODE_PATH} = "$dir/../../build/drivers/node_modules";
 	for my $client (@wanted)
 	{
-		if ($clients{$client}{has}->()) { push @here, $client; next }
+		if (($has_example{$client} // $clients{$client}{has})->()) { push @here, $client; next }
 		diag("!!! $client CANNOT BE HAD HERE, and is not tested.");
 		if ($ENV{CI}) { fail("$client is installed"); next }
 	  SKIP: { skip "$client cannot be had here", 1 }

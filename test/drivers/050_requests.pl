@@ -1,0 +1,163 @@
+# The programs of doc/requests.md, with default options. No order is paid twice, also through a restart of the server,
+# and another client can always log in. LONG=1 sends 10,000 orders.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use HTTP::Tiny;
+use IO::Socket::INET;
+use Lease::Clients;
+use Lease::Ctl;
+use Lease::Examples;
+use Lease::Node;
+use Lease::Program;
+use Lease::Session;
+use POSIX ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+use Time::HiRes qw(sleep);
+
+my $top = "$FindBin::Bin/../..";
+my $orders = $ENV{LONG} ? 10_000 : 300;
+my $senders = $ENV{LONG} ? 240 : 30;
+my $node = Lease::Node::make('requests', max_connections => 100);
+$node->safe_psql('postgres', 'CREATE ROLE shop LOGIN; GRANT CREATE ON SCHEMA public TO shop; SET ROLE shop;' . examples('requests/tables.sql'));
+local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'shop', 'postgres');
+sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text, extra_params => [ '-U', scalar getpwuid $> ]) }
+sub payments { return sql('SELECT count(*), count(DISTINCT order_id) FROM payments') }
+
+my @services;
+END { local $? = $?; $_->{run}->kill_kill for @services }
+
+# Starts a service, and returns its address once it listens.
+sub serve
+{
+	my @command = @_;
+	my $port = PostgreSQL::Test::Cluster::get_free_port();
+	my $log = $node->basedir . "/service-$port.log";
+	push @services, { run => IPC::Run::start([ @command, $port ], '<', '/dev/null', '>&', $log) };
+	Lease::Ctl::wait_for(sub { IO::Socket::INET->new("127.0.0.1:$port") }) or die slurp_file($log);
+	return "http://127.0.0.1:$port";
+}
+
+sub post { my ($url) = @_; return HTTP::Tiny->new(proxy => undef, http_proxy => undef, keep_alive => 0)->post($url)->{status} }
+
+# Repeats a request as a client would, for two minutes at most. Returns true after its success.
+sub insist
+{
+	my ($url) = @_;
+	my $until = time + 120;
+	sleep 0.1 while post($url) != 200 && time < $until;
+	return time < $until;
+}
+
+# Starts a process for each list of requests. Returns a function that tells how many of them still run.
+sub send_all
+{
+	my @lists = @_;
+	my %running;
+	for my $urls (@lists)
+	{
+		my $pid = fork // die $!;
+		POSIX::_exit((grep { !insist($_) } @$urls) ? 1 : 0) if !$pid;
+		$running{$pid} = 1;
+	}
+	return sub {
+		for my $pid (grep { waitpid $_, POSIX::WNOHANG } keys %running)
+		{
+			delete $running{$pid};
+			fail('a request has no success within two minutes') if $?;
+		}
+		return scalar keys %running;
+	};
+}
+
+# Three senders have the same orders at the same time. Two of them share one of the two processes of the service.
+sub takes_orders
+{
+	my ($language, @addresses) = @_;
+	sql('TRUNCATE payments');
+	my $groups = $senders / 3;
+	my $running = send_all(map {
+		my ($group, $address) = ($_ % $groups, $addresses[ int($_ / $groups) % 2 ]);
+		[ map { "$address/orders/$_" } grep { $_ % $groups == $group } 1 .. $orders ]
+	} 0 .. $senders - 1);
+	my ($has_restarted, $most_connections, @refusals) = (0, 0);
+	while ($running->())
+	{
+		my ($out, $err) = run_command([ 'psql', '-XAtc', q{SELECT count(*), (SELECT count(*) FROM payments) FROM pg_stat_activity WHERE usename = 'shop'} ]);
+		push @refusals, $err if $err;
+		my ($connections, $paid) = $out ? split /\|/, $out : (0, 0);
+		$most_connections = $connections if $connections > $most_connections;
+		$has_restarted = $node->restart // 1 if !$has_restarted && $paid >= $orders / 10;
+		sleep 0.05;
+	}
+	ok($has_restarted, "$language: the server has restarted between the orders");
+	is(payments(), "$orders|$orders", "$language: each order is paid once");
+	is("@refusals", '', "$language: another client can always log in");
+	return diag("$language: $orders orders, at most $most_connections connections") if $ENV{LONG};
+	return;
+}
+
+sub transfers_and_events
+{
+	my ($address) = @_;
+	sql('INSERT INTO accounts VALUES (17, 100), (42, 100)');
+	my $running = send_all(map { [ ("$address/transfers/$_") x 10 ] } qw(17/42 17/42 17/42 42/17));
+	sleep 0.05 while $running->();
+	is(sql('SELECT balance FROM accounts ORDER BY id'), "80\n120", 'transfers in both directions lose no update');
+
+	is(post("$address/webhooks/first"), 200, "delivery $_ of an event succeeds") for 1, 2;
+	sql(q{ALTER TABLE deliveries ADD CHECK (event <> 'bad')});
+	is(post("$address/webhooks/bad"), 503, "failed attempt $_ is no success") for 1 .. 3;
+	is(post("$address/webhooks/bad"), 500, 'nor is an event that was given up');
+	sql(q{SET ROLE shop; SELECT lease_try_once('webhook-slow', 'other', '1 h', 'slow', 3)});
+	is(post("$address/webhooks/slow"), 409, 'an event that runs elsewhere is to be sent again');
+	is(sql('TABLE deliveries'), 'first', 'the event was handled once');
+
+	sql(q{UPDATE dist_lock SET expiry = expiry - interval '8 days' WHERE owner IS NULL;
+		UPDATE dist_lock_run SET started_at = started_at - interval '8 days', finished_at = finished_at - interval '8 days'});
+	local $ENV{PGUSER} = getpwuid $>;
+	command_ok([ 'sh', '-ec', examples('requests/purge.sh') ], 'the purges of the page run');
+	is(sql(q{SELECT name FROM leases UNION ALL SELECT name FROM lease_runs EXCEPT SELECT name FROM leases WHERE state = 'expired' ORDER BY 1}),
+		"account-17\naccount-42\nwebhook-slow", 'they leave other names, and the event that still runs');
+	return;
+}
+
+my %here = map { $_ => 1 } clients(qw(psycopg3 node));
+if ($here{node})
+{
+	my $folder = PostgreSQL::Test::Utils::tempdir();
+	system_or_bail('cp', '-r', "$top/build/drivers/node_modules", "$top/clients/node/examples/service.mjs", $folder);
+	system_or_bail('cp', '-r', "$top/clients/node", "$folder/node_modules/pg-lease");
+	takes_orders('Node.js', map { serve('node', "$folder/service.mjs") } 1, 2);
+	$_->{run}->kill_kill for splice @services;
+}
+if ($here{psycopg3})
+{
+	my @addresses = map { serve('env', "PYTHONPATH=$top/clients/python", $Lease::Clients::python, "$top/clients/python/examples/service.py") } 1, 2;
+	takes_orders('Python', @addresses);
+	transfers_and_events($addresses[0]);
+}
+
+# The trigger leaves time for a second payment, if the lease did not prevent it.
+sql(q{CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.05); RETURN NEW; END';
+	CREATE TRIGGER slowly BEFORE INSERT ON payments FOR EACH ROW EXECUTE FUNCTION slowly()});
+my %eight_at_once = (
+	ruby => [ [ 'ruby', '-r', "$top/examples/requests/pay.rb", '-e', q{ActiveRecord::Base.establish_connection(adapter: 'postgresql', pool: 8)
+		8.times.map { Thread.new { ActiveRecord::Base.cache { (1..5).each { |order| pay(order) or abort } } } }.each(&:join)} ] ],
+	php => [ ([ 'php', '-r', "require '$top/examples/requests/pay.php';" . '$db = new PDO("pgsql:"); foreach (range(1, 5) as $order) pay($db, $order) or exit(1);' ]) x 8 ]);
+for my $language (clients(qw(php ruby)))
+{
+	sql('TRUNCATE payments, dist_lock');
+	my @programs = map { start_program($_, 120) } @{ $eight_at_once{$language} };
+	is_deeply([ map { ends($_) . $_->{err} } @programs ], [ (0) x @programs ], "$language: eight callers pay the same orders");
+	is(payments(), '5|5', "$language: each order is paid once");
+	is(sql(q{SELECT DISTINCT state, grants FROM leases}), 'free|8', "$language: each caller had its own tenure, and released it");
+}
+
+$_->{run}->kill_kill for splice @services;
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
