@@ -8,7 +8,7 @@ namespace lease {
 
 namespace {
 
-Attempt foresee_change(LeaseTuple &lease, Step step, Outcome if_locked) {
+Attempt dry_run_change(LeaseTuple &lease, Step step, Outcome if_locked) {
     lease.changes_key = changes_key(lease.table->heap, step);
     const Lockers lockers = lockers_of(lease);
     if (!is_change_blocked(lockers))
@@ -17,29 +17,29 @@ Attempt foresee_change(LeaseTuple &lease, Step step, Outcome if_locked) {
 }
 
 // The lease is available.
-Attempt foresee_grant(LeaseTuple &lease, QueuePlace place) {
+Attempt dry_run_grant(LeaseTuple &lease, QueuePlace place) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (is_held_by_transaction(gate, gate_exclusive))
         return attempt_behind_fences(lease);
     const Attempt attempt =
         lease.row_or_null() != nullptr
-            ? foresee_change(lease, Step::grant, Outcome::row_locked)
+            ? dry_run_change(lease, Step::grant, Outcome::row_locked)
             : Attempt{is_being_inserted(lease) ? Outcome::unavailable : Outcome::granted};
     if (attempt.outcome == Outcome::granted && place == QueuePlace::none && has_queue(gate))
         return {Outcome::queued};
     return attempt;
 }
 
-Attempt foresee_once(LeaseTuple &lease, const Request &request, QueuePlace place) {
+Attempt dry_run_once(LeaseTuple &lease, const Request &request, QueuePlace place) {
     switch (prospect_of(lease, request, read_clock())) {
     case Prospect::unavailable:
         return {Outcome::unavailable, 0, *lease.row.expiry};
     case Prospect::own:
-        return foresee_change(lease, Step::renewal, Outcome::own_row_locked);
+        return dry_run_change(lease, Step::renewal, Outcome::own_row_locked);
     case Prospect::available:
         break;
     }
-    return foresee_grant(lease, place);
+    return dry_run_grant(lease, place);
 }
 
 } // namespace
@@ -61,11 +61,11 @@ Prospect find_prospect(Table &table, const Request &request) {
     return prospect;
 }
 
-Attempt foresee_attempt(Table &table, const Request &request, QueuePlace place) {
+Attempt dry_run_attempt(Table &table, const Request &request, QueuePlace place) {
     for (;;) {
         CHECK_FOR_INTERRUPTS();
         LeaseTuple lease = find_tuple(table, request.name);
-        const Attempt attempt = foresee_once(lease, request, place);
+        const Attempt attempt = dry_run_once(lease, request, place);
         release_tuple(lease);
         if (attempt.outcome != Outcome::changed)
             return attempt;

@@ -12,7 +12,7 @@ enum class Outcome : std::uint8_t {
     granted,        // or extended
     insert_left,    // the attempt holds the gate, and the caller must insert `later_insert`
     unavailable,    // wait until `until`, or (if that is 0) for a change
-    queued,         // the lease is available, but others wait for it (only foreseen)
+    queued,         // the lease is available, but others wait for it (only in a dry run)
     gate_locked,    // the lease is available, but other transactions hold its gate
     row_locked,     // the lease is available, but `lockers` have locked its row
     own_row_locked, // the owner holds the lease until `until`, but `lockers` have locked its row
@@ -36,7 +36,7 @@ Prospect find_prospect(Table &table, const Request &request);
 
 // Returns what attempt_grant() would do now, without a token. After `granted`, the attempt can fail
 // only if another transaction changes or locks the lease meanwhile.
-Attempt foresee_attempt(Table &table, const Request &request, QueuePlace place);
+Attempt dry_run_attempt(Table &table, const Request &request, QueuePlace place);
 
 // Returns what to wait for if the lease is available, but other transactions hold its gate.
 Attempt attempt_behind_fences(const LeaseTuple &lease);

@@ -21,8 +21,6 @@ constexpr int probes = 3;
 constexpr int shortest_limit = 1 + probes; // seconds of silence, like all limits
 constexpr int longest_limit = 3600;
 constexpr int no_limit = PG_INT32_MAX;
-constexpr int pause_to_ask = 1000; // milliseconds
-constexpr Usec time_to_answer = 2000000;
 
 struct Attached {
     int leases = 0; // includes those that the keeper or another session has ended
@@ -108,14 +106,17 @@ void on_transaction_end(XactEvent event, void *) {
     enforce(attached.limit);
 }
 
-bool has_machine() {
-    if (pq_getkeepalivesidle(MyProcPort) <= 0) // a Unix socket, or no client
-        return false;
-    if (timer == MAX_TIMEOUTS) {
-        timer = RegisterTimeout(USER_TIMEOUT, end_silent_connection);
-        RegisterXactCallback(on_transaction_end, nullptr);
-    }
-    return true;
+// Returns false for a Unix socket, and for a process without a client.
+bool has_tcp_client() {
+    return pq_getkeepalivesidle(MyProcPort) > 0;
+}
+
+// Must precede the first enforce() of the process.
+void register_callbacks() {
+    if (timer != MAX_TIMEOUTS)
+        return;
+    timer = RegisterTimeout(USER_TIMEOUT, end_silent_connection);
+    RegisterXactCallback(on_transaction_end, nullptr);
 }
 
 int limit_for(Usec ttl) {
@@ -130,12 +131,14 @@ int client_socket() {
 }
 
 void limit_silence(Usec ttl) {
-    if (has_machine())
-        enforce(Min(limit_for(ttl), limit_in_force));
+    if (!has_tcp_client())
+        return;
+    register_callbacks();
+    enforce(Min(limit_for(ttl), limit_in_force));
 }
 
 void limit_silence_while_attached(Usec ttl, const LOCKTAG &session) {
-    if (!has_machine())
+    if (!has_tcp_client())
         return;
     attached.change++;
     attached.limit = Min(limit_for(ttl), attached.limit);
@@ -151,8 +154,11 @@ void note_detached() {
 
 bool client_answers() {
 #ifdef __linux__
-    if (!has_machine() || connection_state().tcpi_last_ack_recv < pause_to_ask)
+    constexpr int pause_to_ask = 1000; // milliseconds
+    constexpr Usec time_to_answer = 2000000;
+    if (!has_tcp_client() || connection_state().tcpi_last_ack_recv < pause_to_ask)
         return true;
+    register_callbacks();
     // Has the system send a probe at once, and one each second.
     pq_setkeepalivesidle(1, MyProcPort);
     pq_setkeepalivesinterval(1, MyProcPort);

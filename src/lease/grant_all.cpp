@@ -56,7 +56,7 @@ JointAttempt attempt_grants(Table &table, const JointRequest &request, int await
     if (request.names.count > most_gates())
         require_room_for_gates(count_gates(table, request));
     JointAttempt joint = attempt_each(request, awaited, [&](int place, QueuePlace queue) {
-        return foresee_attempt(table, request.at(place), queue);
+        return dry_run_attempt(table, request.at(place), queue);
     });
     close_index(table);
     if (joint.is_granted())

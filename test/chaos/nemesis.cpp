@@ -166,7 +166,7 @@ void attempt(Nemesis nemesis, Haunt &haunt) {
 
 } // namespace
 
-// A statement ends before `Session::patience` does, so that none goes on without its nemesis.
+// A statement ends before `Session::answer_timeout` does, so that none goes on without its nemesis.
 Session own_session() {
     return Session("application_name=nemesis "
                    "options='-c lock_timeout=2s -c statement_timeout=10s'");

@@ -58,7 +58,7 @@ Session::Session(const std::string &options)
 }
 
 bool Session::wait_for_result() {
-    const Usec until = now() + patience;
+    const Usec until = now() + answer_timeout;
     while (PQisBusy(connection_.get()) != 0) {
         pollfd one = {PQsocket(connection_.get()), POLLIN, 0};
         const Usec left = until - now();

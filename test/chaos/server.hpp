@@ -33,12 +33,12 @@ public:
     // `options` are those of libpq. Throws std::runtime_error if there is no server for it.
     explicit Session(const std::string &options);
 
-    // Waits for the answer, but no longer than `patience`.
+    // Waits for the answer, but no longer than `answer_timeout`.
     Answer ask(const std::string &sql, const Parameters &parameters = {});
     // Throws std::runtime_error on an error.
     Answer must(const std::string &sql, const Parameters &parameters = {});
 
-    static constexpr Usec patience = 20 * second;
+    static constexpr Usec answer_timeout = 20 * second;
     static constexpr const char *no_answer = "no answer"; // message, when that was over
 
 private:
