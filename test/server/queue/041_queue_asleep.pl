@@ -64,10 +64,26 @@ SKIP:
 	note(sprintf '50 waiters and a watcher: %.3f %% of a core', 100 * $share);
 }
 
-is( $look->must("SELECT count(*), count(backend_xmin), count(backend_xid) FROM pg_stat_activity WHERE pid IN ($pids)"),
-	'51|0|0', 'none of them has a snapshot or a transaction ID, at any isolation level and place');
-is( $look->must("SELECT count(*) FROM pg_locks WHERE pid IN ($pids) AND relation IS NOT NULL"),
-	'0', 'nor a lock on any table');
+# The first waiter and the watcher read the lease once a second, with a snapshot and a lock on the table. So this
+# returns the first answer during which all sessions have slept.
+sub while_asleep
+{
+	my ($query) = @_;
+	my $has_proc = -r "/proc/$$/schedstat";
+	my $awake = "SELECT count(*) FILTER (WHERE wait_event_type IN ('Lock', 'Extension') IS NOT TRUE) FROM pg_stat_activity WHERE pid IN ($pids)";
+	for (1 .. 100)
+	{
+		my $before = $has_proc && on_cpu();
+		my ($awake_before, $answer, $awake_after) = map { $look->must($_) } $awake, $query, $awake;
+		return $answer if !$awake_before && !$awake_after && $before == ($has_proc && on_cpu());
+	}
+	return 'the sessions do not sleep';
+}
+
+is(while_asleep("SELECT count(*) FROM pg_stat_activity WHERE pid IN ($pids)"), 51, 'all sessions sleep');
+is(while_asleep("SELECT count(backend_xmin) FROM pg_stat_activity WHERE pid IN ($pids)"), 0, 'none of them has a snapshot, at any isolation level and place');
+is(while_asleep("SELECT count(backend_xid) FROM pg_stat_activity WHERE pid IN ($pids)"), 0, 'nor a transaction ID');
+is(while_asleep("SELECT count(*) FROM pg_locks WHERE pid IN ($pids) AND relation IS NOT NULL"), 0, 'nor a lock on any table');
 
 # VACUUM can remove rows that were deleted meanwhile.
 $look->must('CREATE TABLE dying AS SELECT n FROM generate_series(1, 10000) n');
