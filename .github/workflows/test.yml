@@ -11,7 +11,6 @@ permissions:
   contents: read
 
 jobs:
-  # Only this job sees whether the generated files are current.
   lint:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

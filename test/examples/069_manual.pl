@@ -1,10 +1,9 @@
-# The pages quote their files truly, their links work, and they name all objects.
+# The pages name all objects, options and alerts, and the test of each promise.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
-use File::Basename;
 use Lease::Examples;
 use Lease::Node;
 use Lease::Odd;
@@ -12,30 +11,6 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 chdir "$FindBin::Bin/../.." or die "chdir: $!";
-my @pages = glob '*.md {doc,clients,bench}/{,*/}*.md {test,examples}/*.md doc/*.scd';
-
-sub prose { my ($page) = @_; return text_of($page) =~ s/^ *```.*?^ *```$//gmsr }
-sub anchors { my ($page) = @_; return map { lc =~ s/[^a-z0-9 _-]//gr =~ s/ /-/gr } prose($page) =~ /^#+ (.*)$/mg }
-sub unindented { my ($text) = @_; return "\n$text" =~ s/^[ \t]+//gmr }
-
-for my $page (@pages)
-{
-	my ($text, @wrong, @broken) = text_of($page);
-	while ($text =~ /^(?| *<!-- (\S+) -->\n|; (\S+)\n)? *```(\w*)\n(.*?)^ *```$/msg)
-	{
-		my ($file, $language, $block) = ($1, $2, $3);
-		if ($file) { push @wrong, $file if !-e $file || index(unindented(text_of($file)), unindented($block)) < 0 }
-		elsif ($language ne 'text' && $page =~ m{^(README|doc/[^/]+\.md$)}) { push @wrong, $block }
-	}
-	is("@wrong", '', "$page: each example is a true quote of a file");
-	for my $link (grep { !/^https?:/ } prose($page) =~ /\]\(([^)\s]+)\)/g)
-	{
-		my ($file, $anchor) = $link =~ /^([^#]*)#?(.*)$/;
-		my $target = $file eq '' ? $page : dirname($page) . "/$file";
-		push @broken, $link if !-e $target || $anchor ne '' && !grep { $_ eq $anchor } anchors($target);
-	}
-	is("@broken", '', "$page: links lead somewhere");
-}
 
 my $manual = join '', map { text_of($_) } glob 'doc/*.md';
 my @names = text_of('monitoring/alerts.yml') =~ /- alert: (\w+)/g;

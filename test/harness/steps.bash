@@ -11,9 +11,13 @@ record() {
     summary+=("$(printf '%5s s  %-6s  %s\n' "$2" "$outcome" "$1" && sed -n '/^failed in /p' "$4")")
 }
 
-# step COMMAND...
+# step COMMAND...: leaves the command out if an idle step has failed, also one of a script that has started this one.
 step() {
     local began=$SECONDS status=0 log
+    if [ -e "${IDLE_FAILURE:-}" ]; then
+        summary+=("left out after the failure of an idle step: $*")
+        return
+    fi
     log=$(mktemp)
     printf '\n##### %s\n' "$*"
     "$@" </dev/null 2>&1 | tee "$log" || status=$?
@@ -26,6 +30,7 @@ step() {
 start_idle_steps() {
     idle_steps=("$@")
     idle_dir=$(mktemp -d)
+    export IDLE_FAILURE=$idle_dir/failure
     cp -a . "$idle_dir/tree"
     set -m # a process group, so that the trap reaches all of it
     (
@@ -34,6 +39,7 @@ start_idle_steps() {
             began=$SECONDS status=0
             chrt --idle 0 bash -c "${idle_steps[n]}" >"../$n.log" 2>&1 || status=$?
             echo "$((SECONDS - began)) $status" >"../$n.result"
+            [ "$status" -eq 0 ] || touch "$IDLE_FAILURE"
         done
     ) </dev/null &
     idle_group=$!

@@ -42,12 +42,15 @@ idle_run() {
     local rc=0
     mkdir -p "$dir/idle"
     # shellcheck disable=SC2016
-    bash -euc '. test/harness/lib.bash; . test/harness/steps.bash; cd "$0"; start_idle_steps "$@"; await_idle_steps; finish' \
+    bash -euc '. test/harness/lib.bash; . test/harness/steps.bash; cd "$0"; start_idle_steps "$@"; await_idle_steps
+        ${THEN:+step $THEN}; finish' \
         "$dir/idle" "$@" >"$dir/idle.log" || rc=$?
     echo "$(tail -n 1 "$dir/idle.log"): $rc"
 }
 ok 'idle steps are counted' test "$(idle_run 'echo 2 passed, 0 failed' 'echo 3 passed, 0 failed')" = '5 passed, 0 failed: 0'
 ok 'one that fails without a count fails the run' test "$(idle_run false 'echo 3 passed, 0 failed')" = '3 passed, 1 failed: 1'
+ok 'a step follows them' test "$(THEN='echo 4 passed, 0 failed' idle_run true)" = '4 passed, 0 failed: 0'
+ok 'but not after a failure' test "$(THEN='echo 4 passed, 0 failed' idle_run false)" = '0 passed, 1 failed: 1'
 ok 'orphans are waited for' takes_orphans
 ok 'a command ends when its time is up' ends_in_time
 ok 'and so do the processes that it left behind' leaves_nobody

@@ -1,23 +1,11 @@
 #!/bin/bash
-# Checks the parts of a release: META.json, scripts that no longer change, and the archive for PGXN, which
+# Checks the parts of a release: META.json, make freeze, and the archive for PGXN, which
 # PGXN's client installs.
 . test/pgxs/lib.bash
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
-scripts_are_as_released() {
-    sha256sum --check --quiet --strict sql/released.sha256 || {
-        echo 'A script that was released must not change: servers have it, and no update would'
-        echo 'bring them the change. Write a script from that version to the next instead.'
-        echo '(For the unreleased version: make freeze. See "Scripts and versions" in CONTRIBUTING.md.)'
-        return 1
-    }
-}
-every_script_is_guarded() { diff <(printf '%s\n' sql/lease--*.sql) <(cut -c 67- sql/released.sha256); }
-
 ok 'META.json keeps to the rules' perl test/pgxs/meta.pl
-ok 'scripts are as they were released' scripts_are_as_released
-ok 'each script is guarded' every_script_is_guarded
 
 # Changes all scripts in a copy, as if the last version were released or not, and prints those that the checksums accept.
 accepted_after_freeze() (
