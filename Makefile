@@ -42,7 +42,7 @@ EXTENSION = lease
 DATA = $(patsubst $(TOP)/%,%,$(sort $(wildcard $(TOP)/sql/lease--*.sql)))
 CORE = $(patsubst $(TOP)/%.cpp,%.o,$(wildcard $(TOP)/src/core/*.cpp))
 OBJS = $(patsubst $(TOP)/%.cpp,%.o,$(filter-out $(TOP)/src/leasectl/%,$(wildcard $(TOP)/src/*/*.cpp)))
-EXTRA_CLEAN = build tmp_check .flags $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
+EXTRA_CLEAN = build tmp_check .flags $(OBJS:.o=.d) $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CPPFLAGS = -I$(srcdir)/src -isystem$(includedir_server) $(if $(ASSERTIONS),-DUSE_ASSERT_CHECKING)
 PG_CXXFLAGS = -std=c++17 -Wall -Wextra -Wno-register \
@@ -70,7 +70,7 @@ endif
 include $(PGXS)
 
 # The core is pure: without the server's headers in reach it cannot be otherwise.
-$(CORE): private override CPPFLAGS := $(filter-out -I% -isystem$(includedir_server),$(CPPFLAGS))
+$(CORE): override CPPFLAGS := $(filter-out -I% -isystem$(includedir_server),$(CPPFLAGS))
 
 # LEASECTL= leaves leasectl out, for packages of its own.
 LEASECTL ?= $(and $(filter linux,$(PORTNAME)),$(wildcard $(includedir)/libpq-fe.h))
@@ -83,19 +83,21 @@ all:
 	@echo 'The extension is built without leasectl, which needs Linux and the headers of libpq.'
 endif
 
-# Packaged servers do not track dependencies.
-CORE_HEADERS = $(wildcard $(TOP)/src/core/*.hpp)
 OBJ_FOLDERS = $(addprefix $(CURDIR)/,$(patsubst %/,%,$(sort $(dir $(OBJS)))))
-$(OBJS): $(CORE_HEADERS) .flags | $(OBJ_FOLDERS)
-$(filter-out $(CORE),$(OBJS)): $(filter-out $(TOP)/src/leasectl/%,$(wildcard $(TOP)/src/*.hpp $(TOP)/src/*/*.hpp))
-src/entry/module.o src/storage/definition.o: private override CPPFLAGS += $(SAY_VERSION)
+$(OBJS): .flags | $(OBJ_FOLDERS)
+src/entry/module.o src/storage/definition.o: override CPPFLAGS += $(SAY_VERSION)
 src/entry/module.o src/storage/definition.o: $(TOP)/lease.control
 
-# What was built for another server, or by other flags, is stale.
+# Packaged servers do not track dependencies, so the compiler lists the headers of each object.
+$(OBJS): override CXXFLAGS += -MMD -MP -MF $(@:.o=.d)
+-include $(wildcard $(addprefix $(CURDIR)/,$(OBJS:.o=.d)))
+
+# What was built for another server, or by other flags, is stale. The text is expanded here, because the recipe would
+# see the flags of the object that needs it.
+BUILT_WITH := $(VERSION) $(CXX) $(CXXFLAGS) $(CPPFLAGS) -MMD
 .PHONY: FORCE
 .flags: FORCE
-	@echo '$(VERSION) $(CXX) $(CXXFLAGS) $(CPPFLAGS)' | cmp -s - $@ || \
-	echo '$(VERSION) $(CXX) $(CXXFLAGS) $(CPPFLAGS)' >$@
+	@echo '$(BUILT_WITH)' | cmp -s - $@ || echo '$(BUILT_WITH)' >$@
 
 include $(TOP)/test/harness/programs.mk
 

@@ -54,7 +54,7 @@ add_counts() {
 clean_copy() {
     mkdir -p "$2"
     tar -C "$1" --exclude=./.git --exclude=./build --exclude=node_modules --exclude='*.o' --exclude='*.so' --exclude='*.gc??' \
-        -cf - . | tar -C "$2" -xf -
+        --exclude='./src/*.d' -cf - . | tar -C "$2" -xf -
 }
 
 # add_released_sources REPOSITORY TREE: puts the sources of each released version into build/VERSION, for the

@@ -11,7 +11,7 @@ UNIT_OBJS = $(patsubst $(TOP)/%.cpp,$(UNIT)/%.o,$(UNIT_SRC))
 UNIT_CXXFLAGS = $(TEST_CXXFLAGS) $(if $(UNIT_SANITIZE),$(SANITIZERS)) -I$(TOP)/src
 $(UNIT)/run: $(UNIT_OBJS)
 	$(CXX) $(UNIT_CXXFLAGS) -o $@ $^ -lboost_unit_test_framework
-$(UNIT_OBJS): $(UNIT)/%.o: $(TOP)/%.cpp $(CORE_HEADERS) $(wildcard $(TOP)/test/unit/*.hpp) .flags
+$(UNIT_OBJS): $(UNIT)/%.o: $(TOP)/%.cpp $(wildcard $(TOP)/src/core/*.hpp $(TOP)/test/unit/*.hpp) .flags
 	@$(MKDIR_P) $(@D)
 	$(CXX) $(UNIT_CXXFLAGS) -c -o $@ $<
 

@@ -34,10 +34,12 @@ copy_sources "$dir/clean"
 copy_tree "$dir/here"
 cd "$dir/here" || exit
 for object in src/*.o src/*/*.o; do # a tree in use has objects of sources that were moved
-    [ -e "${object%.o}.cpp" ] || rm -f "$object"
+    [ -e "${object%.o}.cpp" ] || rm -f "$object" "${object%.o}.d"
 done
 ok 'make after a build does nothing' does_nothing
 ok 'a header of the core is a dependency' compiled_again src/lease/caller.o src/core/tenure.hpp
+leaves_object() { ! compiled_again "$@"; }
+ok 'a header that an object does not include is none' leaves_object src/lease/caller.o src/keeper/round.hpp
 ok 'make install DESTDIR=' make install DESTDIR="$dir/dest-here"
 ok 'it installs these files' installed_in "$dir/dest-here"
 ok 'the manual page is there' grep -q 'leasectl' "$dir/dest-here$("$PG_CONFIG" --mandir)/man1/leasectl.1"

@@ -12,7 +12,7 @@ copy_tree() {
 }
 
 copy_sources() {
-    copy_tree "$1" --exclude='*.o' --exclude='*.so' --exclude='*.gc??' --exclude=./build --exclude=./.flags
+    copy_tree "$1" --exclude='*.o' --exclude='*.so' --exclude='*.gc??' --exclude='./src/*.d' --exclude=./build --exclude=./.flags
 }
 
 make() { command make -j "$(nproc)" "PG_CONFIG=$PG_CONFIG" "$@"; }
