@@ -184,7 +184,7 @@ class Acquisition:
             # This renews nothing. The server checks the time as it does for a release.
             arguments = tenure.parameters | {"ttl": interval(tenure.times.keep)}
             session.ask(tenure.statements.renew, arguments, until)
-        is_due = not tenure.run or tenure.run.is_due(session, tenure.parameters, until)
+        is_due = not tenure.run or tenure.run.is_due(session, tenure.parameters, until, tenure.warn)
         return "t" if is_due else None
 
     def _try(self, is_poll: bool = False) -> Steps[float | None]:
@@ -273,7 +273,7 @@ class Acquisition:
         tenure = self.tenure
         assert tenure.run
         until = clock() + tenure.times.answer
-        return "t" if tenure.run.start(session, tenure.parameters, until) else None
+        return "t" if tenure.run.start(session, tenure.parameters, until, tenure.warn) else None
 
     def _renew(self, session: Session) -> str | None:
         tenure, times = self.tenure, self.tenure.times

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-from ._clock import Clock, Latch, start_thread
+from ._clock import Latch, start_thread
 from ._errors import one_line
 from ._log import Log
 
@@ -33,9 +33,8 @@ class Event:
 
 
 class Events:
-    def __init__(self, on_event: Callable[[Event], object], timer: Clock, log: Log) -> None:
+    def __init__(self, on_event: Callable[[Event], object], log: Log) -> None:
         self._on_event = on_event
-        self._timer = timer
         self._log = log
         self._queue: queue.SimpleQueue[Event | Latch | None] = queue.SimpleQueue()
         start_thread(self._deliver)
@@ -46,7 +45,7 @@ class Events:
             if self._queue.qsize() < _LONGEST_QUEUE:
                 self._queue.put(Event(kind, str(name), token, latency))
             else:
-                self._timer.set(self._warn_of_drop, 0)
+                self._log.warn("drop", "events are dropped, because on_event is too slow")
 
     def flush(self, until: float) -> None:
         """Waits until the function has got all events so far."""
@@ -56,9 +55,6 @@ class Events:
 
     def close(self) -> None:
         self._queue.put(None)
-
-    def _warn_of_drop(self) -> None:
-        self._log.warn("drop", "events are dropped, because on_event is too slow")
 
     def _deliver(self) -> None:
         while event := self._queue.get():

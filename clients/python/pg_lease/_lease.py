@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Protocol, Self
 
-from ._errors import Error, Lost, log, mark_as_loss, one_line, sqlstate, with_detail
+from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
 from ._fence import Link, cutter, link_for, require_autocommit, require_transaction
 from ._releases import Releases
 from ._statements import HAND_OVER, IS_HELD, RUN_FINISH
@@ -45,9 +45,9 @@ class BaseLease:
         tenure = getattr(self, "_tenure", None)  # a signal handler can prevent __init__
         if not tenure or tenure.is_stopped or not tenure.is_here:
             return
+        tenure.warn(f'{tenure.title} protects no work, because its object was dropped: use "with"')
         # The garbage collector can run while this thread has a lock that the release needs.
         self._releases.start_soon(tenure)
-        log.warning('%s protects no work, because its object was dropped: use "with"', tenure.title)
         message = f'{tenure.title} was not released: use "with"'
         warnings.warn(message, ResourceWarning, stacklevel=1, source=self)
 

@@ -1,47 +1,74 @@
-"""Writes what goes wrong in the background to the log.
+"""Writes the library's messages to the log.
 
-Invariant: an outage has few lines, however many leases it hits and however often they try.
+Invariant: only a thread that has no other job calls the log, because a handler may block.
+An outage has few lines, however many leases it hits and however often they try.
 """
 
 import math
+import threading
+from collections import deque
 from functools import partial
 
-from ._clock import Clock
+from ._clock import Clock, Job, Latch, run_safely
 from ._errors import log, one_line
 from ._times import clock
+from ._workers import Workers
 
 _QUIET_TIME = 10
 
 
 class Log:
-    """Lets one message of each kind through in ten seconds, and then sums up the others."""
+    """Only `flush` waits. The other methods take no lock, so the clock may call them."""
 
-    def __init__(self, timer: Clock) -> None:
+    def __init__(self, timer: Clock, threads: Workers) -> None:
         self._timer = timer
+        self._threads = threads
+        self._jobs: deque[Job] = deque()
+        self._writing = threading.Lock()
         self._withheld: dict[str, list[str]] = {}
 
-    def warn(self, kind: str, message: str, error: BaseException | None = None) -> None:
-        if self.admits(kind, message):
-            log.warning("%s", message, exc_info=error)
+    def write(self, message: str, error: BaseException | None = None) -> Latch:
+        """Returns the event that the handlers have got the message."""
+        self._jobs.append(partial(log.warning, "%s", message, exc_info=error))
+        return self._start_writing()
 
-    def admits(self, kind: str, message: str) -> bool:
-        """Returns whether the caller has to write the message. Does not wait."""
+    def warn(self, kind: str, message: str, error: BaseException | None = None) -> Latch | None:
+        """Writes one message of each kind in ten seconds, and then sums up the others."""
         empty: list[str] = []
         withheld = self._withheld.setdefault(kind, empty)
-        if withheld is empty:
-            self._timer.set(partial(self._sum_up, kind), clock() + _QUIET_TIME)
-        else:
+        if withheld is not empty:
             withheld.append(message)
-        return withheld is empty
+            return None
+        self._timer.set(partial(self._sum_up, kind), clock() + _QUIET_TIME)
+        return self.write(message, error)
 
-    def flush(self) -> None:
+    def sum_up(self) -> None:
         for kind in list(self._withheld):
             self._sum_up(kind)
+
+    def flush(self, until: float) -> None:
+        """Waits until the handlers have got all messages so far."""
+        self.sum_up()
+        if self._jobs:
+            self._start_writing().wait(until)
 
     def _sum_up(self, kind: str) -> None:
         if withheld := self._withheld.pop(kind, None):
             more = f" (and {len(withheld) - 1} more like this)" if len(withheld) > 1 else ""
-            log.warning("%s%s", withheld[-1], more)
+            self.write(withheld[-1] + more)
+
+    def _start_writing(self) -> Latch:
+        written = Latch()
+        self._jobs.append(written.set)
+        self._threads.submit(self._write_all)
+        return written
+
+    def _write_all(self) -> None:
+        """Leaves the messages to a thread that writes already, so that their order stays."""
+        while self._jobs and self._writing.acquire(blocking=False):
+            if self._jobs:
+                run_safely(self._jobs.popleft())
+            self._writing.release()
 
 
 class Outage:

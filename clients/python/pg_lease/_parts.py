@@ -18,7 +18,7 @@ from ._batches import Batches
 from ._calls import Call
 from ._clock import Clock, Job, Latch
 from ._connections import Connections
-from ._errors import Error, log
+from ._errors import Error
 from ._events import Event, Events
 from ._log import Log
 from ._releases import Releases
@@ -31,7 +31,7 @@ from ._times import CANCEL_TIME, RELEASE_TIME, Times, clock
 from ._waits import Waits
 from ._workers import Workers
 
-_STOP_TIME = 1  # at the exit, for work in other threads; also for events and cancel requests
+_STOP_TIME = 1  # at the exit, for work in other threads; also for the log, events and cancels
 
 _all: set["weakref.ref[Parts]"] = set()
 _held: dict[str, tuple[Tenure, object]] = {}  # by any Leases object, with its origin
@@ -68,20 +68,20 @@ class Parts:
         alarms = Clock()  # only tells of losses and cuts connections, so that nothing delays it
         self._timer = timer = Clock()
         threads = Workers(timer)
-        self._log = Log(timer)
-        self._events = Events(on_event, timer, self._log) if on_event else None
+        self._log = Log(timer, threads)
+        self._events = Events(on_event, self._log) if on_event else None
         self._process = Process(alarms, threads, self._log, self._events)
         self._connections = Connections(
             source, self._tenures, 2 * connections + 1, alarms, timer, threads
         )
         self._batches = Batches(self._connections, connections, timer, threads)
-        self._waits = Waits(self._connections, waits, threads)
+        self._waits = Waits(self._connections, waits, threads, self._log)
         self._renewer = Renewer(self._connections, timer, threads, self._log)
         self.releases = Releases(self._batches, self._renewer, timer, self._log)
         closable = (self._connections, self._renewer, threads, self._events)
-        ends: list[Job] = [part.close for part in closable if part]
+        ends: list[Job] = [self._log.sum_up, *(part.close for part in closable if part)]
         self._has_ended = Latch()
-        ends += [self._log.flush, alarms.stop, timer.stop, self._has_ended.set]
+        ends += [alarms.stop, timer.stop, self._has_ended.set]
         self._end = partial(_run_all, ends)
         weakref.finalize(self, timer.set, self._end, 0).atexit = False
         for other in _here():  # a program may make an object for each request
@@ -92,6 +92,8 @@ class Parts:
     def prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Acquisition:
         tenure = Tenure(name, times, run, self._process)
         tenure.taker = taker
+        if not tenure.names:
+            tenure.warn("the list of names is empty, so the work runs without a lease")
         if times.wait:
             self._warn_of_deadlock(tenure)
         parts = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)
@@ -155,7 +157,7 @@ class Parts:
                 if clock() >= min(until, tenure.awaited_until):
                     break
                 tenure.ended.wait(min(until, clock() + 0.05))
-        self._log.flush()
+        self._log.flush(clock() + _STOP_TIME)
         finish_cancel_requests(clock() + _STOP_TIME)
         if self._events:
             self._events.flush(clock() + _STOP_TIME)
@@ -167,7 +169,7 @@ class Parts:
             if not held or held.taker is not waiting.taker or not held.is_here:
                 continue
             if not held.is_stopped and origin == self._origin:
-                log.warning('a thread or task waits for lease "%s", which it holds itself', name)
+                waiting.warn(f'a thread or task waits for lease "{name}", which it holds itself')
 
     def _forget(self, tenure: Tenure) -> None:
         for name in tenure.names:

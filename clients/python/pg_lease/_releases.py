@@ -43,7 +43,7 @@ class Releases:
             tenure.left.set()
         elif not tenure.is_releasing:
             tenure.stop()
-            if tenure.is_held or tenure.may_hold or tenure.unanswered:
+            if tenure.is_held or tenure.may_hold or tenure.unanswered or tenure.tellers:
                 self._renewer.remove(tenure)
                 _Release(tenure, self).start(may_block)
             else:
@@ -178,7 +178,7 @@ class _Release:
         run(steps())
 
     def _await_tellers(self) -> Steps[None]:
-        """Waits briefly for the functions of `on_lost`: what they use may be gone afterwards."""
+        """Waits briefly for the log, and for `on_lost`: what it uses may be gone afterwards."""
         for teller in self._tenure.tellers:
             if not teller.is_set:
                 yield Pause(self._timer, self._began + self._patience, teller)

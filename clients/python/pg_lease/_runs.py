@@ -4,15 +4,17 @@ Invariant: the library records a success only for work that has ended normally w
 """
 
 import json
+from collections.abc import Callable
 from datetime import timedelta
 
 from . import _statements as sql
 from ._drivers import Arguments
-from ._errors import Error, Unsendable, log, sqlstate
+from ._errors import Error, Unsendable, sqlstate
 from ._session import Session
 from ._times import Seconds
 
 Period = Seconds | str
+Warn = Callable[[str], None]
 
 RUN_IS_OVER = ("55000", "LEASE")  # it has an outcome, or its tenure has ended
 
@@ -63,13 +65,13 @@ class Run:
         }
         return cls(period, once, 1 if attempts is None else attempts)
 
-    def is_due(self, session: Session, claim: Arguments, until: float) -> bool:
+    def is_due(self, session: Session, claim: Arguments, until: float, warn: Warn) -> bool:
         """Fixes the key. Returns false if it has succeeded, or its attempts are used up."""
         if "periods" in session.server.features:
             check = json.loads(self._ask(session, sql.RUN_CHECK, claim, until) or "")
             self.key, self._overlap = check["key"], check["overlap"]
             if check["warning"]:
-                log.warning("%s", check["warning"])
+                warn(check["warning"])
             return bool(check["due"])
         try:
             if self.key is None:
@@ -81,13 +83,13 @@ class Run:
             how = "run ALTER EXTENSION lease UPDATE, or the current script lease-hosted.sql"
             raise Error(f"once and once_per need version 1.2 of lease: {how}", "42883") from error
 
-    def start(self, session: Session, claim: Arguments, until: float) -> bool:
+    def start(self, session: Session, claim: Arguments, until: float, warn: Warn) -> bool:
         """Returns false if the key is no longer due."""
         statement = sql.RUN_START_PER if "periods" in session.server.features else sql.RUN_START
         answer = self._ask(session, statement, claim, until)
         self.attempt = int(answer) if answer else None
         if answer and self._overlap:
-            log.warning("%s", self._overlap)
+            warn(self._overlap)
             self._overlap = None
         return bool(answer)
 

@@ -17,7 +17,7 @@ from uuid import UUID
 
 from ._calls import Call
 from ._clock import Clock, Job, Latch
-from ._errors import Error, log, one_line
+from ._errors import Error, one_line
 from ._events import Events, Kind
 from ._log import Log
 from ._runs import Run
@@ -37,8 +37,6 @@ def checked_names(name: Names) -> tuple[str, ...]:
     for each in names:
         if not isinstance(each, (str, int, UUID)):  # the server makes texts of these
             raise TypeError(f"the name of a lease must be a str, not {type(each).__name__}")
-    if not names:
-        log.warning("the list of names is empty, so the work runs without a lease")
     return tuple(sorted(names))
 
 
@@ -96,7 +94,7 @@ class Tenure:
         self.awaited_until = math.inf  # the release, by close() and at the exit
 
         self.lost = Latch()
-        self.tellers: list[Latch] = []  # the ends of the functions that the loss has started
+        self.tellers: list[Latch] = []  # the ends of its messages, and of the calls of `on_lost`
         self.left = Latch()  # the caller need not wait any longer for the release
         self.ended = Latch()  # the library sends no more statements
         self.on_end: Job | None = None
@@ -127,6 +125,10 @@ class Tenure:
     def report(self, kind: Kind, since: float) -> None:
         if self._process.events:
             self._process.events.report(kind, self.tokens, clock() - since)
+
+    def warn(self, message: str) -> None:
+        """Logs without waiting. The end of the tenure waits briefly for the log."""
+        self.tellers.append(self._process.log.write(message))
 
     def is_lost(self) -> bool:
         if not self.why and clock() >= self.stop_work_at:
@@ -177,8 +179,10 @@ class Tenure:
         self.why = self.why or why
         if self._once.pop("lose", False):
             message = f"lost {self.title}: {self.why}"
-            if not is_by_outage or self._process.log.admits("lose", message):
-                self._tell(lambda: log.warning("%s", message))
+            if not is_by_outage:
+                self.warn(message)
+            elif written := self._process.log.warn("lose", message):
+                self.tellers.append(written)
             self.report("loss", self.renewed)
             self.lost.set()
 

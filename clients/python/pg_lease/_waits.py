@@ -11,16 +11,17 @@ from itertools import islice
 from ._calls import Call
 from ._clock import Latch
 from ._connections import Connections, Purpose
-from ._errors import log
+from ._log import Log
 from ._tenure import Tenure
 from ._workers import Workers
 
 
 class Waits:
-    def __init__(self, connections: Connections, limit: float, threads: Workers) -> None:
+    def __init__(self, connections: Connections, limit: float, threads: Workers, log: Log) -> None:
         self._connections = connections
         self._limit = limit
         self._threads = threads
+        self._log = log
         self._lock = threading.Lock()
         self._queues: dict[tuple[str, ...], dict[Tenure, Latch]] = {}
 
@@ -55,7 +56,7 @@ class Waits:
     def may_use_server(self, tenure: Tenure) -> bool:
         if self._limit and self._connections.blocks_process:
             self._limit = 0
-            log.warning(
+            self._log.write(
                 "psycopg2 blocks all greenlets of gevent or eventlet, so leases are polled"
                 " instead of awaited: use psycogreen or psycopg 3"
             )

@@ -57,10 +57,13 @@ class _Inbox:
     def put(self, loop: asyncio.AbstractEventLoop, job: Job) -> None:
         self._jobs.append(job)
         if not self._is_due:
-            self._is_due = True
             after_round(functools.partial(self._wake, loop))
 
     def _wake(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Sets the flag only now, so that no thread relies on the round of another one."""
+        if self._is_due or not self._jobs:
+            return
+        self._is_due = True
         try:
             loop.call_soon_threadsafe(self._run)
         except RuntimeError:  # the loop is closed

@@ -1,16 +1,20 @@
 """Signals, fork() and the interpreter's lock."""
 
+import asyncio
 import gc
 import itertools
+import logging
 import random
 import signal
 import subprocess
 import sys
+import threading
+from unittest import mock
 
 import pytest
 
-from helpers import DSN, ENVIRONMENT, nothing, program, sql, state, until
-from pg_lease import Leases
+from helpers import DSN, ENVIRONMENT, OURS, TESTED, nothing, program, sql, state, until
+from pg_lease import Leases, Lost, aio
 
 POOLS = {
     "psycopg_pool": "psycopg_pool.ConnectionPool(min_size=1, max_size=4, open=True)",
@@ -176,3 +180,33 @@ def test_import_without_a_driver_says_what_to_install():
             print(error)
     """)
     assert "needs psycopg or psycopg2: pip install" in result.stdout
+
+
+def test_task_is_cancelled_while_a_log_handler_blocks(db):
+    def block(record):
+        blocks.set()
+        goes_on.wait(60)
+        has_ended.set()
+
+    async def main():
+        async with aio.Leases(TESTED) as leases, leases.acquire("k", ttl=3):
+            db.execute("BEGIN; LOCK TABLE dist_lock")
+            calls = [asyncio.create_task(leases.acquire(name)) for name in "abcdefgh"]
+            try:
+                while True:  # the failed tries and renewals have messages
+                    sql(f"SELECT count(pg_terminate_backend(pid)) {OURS}")
+                    await asyncio.sleep(0.2)
+            finally:
+                seen.append(blocks.wait(60) and not has_ended.is_set())
+                goes_on.set()
+                for call in calls:
+                    call.cancel()
+                db.execute("COMMIT")
+                await asyncio.wait(calls)
+
+    handler, seen = logging.Handler(), []
+    blocks, goes_on, has_ended = threading.Event(), threading.Event(), threading.Event()
+    handler.emit = block
+    with mock.patch.object(logging.getLogger("pg_lease"), "handlers", [handler]):
+        pytest.raises(Lost, asyncio.run, main())
+    assert seen == [True]
