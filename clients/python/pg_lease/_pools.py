@@ -15,7 +15,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 from ._errors import Error
-from ._settings import defaults, parse
+from ._settings import defaults, parse, text_of
 from ._sources import PATIENCE, Django, Dsn, Loan, Source
 from ._times import clock
 
@@ -184,6 +184,8 @@ def source_for(origin: Any) -> Source:
     # An attribute of Django's proxy would read the settings, which may not be there yet.
     if type(origin).__module__.startswith("django.") or hasattr(origin, "settings_dict"):
         return Django(origin)
+    if hasattr(origin, "render_as_string"):
+        return Dsn(text_of(origin))
     if hasattr(origin, "raw_connection"):
         return _Engine(origin)
     if hasattr(origin, "maxconn"):

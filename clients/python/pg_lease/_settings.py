@@ -32,15 +32,29 @@ _DEFAULTS = {
     "fallback_application_name": "pg_lease",
 }
 _URL_WITH_DRIVER = re.compile(r"postgres(?:ql)?\+\w+://(?:([^:/]*):([^@]*)@)?")
+_URL = re.compile(r"postgres(?:ql)?://")
+# libpq keeps a plus, but SQLAlchemy writes one for a space. In these options it can only be that.
+_OPTIONS_WITH_PLUS = re.compile(r"(?<=[?&]options=)(-c\+|(?![^&]*%20)[^&]*\+-[-c])[^&]*")
+
+
+def text_of(url: Any) -> str:
+    """Renders a URL object of SQLAlchemy, so that `parse` knows its origin."""
+    if url.get_backend_name() != "postgresql":
+        raise TypeError(f"Leases needs a URL of PostgreSQL, not of {url.get_backend_name()}")
+    return str(url.set(drivername="postgresql+psycopg").render_as_string(hide_password=False))
 
 
 def parse(dsn: str) -> dict[str, Any]:
     """Reads a connection string of libpq, or a URL of SQLAlchemy. Raises the driver's error."""
     if url := _URL_WITH_DRIVER.match(dsn):
         login = "" if url[1] is None else f"{quote(url[1], safe='%')}:{quote(url[2], safe='%')}@"
-        rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", dsn[url.end() :])  # of asyncpg
+        path, _, query = dsn[url.end() :].partition("?")
+        rest = f"{path}?{query.replace('+', ' ')}".replace(" ", "%20")
+        rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", rest)  # of asyncpg
         rest = re.sub(r"(?<=[?&])(prepared_)?statement_cache_size=\d+&?", "", rest)
         dsn = f"postgresql://{login}{rest.rstrip('?&')}"
+    elif _URL.match(dsn):
+        dsn = _OPTIONS_WITH_PLUS.sub(lambda options: options[0].replace("+", "%20"), dsn)
     try:
         return dict(_parse(dsn))
     except driver.ProgrammingError as error:

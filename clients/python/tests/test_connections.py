@@ -169,6 +169,22 @@ def test_url_of_sqlalchemy_works(url):
     assert sql("SELECT role FROM leases") == "secret"
 
 
+@pytest.mark.parametrize("dialect", ["postgresql", "postgresql+psycopg2"])
+@pytest.mark.parametrize("is_rendered", [False, True])
+def test_url_object_and_its_text_keep_password_and_spaces(dialect, is_rendered):
+    query = {"options": "-c role=app -c work_mem=8MB"}
+    url = sqlalchemy.URL.create(dialect, "secret", "right", database="jobs", query=query)
+    sql("GRANT app TO secret")
+    assert Leases(url.render_as_string(False) if is_rendered else url).run("k", nothing)
+    assert sql("SELECT role FROM leases") == "app"
+
+
+def test_plus_in_a_url_of_libpq_stays():
+    with Leases("postgresql:///jobs?application_name=a+b&options=-c%20timezone%3DUTC+3") as leases:
+        assert leases.run("k", nothing)
+        assert sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'a+b'")
+
+
 @pytest.mark.parametrize(
     "dsn",
     [
