@@ -263,8 +263,8 @@ class Acquisition:
         with self._lock:
             if self.is_given_up:
                 return True
-            tenure.count_from(sent)
             tenure.report("grant", self._began)
+            tenure.count_from(sent)
             self._renewer.add(tenure)
             tenure.is_held = True
         return True

@@ -61,7 +61,7 @@ class _Release:
         self._tenure = tenure
         self._releases = releases
         self._timer = releases.timer
-        self._began = clock()
+        self._began = self._sent = clock()
         usual = RELEASE_TIME if tenure.is_held else CANCEL_TIME
         self._patience = _TIME_AFTER_LOSS if tenure.why else usual  # of the caller
         self._may_be_free = False  # although the lease was held until the work ended
@@ -88,6 +88,8 @@ class _Release:
             yield from self._record(record)
         if (yield from self._release()) and record and record.failure is None:
             yield from self._check(record)
+        if not tenure.why:
+            tenure.report("release", self._sent)
         self._timer.clear(self._let_caller_go)
         if tenure.tellers:
             yield from self._await_tellers()
@@ -124,9 +126,8 @@ class _Release:
 
         change = Change(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
         call = yield from self._persist("release", ask, clock() + tenure.times.ttl, change)
-        if call.answer and call.sent and tenure.is_held:
-            tenure.report("release", call.sent)
-        elif not call.error and tenure.has_work and not self._may_be_free:
+        self._sent = call.sent or self._sent
+        if not call.answer and not call.error and tenure.has_work and not self._may_be_free:
             if tenure.releases == 1 and clock() < tenure.expiry:
                 tenure.lose("it had ended before the work")
         return not call.error

@@ -18,7 +18,7 @@ from uuid import UUID
 from ._calls import Call
 from ._clock import Clock, Job, Latch
 from ._errors import Error, one_line
-from ._events import Events, Kind
+from ._events import Events, History, Kind
 from ._log import Log
 from ._runs import Run
 from ._statements import ONE, SEVERAL, elements
@@ -99,6 +99,7 @@ class Tenure:
         self.ended = Latch()  # the library sends no more statements
         self.on_end: Job | None = None
         self._process = process
+        self._history: History | None = None
         self._once = {"lose": True}  # pop() is atomic
         self._handing_over = threading.Lock()  # locked until the outcome is known
         self._is_refused = False  # a renewal has returned false
@@ -123,8 +124,11 @@ class Tenure:
         return self._process.pid == os.getpid()
 
     def report(self, kind: Kind, since: float) -> None:
-        if self._process.events:
-            self._process.events.report(kind, self.tokens, clock() - since)
+        if events := self._process.events:
+            if kind == "grant":
+                self._history = History(self.tokens)
+            if self._history:
+                events.report(self._history, kind, clock() - since)
 
     def warn(self, message: str) -> None:
         """Logs without waiting. The end of the tenure waits briefly for the log."""
