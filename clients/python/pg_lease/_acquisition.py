@@ -16,7 +16,7 @@ from ._errors import Error, Unanswered, Unconnected, for_caller, is_final, is_of
 from ._log import Log, Outage
 from ._releases import Releases
 from ._renewer import Renewer
-from ._session import CONFLICTS, Session
+from ._session import CANCELED, CONFLICTS, LOCKED, Session
 from ._steps import Pause, Step, Steps, run
 from ._tenure import Tenure
 from ._times import clock, interval
@@ -26,9 +26,8 @@ AnyStep = TypeVar("AnyStep", bound=Step)
 
 _POLLS = 10  # in a second
 _SLACK = 5  # for the answer to a wait, after its end
-_CANCELED = "57014"
 # A wait that ends with one of these queues again. They include the three kinds of timeout.
-_INTERRUPTIONS = (_CANCELED, "55P03", "25P04", *CONFLICTS)
+_INTERRUPTIONS = (CANCELED, LOCKED, "25P04", *CONFLICTS)
 
 
 class Acquisition:
@@ -237,7 +236,7 @@ class Acquisition:
         if not isinstance(error, Unanswered):
             tenure.unanswered.remove(call)
             # A hand-over can have reached a wait that is cancelled.
-            if error and (not call.sent or is_of_database(error) and sqlstate(error) != _CANCELED):
+            if error and (not call.sent or is_of_database(error) and sqlstate(error) != CANCELED):
                 tenure.may_hold = was_in_doubt
         if error:
             raise error

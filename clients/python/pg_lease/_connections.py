@@ -129,6 +129,10 @@ class Connections:
             self._server_of_pool = Server()
             self.close_idle()
 
+    def is_needed_by_renewer(self) -> bool:
+        """Returns whether a call has taken the connection that was left to the renewer."""
+        return len(self._idle) < self._reserved()
+
     def patience(self, times: Times) -> float:
         return self._source.patience(times.connect)
 

@@ -77,7 +77,7 @@ class Parts:
         self._batches = Batches(self._connections, connections, timer, threads)
         self._waits = Waits(self._connections, waits, threads, self._log)
         self._renewer = Renewer(self._connections, timer, threads, self._log)
-        self.releases = Releases(self._batches, self._renewer, timer, self._log)
+        self.releases = Releases(self._batches, self._connections, self._renewer, timer, self._log)
         closable = (self._connections, self._renewer, threads, self._events)
         ends: list[Job] = [self._log.sum_up, *(part.close for part in closable if part)]
         self._has_ended = Latch()
@@ -138,7 +138,7 @@ class Parts:
         Takes no lock, because a signal handler may call it.
         """
         began = clock()
-        self.releases.is_closed = True
+        self.releases.closed_at = began
         self._timer.set(self._give_up, 0)
         for tenure in self.working():
             tenure.lose(why)

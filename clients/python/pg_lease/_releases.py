@@ -1,8 +1,8 @@
 """Records the end of a run, and releases a lease.
 
 Invariant: the caller of a successful run returns normally only after its success is on record.
-A release that has to wait occupies no connection and no thread. It goes on in the background,
-because it may wait for a fence of its own caller.
+The renewals go on until then. A record or release that has to wait occupies no connection and no
+thread. A release goes on in the background, because it may wait for a fence of its own caller.
 """
 
 import math
@@ -12,27 +12,37 @@ from functools import partial
 from ._batches import Batches
 from ._calls import Call, Change
 from ._clock import Clock
-from ._drivers import Arguments
+from ._connections import Connections
 from ._errors import Unanswered, Unconnected, is_final, is_of_database, sqlstate, with_detail
 from ._log import Log, Outage
 from ._renewer import Renewer
-from ._runs import RUN_IS_OVER, Run
-from ._session import Session
+from ._runs import RUN_IS_OVER, Ask, Run
+from ._session import CANCELED, LOCKED, Session
 from ._steps import Pause, Steps, run
 from ._tenure import Tenure
 from ._times import CANCEL_TIME, RELEASE_TIME, clock, interval
 
 _TIME_AFTER_LOSS = 1
 _TIME_AT_FENCE = 0.2  # until the caller returns
+_LONGEST_RECORD = 3600
+_RECORD_AFTER_CLOSE = 2  # leaves close() the time for the release
 
 
 class Releases:
-    def __init__(self, batches: Batches, renewer: Renewer, timer: Clock, log: Log) -> None:
+    def __init__(
+        self, batches: Batches, connections: Connections, renewer: Renewer, timer: Clock, log: Log
+    ) -> None:
         self.batches = batches
+        self.connections = connections
+        self.renewer = renewer
         self.timer = timer
         self.log = log
-        self.is_closed = False  # no release outlasts the patience of its caller
-        self._renewer = renewer
+        self.closed_at = math.inf
+
+    @property
+    def is_closed(self) -> bool:
+        """If so, no release outlasts the patience of its caller."""
+        return self.closed_at < math.inf
 
     def start(self, tenure: Tenure, may_block: bool = False) -> None:
         """Ends a tenure. `tenure.left` tells when the caller may go on.
@@ -44,7 +54,6 @@ class Releases:
         elif not tenure.is_releasing:
             tenure.stop()
             if tenure.is_held or tenure.may_hold or tenure.unanswered or tenure.tellers:
-                self._renewer.remove(tenure)
                 _Release(tenure, self).start(may_block)
             else:
                 tenure.end()
@@ -86,6 +95,7 @@ class _Release:
         tenure.awaited_until = self._began + (_TIME_AFTER_LOSS if tenure.why else RELEASE_TIME)
         if record and record.failure is not None:
             yield from self._record(record)
+        self._releases.renewer.remove(tenure)
         if (yield from self._release()) and record and record.failure is None:
             yield from self._check(record)
         if not tenure.why:
@@ -96,17 +106,38 @@ class _Release:
         tenure.end()
 
     def _record(self, record: Run) -> Steps[None]:
-        tenure = self._tenure
-        call = yield from self._persist("record the run of", record.finish, tenure.expiry)
+        """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
+        tenure, releases, began = self._tenure, self._releases, self._began
+        late = began + tenure.times.stall
+
+        def finish(session: Session, until: float) -> None:
+            may_wait = clock() < late and not releases.connections.is_needed_by_renewer()
+            record.finish(self._briefly(session, until), tenure.parameters, may_wait)
+
+        def limit() -> float:
+            closing = releases.closed_at + _RECORD_AFTER_CLOSE
+            return min(tenure.expiry, began + _LONGEST_RECORD, closing)
+
+        releases.renewer.share(tenure, late)
+        at_lock = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
+        call = yield from self._persist("record the run of", finish, limit, at_lock=at_lock)
         if call.error:
             verb = "may not be" if isinstance(call.error, Unconnected) else "was not"
             tenure.lose(f"the end of its run {verb} recorded: {with_detail(call.error)}")
 
     def _check(self, record: Run) -> Steps[None]:
         """Follows `finish()`, whose transaction has ended, because its fence has."""
-        call = yield from self._persist("read the run of", record.state, clock() + RELEASE_TIME)
+        tenure, limit = self._tenure, clock() + RELEASE_TIME
+
+        def read(session: Session, until: float) -> str | None:
+            return record.state(self._briefly(session, until), tenure.parameters)
+
+        call = yield from self._persist("read the run of", read, lambda: limit)
         if call.answer == "lost":
-            self._tenure.lose("the end of its run was not recorded: finish() was rolled back")
+            tenure.lose("the end of its run was not recorded: finish() was rolled back")
+
+    def _briefly(self, session: Session, until: float) -> Ask:
+        return partial(session.ask_briefly, until=until, patience=self._tenure.times.stall)
 
     def _release(self) -> Steps[bool]:
         """Returns whether the server has answered."""
@@ -117,15 +148,16 @@ class _Release:
         if not (tenure.may_hold or tenure.unanswered) or tenure.is_handed_over:
             return False
         keep = interval(tenure.times.keep) if tenure.has_work else None
+        claim, limit = tenure.parameters, clock() + tenure.times.ttl
 
-        def ask(session: Session, claim: Arguments, until: float) -> str | None:
+        def ask(session: Session, until: float) -> str | None:
             token = None if tenure.unanswered else claim["token"]  # a late grant has another
             statement = tenure.statements.release_for(session.server.features)
             answer = session.ask(statement, {**claim, "keep": keep, "token": token}, until)
             return None if answer == "f" else answer
 
         change = Change(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
-        call = yield from self._persist("release", ask, clock() + tenure.times.ttl, change)
+        call = yield from self._persist("release", ask, lambda: limit, change)
         self._sent = call.sent or self._sent
         if not call.answer and not call.error and tenure.has_work and not self._may_be_free:
             if tenure.releases == 1 and clock() < tenure.expiry:
@@ -135,20 +167,25 @@ class _Release:
     def _persist(
         self,
         verb: str,
-        ask: Callable[[Session, Arguments, float], str | None],
-        until: float,
+        ask: Callable[[Session, float], str | None],
+        limit: Callable[[], float],
         change: Change | None = None,
+        at_lock: str = "",
     ) -> Steps[Call]:
-        """Repeats a statement until that time, unless its error would recur. Returns the last."""
+        """Repeats a statement until the limit, unless its error would recur. Returns the last.
+
+        at_lock: Is logged once if the statement meets a lock.
+        """
         tenure, releases = self._tenure, self._releases
-        outage, limit, pause = None, RELEASE_TIME, 0.03
+        outage, patience, pause = None, RELEASE_TIME, 0.0
 
         def job(session: Session) -> str | None:
             now = clock()  # half of the time is left for a try on a new connection
-            return ask(session, tenure.parameters, now + min(limit, max((until - now) / 2, 1)))
+            return ask(session, now + min(patience, max((limit() - now) / 2, 1)))
 
         while True:
-            call = Call(releases.batches.send, job, tenure.times, change, until - clock(), True)
+            left, is_urgent = limit() - clock(), not pause  # many at a lock must not stall others
+            call = Call(releases.batches.send, job, tenure.times, change, left, is_urgent)
             yield call
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:
@@ -156,20 +193,28 @@ class _Release:
             if not is_of_database(error):  # of a signal handler
                 raise error
             if isinstance(error, Unanswered):
-                self._may_be_free, limit = True, 2 * limit
-            if sqlstate(error) == "55P03" and clock() + pause < until:
-                again, pause = clock() + pause, min(2 * pause, 0.5)
-                if tenure.awaited_until < math.inf:
-                    self._timer.set(self._let_caller_go, self._began + _TIME_AT_FENCE)
-                    tenure.awaited_until = again + RELEASE_TIME
+                self._may_be_free, patience = True, 2 * patience
+            pause_at_lock = min(max(2 * pause, 0.03), 0.5)
+            is_locked = sqlstate(error) == LOCKED or (at_lock and sqlstate(error) == CANCELED)
+            if is_locked and clock() + pause_at_lock < limit():
+                if at_lock and not pause:
+                    releases.log.warn("lock", at_lock)
+                again, pause = clock() + pause_at_lock, pause_at_lock
+                self._note_lock(again)
             else:
                 outage = outage or Outage(releases.log, verb, 0.3)
-                again = outage.again(tenure.title, error, until)
+                again = outage.again(tenure.title, error, limit())
             is_unwanted = releases.is_closed and again >= tenure.awaited_until
-            if is_final(error) or again >= until or is_unwanted:
+            if is_final(error) or again >= limit() or is_unwanted:
                 return call
             change = None
             yield Pause(self._timer, again)
+
+    def _note_lock(self, again: float) -> None:
+        """Lets the caller go, unless it awaits the record of its success. close() waits on."""
+        if self._tenure.awaited_until < math.inf:
+            self._timer.set(self._let_caller_go, self._began + _TIME_AT_FENCE)
+            self._tenure.awaited_until = again + RELEASE_TIME
 
     def _let_caller_go(self) -> None:
         def steps() -> Steps[None]:

@@ -36,6 +36,7 @@ class Renewer:
         self._lock = threading.Lock()
         self._due: dict[Tenure, float] = {}  # the time of each next renewal
         self._locked: set[Tenure] = set()
+        self._sharing: set[Tenure] = set()  # they reserve no connection until their renewal
         self._next = math.inf  # the next round
         self._least_patience = 0.0  # for an answer; follows from the last one
         self._replacement: tuple[Job, float] | None = None  # the alarm of the current batch
@@ -46,11 +47,19 @@ class Renewer:
             if not self._due:
                 self._outage.end()
             self._due[tenure] = due
-            self._connections.is_reserving = True
+            self._reserve()
             self._plan(due)
             if self._replacement:  # its time may come from a much longer ttl
                 job, at = self._replacement
                 self._replace_at(job, min(at, max(due, tenure.renewed + self._least_patience)))
+
+    def share(self, tenure: Tenure, until: float) -> None:
+        """Leaves the connection to the record of a run, which usually ends before that time."""
+        with self._lock:
+            if tenure in self._due:
+                self._due[tenure] = max(self._due[tenure], until)
+                self._sharing.add(tenure)
+                self._reserve()
 
     def remove(self, tenure: Tenure) -> None:
         with self._lock:
@@ -62,7 +71,11 @@ class Renewer:
     def _forget(self, tenure: Tenure) -> None:
         self._due.pop(tenure, None)
         self._locked.discard(tenure)
-        self._connections.is_reserving = bool(self._due)
+        self._sharing.discard(tenure)
+        self._reserve()
+
+    def _reserve(self) -> None:
+        self._connections.is_reserving = len(self._due) > len(self._sharing)
 
     def _plan(self, at: float) -> None:
         if at < self._next:
@@ -98,7 +111,7 @@ class Renewer:
             for tenure in tenures:
                 tenure.trouble = error
             what = tenures[0].title if len(tenures) == 1 else f"{len(tenures)} leases"
-            limit = min(each.stop_work_at for each in tenures)
+            limit = min(min(each.stop_work_at, each.expiry) for each in tenures)
             return self._outage.again(what, error, limit) if self._due else 0
         self._outage.end()
         return 0
@@ -151,6 +164,8 @@ class Renewer:
     def _note(self, tenure: Tenure, answers: set[str | None], sent: float) -> None:
         if tenure not in self._due:
             return
+        self._sharing.discard(tenure)
+        self._reserve()
         if "f" in answers:
             tenure.note_refusal()
         # Of several leases, the others are kept until the work ends.

@@ -14,6 +14,7 @@ from ._session import Session
 from ._times import Seconds
 
 Period = Seconds | str
+Ask = Callable[[str, Arguments], str | None]
 Warn = Callable[[str], None]
 
 RUN_IS_OVER = ("55000", "LEASE")  # it has an outcome, or its tenure has ended
@@ -97,26 +98,27 @@ class Run:
         text = (str(error) or type(error).__name__)[:_LONGEST_DETAIL].replace("\0", "\\0")
         self.failure = text.encode(errors="backslashreplace").decode()
 
-    def finish(self, session: Session, claim: Arguments, until: float) -> None:
+    def finish(self, ask: Ask, claim: Arguments, may_wait: bool) -> None:
         """Records the outcome. Raises the server's error unless a success is then on record."""
-        statement = sql.RUN_FINISH + sql.NO_WAIT if self.is_finished_by_work else sql.RUN_FINISH
-        outcome = {**claim, "succeeded": self.failure is None, "detail": self.failure}
+        # The transaction of finish() may be open until the caller has returned.
+        may_wait = may_wait and not self.is_finished_by_work
+        statement = sql.RUN_FINISH if may_wait else sql.RUN_FINISH + sql.NO_WAIT
         try:
-            session.ask(statement, outcome, until)
+            ask(statement, {**claim, "succeeded": self.failure is None, "detail": self.failure})
         except Exception as error:
             state = sqlstate(error)
             if self.failure is None:
                 # The work or an unanswered call may have finished the run.
-                if state not in RUN_IS_OVER or self.state(session, claim, until) != "succeeded":
+                if state not in RUN_IS_OVER or self.state(ask, claim) != "succeeded":
                     raise
             elif (state == "22P05" or isinstance(error, Unsendable)) and not self.failure.isascii():
                 self.failure = self.failure.encode("ascii", "backslashreplace").decode()
-                self.finish(session, claim, until)
+                self.finish(ask, claim, may_wait)
             elif state != "55000":
                 raise
 
-    def state(self, session: Session, claim: Arguments, until: float) -> str | None:
-        return self._ask(session, sql.RUN_STATE, claim, until)
+    def state(self, ask: Ask, claim: Arguments) -> str | None:
+        return ask(sql.RUN_STATE, {**claim, "key": self.key})
 
     def _ask(self, session: Session, statement: str, claim: Arguments, until: float) -> str | None:
         run = {"key": self.key, "attempts": self._attempts}

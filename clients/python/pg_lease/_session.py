@@ -23,6 +23,8 @@ from ._workers import Workers
 _OUTDATED = ("25006", "42883", "3F000")
 # The hosted script raises these if the default isolation is above READ COMMITTED.
 CONFLICTS = ("40001", "40P01")
+CANCELED = "57014"
+LOCKED = "55P03"
 
 _cancel_requests: dict[Latch, int] = {}  # under way, with their process
 
@@ -69,6 +71,7 @@ class Session:
         self._threads = threads
         self._lock = threading.Lock()  # keeps a cut or a cancel from hitting the next user
         self._until: float | None = None  # limit of the current statement
+        self._cancel_at = math.inf
         self._cancel_request: Latch | None = None
         self._is_cut = False
 
@@ -115,6 +118,18 @@ class Session:
                     raise
             time.sleep(pause)
             pause += 0.001
+
+    def ask_briefly(
+        self, statement: str, arguments: Arguments, until: float, patience: float
+    ) -> str | None:
+        """Cancels a statement that takes longer than `patience`. That keeps the connection."""
+        try:
+            self._cancel_at = clock() + patience
+            self._clock.set(self._cancel_if_late, self._cancel_at)
+            return self.ask(statement, arguments, until)
+        finally:
+            self._cancel_at = math.inf
+            self._clock.clear(self._cancel_if_late)
 
     def hurry(self, until: float) -> None:
         """Shortens the limit of the current statement, from any thread."""
@@ -185,6 +200,11 @@ class Session:
             done = self._cancel_request = Latch()
             _cancel_requests[done] = os.getpid()
             self._threads.submit(send)
+
+    def _cancel_if_late(self) -> None:
+        with self._lock:
+            if self._until is not None and clock() >= self._cancel_at:
+                self._request_cancel()
 
     def _cut_if_late(self) -> None:
         with self._lock:

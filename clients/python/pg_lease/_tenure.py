@@ -206,9 +206,9 @@ class Tenure:
         self._process.threads.submit(job)
 
     def note_refusal(self) -> None:
-        """During a hand-over, only its answer tells whether a refused renewal is a loss."""
+        """During a hand-over or a run's record, only its answer tells whether this is a loss."""
         self._is_refused = True
-        if not self._handing_over.locked():
+        if not self._handing_over.locked() and not self.is_stopped:
             self.lose("it has expired or was broken")
 
     def begin_hand_over(self) -> None:

@@ -75,6 +75,11 @@ class Times:
         return self.ttl / 6
 
     @property
+    def stall(self) -> float:
+        """For so long, a statement may keep the renewer from its connection."""
+        return min(self.ttl / 6, 1)
+
+    @property
     def connect(self) -> int:
         """Limit for a connection, in whole seconds."""
         return math.ceil(min(max(self.ttl / 6, 2), 10))
