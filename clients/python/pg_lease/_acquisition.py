@@ -250,11 +250,11 @@ class Acquisition:
     def _confirm(self, sent: float) -> Steps[bool]:
         """Follows a grant. Returns false if the lease has expired already."""
         tenure, times = self.tenure, self.tenure.times
-        if tenure.run and not (yield from self._call(self._start_run, is_urgent=True)):
+        if tenure.run and not (yield from self._call(self._start_run, is_holding=True)):
             return True
         if clock() - sent > times.renewal:
             # The grant came at an unknown time since then. A renewal has a better one.
-            renewal = self._call(self._renew, is_urgent=True)
+            renewal = self._call(self._renew, is_holding=True)
             if not (yield from renewal) or not renewal.sent:
                 tenure.may_hold = False
                 return False
@@ -288,10 +288,11 @@ class Acquisition:
         self,
         job: Callable[[Session], str | None],
         change: Change | None = None,
-        is_urgent: bool = False,
+        is_holding: bool = False,
     ) -> Call:
-        times, patience = self.tenure.times, self._patience()
-        return self._next(Call(self._batches.send, job, times, change, patience, is_urgent))
+        times, patience = self.tenure.times, self._patience() if self.tenure.trouble else math.inf
+        call = Call(self._batches.send, job, times, change, patience, is_holding, is_holding)
+        return self._next(call)
 
     def _pause(self, until: float, event: Latch | None = None) -> Pause:
         return self._next(Pause(self._timer, until, event))

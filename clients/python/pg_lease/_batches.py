@@ -119,7 +119,7 @@ class Batches:
 
     def _carry_out(self, calls: list[Call]) -> None:
         try:
-            session = self._connections.take(Purpose.CALL, calls[0].times)
+            session = self._connections.take(Purpose.CALL, max(call.login_time for call in calls))
         except Exception as error:
             run_round([partial(call.leave, error) for call in calls])
             return
@@ -180,7 +180,7 @@ class Batches:
                     self._connections.close_idle()  # its next try needs a new connection
             # A long queue is no error while it moves.
             elif (stalled := now - max(call.since, self._progress)) >= 1:
-                if stalled >= min(call.patience, self._connections.patience(call.times)):
+                if stalled >= min(call.patience, self._connections.patience(call.login_time)):
                     call.leave(self._connections.excuse())
         self._staff()
         if calls:

@@ -12,7 +12,7 @@ from ._clock import Latch
 from ._errors import Unanswered, Unconnected
 from ._session import Session
 from ._steps import Step, Steps
-from ._times import Times, clock
+from ._times import LOGIN_TIME, Times, clock
 
 
 class Change(NamedTuple):
@@ -36,13 +36,18 @@ class Call(Step):
         change: Change | None = None,
         patience: float = math.inf,
         is_urgent: bool = False,
+        is_holding: bool = False,
     ) -> None:
-        """change: May replace the job. patience: Shortens the wait for a connection."""
+        """change: May replace the job. patience: Shortens the wait for a connection.
+
+        is_holding: The lease is held, so a login that hangs is soon replaced.
+        """
         super().__init__()
         self.times = times
         self.change = change
         self.patience = patience
         self.is_urgent = is_urgent
+        self.is_holding = is_holding
         self.since = clock()
         self.sent: float | None = None
         self.schema = ""
@@ -60,6 +65,11 @@ class Call(Step):
         if self.error:
             raise self.error
         return self.answer
+
+    @property
+    def login_time(self) -> int:
+        """The driver's limit for a login. libpq can end up to a second early."""
+        return self.times.connect if self.is_holding else LOGIN_TIME + 1
 
     def start(self, may_block: bool) -> None:
         self._send(self, may_block)

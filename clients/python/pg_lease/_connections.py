@@ -9,17 +9,21 @@ import math
 import threading
 import weakref
 from collections.abc import Callable, Sized
-from enum import Enum, IntEnum, auto
+from contextlib import suppress
+from enum import IntEnum
+from functools import partial
 
 from ._clock import Clock, Latch
-from ._errors import Unanswered, Unconnected, one_line, sqlstate
-from ._session import Server, Session
+from ._errors import Unconnected
+from ._logins import Logins
+from ._scarcity import SLOW_TIME, Scarcity, Way
+from ._session import Session
 from ._sources import Source
-from ._times import Times, clock
+from ._times import LOGIN_TIME, clock
 from ._workers import Workers
 
 _IDLE_TIME = 60
-_IDLE_TIME_BESIDE_POOL = 2  # without a lease; DROP DATABASE waits five seconds for a session
+_IDLE_TIME_IN_TESTS = 1  # without a lease; DROP DATABASE waits five seconds for a session
 _MOMENT = 0.1  # a pool that takes longer has no free connection
 _SHORTAGE_TIME = 1
 
@@ -32,15 +36,11 @@ class Purpose(IntEnum):
     WAIT = 2
 
 
-class Way(Enum):
-    CONNECT = auto()
-    BORROW = auto()
-
-
 class _Request:
-    def __init__(self, purpose: Purpose, times: Times) -> None:
+    def __init__(self, purpose: Purpose, timeout: int) -> None:
         self.purpose = purpose
-        self.times = times
+        self.timeout = timeout
+        self.began = clock()
         self.session: Session | None = None
         self.changed = Latch()
         self.errors: dict[Way, Exception] = {}
@@ -58,12 +58,13 @@ class Connections:
         threads: Workers,
     ) -> None:
         """tenures: The leases that are held or awaited. They keep one borrowed connection."""
-        self.blocks_process = False  # see the driver
         self.is_reserving = False  # the renewer has leases
+        self.is_retired = False  # a new connection would have another user than the leases
         self._source = source
+        self._scarcity = Scarcity(source)
+        self.logins = Logins(source, self._scarcity, alarms, threads)
         self._tenures = tenures
         self._most_idle = most_idle
-        self._clock = alarms
         self._timer = timer
         self._threads = threads
         self._lock = threading.Lock()
@@ -75,9 +76,9 @@ class Connections:
         self._attempts: dict[Way, list[float]] = {way: [] for way in Way}  # when they began
         self._shortage_until = 0.0
         self._trouble: Exception | None = None  # of the last attempt
-        self._was_reached = False  # a connection has succeeded
-        self._server_of_pool = Server()  # to ask only once
-        self._close_unused()
+        self._is_replacing = False  # a login is under way that ends a loan
+        self._tidied_at = clock()
+        self._tidy()
 
     def take_own(self) -> Session | None:
         """Takes an idle connection for a call in the caller's thread.
@@ -89,20 +90,23 @@ class Connections:
             session = self._lend(Purpose.CALL) if is_own else None
         return session if session and self._is_alive(session) else None
 
-    def take(self, purpose: Purpose, times: Times, until: float = math.inf) -> Session:
-        """Raises Unconnected if there is no connection by that time, or within ten seconds."""
+    def take(self, purpose: Purpose, timeout: int, until: float = math.inf) -> Session:
+        """Raises Unconnected if there is no connection by that time, or within `patience`.
+
+        timeout: The driver's limit for a login, unless the application has set one.
+        """
         with self._lock:
             session = self._lend(purpose)
         if session and self._is_alive(session):
             return session
-        until = min(until, clock() + self.patience(times))
+        began = clock()
         while True:
-            request = _Request(purpose, times)
+            request = _Request(purpose, timeout)
             with self._lock:
                 self._requests.append(request)
                 self._distribute()
             try:
-                self._supply(request, until)
+                self._supply(request, began, until)
             except Exception:
                 with self._lock:
                     if not request.session:
@@ -112,6 +116,9 @@ class Connections:
                 return request.session
 
     def give_back(self, session: Session) -> None:
+        is_dear = session.is_borrowed or self._scarcity.is_scarce
+        if session.is_borrowed and self._source.connects:
+            self._timer.ensure(self._watch_pool, clock() + _MOMENT)
         with self._lock:
             self._renewing.discard(session)
             self._waiting.pop(session, None)
@@ -120,30 +127,39 @@ class Connections:
                 self._idle.append(session)
                 if self._requests:
                     self._distribute()
-                room = min(len(self._tenures), 1) if session.is_borrowed else self._most_idle
+                room = min(len(self._tenures), 1) if is_dear else self._most_idle
                 if len(self._idle) <= room or session not in self._idle:
                     return
                 self._idle.remove(session)
         self._close(session)
         if session.is_outdated:
-            self._server_of_pool = Server()
+            self.logins.forget_server()
             self.close_idle()
 
     def is_needed_by_renewer(self) -> bool:
         """Returns whether a call has taken the connection that was left to the renewer."""
         return len(self._idle) < self._reserved()
 
-    def patience(self, times: Times) -> float:
-        return self._source.patience(times.connect)
+    def count_waits(self) -> int:
+        return len(self._waiting)
+
+    def most_waits(self) -> float:
+        """Waits that borrow leave one connection of the pool to calls, and one to the work."""
+        if self._scarcity.is_scarce:
+            return max(self._source.capacity() - 2, 0)
+        return math.inf if self._source.connects else max(self._source.pool_size - 2, 0)
+
+    def patience(self, timeout: int) -> float:
+        return self._source.patience(timeout)
 
     def excuse(self) -> Exception:
         """Returns the error for a call that has got no connection in time."""
         trouble = self._trouble
+        if self._attempts[Way.CONNECT] and not trouble:
+            return self.logins.silence()
         if self._attempts[Way.BORROW] and (not trouble or isinstance(trouble, Unconnected)):
             why = "the pool has no free connection"
             return Unconnected(f"{why}, and a new one has failed: {trouble}" if trouble else why)
-        if self._attempts[Way.CONNECT]:
-            return trouble or Unconnected("no connection in time: the server does not answer")
         return trouble or Unconnected("no connection in time: other calls occupy all of them")
 
     def close_idle(self) -> None:
@@ -151,9 +167,15 @@ class Connections:
         self._close_idle(lambda: self._idle[: len(self._idle) - self._reserved()])
 
     def end_loans(self) -> None:
-        """Gives an idle connection back to its pool, if no lease needs it."""
+        """Leaves the place of an idle connection to the pool, if no lease needs it."""
         if self._source.lends and not self._tenures:
-            self._close_idle(lambda: [each for each in self._idle if each.is_borrowed])
+            is_scarce = self._scarcity.is_scarce
+            self._close_idle(lambda: [each for each in self._idle if each.is_borrowed or is_scarce])
+
+    def catch_up(self) -> None:
+        """Precedes a call. The timer has stood still if the process was frozen."""
+        if clock() > self._tidied_at + _IDLE_TIME / 10:
+            self._close_unused()
 
     def close(self) -> None:
         """Closes the idle connections, and the others when they come back."""
@@ -167,7 +189,7 @@ class Connections:
         """Takes an idle connection that no more urgent user needs. The caller has the lock."""
         if purpose == Purpose.RENEWAL:
             spare: float = 0
-        elif clock() < self._shortage_until:
+        elif clock() < self._shortage_until or (self.is_retired and purpose == Purpose.CALL):
             spare = 0 if purpose == Purpose.CALL else math.inf
         else:  # many waits can fill the server, so all but the first leave one for releases
             spare = self._reserved() or (purpose == Purpose.WAIT and bool(self._waiting))
@@ -188,27 +210,53 @@ class Connections:
                 self._requests.remove(request)
                 request.changed.set()
 
-    def _supply(self, request: _Request, until: float) -> None:
+    def _supply(self, request: _Request, began: float, until: float) -> None:
         """Starts attempts until the request has a connection, from them or from another user."""
-        began, source, errors = clock(), self._source, request.errors
-        is_wait = request.purpose == Purpose.WAIT
-        ways = [Way.CONNECT] * source.connects + [Way.BORROW] * source.lends
+        source, errors = self._source, request.errors
         while True:
             request.changed = Latch()
             if request.session:
                 return
-            is_short = bool(errors) or (not source.connects and clock() >= began + _MOMENT)
-            if is_wait and (is_short or clock() < self._shortage_until):
-                raise errors.get(ways[0]) or Unconnected("no connection is free, so it is polled")
-            if len(errors) == len(ways) and not self._open:
-                raise errors[ways[0]]
-            if clock() >= until:
+            ways = self._ways(request)
+            is_short = bool(errors) or not ways or self._is_queued_at_pool(request, ways)
+            error = errors.get(Way.CONNECT) or errors.get(Way.BORROW)
+            if request.purpose == Purpose.WAIT and (is_short or clock() < self._shortage_until):
+                raise error or Unconnected("no connection is free, so it is polled")
+            if error and len(errors) >= source.connects + source.lends and not self._open:
+                raise error
+            limit = min(until, began + self.patience(request.timeout))
+            if clock() >= limit:
                 raise self.excuse()
             if is_short and self._share(request):
                 return
-            for way in ways if is_short else ways[:1]:
+            for way in ways:
                 self._attempt(request, way)
-            request.changed.wait(min(until, clock() + _MOMENT))
+            request.changed.wait(min(limit, clock() + _MOMENT))
+
+    def _ways(self, request: _Request) -> list[Way]:
+        """Returns how to get one more connection now, in the order of preference."""
+        is_renewal, waited = request.purpose == Purpose.RENEWAL, clock() - request.began
+        replaces_silent = is_renewal and bool(self._renewing)
+        if self.is_retired and self._open and not replaces_silent:
+            return []
+        own, scarcity = self._count_own(), self._scarcity
+        first = scarcity.first_way(own, waited)
+        other = Way.BORROW if first == Way.CONNECT else Way.CONNECT
+        if not request.errors and waited < (2 * _MOMENT if is_renewal else SLOW_TIME):
+            return [first]
+        may_add = scarcity.has_choice and (
+            is_renewal or scarcity.may_add(other, own, request.errors)
+        )
+        return [first, other] if may_add else [first]
+
+    def _is_queued_at_pool(self, request: _Request, ways: list[Way]) -> bool:
+        if ways[0] == Way.CONNECT or clock() < request.began + _MOMENT:
+            return False
+        return not self._source.connects or self._source.is_full()
+
+    def _count_own(self) -> int:
+        with self._lock:
+            return sum(not session.is_borrowed for session in self._open)
 
     def _share(self, request: _Request) -> bool:
         """Returns whether the request has got the renewer's connection. Else ends a wait."""
@@ -224,52 +272,66 @@ class Connections:
 
         def work() -> None:
             try:
-                session = self._connect(way == Way.BORROW, request.times)
+                self._add(request, way)
             except Exception as error:
                 self._trouble = request.errors[way] = error
                 request.not_before[way] = clock() + 2 * _MOMENT
-            else:
-                self._trouble = None
-                self.give_back(session)
             with self._lock:
                 attempts.remove(now)
             request.changed.set()
 
         attempts, now = self._attempts[way], clock()
         with self._lock:
-            recent = sum(began > now - request.times.connect for began in attempts)
+            recent = sum(began > now - request.timeout for began in attempts)
             if recent >= len(self._requests) or now < request.not_before[way]:
                 return
             attempts.append(now)
         self._threads.submit(work)
 
-    def _connect(self, borrows: bool, times: Times) -> Session:
-        """If the first connection is refused for good, the error comes through as it is."""
-        began, source = clock(), self._source
-        try:
-            loan = source.borrow() if borrows else source.connect(times.connect)
-            session = Session(loan, borrows, self._clock, self._threads)
-        except Exception as error:
-            # A server that refuses a connection answers at once.
-            if not self._was_reached and clock() - began < 1 and source.is_refusal(error):
-                raise
-            raise Unconnected(one_line(error), sqlstate(error)) from error
-        self._was_reached = True
-        self.blocks_process = session.driver.blocks_process
-        try:
-            if borrows:
-                session.server = self._server_of_pool
-            if not session.server.schema:
-                session.find_schema(clock() + max(times.answer, times.connect))
-                self._server_of_pool = session.server
-        except Exception as error:
+    def _add(self, request: _Request, way: Way) -> None:
+        """Makes a session for whichever request is the most urgent."""
+        scarcity, began = self._scarcity, clock()
+        is_trial = way == Way.BORROW and scarcity.is_unknown
+        is_first_in_pool = is_trial and self._source.is_empty()
+        session = self.logins.open(way, request.timeout)
+        self._trouble = None
+        if way == Way.BORROW:
+            is_slow = min(self._attempts[Way.CONNECT], default=math.inf) <= began - SLOW_TIME / 2
+            if is_slow or Way.CONNECT in request.errors:
+                scarcity.note_pool_has_served()
+        if is_trial and not scarcity.is_scarce and clock() < began + SLOW_TIME:
+            # The loan has only shown that the library may log in. The pool stays as it was.
+            session.is_good = not is_first_in_pool
             session.close()
-            if isinstance(error, Unanswered):  # but no call is in doubt
-                raise Unconnected(str(error), error.sqlstate) from error.__cause__
-            raise
+            return
         with self._lock:
             self._open.add(session)
-        return session
+        self.give_back(session)
+
+    def _watch_pool(self) -> None:
+        """Lets the work have the whole pool, if the server has room for a login instead."""
+        loan = next((each for each in self._idle.copy() if each.is_borrowed), None)
+        if not loan or self.is_retired:
+            return
+        self._timer.set(self._watch_pool, clock() + _MOMENT)
+        if self._is_replacing or not self._source.is_full():
+            return
+        if self._scarcity.first_way(self._count_own()) == Way.CONNECT:
+            self._is_replacing = True
+            self._threads.submit(partial(self._replace, loan))
+
+    def _replace(self, loan: Session) -> None:
+        with suppress(Exception):  # the loan goes on
+            spare = own = self.logins.open(Way.CONNECT, LOGIN_TIME)
+            with self._lock:
+                if own.user != loan.user:  # it could not renew the leases
+                    self._scarcity.note_failed_login()
+                elif loan in self._idle:
+                    own.idle_since, spare = loan.idle_since, loan
+                    self._idle[self._idle.index(loan)] = own
+                    self._open.add(own)
+            self._close(spare)
+        self._is_replacing = False
 
     def _is_alive(self, session: Session) -> bool:
         """Closes a connection that has ended."""
@@ -279,12 +341,23 @@ class Connections:
             self.give_back(session)
         return session.is_good
 
+    def _tidy(self) -> None:
+        if self._idle:
+            self._threads.submit(self._close_unused)  # a pool may wait, or call a hook
+        else:
+            self._tidied_at = clock()
+        self._timer.set(self._tidy, clock() + 1)
+
     def _close_unused(self) -> None:
-        is_brief = self._source.pool_size and not self._tenures
-        before = clock() - (_IDLE_TIME_BESIDE_POOL if is_brief else _IDLE_TIME)
-        end = -1 if self._tenures else None
-        self._close_idle(lambda: [each for each in self._idle[:end] if each.idle_since < before])
-        self._timer.set(self._close_unused, clock() + 1)
+        is_brief = not self._tenures and self.logins.is_passing()
+        before = clock() - (_IDLE_TIME_IN_TESTS if is_brief else _IDLE_TIME)
+
+        def choose() -> list[Session]:
+            spare = self._idle[:-1] if self._tenures else self._idle
+            return [each for each in spare if each.idle_since < before]
+
+        self._close_idle(choose)
+        self._tidied_at = clock()
 
     def _close_idle(self, choose: Callable[[], list[Session]]) -> None:
         with self._lock:

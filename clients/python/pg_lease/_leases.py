@@ -7,6 +7,7 @@ import json
 import math
 import os
 import threading
+import weakref
 from collections.abc import Callable
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, ParamSpec, Self, TypedDict, TypeVar, Unpack
@@ -105,7 +106,8 @@ class BaseLeases:
             - A pool of psycopg_pool, or a ThreadedConnectionPool of psycopg2.
             - An engine from `create_engine()` of SQLAlchemy.
             The library opens its own connections, with the settings and hooks of a pool. It
-            borrows only from a subclass or proxy of a pool, or if the server refuses a connection.
+            borrows from a subclass or proxy of a pool, under a CONNECTION LIMIT, and for a minute
+            after a login has failed or was slow.
         connections: At most so many tries and releases run at a time. Renewals use one more.
         waits: At most so many names are awaited on the server, each with a connection. Others
             are tried every 0.1 s, without a place in the queue of the server. The default is no
@@ -124,21 +126,29 @@ class BaseLeases:
             raise TypeError("an AsyncConnectionPool needs pg_lease.aio.Leases")
         size = source.pool_size or math.inf
         most: float = (size if size == math.inf else (size - 1) // 2) if waits is None else waits
-        most = most if source.connects else max(min(most, size - 2), 0)
         self._new_parts = functools.partial(Parts, source, connections, most, on_event)
         self._is_closed = False
         self._by_process: dict[int, Parts] = {}  # a child must not close those of its parent
+        self._retired: list[weakref.ref[Parts]] = []  # they serve the leases of an earlier login
 
     def _parts(self) -> Parts:
         if self._is_closed:
             raise Error(_CLOSED)
         pid = os.getpid()
-        if parts := self._by_process.get(pid):
+        parts = self._by_process.get(pid)
+        if parts and not parts.retire_if_superseded():
             return parts
         with _starting.setdefault(pid, threading.RLock()):
-            if pid not in self._by_process:
+            if self._by_process.get(pid, parts) is parts:
+                if parts:
+                    self._retired = [*(ref for ref in self._retired if ref()), weakref.ref(parts)]
                 self._by_process[pid] = self._new_parts()
             return self._by_process[pid]
+
+    def _all_parts(self) -> list[Parts]:
+        """Returns those of this process."""
+        known = {self._by_process.get(os.getpid()), *(ref() for ref in self._retired)}
+        return [parts for parts in known if parts and parts.pid == os.getpid()]
 
     def _prepare(
         self, name: Names, times: Times, run: Run | None, taker: object
@@ -179,8 +189,12 @@ class BaseLeases:
         self._end_parts(_CLOSED)
 
     def _end_parts(self, why: str) -> None:
-        if parts := self._by_process.pop(os.getpid(), None):
+        ending, self._retired = self._all_parts(), []
+        self._by_process.pop(os.getpid(), None)
+        for parts in ending:
             parts.close(why)
+        for parts in ending:
+            parts.wait_after_close()
 
 
 def _require_plain(work: object) -> None:

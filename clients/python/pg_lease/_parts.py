@@ -89,6 +89,16 @@ class Parts:
                 other._connections.close_idle()
         _all.add(weakref.ref(self, _all.discard))
 
+    def retire_if_superseded(self) -> bool:
+        """Returns true if the application has got another login, which new leases must follow.
+
+        The leases so far need the role that has taken them, so they keep their connections.
+        """
+        connections = self._connections
+        if connections.logins.has_changed():
+            connections.is_retired = True
+        return connections.is_retired
+
     def prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Acquisition:
         tenure = Tenure(name, times, run, self._process)
         tenure.taker = taker
@@ -101,6 +111,7 @@ class Parts:
 
     def start(self, acquisition: Acquisition, may_block: bool) -> None:
         tenure = acquisition.tenure
+        self._connections.catch_up()
         tenure.on_end = partial(self._forget, tenure)
         self._tenures[tenure] = acquisition
         if self.releases.is_closed:
@@ -117,6 +128,7 @@ class Parts:
         until, times = clock() + RELEASE_TIME, Times.checked(30, 0, None, None)
         call = Call(self._batches.send, lambda session: job(session, until), times)
         try:
+            self._connections.catch_up()
             self._calls.add(call)
             call.start(may_block=True)
             if not call.wait(until):
@@ -137,12 +149,13 @@ class Parts:
 
         Takes no lock, because a signal handler may call it.
         """
-        began = clock()
-        self.releases.closed_at = began
+        self.releases.closed_at = clock()
         self._timer.set(self._give_up, 0)
         for tenure in self.working():
             tenure.lose(why)
-        self._wait_for_releases(began + RELEASE_TIME)
+
+    def wait_after_close(self) -> None:
+        self._wait_for_releases(self.releases.closed_at + RELEASE_TIME)
         self._timer.set(self._end_if_closed, 0)
         self._has_ended.wait(clock() + _STOP_TIME * (not self._tenures))
 

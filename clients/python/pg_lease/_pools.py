@@ -11,18 +11,22 @@ import os
 import sys
 import time
 import weakref
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
+from contextlib import suppress
 from typing import Any
 
 from ._errors import Error
-from ._settings import defaults, parse, text_of
-from ._sources import PATIENCE, Django, Dsn, Loan, Source
-from ._times import clock
+from ._settings import parse, text_of, with_service
+from ._sources import Django, Dsn, Function, Loan, Login, Source
+from ._times import LOGIN_TIME, clock
 
 _pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
+_engines_that_lent: "weakref.WeakSet[Any]" = weakref.WeakSet()
 
 
 def _stop_lending() -> None:
+    while _engines_that_lent:  # the application may not know of a connection in them
+        _engines_that_lent.pop().dispose(close=False)
     for pool in _pools:
         pool.lends = pool.lends and pool.is_empty()
 
@@ -43,6 +47,7 @@ class _Pool(Source):
         self.pool_size = size
         self.connects = connects
         self.lends = size > 0
+        self._newest: tuple[float, str | None] = (-math.inf, None)  # time and user of a login
         _pools.add(self)
 
     def note_caller(self) -> None:
@@ -53,15 +58,40 @@ class _Pool(Source):
             )
 
     def is_empty(self) -> bool:
-        """Returns true if the pool certainly keeps no connection."""
-        return getattr(self.origin, "closed", False) or getattr(self.origin, "minconn", 1) == 0
+        return self._is_closed() or getattr(self.origin, "minconn", 1) == 0
+
+    def is_passing(self) -> bool:
+        return self._is_closed()
+
+    def capacity(self) -> float:
+        return 0 if self._is_closed() else self.pool_size
+
+    def _is_closed(self) -> bool:
+        return bool(getattr(self.origin, "closed", False))
+
+    def _newest_user(self, idle: Iterable[tuple[float, Any]]) -> str | None:
+        """Gets the idle connections with the times of their logins. A hook may choose the user."""
+        for since, db in idle:
+            if since > self._newest[0]:
+                with suppress(Exception):  # it has just been closed
+                    self._newest = (since, db.info.user)
+        return self._newest[1]
 
 
 class _PsycopgPool(_Pool):
     def __init__(self, pool: Any) -> None:
-        super().__init__(
-            pool, pool.max_size or math.inf, _is_plain(pool, "psycopg_pool", "_configure")
-        )
+        is_plain = _is_plain(pool, "psycopg_pool", "_configure", "_pool", "_nconns")
+        super().__init__(pool, pool.max_size or math.inf, is_plain)
+
+    def is_full(self) -> bool:
+        return not self.origin._pool and self.origin._nconns >= (self.origin.max_size or math.inf)
+
+    def login(self) -> Login:
+        pool = self.origin
+        user = pool.kwargs.get("user") if isinstance(pool.kwargs, dict) else None
+        settings = (pool.conninfo, user, getattr(pool, "_drained_at", None))
+        idle = ((getattr(db, "_created_at", db._expire_at), db) for db in tuple(pool._pool))
+        return Login(settings, self._newest_user(idle))
 
     def connect(self, timeout: int) -> Loan:
         db = self._connect(timeout)
@@ -86,7 +116,7 @@ class _PsycopgPool(_Pool):
         pool = self.origin
         conninfo = (self._call(pool.conninfo) if callable(pool.conninfo) else pool.conninfo) or ""
         options = (self._call(pool.kwargs) if callable(pool.kwargs) else pool.kwargs) or {}
-        options = defaults(parse(conninfo) | options, timeout) | options
+        options = self._defaults(parse(conninfo) | options, timeout) | options
         return self._call(self._connection_class().connect, conninfo, **options)
 
     def _connection_class(self) -> Any:
@@ -129,13 +159,24 @@ class _AsyncPool(_PsycopgPool):
 
 
 class _Psycopg2Pool(_Pool):
+    has_queue = False
+    passes_refusals = True
+
     def __init__(self, pool: Any) -> None:
         if isinstance(pool, sys.modules["psycopg2.pool"].SimpleConnectionPool):
             raise TypeError("Leases has threads, so it needs a ThreadedConnectionPool")
-        super().__init__(pool, pool.maxconn, _is_plain(pool, "psycopg2", "_args", "_kwargs"))
+        is_plain = _is_plain(pool, "psycopg2", "_args", "_kwargs", "_used")
+        super().__init__(pool, pool.maxconn, is_plain)
+
+    def is_full(self) -> bool:
+        return bool(len(self.origin._used) >= self.origin.maxconn)
+
+    def login(self) -> Login:
+        options = self.origin._kwargs
+        return Login((self.origin._args, options.get("dsn"), options.get("user")))
 
     def borrow(self) -> Loan:
-        db = self._get(clock() + PATIENCE)
+        db = self._get(clock() + LOGIN_TIME)
         return db, lambda is_good: self.origin.putconn(db, close=not is_good)
 
     def _get(self, until: float) -> Any:
@@ -151,11 +192,14 @@ class _Psycopg2Pool(_Pool):
     def _connect(self, timeout: int) -> Any:
         arguments, options = self.origin._args, self.origin._kwargs
         given = parse((arguments[0] if arguments else options.get("dsn")) or "") | options
-        return sys.modules["psycopg2"].connect(*arguments, **defaults(given, timeout), **options)
+        options = self._defaults(given, timeout) | options
+        return sys.modules["psycopg2"].connect(*arguments, **options)
 
 
 class _Engine(_Pool):
     """An Engine of SQLAlchemy."""
+
+    passes_refusals = True
 
     def __init__(self, engine: Any) -> None:
         pools = sys.modules["sqlalchemy.pool"]
@@ -165,16 +209,45 @@ class _Engine(_Pool):
             raise TypeError("Leases needs an engine that lends each connection to one user")
         size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
         super().__init__(engine, size, connects=True)
+        with suppress(AttributeError, KeyError, TypeError, ValueError):  # it has its own creator
+            given = inspect.getclosurevars(engine.pool._creator).nonlocals["cparams"]
+            self._known = with_service(given)
+
+    def capacity(self) -> float:
+        overflow = getattr(self.origin.pool, "_max_overflow", 0)
+        return math.inf if overflow < 0 else self.pool_size + overflow
+
+    def is_full(self) -> bool:
+        return self.pool_size > 0 and self.origin.pool.checkedout() >= self.capacity()
+
+    def is_empty(self) -> bool:
+        return not (self.pool_size and self.origin.pool.checkedin() + self.origin.pool.checkedout())
+
+    def login(self) -> Login:
+        pool = self.origin.pool  # dispose() replaces it
+        records = tuple(getattr(getattr(pool, "_pool", None), "queue", ()))
+        idle = ((each.starttime, each.dbapi_connection) for each in records)
+        return Login(pool, self._newest_user(idle))
 
     def borrow(self) -> Loan:
+        _engines_that_lent.add(self.origin)
         lent = self.origin.raw_connection()
         return lent.driver_connection, lambda good: lent.close() if good else lent.invalidate()
 
     def _connect(self, timeout: int) -> Any:
-        lent = self.origin.pool.recreate().connect()  # an empty pool with the same hooks
+        # The first connection initializes the dialect. Only the engine's own pool keeps the
+        # application's threads from using the dialect meanwhile.
+        until = clock() + timeout
+        while self._is_new() and self.is_full() and clock() < until:
+            time.sleep(0.01)
+        pool = self.origin.pool
+        lent = (pool if self._is_new() else pool.recreate()).connect()  # with the same hooks
         db = lent.driver_connection
         lent.detach()
         return db
+
+    def _is_new(self) -> bool:
+        return not getattr(self.origin.dialect, "server_version_info", None)
 
 
 def source_for(origin: Any) -> Source:
@@ -194,7 +267,7 @@ def source_for(origin: Any) -> Source:
         is_async = inspect.iscoroutinefunction(origin.getconn)
         return _AsyncPool(origin) if is_async else _PsycopgPool(origin)
     if callable(origin) and not inspect.iscoroutinefunction(origin):
-        return Source(origin)
+        return Function(origin)
     raise TypeError(
         "Leases needs a connection string, a pool of psycopg, an engine, django.db.connection,"
         f" or a plain function that connects, not {type(origin).__name__}"

@@ -185,7 +185,7 @@ class _Release:
 
         while True:
             left, is_urgent = limit() - clock(), not pause  # many at a lock must not stall others
-            call = Call(releases.batches.send, job, tenure.times, change, left, is_urgent)
+            call = Call(releases.batches.send, job, tenure.times, change, left, is_urgent, True)
             yield call
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:

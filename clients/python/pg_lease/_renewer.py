@@ -101,7 +101,7 @@ class Renewer:
         """Renews the leases that are due. Returns the earliest time of the next round."""
         shortest = min((each.times for each in tenures), key=lambda times: times.ttl)
         try:
-            session = self._connections.take(Purpose.RENEWAL, shortest)
+            session = self._connections.take(Purpose.RENEWAL, shortest.connect)
             try:
                 while self._send_batch(session):
                     pass
@@ -153,7 +153,7 @@ class Renewer:
         while not end.is_set:
             if not spare and self._due:
                 with suppress(Exception):
-                    spare = self._connections.take(Purpose.RENEWAL, times)
+                    spare = self._connections.take(Purpose.RENEWAL, times.connect)
             with self._lock:
                 if not end.is_set and (spare or not self._due):
                     silent.hurry(clock())

@@ -15,7 +15,7 @@ from ._clock import Clock, Latch
 from ._drivers import Arguments, driver_for, poller
 from ._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
 from ._sources import Loan
-from ._statements import FEATURES, FIND_SCHEMA, elements
+from ._statements import CONNECTION_LIMIT, FEATURES, FIND_SCHEMA, elements
 from ._times import CANCEL_TIME, clock
 from ._workers import Workers
 
@@ -57,6 +57,7 @@ class Session:
         self._db, self._end = loan
         try:
             self.driver = driver_for(self._db)
+            self.user: str = self._db.info.user
             self._socket = copy_of_socket(self._db.fileno())
         except Exception:
             with suppress(Exception):
@@ -96,6 +97,9 @@ class Session:
         usable, _, schema = answer.partition(" ")
         features = [name for name, needs in FEATURES.items() if needs.issubset(elements(usable))]
         self.server = Server(schema, frozenset(features))
+
+    def connection_limit(self, until: float) -> float:
+        return float(self._ask_catalogs(CONNECTION_LIMIT, {}, until) or math.inf)
 
     def ask(self, statement: str, arguments: Arguments, until: float) -> str | None:
         """Returns the first value of the answer. Raises Unanswered if there is none in time.
@@ -153,6 +157,15 @@ class Session:
                 self.driver.restore()
             self._end(self.is_good)
 
+    def _ask_catalogs(self, statement: str, arguments: Arguments, until: float) -> str | None:
+        """Returns None also if the role may not read them."""
+        try:
+            return self.ask(statement, arguments, until)
+        except Exception as error:
+            if sqlstate(error) != "42501":
+                raise
+            return None
+
     def _send(self, request: Any, until: float) -> str | None:
         sent = clock()
         try:
@@ -179,7 +192,8 @@ class Session:
                     self.driver.drain()  # a release before the answer would miss a late grant
             return
         state = sqlstate(error)
-        is_over = self._is_cut or self._db.closed or state.startswith(("57P", "08"))
+        has_no_role = state == "42704" and "OID" in str(error)  # DROP ROLE ends no session
+        is_over = self._is_cut or self._db.closed or state.startswith(("57P", "08")) or has_no_role
         if is_over or state in _OUTDATED:
             self.is_good, self.is_outdated = False, True
         if self._is_cut:

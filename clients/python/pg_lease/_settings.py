@@ -65,18 +65,22 @@ def parse(dsn: str) -> dict[str, Any]:
 
 
 def defaults(given: Mapping[str, Any], timeout: int) -> dict[str, Any]:
-    """Returns the settings of this library that the user has not given in any way."""
+    """Returns the settings of this library that the user has not given."""
     wanted = {**_DEFAULTS, "connect_timeout": os.environ.get("PGCONNECT_TIMEOUT", timeout)}
+    return {key: value for key, value in wanted.items() if key not in given}
+
+
+def with_service(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Adds the settings from the service file."""
     service = given.get("service") or os.environ.get("PGSERVICE")
-    known = {*given, *(_keys_of(service) if service else ())}
-    return {key: value for key, value in wanted.items() if key not in known}
+    return {**(_settings_of(service) if service else {}), **given}
 
 
-def _keys_of(service: str) -> list[str]:
+def _settings_of(service: str) -> dict[str, str]:
     system = os.environ.get("PGSYSCONFDIR", "/etc/postgresql-common") + "/pg_service.conf"
     for path in (os.environ.get("PGSERVICEFILE", os.path.expanduser("~/.pg_service.conf")), system):
         services = configparser.RawConfigParser(strict=False, allow_no_value=True)
         with suppress(configparser.Error, UnicodeError):  # also if the file lacks the service
             services.read(path)
-            return services.options(service)
-    return []
+            return dict(services.items(service))
+    return {}

@@ -6,14 +6,14 @@ Invariant: each connection comes with the function that ends its use, also if it
 import ctypes
 import os
 import re
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from typing import Any, NamedTuple
 
 from ._drivers import libpq_of
 from ._errors import is_of_database
-from ._settings import defaults, driver, make_dsn, parse
-
-PATIENCE = 9  # for a connection; a function or a pool may have no limit of its own
+from ._settings import defaults, driver, make_dsn, parse, with_service
+from ._times import LOGIN_TIME
 
 _REFUSAL = re.compile("authentication failed|no password|pg_hba|not permitted|does not exist")
 
@@ -21,23 +21,55 @@ _REFUSAL = re.compile("authentication failed|no password|pg_hba|not permitted|do
 Loan = tuple[Any, Callable[[bool], object]]
 
 
-class Source:
-    """A function that connects, and the base of the other sources."""
+class Login(NamedTuple):
+    """What tells, without a call of the application, that it may have got another user."""
 
+    settings: object = None
+    user: str | None = None  # of the newest connection that was seen in the pool
+
+
+class Source:
     connects = True  # it opens connections for the library alone
     lends = False  # it has connections that the application uses, too
+    has_queue = True  # a request of the application waits while the pool is full
+    passes_refusals = False  # a login that the server refuses is an error for the application
     pool_size: float = 0
     needs_loop = False
+    timeout_setting = "connect_timeout"
 
     def __init__(self, origin: Any) -> None:
         self.origin = origin
+        self._known: Mapping[str, Any] = {}  # settings of the last login
 
     def note_caller(self) -> None:
         """Runs in the caller's thread, before each call of the library."""
 
     def patience(self, timeout: int) -> float:
-        """Returns how long a call waits for a connection."""
-        return PATIENCE
+        """Returns how long a call waits for a connection. Leaves libpq the time for each host."""
+        known = self._known
+        hosts = str(known.get("hostaddr") or known.get("host") or os.getenv("PGHOST", ""))
+        each = str(known.get("connect_timeout") or os.getenv("PGCONNECT_TIMEOUT", ""))
+        count = hosts.count(",") + 1
+        return max(LOGIN_TIME, count * int(each) if each.isdigit() else count * timeout - 1)
+
+    def capacity(self) -> float:
+        """Returns how many connections the pool can have."""
+        return self.pool_size
+
+    def is_full(self) -> bool:
+        """Returns whether a loan would have to wait for another user of the pool."""
+        return False
+
+    def is_empty(self) -> bool:
+        """Returns true if the pool certainly keeps no connection."""
+        return True
+
+    def is_passing(self) -> bool:
+        """Returns whether the database may be dropped soon, as after tests."""
+        return False
+
+    def login(self) -> Login:
+        return Login()
 
     def connect(self, timeout: int) -> Loan:
         db = self._connect(timeout)
@@ -52,6 +84,17 @@ class Source:
         return not is_outage or bool(_REFUSAL.search(str(error)))
 
     def _connect(self, timeout: int) -> Any:
+        raise NotImplementedError
+
+    def _defaults(self, given: Mapping[str, Any], timeout: int) -> dict[str, Any]:
+        self._known = with_service(given)
+        return defaults(self._known, timeout)
+
+
+class Function(Source):
+    timeout_setting = "PGCONNECT_TIMEOUT"  # the library cannot see the function's own
+
+    def _connect(self, timeout: int) -> Any:
         return self.origin()
 
 
@@ -59,12 +102,6 @@ class Dsn(Source):
     def __init__(self, dsn: str) -> None:
         super().__init__(dsn)
         self._given = parse(dsn)
-
-    def patience(self, timeout: int) -> float:
-        """Leaves libpq the time to try each host."""
-        hosts = self._given.get("hostaddr") or self._given.get("host") or os.getenv("PGHOST", "")
-        each = self._given.get("connect_timeout") or os.getenv("PGCONNECT_TIMEOUT", "")
-        return max(PATIENCE, (hosts.count(",") + 1) * (int(each) if each.isdigit() else timeout))
 
     def is_refusal(self, error: Exception) -> bool:
         """Connects once more, and returns whether the role, its password or the database is wrong.
@@ -90,16 +127,28 @@ class Dsn(Source):
     def _complete(self, timeout: int) -> str:
         # UTF8 has each character that the name of a lease may have.
         settings = self._given | {"client_encoding": "UTF8"}
-        return str(make_dsn(**defaults(settings, timeout), **settings))
+        return str(make_dsn(**self._defaults(settings, timeout), **settings))
 
 
 class Django(Source):
     """Connects with the current settings of Django, which name another database during tests."""
 
+    def is_passing(self) -> bool:
+        name, test = self._settings["NAME"] or "", self._settings.get("TEST", {})
+        return bool(name.startswith(test.get("NAME") or "test_"))
+
+    def login(self) -> Login:
+        return Login([self._settings.get(key) for key in ("NAME", "USER", "HOST", "PORT")])
+
+    @cached_property
+    def _settings(self) -> Any:
+        """All threads share this dictionary, and Django changes it in place."""
+        return self.origin.settings_dict
+
     def _connect(self, timeout: int) -> Any:
         wrapper = self.origin.copy()
         options = wrapper.settings_dict["OPTIONS"]
         options.pop("pool", None)
-        options.update(defaults(options, timeout))
+        options.update(self._defaults(options, timeout))
         wrapper.connect()
         return wrapper.connection

@@ -33,6 +33,17 @@ FIND_SCHEMA = (
     "'lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
 ).replace(" = ", " OPERATOR(pg_catalog.=) ")
 
+_LIMITS = (
+    "FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d"
+    " WHERE r.rolname = SESSION_USER AND d.datname = pg_catalog.current_database()"
+).replace(" = ", " OPERATOR(pg_catalog.=) ")
+_LIMIT = (
+    "LEAST(CASE WHEN r.rolconnlimit OPERATOR(pg_catalog.>=) 0 THEN r.rolconnlimit END,"
+    " CASE WHEN d.datconnlimit OPERATOR(pg_catalog.>=) 0 THEN d.datconnlimit END)"
+)
+# Answers the CONNECTION LIMIT of the role or the database, or NULL.
+CONNECTION_LIMIT = f"SELECT {_LIMIT} {_LIMITS}"
+
 # Ends a statement that must not wait for a lock. RDS Proxy pins the connection after set_config.
 NO_WAIT = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
 

@@ -9,6 +9,7 @@ from functools import lru_cache, partial
 
 Seconds = float | timedelta
 
+LOGIN_TIME = 10  # for a connection of a call that holds nothing yet
 RELEASE_TIME = 5  # limit for the answer to a release
 CANCEL_TIME = 2  # for the answer to a statement that is given up
 _LONGEST_WAIT = 100 * 365 * 86400  # a longer one has no limit
@@ -81,7 +82,7 @@ class Times:
 
     @property
     def connect(self) -> int:
-        """Limit for a connection, in whole seconds."""
+        """Limit for a connection for a lease that is held, in whole seconds."""
         return math.ceil(min(max(self.ttl / 6, 2), 10))
 
     @property

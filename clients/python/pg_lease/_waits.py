@@ -54,24 +54,24 @@ class Waits:
             return next(iter(self._queues.get(tenure.names) or [tenure]))
 
     def may_use_server(self, tenure: Tenure) -> bool:
-        if self._limit and self._connections.blocks_process:
+        if self._limit and self._connections.logins.blocks_process:
             self._limit = 0
             self._log.write(
                 "psycopg2 blocks all greenlets of gevent or eventlet, so leases are polled"
                 " instead of awaited: use psycogreen or psycopg 3"
             )
+        limit = min(self._limit, self._connections.most_waits())
         with self._lock:
-            if len(self._queues) <= self._limit:
-                return True
-            return tenure.names in islice(self._queues, int(self._limit))
+            return len(self._queues) <= limit or tenure.names in islice(self._queues, int(limit))
 
     def send(self, call: Call, may_block: bool) -> None:
         """Starts a call that waits on the server. A signal could not end psycopg2's wait here."""
         self._threads.submit(partial(self._carry_out, call))
 
     def _carry_out(self, call: Call) -> None:
+        until = call.since + call.patience
         try:
-            session = self._connections.take(Purpose.WAIT, call.times, call.since + call.patience)
+            session = self._connections.take(Purpose.WAIT, call.login_time, until)
         except Exception as error:
             call.leave(error)
             return

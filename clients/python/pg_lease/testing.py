@@ -52,7 +52,8 @@ def lose(leases: BaseLeases, name: str) -> None:
 
     The lease is released when the work ends. Raises Error if `leases` does not hold it.
     """
-    tenures = [tenure for tenure in leases._parts().working() if name in tenure.names]
+    working = (tenure for parts in leases._all_parts() for tenure in parts.working())
+    tenures = [tenure for tenure in working if name in tenure.names]
     if not tenures:
         raise Error(f'lease "{name}" is not held through this Leases object')
     for tenure in tenures:

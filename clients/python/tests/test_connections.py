@@ -147,7 +147,7 @@ def test_own_connections_have_the_current_password_and_the_hooks_of_the_pool():
         assert of_engine.run("engine", nothing) and of_pool.run("pool", nothing)
     asyncio.run(use_async_pool())
     assert sql("SELECT array_agg(role::text) FROM leases") == ["app"] * 3
-    assert engine.pool.checkedin() == 0
+    until(lambda: not sql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'secret'"))
 
 
 def test_objects_for_each_request_keep_no_connection_beside_the_pool():

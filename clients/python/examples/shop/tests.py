@@ -11,7 +11,6 @@ from .tasks import leases, ship
 class ShipTest(TransactionTestCase):
     def setUp(self) -> None:
         free_all(leases)
-        self.addCleanup(free_all, leases)  # disconnects, so that Django can drop its database
         self.send_parcel = self.enterContext(mock.patch("shop.tasks.send_parcel"))
 
     def test_order_is_shipped(self) -> None:

@@ -1,0 +1,91 @@
+"""Makes sessions of the connections of a source, and notices when the source gets another user.
+
+Invariant: an error of a login says that the server was not asked, unless the first login is
+refused for good.
+"""
+
+from ._clock import Clock
+from ._errors import Unanswered, Unconnected, one_line, sqlstate
+from ._scarcity import Scarcity, Way
+from ._session import Server, Session
+from ._sources import Login, Source
+from ._times import LOGIN_TIME, clock
+from ._workers import Workers
+
+
+class Logins:
+    def __init__(self, source: Source, scarcity: Scarcity, alarms: Clock, threads: Workers) -> None:
+        self.blocks_process = False  # see the driver
+        self._source = source
+        self._scarcity = scarcity
+        self._clock = alarms
+        self._threads = threads
+        self._server_of_pool = Server()  # to ask only once
+        self._first: Login | None = None  # of the first connection that has succeeded
+        self._user = ""  # of that connection
+
+    def open(self, way: Way, timeout: int) -> Session:
+        """Waits for the driver or the pool, which nothing can interrupt."""
+        try:
+            session = self._log_in(way, timeout)
+            self._inspect(session, way)
+        except Exception:
+            if way == Way.CONNECT:
+                self._scarcity.note_failed_login()
+            raise
+        return session
+
+    def has_changed(self) -> bool:
+        """Returns whether the application's connections may have another user than ours."""
+        first = self._first
+        if not first or not self._source.connects:
+            return False
+        settings, user = self._source.login()
+        return settings != first.settings or user not in (first.user, self._user)
+
+    def is_passing(self) -> bool:
+        """Returns whether the application has left its database, or may drop it soon."""
+        return self._source.is_passing() or self.has_changed()
+
+    def forget_server(self) -> None:
+        self._server_of_pool = Server()
+
+    def silence(self) -> Unconnected:
+        return Unconnected(f"no connection in time: the server does not answer{self._advice()}")
+
+    def _advice(self) -> str:
+        return f" ({self._source.timeout_setting} sets the time for a login)"
+
+    def _log_in(self, way: Way, timeout: int) -> Session:
+        began, source = clock(), self._source
+        try:
+            login = source.login() if source.connects else Login()
+            loan = source.borrow() if way == Way.BORROW else source.connect(timeout)
+            session = Session(loan, way == Way.BORROW, self._clock, self._threads)
+        except Exception as error:
+            # A server that refuses a connection answers at once.
+            if not self._first and clock() - began < 1 and source.is_refusal(error):
+                raise
+            if "timeout expired" in str(error):  # the caller gets this error of the driver
+                error.args = (str(error).strip() + self._advice(),)
+            raise Unconnected(one_line(error), sqlstate(error)) from error
+        if not self._first:
+            self._user, self._first = session.user, login
+        self.blocks_process = session.driver.blocks_process
+        return session
+
+    def _inspect(self, session: Session, way: Way) -> None:
+        until = clock() + LOGIN_TIME
+        try:
+            if way == Way.BORROW:
+                session.server = self._server_of_pool
+            if not session.server.schema:
+                session.find_schema(until)
+                self._server_of_pool = session.server
+            if self._scarcity.needs_limit(way):
+                self._scarcity.note_limit(session.connection_limit(until))
+        except Exception as error:
+            session.close()
+            if isinstance(error, Unanswered):  # but no call is in doubt
+                raise Unconnected(str(error), error.sqlstate) from error.__cause__
+            raise
