@@ -76,7 +76,7 @@ class Connections:
         self._attempts: dict[Way, list[float]] = {way: [] for way in Way}  # when they began
         self._shortage_until = 0.0
         self._trouble: Exception | None = None  # of the last attempt
-        self._is_replacing = False  # a login is under way that ends a loan
+        self._next_replacement = 0.0
         self._tidied_at = clock()
         self._tidy()
 
@@ -117,7 +117,7 @@ class Connections:
 
     def give_back(self, session: Session) -> None:
         is_dear = session.is_borrowed or self._scarcity.is_scarce
-        if session.is_borrowed and self._source.connects:
+        if is_dear and self._scarcity.has_choice:
             self._timer.ensure(self._watch_pool, clock() + _MOMENT)
         with self._lock:
             self._renewing.discard(session)
@@ -309,29 +309,26 @@ class Connections:
         self.give_back(session)
 
     def _watch_pool(self) -> None:
-        """Lets the work have the whole pool, if the server has room for a login instead."""
-        loan = next((each for each in self._idle.copy() if each.is_borrowed), None)
-        if not loan or self.is_retired:
-            return
-        self._timer.set(self._watch_pool, clock() + _MOMENT)
-        if self._is_replacing or not self._source.is_full():
-            return
-        if self._scarcity.first_way(self._count_own()) == Way.CONNECT:
-            self._is_replacing = True
-            self._threads.submit(partial(self._replace, loan))
+        """Replaces an idle connection whose place the application may need."""
+        for kept in self._idle[-1:]:
+            if self.is_retired or not (kept.is_borrowed or self._scarcity.is_scarce):
+                return
+            self._timer.set(self._watch_pool, clock() + _MOMENT)
+            way = self._scarcity.better_way(kept.is_borrowed, self._count_own())
+            if way and clock() >= self._next_replacement:
+                self._next_replacement = math.inf
+                self._threads.submit(partial(self._replace, kept, way))
 
-    def _replace(self, loan: Session) -> None:
-        with suppress(Exception):  # the loan goes on
-            spare = own = self.logins.open(Way.CONNECT, LOGIN_TIME)
+    def _replace(self, kept: Session, way: Way) -> None:
+        with suppress(Exception):  # the connection stays
+            spare = new = self.logins.open(way, LOGIN_TIME)
             with self._lock:
-                if own.user != loan.user:  # it could not renew the leases
-                    self._scarcity.note_failed_login()
-                elif loan in self._idle:
-                    own.idle_since, spare = loan.idle_since, loan
-                    self._idle[self._idle.index(loan)] = own
-                    self._open.add(own)
+                if kept in self._idle and new.user == kept.user:  # the leases need their role
+                    new.idle_since, spare = kept.idle_since, kept
+                    self._idle[self._idle.index(kept)] = new
+                    self._open.add(new)
             self._close(spare)
-        self._is_replacing = False
+        self._next_replacement = clock() + SLOW_TIME
 
     def _is_alive(self, session: Session) -> bool:
         """Closes a connection that has ended."""

@@ -47,7 +47,8 @@ class _Pool(Source):
         self.pool_size = size
         self.connects = connects
         self.lends = size > 0
-        self._newest: tuple[float, str | None] = (-math.inf, None)  # time and user of a login
+        self._seen: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._user: str | None = None
         _pools.add(self)
 
     def note_caller(self) -> None:
@@ -69,13 +70,14 @@ class _Pool(Source):
     def _is_closed(self) -> bool:
         return bool(getattr(self.origin, "closed", False))
 
-    def _newest_user(self, idle: Iterable[tuple[float, Any]]) -> str | None:
-        """Gets the idle connections with the times of their logins. A hook may choose the user."""
-        for since, db in idle:
-            if since > self._newest[0]:
+    def _newest_user(self, connections: Iterable[Any]) -> str | None:
+        """Gets connections of the pool. Only they tell which user a hook has chosen."""
+        for db in connections:
+            if db is not None and db not in self._seen:
+                self._seen.add(db)
                 with suppress(Exception):  # it has just been closed
-                    self._newest = (since, db.info.user)
-        return self._newest[1]
+                    self._user = db.info.user
+        return self._user
 
 
 class _PsycopgPool(_Pool):
@@ -90,8 +92,7 @@ class _PsycopgPool(_Pool):
         pool = self.origin
         user = pool.kwargs.get("user") if isinstance(pool.kwargs, dict) else None
         settings = (pool.conninfo, user, getattr(pool, "_drained_at", None))
-        idle = ((getattr(db, "_created_at", db._expire_at), db) for db in tuple(pool._pool))
-        return Login(settings, self._newest_user(idle))
+        return Login(settings, self._newest_user(tuple(pool._pool)))
 
     def connect(self, timeout: int) -> Loan:
         db = self._connect(timeout)
@@ -165,15 +166,16 @@ class _Psycopg2Pool(_Pool):
     def __init__(self, pool: Any) -> None:
         if isinstance(pool, sys.modules["psycopg2.pool"].SimpleConnectionPool):
             raise TypeError("Leases has threads, so it needs a ThreadedConnectionPool")
-        is_plain = _is_plain(pool, "psycopg2", "_args", "_kwargs", "_used")
+        is_plain = _is_plain(pool, "psycopg2", "_args", "_kwargs", "_pool", "_used")
         super().__init__(pool, pool.maxconn, is_plain)
 
     def is_full(self) -> bool:
         return bool(len(self.origin._used) >= self.origin.maxconn)
 
     def login(self) -> Login:
-        options = self.origin._kwargs
-        return Login((self.origin._args, options.get("dsn"), options.get("user")))
+        pool = self.origin
+        settings = (pool._args, pool._kwargs.get("dsn"), pool._kwargs.get("user"))
+        return Login(settings, self._newest_user((*pool._pool, *pool._used.values())))
 
     def borrow(self) -> Loan:
         db = self._get(clock() + LOGIN_TIME)
@@ -226,8 +228,7 @@ class _Engine(_Pool):
     def login(self) -> Login:
         pool = self.origin.pool  # dispose() replaces it
         records = tuple(getattr(getattr(pool, "_pool", None), "queue", ()))
-        idle = ((each.starttime, each.dbapi_connection) for each in records)
-        return Login(pool, self._newest_user(idle))
+        return Login(pool, self._newest_user(each.dbapi_connection for each in records))
 
     def borrow(self) -> Loan:
         _engines_that_lent.add(self.origin)

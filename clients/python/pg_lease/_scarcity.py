@@ -44,7 +44,7 @@ class Scarcity:
         """Is false beside a pool of one, whose connection is left to the work."""
         if not self.has_choice or self._source.capacity() < 2:
             return False
-        if self._limit is None or clock() < self._served_at + _SCARCE_TIME:
+        if self._limit is None or self._has_login_trouble():
             return True
         # A loan from a pool without a queue can fail a request, so any room is used first.
         return self._limit < math.inf if self._source.has_queue else not self._has_room(0)
@@ -85,6 +85,21 @@ class Scarcity:
         source = self._source
         is_harmful = source.passes_refusals and source.is_full() and not self._has_room(own)
         return not is_harmful and clock() >= self._failed_at + SLOW_TIME
+
+    def better_way(self, is_borrowed: bool, own: int) -> Way | None:
+        """Returns how to replace the connection that is kept for the leases, if it is in the way.
+
+        A loan keeps the work from having the whole pool. An own connection can have the place in
+        a pooler for which a connection of the pool waits.
+        """
+        if self._has_login_trouble():
+            can_borrow = self.is_scarce and not self._source.is_full()
+            return Way.BORROW if can_borrow and not is_borrowed else None
+        can_log_in = self.first_way(own) == Way.CONNECT
+        return Way.CONNECT if can_log_in and is_borrowed and self._source.is_full() else None
+
+    def _has_login_trouble(self) -> bool:
+        return clock() < self._served_at + _SCARCE_TIME
 
     def _has_room(self, own: int) -> bool:
         """Returns whether the limit allows one more connection beside the whole pool."""
