@@ -299,6 +299,8 @@ class Connections:
             is_slow = min(self._attempts[Way.CONNECT], default=math.inf) <= began - SLOW_TIME / 2
             if is_slow or Way.CONNECT in request.errors:
                 scarcity.note_pool_has_served()
+        if is_first_in_pool:
+            scarcity.note_login_of_pool()
         if is_trial and not scarcity.is_scarce and clock() < began + SLOW_TIME:
             # The loan has only shown that the library may log in. The pool stays as it was.
             session.is_good = not is_first_in_pool

@@ -7,6 +7,8 @@ from typing import Any
 
 log = logging.getLogger("pg_lease")
 
+ONE_ROLE = "let all logins of the application use one role, by ALTER ROLE .. SET role"
+
 _DATABASE_MODULES = ("psycopg", "asyncpg", "django.db", "sqlalchemy")
 # A fence, a cancel, a statement after these, and the end of a connection
 _SIGNS_OF_LOSS = ("LEASE", "57014", "25P02", "57P", "08")

@@ -5,8 +5,9 @@ Invariant: an object counts as being in a transaction only if its driver or fram
 
 import inspect
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+import weakref
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from ._clock import Job
@@ -23,6 +24,24 @@ def is_in_transaction(db: Any) -> bool:
     if not hasattr(db, "autocommit"):
         raise unsuitable(db)
     return bool(not db.autocommit or db.info.transaction_status != 0)
+
+
+def watch_transaction(db: Any) -> Callable[[], bool]:
+    """Returns a function that tells any thread whether a driver's connection has a transaction.
+
+    A connection that the application drops must still close, and so end its fence.
+    """
+    with suppress(TypeError):  # such as the proxy of asyncpg's pool
+        db = weakref.proxy(db)
+
+    def is_open() -> bool:
+        with suppress(Exception):  # it is gone, or back in its pool
+            if hasattr(db, "is_in_transaction"):  # asyncpg
+                return bool(db.is_in_transaction())
+            return not db.closed and bool(db.info.transaction_status)
+        return False
+
+    return is_open
 
 
 def require_transaction(is_open: bool, call: str) -> None:

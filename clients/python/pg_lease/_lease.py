@@ -10,7 +10,14 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
-from ._fence import Link, cutter, link_for, require_autocommit, require_transaction
+from ._fence import (
+    Link,
+    cutter,
+    link_for,
+    require_autocommit,
+    require_transaction,
+    watch_transaction,
+)
 from ._releases import Releases
 from ._statements import HAND_OVER, IS_HELD, RUN_FINISH
 from ._tenure import Tenure
@@ -166,7 +173,7 @@ class BaseLease:
         except Exception as error:
             if sqlstate(error) != "LEASE":
                 raise
-            self._tenure.lose(with_detail(error))
+            self._tenure.lose_at_fence(with_detail(error))
             raise self._loss() from error
 
     def _ask(self, link: Link, statement: str, **arguments: object) -> bool:
@@ -175,18 +182,22 @@ class BaseLease:
 
     def _fence(self, db: Any) -> None:
         link = link_for(db)
-        require_transaction(link.is_in_transaction(), "fence")
+        self._begin_fence(link.of_driver, link.is_in_transaction(), "fence")
         self._ask(link, self._tenure.statements.fence)
 
     def _finish(self, db: Any, detail: str | None) -> None:
         link = link_for(db)
-        self._begin_finish(link.is_in_transaction())
+        self._begin_finish(link.of_driver, link.is_in_transaction())
         self._ask(link, RUN_FINISH, succeeded=True, detail=detail)
 
-    def _begin_finish(self, is_in_transaction: bool) -> None:
+    def _begin_fence(self, db: Any, is_in_transaction: bool, call: str) -> None:
+        require_transaction(is_in_transaction, call)
+        self._tenure.is_in_transaction = watch_transaction(db)
+
+    def _begin_finish(self, db: Any, is_in_transaction: bool) -> None:
         if not self._tenure.run:
             raise Error("finish() needs a run with once or once_per")
-        require_transaction(is_in_transaction, "finish")
+        self._begin_fence(db, is_in_transaction, "finish")
         self._tenure.run.is_finished_by_work = True
 
     def _set_note(self, db: Any, note: str | None) -> None:
@@ -277,8 +288,9 @@ class Lease(BaseLease):
     def release(self) -> None:
         """Releases the lease, as the normal end of `with` does. A second call releases nothing.
 
-        If a fenced transaction is still open, the call returns after 0.2 s. The lease is then
-        released in the background, after that transaction. In a run, call `finish` first.
+        If a fenced transaction is still open, the lease is released after it, in the background.
+        The call then returns at once if `fence` or `finish` has got that transaction last, and
+        else after 0.2 s. In a run, call `finish` first.
         """
         self._require_outcome()
         self.__exit__(None, None, None)

@@ -110,8 +110,9 @@ class BaseLeases:
             after a login has failed or was slow.
         connections: At most so many tries and releases run at a time. Renewals use one more.
         waits: At most so many names are awaited on the server, each with a connection. Others
-            are tried every 0.1 s, without a place in the queue of the server. The default is no
-            limit, or with a pool, less than half of its size.
+            are tried every 0.1 s, without a place in the queue of the server. With a pool, the
+            default is less than half of its size. Else it is 4, and more while the server is less
+            than half full, except behind a pooler or under a CONNECTION LIMIT.
         on_event: Gets an `Event` for each grant, release, loss and renewal, in a thread of its
             own. Beyond 30,000 events that wait, new ones are dropped with a warning.
         """
@@ -124,9 +125,7 @@ class BaseLeases:
         self._source = source = source_for(dsn)
         if source.needs_loop and not self._has_loop:
             raise TypeError("an AsyncConnectionPool needs pg_lease.aio.Leases")
-        size = source.pool_size or math.inf
-        most: float = (size if size == math.inf else (size - 1) // 2) if waits is None else waits
-        self._new_parts = functools.partial(Parts, source, connections, most, on_event)
+        self._new_parts = functools.partial(Parts, source, connections, waits, on_event)
         self._is_closed = False
         self._by_process: dict[int, Parts] = {}  # a child must not close those of its parent
         self._retired: list[weakref.ref[Parts]] = []  # they serve the leases of an earlier login

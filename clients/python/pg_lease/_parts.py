@@ -18,6 +18,7 @@ from ._batches import Batches
 from ._calls import Call
 from ._clock import Clock, Job, Latch
 from ._connections import Connections
+from ._deadlocks import Deadlocks
 from ._errors import Error
 from ._events import Event, Events
 from ._log import Log
@@ -34,7 +35,6 @@ from ._workers import Workers
 _STOP_TIME = 1  # at the exit, for work in other threads; also for the log, events and cancels
 
 _all: set["weakref.ref[Parts]"] = set()
-_held: dict[str, tuple[Tenure, object]] = {}  # by any Leases object, with its origin
 _dismissed: set[int] = set()  # the threads that worked or waited when the exit began
 
 
@@ -58,7 +58,7 @@ class Parts:
         self,
         source: Source,
         connections: int,
-        waits: float,
+        waits: int | None,
         on_event: Callable[[Event], object] | None,
     ) -> None:
         self.pid = os.getpid()
@@ -75,7 +75,8 @@ class Parts:
             source, self._tenures, 2 * connections + 1, alarms, timer, threads
         )
         self._batches = Batches(self._connections, connections, timer, threads)
-        self._waits = Waits(self._connections, waits, threads, self._log)
+        self._waits = Waits(self._connections, waits, source.pool_size, threads, self._log)
+        self._deadlocks = Deadlocks(source.origin, timer, self._log)
         self._renewer = Renewer(self._connections, timer, threads, self._log)
         self.releases = Releases(self._batches, self._connections, self._renewer, timer, self._log)
         closable = (self._connections, self._renewer, threads, self._events)
@@ -95,7 +96,7 @@ class Parts:
         The leases so far need the role that has taken them, so they keep their connections.
         """
         connections = self._connections
-        if connections.logins.has_changed():
+        if self._process.has_other_role or connections.logins.has_changed():
             connections.is_retired = True
         return connections.is_retired
 
@@ -104,8 +105,6 @@ class Parts:
         tenure.taker = taker
         if not tenure.names:
             tenure.warn("the list of names is empty, so the work runs without a lease")
-        if times.wait:
-            self._warn_of_deadlock(tenure)
         parts = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)
         return Acquisition(tenure, *parts)
 
@@ -114,14 +113,15 @@ class Parts:
         self._connections.catch_up()
         tenure.on_end = partial(self._forget, tenure)
         self._tenures[tenure] = acquisition
+        if tenure.times.wait:
+            self._deadlocks.note_wait(tenure)
         if self.releases.is_closed:
             acquisition.give_up()
         acquisition.start(may_block)
 
     def note_held(self, tenure: Tenure) -> None:
         self._tenures[tenure] = None
-        for name in tenure.names:
-            _held[name] = (tenure, self._origin)
+        self._deadlocks.note_held(tenure)
 
     def call(self, job: Callable[[Session, float], str | None]) -> str | None:
         """Runs statements that belong to no tenure. The job gets the limit for their answers."""
@@ -175,19 +175,8 @@ class Parts:
         if self._events:
             self._events.flush(clock() + _STOP_TIME)
 
-    def _warn_of_deadlock(self, waiting: Tenure) -> None:
-        """Only warns, because another thread can release what this one has taken."""
-        for name in waiting.names:
-            held, origin = _held.get(name, (None, None))
-            if not held or held.taker is not waiting.taker or not held.is_here:
-                continue
-            if not held.is_stopped and origin == self._origin:
-                waiting.warn(f'a thread or task waits for lease "{name}", which it holds itself')
-
     def _forget(self, tenure: Tenure) -> None:
-        for name in tenure.names:
-            if tenure in _held.get(name, ()):
-                _held.pop(name, None)
+        self._deadlocks.forget(tenure)
         self._tenures.pop(tenure, None)
         self._end_if_closed()
 

@@ -13,17 +13,21 @@ from ._batches import Batches
 from ._calls import Call, Change
 from ._clock import Clock
 from ._connections import Connections
-from ._errors import Unanswered, Unconnected, is_final, is_of_database, sqlstate, with_detail
+from ._errors import Error, Unanswered, Unconnected, is_final, is_of_database, sqlstate, with_detail
 from ._log import Log, Outage
 from ._renewer import Renewer
+from ._roles import changes_of_role
 from ._runs import RUN_IS_OVER, Ask, Run
 from ._session import CANCELED, LOCKED, Session
+from ._statements import RELEASE_EACH, elements
 from ._steps import Pause, Steps, run
 from ._tenure import Tenure
 from ._times import CANCEL_TIME, RELEASE_TIME, clock, interval
 
 _TIME_AFTER_LOSS = 1
 _TIME_AT_FENCE = 0.2  # until the caller returns
+_TIME_FOR_ROLLBACK = 2
+_FIRST_PAUSE = 0.02  # at a lock
 _LONGEST_RECORD = 3600
 _RECORD_AFTER_CLOSE = 2  # leaves close() the time for the release
 
@@ -94,6 +98,8 @@ class _Release:
         self._timer.set(self._let_caller_go, self._began + self._patience)
         tenure.awaited_until = self._began + (_TIME_AFTER_LOSS if tenure.why else RELEASE_TIME)
         if record and record.failure is not None:
+            if record.is_finished_by_work:
+                yield from self._await_transaction()
             yield from self._record(record)
         self._releases.renewer.remove(tenure)
         if (yield from self._release()) and record and record.failure is None:
@@ -104,6 +110,12 @@ class _Release:
         if tenure.tellers:
             yield from self._await_tellers()
         tenure.end()
+
+    def _await_transaction(self) -> Steps[None]:
+        """The failed work has locked its run. It rolls back as soon as the caller goes on."""
+        while self._tenure.is_in_transaction() and clock() < self._began + _TIME_FOR_ROLLBACK:
+            self._timer.set(self._let_caller_go, 0)
+            yield Pause(self._timer, clock() + _FIRST_PAUSE)
 
     def _record(self, record: Run) -> Steps[None]:
         """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
@@ -123,7 +135,8 @@ class _Release:
         call = yield from self._persist("record the run of", finish, limit, at_lock=at_lock)
         if call.error:
             verb = "may not be" if isinstance(call.error, Unconnected) else "was not"
-            tenure.lose(f"the end of its run {verb} recorded: {with_detail(call.error)}")
+            role = (yield from self._change_of_role()) if sqlstate(call.error) == "LEASE" else None
+            tenure.lose(f"the end of its run {verb} recorded: {role or with_detail(call.error)}")
 
     def _check(self, record: Run) -> Steps[None]:
         """Follows `finish()`, whose transaction has ended, because its fence has."""
@@ -151,18 +164,42 @@ class _Release:
         claim, limit = tenure.parameters, clock() + tenure.times.ttl
 
         def ask(session: Session, until: float) -> str | None:
+            if "batches" in session.server.features and tenure.is_in_transaction():
+                return self._release_quietly(session, keep, until)
             token = None if tenure.unanswered else claim["token"]  # a late grant has another
             statement = tenure.statements.release_for(session.server.features)
             answer = session.ask(statement, {**claim, "keep": keep, "token": token}, until)
             return None if answer == "f" else answer
 
-        change = Change(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
+        is_plain = tenure.is_single and not tenure.is_in_transaction()
+        change = Change(tenure.names[0], tenure.owner, keep, True) if is_plain else None
         call = yield from self._persist("release", ask, lambda: limit, change)
         self._sent = call.sent or self._sent
         if not call.answer and not call.error and tenure.has_work and not self._may_be_free:
             if tenure.releases == 1 and clock() < tenure.expiry:
-                tenure.lose("it had ended before the work")
+                tenure.lose((yield from self._change_of_role()) or "it had ended before the work")
         return not call.error
+
+    def _release_quietly(self, session: Session, keep: str | None, until: float) -> str | None:
+        """Causes no error in the server's log, although the caller's fence is probably open."""
+        names, owner = list(self._tenure.names), self._tenure.owner
+        arrays = {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
+        answers = elements(session.ask(RELEASE_EACH, arrays, until))
+        if None in answers:
+            self._may_be_free |= "1" in answers
+            raise Error("a transaction has fenced the lease", LOCKED)
+        return None if "0" in answers else "t"
+
+    def _change_of_role(self) -> Steps[str | None]:
+        """Follows a refusal. Returns its reason if that is another role of the login."""
+        tenure = self._tenure
+
+        def ask(session: Session) -> str | None:
+            return changes_of_role(session, [tenure]).get(tenure)
+
+        call = Call(self._releases.batches.send, ask, tenure.times, None, 1, True, True)
+        yield call
+        return call.answer
 
     def _persist(
         self,
@@ -194,7 +231,7 @@ class _Release:
                 raise error
             if isinstance(error, Unanswered):
                 self._may_be_free, patience = True, 2 * patience
-            pause_at_lock = min(max(2 * pause, 0.03), 0.5)
+            pause_at_lock = min(max(2 * pause, _FIRST_PAUSE), 0.5)
             is_locked = sqlstate(error) == LOCKED or (at_lock and sqlstate(error) == CANCELED)
             if is_locked and clock() + pause_at_lock < limit():
                 if at_lock and not pause:
@@ -213,7 +250,8 @@ class _Release:
     def _note_lock(self, again: float) -> None:
         """Lets the caller go, unless it awaits the record of its success. close() waits on."""
         if self._tenure.awaited_until < math.inf:
-            self._timer.set(self._let_caller_go, self._began + _TIME_AT_FENCE)
+            patience = 0 if self._tenure.is_in_transaction() else _TIME_AT_FENCE
+            self._timer.set(self._let_caller_go, self._began + patience)
             self._tenure.awaited_until = again + RELEASE_TIME
 
     def _let_caller_go(self) -> None:

@@ -15,6 +15,7 @@ from ._clock import Clock, Job, Latch
 from ._connections import Connections, Purpose
 from ._errors import sqlstate
 from ._log import Log, Outage
+from ._roles import changes_of_role
 from ._session import Session
 from ._statements import NO_WAIT, ONE, RENEW_EACH, elements
 from ._tenure import Tenure
@@ -137,9 +138,17 @@ class Renewer:
                 self._timer.clear(job)
                 self._replacement = None
                 end.set()
+        refused = []
         with self._lock:
             for tenure in batch:
-                self._note(tenure, set(islice(answers, len(tenure.names))), sent)
+                own = set(islice(answers, len(tenure.names)))
+                if tenure in self._due:
+                    self._note(tenure, own, sent)
+                    if "f" in own and not tenure.why:
+                        refused.append(tenure)
+        reasons = changes_of_role(session, [each for each in refused if not each.is_handing_over])
+        for tenure in refused:
+            tenure.note_refusal(reasons.get(tenure, "it has expired or was broken"))
         return len(batch) == size
 
     def _replace_at(self, job: Job, at: float) -> None:
@@ -162,12 +171,8 @@ class Renewer:
             self._connections.give_back(spare)
 
     def _note(self, tenure: Tenure, answers: set[str | None], sent: float) -> None:
-        if tenure not in self._due:
-            return
         self._sharing.discard(tenure)
         self._reserve()
-        if "f" in answers:
-            tenure.note_refusal()
         # Of several leases, the others are kept until the work ends.
         if answers == {"f"}:
             tenure.may_hold = False

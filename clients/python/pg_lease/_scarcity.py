@@ -60,6 +60,9 @@ class Scarcity:
     def note_failed_login(self) -> None:
         self._failed_at = clock()
 
+    def note_login_of_pool(self) -> None:
+        self._failed_at = -math.inf
+
     def note_pool_has_served(self) -> None:
         """Follows a loan that has replaced a slow or failed login."""
         self._served_at = clock()

@@ -15,7 +15,7 @@ from ._clock import Clock, Latch
 from ._drivers import Arguments, driver_for, poller
 from ._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
 from ._sources import Loan
-from ._statements import CONNECTION_LIMIT, FEATURES, FIND_SCHEMA, elements
+from ._statements import CONNECTION_LIMIT, FEATURES, FIND_SCHEMA, HAS_ROOM, elements
 from ._times import CANCEL_TIME, clock
 from ._workers import Workers
 
@@ -100,6 +100,10 @@ class Session:
 
     def connection_limit(self, until: float) -> float:
         return float(self._ask_catalogs(CONNECTION_LIMIT, {}, until) or math.inf)
+
+    def has_room(self, until: float) -> bool:
+        """Returns whether the server can spare one more connection for a wait."""
+        return bool(self._ask_catalogs(HAS_ROOM, {"pid": self._db.info.backend_pid}, until))
 
     def ask(self, statement: str, arguments: Arguments, until: float) -> str | None:
         """Returns the first value of the answer. Raises Unanswered if there is none in time.

@@ -43,6 +43,15 @@ _LIMIT = (
 )
 # Answers the CONNECTION LIMIT of the role or the database, or NULL.
 CONNECTION_LIMIT = f"SELECT {_LIMIT} {_LIMITS}"
+# Returns a row if the server is less than half full, and no other limit counts. A pooler has a
+# limit that the server does not know. It announces a process ID of its own.
+HAS_ROOM = (
+    f"SELECT 1 {_LIMITS} AND {_LIMIT} IS NULL"
+    " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) %(pid)s::pg_catalog.int8"
+    " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
+    " FROM pg_catalog.pg_stat_database)"
+    " OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8"
+)
 
 # Ends a statement that must not wait for a lock. RDS Proxy pins the connection after set_config.
 NO_WAIT = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
@@ -109,6 +118,15 @@ POLLS = (
     " THEN @.lease_token(l.name, l.owner) ELSE 0 END ORDER BY l.place)"
     f" FROM UNNEST({_CLAIMS}) WITH ORDINALITY AS l (name, owner, ttl, place)"
 )
+RELEASE_EACH = f"SELECT @.lease_release_each({_NAMES}, %(owner)s::pg_catalog.text[], {_KEEP}[])"
+# Answers a JSON object with the role of each lease that is held, but not for the caller's role.
+OTHER_ROLES = (
+    "SELECT pg_catalog.json_object_agg(l.name, l.role)::pg_catalog.text"
+    f" FROM UNNEST({_NAMES}, {_TOKENS}) AS c (name, token) JOIN @.leases AS l"
+    ' ON l.name = c.name COLLATE pg_catalog."C" AND l.token = c.token'
+    " WHERE l.state = 'held' AND l.role IS NOT NULL AND pg_catalog.pg_has_role("
+    "pg_catalog.to_regrole(pg_catalog.quote_ident(l.role)), 'USAGE') IS NOT TRUE"
+).replace(" = ", " OPERATOR(pg_catalog.=) ")
 RELEASE_ALL = "SELECT pg_catalog.array_to_json(@.lease_release_all(%(owner)s))::pg_catalog.text"
 
 # These two return a row for true.

@@ -10,14 +10,14 @@ import random
 import socket
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 from uuid import UUID
 
 from ._calls import Call
 from ._clock import Clock, Job, Latch
-from ._errors import Error, one_line
+from ._errors import ONE_ROLE, Error, one_line
 from ._events import Events, History, Kind
 from ._log import Log
 from ._runs import Run
@@ -49,6 +49,7 @@ class Process:
         self.threads = threads
         self.log = log
         self.events = events
+        self.has_other_role = False  # than the application's connections, as a fence has shown
         self._name = f"{socket.gethostname()}:{self.pid}"
         # os.urandom lets go of the interpreter's lock so briefly that no other thread gets it,
         # but all begin their wait anew. A burst of calls would starve the clock and the renewer.
@@ -78,6 +79,7 @@ class Tenure:
         self.schema = ""
         self.taker: object = None  # the thread or task that has asked for the lease
         self.threads = {threading.get_ident()}  # that have used the lease
+        self.is_in_transaction: Callable[[], bool] = bool  # the last one that it has fenced
         self.trouble: BaseException | None = None  # of the last try or renewal
 
         self.may_hold = False  # for all that the server has answered
@@ -102,7 +104,7 @@ class Tenure:
         self._history: History | None = None
         self._once = {"lose": True}  # pop() is atomic
         self._handing_over = threading.Lock()  # locked until the outcome is known
-        self._is_refused = False  # a renewal has returned false
+        self._refusal = ""  # why a renewal has returned false
 
     @property
     def title(self) -> str:
@@ -122,6 +124,10 @@ class Tenure:
     def is_here(self) -> bool:
         """False in a child of fork(), which has a copy of the lease but no renewer."""
         return self._process.pid == os.getpid()
+
+    @property
+    def is_handing_over(self) -> bool:
+        return self._handing_over.locked()
 
     def report(self, kind: Kind, since: float) -> None:
         if events := self._process.events:
@@ -205,11 +211,16 @@ class Tenure:
         self.tellers.append(done)
         self._process.threads.submit(job)
 
-    def note_refusal(self) -> None:
+    def lose_at_fence(self, why: str) -> None:
+        is_of_role = "whose privileges" in why  # in the server's detail
+        self._process.has_other_role |= is_of_role
+        self.lose(f"{why}: {ONE_ROLE}" if is_of_role else why)
+
+    def note_refusal(self, why: str) -> None:
         """During a hand-over or a run's record, only its answer tells whether this is a loss."""
-        self._is_refused = True
-        if not self._handing_over.locked() and not self.is_stopped:
-            self.lose("it has expired or was broken")
+        self._refusal = why
+        if not self.is_handing_over and not self.is_stopped:
+            self.lose(why)
 
     def begin_hand_over(self) -> None:
         if not self._handing_over.acquire(blocking=False):
@@ -217,8 +228,8 @@ class Tenure:
 
     def end_hand_over(self) -> None:
         self._handing_over.release()
-        if self._is_refused:
-            self.note_refusal()
+        if self._refusal:
+            self.note_refusal(self._refusal)
 
     @contextmanager
     def time_limit(self, alarm: Job) -> Iterator[None]:

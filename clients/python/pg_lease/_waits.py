@@ -1,9 +1,11 @@
 """Orders the callers that wait for a lease, and runs their waits on the server.
 
 Invariant: callers that wait for the same names form a queue, and only the first one asks the
-server. The oldest of these queues may each occupy a connection.
+server. The oldest of these queues may each occupy a connection. Unless the application or its
+pool sets a limit, that is four of them, and one more at a time while the server has room.
 """
 
+import math
 import threading
 from functools import partial
 from itertools import islice
@@ -12,16 +14,32 @@ from ._calls import Call
 from ._clock import Latch
 from ._connections import Connections, Purpose
 from ._log import Log
+from ._session import Session
 from ._tenure import Tenure
+from ._times import clock
 from ._workers import Workers
+
+_LEAST = 4
 
 
 class Waits:
-    def __init__(self, connections: Connections, limit: float, threads: Workers, log: Log) -> None:
+    def __init__(
+        self,
+        connections: Connections,
+        limit: int | None,
+        pool_size: float,
+        threads: Workers,
+        log: Log,
+    ) -> None:
         self._connections = connections
-        self._limit = limit
         self._threads = threads
         self._log = log
+        has_pool = 0 < pool_size < math.inf
+        usual = (int(pool_size) - 1) // 2 if has_pool else _LEAST
+        self._limit = usual if limit is None else limit
+        self._adapts = limit is None and not has_pool
+        self._may_grow = self._adapts  # as far as the server has answered
+        self._is_explained = limit is not None  # the user knows that names are polled
         self._lock = threading.Lock()
         self._queues: dict[tuple[str, ...], dict[Tenure, Latch]] = {}
 
@@ -48,6 +66,8 @@ class Waits:
                 next(iter(queue.values())).set()
             else:
                 del self._queues[tenure.names]
+            if self._adapts and len(self._queues) < self._limit:  # the room may be gone later
+                self._limit, self._may_grow = max(len(self._queues) + 1, _LEAST), True
 
     def first(self, tenure: Tenure) -> Tenure:
         with self._lock:
@@ -55,14 +75,22 @@ class Waits:
 
     def may_use_server(self, tenure: Tenure) -> bool:
         if self._limit and self._connections.logins.blocks_process:
-            self._limit = 0
+            self._limit, self._adapts, self._is_explained = 0, False, True
             self._log.write(
                 "psycopg2 blocks all greenlets of gevent or eventlet, so leases are polled"
                 " instead of awaited: use psycogreen or psycopg 3"
             )
         limit = min(self._limit, self._connections.most_waits())
         with self._lock:
-            return len(self._queues) <= limit or tenure.names in islice(self._queues, int(limit))
+            if len(self._queues) <= limit or tenure.names in islice(self._queues, int(limit)):
+                return True
+            if not self._is_explained and (not self._may_grow or limit < self._limit):
+                self._is_explained = True
+                self._log.write(
+                    f"more than {limit:.0f} names are awaited, so the others are polled, without a"
+                    " place in the server's queue: the option waits sets this limit"
+                )
+        return False
 
     def send(self, call: Call, may_block: bool) -> None:
         """Starts a call that waits on the server. A signal could not end psycopg2's wait here."""
@@ -78,8 +106,21 @@ class Waits:
         flight = Latch()
         try:
             session.keep_alive()
+            self._adapt(session, call)
             call.ask_alone(session, flight)
+        except Exception as error:
+            call.leave(error)
         finally:
             self._connections.give_back(session)
         call.set()
         flight.set()
+
+    def _adapt(self, session: Session, call: Call) -> None:
+        """Lets one more wait follow this one if the server has room, and else one less."""
+        count = self._connections.count_waits()
+        if not self._adapts or count < _LEAST:
+            return
+        has_room = session.has_room(clock() + call.times.answer)
+        with self._lock:
+            self._limit = max(self._limit, count + 1) if has_room else max(count - 1, _LEAST)
+            self._may_grow = has_room

@@ -23,7 +23,6 @@ from ._fence import (
     is_in_transaction,
     is_of_django,
     require_autocommit,
-    require_transaction,
     unsuitable,
 )
 from ._lease import BaseLease
@@ -163,7 +162,7 @@ class Lease(BaseLease):
         if bridge := _bridge(db):
             await bridge(self._fence)
         else:
-            require_transaction(is_in_transaction(db), "fence")
+            self._begin_fence(db, is_in_transaction(db), "fence")
             await self._ask_driver(db, self._tenure.statements.fence)
 
     async def finish(self, db: Any, detail: str | None = None) -> None:
@@ -171,7 +170,7 @@ class Lease(BaseLease):
         if bridge := _bridge(db):
             await bridge(self._finish, detail)
         else:
-            self._begin_finish(is_in_transaction(db))
+            self._begin_finish(db, is_in_transaction(db))
             await self._ask_driver(db, RUN_FINISH, succeeded=True, detail=detail)
 
     async def set_note(self, db: Any, note: str | None) -> None:

@@ -29,6 +29,10 @@ def tell(*words: object) -> None:
     os.write(1, f"{time.time():.6f} {' '.join(map(str, words))}\n".encode())
 
 
+def complain(*words: object) -> None:
+    os.write(2, f"{' '.join(map(str, words))}\n".encode())
+
+
 def names_in(text: str) -> str | list[str]:
     return text.split(",") if "," in text else text
 
@@ -43,10 +47,11 @@ def outcome(hold: Callable[[], bool]) -> str:
         return "done" if hold() else "busy"
     except (NotAcquired, GivenUp):
         return "busy"
-    except Lost:
+    except Lost as why:
+        complain(why)
         return "lost"
     except OwnError:
         return "own"
     except Exception as error:
-        print(error, *getattr(error, "__notes__", ()), file=sys.stderr)
+        complain(error, *getattr(error, "__notes__", ()))
         return f"error {getattr(error, 'sqlstate', None) or getattr(error, 'pgcode', None)}"

@@ -12,7 +12,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any
 
-from common import GivenUp, OwnError, driver, names_in, outcome, tell, tokens_of, ttl
+from common import GivenUp, OwnError, complain, driver, names_in, outcome, tell, tokens_of, ttl
 from pg_lease import Lease, Leases, Lost
 
 POOL_SIZE = int(os.environ.get("PROBE_POOL", 0))
@@ -24,9 +24,12 @@ def options_in(words: list[str]) -> dict[str, Any]:
     return {"ttl": ttl} | {key: kinds.get(key, float)(value) for key, value in pairs}
 
 
-def limits() -> dict[str, Any]:
+def settings() -> dict[str, Any]:
     values = {key: os.environ.get(f"PROBE_{key.upper()}") for key in ("connections", "waits")}
-    return {key: int(value) for key, value in values.items() if value}
+    options: dict[str, Any] = {key: int(value) for key, value in values.items() if value}
+    if os.environ.get("PROBE_EVENTS"):
+        options["on_event"] = lambda event: complain("event", event.kind, event.name, event.token)
+    return options
 
 
 def tell_of_job(job: str, lease: Any) -> None:
@@ -53,8 +56,9 @@ def open_pool() -> Any:
 class Jobs:
     def __init__(self) -> None:
         self.pool: Any = open_pool() if POOL_SIZE else None
-        self.leases = Leases(self.pool or "", **limits())
+        self.leases = Leases(self.pool or "", **settings())
         self.orders: dict[str, SimpleQueue[str]] = {}
+        self.transactions: dict[str, Any] = {}
         self.for_main_thread: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self.in_main_thread: str | None = None  # while the job is in the library or its work
         self.cancelled: set[str] = set()
@@ -73,6 +77,9 @@ class Jobs:
             elif order == "cancel":
                 self.cancelled.add(words[0])
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+            elif order == "commit":
+                with closing(self.transactions.pop(words[0])) as db:
+                    db.commit()
             elif order == "close":
                 threading.Thread(target=self.close).start()
             else:
@@ -118,6 +125,11 @@ class Jobs:
             lease.release()
         elif order == "nest":
             self.leases.run(lease.name, lambda _: None, ttl, 1)
+        elif order == "await":
+            self.leases.run("inner", lambda _: None, ttl, 60)
+        elif order == "fence":
+            db = self.transactions[job] = driver.connect("")
+            (lease.finish if lease.run_key else lease.fence)(db)
         else:
             with closing(driver.connect("")) as db:
                 if order == "hand_over":

@@ -13,15 +13,16 @@ from typing import Any
 import psycopg
 
 from common import OwnError, names_in, outcome, tell, ttl
-from many import POOL_SIZE, check, limits, options_in, tell_of_job
+from many import POOL_SIZE, check, options_in, settings, tell_of_job
 from pg_lease.aio import Lease, Leases
 
 
 class Jobs:
     def __init__(self, pool: Any) -> None:
         self.pool = pool
-        self.leases = Leases(pool or "", **limits())
+        self.leases = Leases(pool or "", **settings())
         self.orders: dict[str, asyncio.Queue[str]] = {}
+        self.transactions: dict[str, psycopg.AsyncConnection[Any]] = {}
         self.tasks: dict[str, asyncio.Future[Any]] = {}
 
     def read(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -34,6 +35,8 @@ class Jobs:
             self.start(job, partial(getattr(self, order), job, *words))
         elif order == "cancel":
             self.tasks[job].cancel()
+        elif order == "commit":
+            self.tasks[f"commit {job}"] = asyncio.ensure_future(self.commit(job))
         elif order == "close":
             self.tasks[job] = asyncio.ensure_future(self.leases.close())
             self.tasks[job].add_done_callback(lambda _: tell("closed"))
@@ -68,6 +71,11 @@ class Jobs:
             await lease.release()
         elif order == "nest":
             await self.leases.run(lease.name, lambda _: asyncio.sleep(0), ttl, 1)
+        elif order == "await":
+            await self.leases.run("inner", lambda _: asyncio.sleep(0), ttl, 60)
+        elif order == "fence":
+            db = self.transactions[job] = await psycopg.AsyncConnection.connect()
+            await (lease.finish(db) if lease.run_key else lease.fence(db))
         else:
             async with await psycopg.AsyncConnection.connect(autocommit=order != "finish") as db:
                 if order == "hand_over":
@@ -75,6 +83,10 @@ class Jobs:
                 else:
                     await db.execute("INSERT INTO written VALUES (%s)", (lease.token,))
                     await lease.finish(db)
+
+    async def commit(self, job: str) -> None:
+        async with self.transactions.pop(job) as db:
+            await db.commit()
 
     async def borrow(self, job: str) -> bool:
         db = await self.pool.getconn()

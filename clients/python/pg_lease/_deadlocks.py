@@ -1,0 +1,65 @@
+"""Warns of a thread or task that waits for a lease while it holds one.
+
+Invariant: this only warns, because another thread can release what the waiting one has taken.
+"""
+
+from ._clock import Clock
+from ._log import Log
+from ._tenure import Tenure
+from ._times import clock
+
+_LONG_WAIT = 10
+_PAUSE = 0.5  # between two looks at all leases of the process
+
+_held: dict[str, tuple[Tenure, object]] = {}  # by any Leases object, with its origin
+
+
+class Deadlocks:
+    def __init__(self, origin: object, timer: Clock, log: Log) -> None:
+        self._origin = origin
+        self._timer = timer
+        self._log = log
+        self._waiting: dict[Tenure, float] = {}  # with the time at which the wait is long
+
+    def note_wait(self, tenure: Tenure) -> None:
+        for name in tenure.names:
+            held, origin = _held.get(name, (None, None))
+            if held and held.taker is tenure.taker and _works(held) and origin == self._origin:
+                tenure.warn(f'a thread or task waits for lease "{name}", which it holds itself')
+                return
+        self._waiting[tenure] = at = clock() + _LONG_WAIT
+        self._timer.ensure(self._look, at)
+
+    def note_held(self, tenure: Tenure) -> None:
+        self._waiting.pop(tenure, None)
+        for name in tenure.names:
+            _held[name] = (tenure, self._origin)
+
+    def forget(self, tenure: Tenure) -> None:
+        self._waiting.pop(tenure, None)
+        for name in tenure.names:
+            if tenure in _held.get(name, ()):
+                _held.pop(name, None)
+
+    def _look(self) -> None:
+        now, waiting = clock(), self._waiting.copy()
+        if long := [tenure for tenure, at in waiting.items() if at <= now]:
+            holders = _by_taker()
+            for tenure in long:
+                is_waiting = self._waiting.pop(tenure, None) and not tenure.is_stopped
+                if is_waiting and (held := holders.get(tenure.taker)):
+                    self._log.write(
+                        f"a thread or task holds {held.title}, and has waited {_LONG_WAIT} s for"
+                        f" {tenure.title}: if this is a deadlock, take both with a list of names"
+                    )
+        if later := [at for at in waiting.values() if at > now]:
+            self._timer.set(self._look, max(min(later), now + _PAUSE))
+
+
+def _works(tenure: Tenure) -> bool:
+    return tenure.is_here and not tenure.is_stopped
+
+
+def _by_taker() -> dict[object, Tenure]:
+    """Returns the last lease that each thread or task has taken, and still holds."""
+    return {held.taker: held for held, _ in _held.copy().values() if _works(held)}
