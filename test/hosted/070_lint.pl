@@ -16,7 +16,7 @@ cmp_ok($node->safe_psql('postgres', "SELECT count(*) FROM $routines"), '>', 50, 
 # The routines of the runs put their schema into search_path while they run.
 is($node->safe_psql('postgres', <<"SQL"), '', 'no finding');
 SELECT format('ALTER ROUTINE %s SET search_path = public', p.oid::regprocedure) FROM $routines
-WHERE prosrc ~ 'FROM lease_runs|set_config..search_path' \\gexec
+WHERE prosrc ~ 'FROM lease_runs|lease_period|set_config..search_path' \\gexec
 SET search_path = lease_internal;
 SELECT proname, lineno, message FROM $routines,
 	public.plpgsql_check_function_tb(p.oid, CASE WHEN prorettype = 'trigger'::regtype THEN 'gate'::regclass ELSE 0 END, fatal_errors => false)
