@@ -294,7 +294,8 @@ final class Acquisition {
       do {
         isAnswered = await(answer::isDone,
             Clock.now() + (session.isBorrowed ? Connections.AT_ONCE : Times.SECOND));
-        isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort();
+        isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort()
+            && !session.isPortClosed();
       } while (!isAnswered && !isPoolShort && !connections.isOutdated());
     } finally {
       if (!isAnswered) {

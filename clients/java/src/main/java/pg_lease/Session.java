@@ -1,6 +1,7 @@
 package pg_lease;
 
 import java.io.IOException;
+import java.net.ConnectException;
 import java.net.Socket;
 import java.sql.Array;
 import java.sql.Connection;
@@ -27,6 +28,7 @@ final class Session {
   private static final int BUSY = 50; // after so many statements, it pays to prepare them
   private static final long FRESH = 100 * Times.MILLISECOND; // after the last use
   private static final long CUT_TIME = 50 * Times.MILLISECOND; // for the cancel request before it
+  private static final int KNOCK_MILLISECONDS = 200; // for a port to refuse a connection
 
   final boolean isBorrowed; // from a pool of the application
   AtomicReference<Statements> known; // to the Leases object that uses this session
@@ -153,8 +155,7 @@ final class Session {
       known.set(statements);
     }
     if (++asked == BUSY && driver != null) {
-      // A pooler that shares sessions announces a process ID of its own, for cancel requests.
-      isDirect = firstValue(db, Statements.BACKEND).equals(driver.getBackendPID());
+      isDirect = hasNoPooler();
     }
     String text = statements.text(statement);
     while (true) {
@@ -167,6 +168,11 @@ final class Session {
         }
       }
     }
+  }
+
+  /** A pooler that shares sessions announces a process ID of its own, for cancel requests. */
+  private boolean hasNoPooler() throws SQLException {
+    return firstValue(db, Statements.BACKEND).equals(driver.getBackendPID());
   }
 
   private SQLException explain(Exception error, long sent) throws SQLException {
@@ -249,8 +255,34 @@ final class Session {
       isFinished = Background.endsBy(requestCancel(), until);
       Background.endsBy(answer, Math.min(until, Clock.now() + 200 * Times.MILLISECOND));
     }
-    if (!isFinished || !answer.handle((value, error) -> Errors.has(error, "57014")).getNow(false)) {
+    boolean isCancelled = answer.handle((value, error) -> Errors.has(error, "57014")).getNow(false);
+    if (!isFinished || !answer.isDone() || !isCancelled && mayMeetLateCancel()) {
       isSpoiled = true;
+    }
+  }
+
+  /** The server has acted on a cancel request when it hangs up. A pooler may forward it later. */
+  private boolean mayMeetLateCancel() {
+    try {
+      return isSpoiled || driver == null || !within(Clock.now() + CANCEL_TIME, this::hasNoPooler);
+    } catch (SQLException error) {
+      return true;
+    }
+  }
+
+  /**
+   * Returns whether the server's port refuses new connections. Then no cancel request arrives,
+   * which the driver does not report, and a pool cannot replace this connection.
+   */
+  boolean isPortClosed() {
+    if (socket == null) {
+      return false;
+    }
+    try (Socket trial = new Socket()) {
+      trial.connect(socket.getRemoteSocketAddress(), KNOCK_MILLISECONDS);
+      return false;
+    } catch (IOException | IllegalArgumentException error) { // the latter: no address of TCP
+      return error instanceof ConnectException;
     }
   }
 
