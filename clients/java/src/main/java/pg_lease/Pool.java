@@ -192,7 +192,7 @@ final class Pool extends Source {
     return Getters.call(pool.object, pool.userGetter);
   }
 
-  /** Two less than HikariCP's size, also behind a proxy of Spring. */
+  /** Two less than the size of HikariCP or DBCP, also behind a proxy of Spring. */
   @Override
   Integer usualWaits() {
     Target pool = target;
@@ -232,8 +232,10 @@ final class Pool extends Source {
         isPlain = isPlain && PLAIN_PROXIES.contains(pool.getClass().getName());
         pool = inner;
       }
+      Method size = Getters.find(pool, "getMaximumPoolSize");
       return new Target(pool, Getters.find(pool, "getUsername"),
-          Getters.find(pool, "getMaximumPoolSize"), isPlain ? Hikari.of(pool) : null);
+          size == null ? Getters.find(pool, "getMaxTotal") : size,
+          isPlain ? Hikari.of(pool) : null);
     }
   }
 }

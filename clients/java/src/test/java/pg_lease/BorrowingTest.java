@@ -73,7 +73,8 @@ final class BorrowingTest extends Fixture {
   void waitsLeaveConnectionForTheWorkThatTheyWaitFor(boolean isDbcp) throws Exception {
     pool.setConnectionTimeout(10_000);
     DataSource source = isDbcp ? dbcp(4) : hidden;
-    Leases shared = closing(new Leases(source));
+    // A function hides the size of the pool, so that the waits can take all connections.
+    Leases shared = closing(isDbcp ? new Leases(() -> source.getConnection()) : new Leases(source));
     CyclicBarrier holders = new CyclicBarrier(4);
     inThreads(12, thread -> assertTrue(shared.run("order " + thread % 4, OPTIONS.waitFor(TTL),
         lease -> {
