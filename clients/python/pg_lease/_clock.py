@@ -1,11 +1,10 @@
 """Runs functions at given times, and lets threads wait for events.
 
-Invariant: nothing here holds a lock, so signal handlers and `__del__` may interrupt or use it.
+Invariant: only a sleeper waits for a lock, so signal handlers and `__del__` may use all this.
 Timers stand still while the machine is suspended, so no wait is longer than a second.
 """
 
 import math
-import queue
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -95,7 +94,8 @@ class Clock:
     def __init__(self) -> None:
         self._alarms: dict[Job, float] = {}
         self._next = math.inf  # the thread looks at the alarms by then
-        self._wakes: queue.SimpleQueue[None] = queue.SimpleQueue()
+        # Its release wakes the thread. SimpleQueue.get() can miss a short timeout, and never end.
+        self._bell = threading.Lock()
         self._is_stopped = False
         start_thread(self._run)
 
@@ -103,8 +103,7 @@ class Clock:
         """Runs the job at that time. Replaces an earlier alarm with the same job."""
         self._alarms[job] = at
         if at < self._next:
-            self._next = at
-            self._wakes.put(None)
+            self._wake(at)
 
     def ensure(self, job: Job, at: float) -> None:
         """Sets an alarm unless the job has one."""
@@ -116,7 +115,7 @@ class Clock:
 
     def stop(self) -> None:
         self._is_stopped = True
-        self._wakes.put(None)
+        self._wake(0)
 
     def _run(self) -> None:
         while not self._is_stopped:
@@ -136,10 +135,13 @@ class Clock:
             elif at < math.inf:
                 self._alarms.setdefault(job, at)
 
+    def _wake(self, at: float) -> None:
+        """Has no call between its two steps, where a signal handler could raise."""
+        with suppress(RuntimeError):  # the bell has rung already
+            self._next = at
+            self._bell.release()
+
     def _sleep(self, until: float) -> None:
         while (left := until - clock()) > 0:
-            with suppress(queue.Empty):
-                self._wakes.get(timeout=None if left == math.inf else min(left, 1))
-                break
-        while not self._wakes.empty():
-            self._wakes.get()
+            if self._bell.acquire(timeout=-1 if left == math.inf else min(left, 1)):
+                return
