@@ -12,10 +12,10 @@ our @EXPORT_OK = qw(@columns @rows %reasons);
 # A letter names the reason why no version passes. CI runs the cells with a star.
 my $table = <<'TABLE';
 language pool                 full  limit roomy session transaction rotated leading slow  refused nologin
-python   psycopg              3     2     3     2       23          2       +       2     2       2
+python   psycopg              3     2     3     2*      23          2       +       2     2       2
 python   psycopg_subclass     L     23    L     23      23          23      +       23    23      23
 python   psycopg2             3     2     3     2       23          2       +       2     2       2
-python   sqlalchemy           3     2     3     2       23          2       +       2     2       2
+python   sqlalchemy           3     2*    3     2       23          2       +       2     2       2
 python   sqlalchemy_psycopg2  3     2     +     2       2           2       +       2     2       2
 python   django               2     O     +     O       2           +       +       O     O       O
 python   asyncio              3     2     3     2       23          2       +       2     2       2
