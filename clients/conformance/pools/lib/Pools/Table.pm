@@ -19,7 +19,7 @@ python   sqlalchemy           3     2*    3     2       23          2       +   
 python   sqlalchemy_psycopg2  3     2     +     2       2           2       +       2     2       2
 python   django               2     O     +     O       2           +       +       O     O       O
 python   asyncio              3     2     3     2       23          2       +       2     2       2
-java     hikari               3     2     +     2       23          2       +       2     2       23
+java     hikari               3     2*    +     2       23          2*      +       2     2       23
 java     dbcp                 L     3     L     3       3           3       +       3     +       3
 java     dbcp_waits           L     +     L     +       +           +       +       +     +       +
 go       pgxpool_example      3     2     3     2       23          2*      +       2     2       2

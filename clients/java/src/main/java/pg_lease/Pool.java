@@ -71,22 +71,22 @@ final class Pool extends Source {
   /** Prefers a loan if the login is slow, fails, or finds a limit while the pool has room. */
   private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> login, int seconds)
       throws SQLException {
-    Session loan = null;
     boolean isSlow = !Background.endsBy(login, Clock.now() + SLOW);
-    if (isSlow || login.isCompletedExceptionally()) {
-      loan = pool.isEmpty() ? null
-          : borrow(pool, Clock.now() + (isSlow ? seconds * Times.SECOND : SLOW), login);
+    if ((isSlow || login.isCompletedExceptionally()) && !pool.isEmpty()) {
+      Session loan = borrow(pool, Clock.now() + (isSlow ? seconds * Times.SECOND : SLOW), login);
       if (loan != null) {
         scarcity.noteTrouble(isSlow);
+        discard(login);
+        return loan;
       }
-    } else if (isScarce() && !pool.hasAllConnections()) {
-      loan = borrow(pool, Clock.now() + SLOW, null);
     }
-    if (loan != null) {
-      discard(login);
-      return loan;
+    Session own = await(login);
+    if (own == null || !scarcity.isLimited || !isScarce() || pool.hasAllConnections()) {
+      return own;
     }
-    return await(login);
+    own.disconnect(); // first, because the pool may need its place to lend a connection
+    Session loan = borrow(pool, Clock.now() + SLOW, null);
+    return loan != null ? loan : await(Background.start(() -> logIn(pool, seconds)));
   }
 
   /** Returns null if the way to connect is unknown. */

@@ -20,10 +20,10 @@ final class Scarcity {
 
   volatile long nextLogin = Long.MIN_VALUE;
   volatile String refusal; // of the last login, or null
+  volatile boolean isLimited; // by a CONNECTION LIMIT of the role or the database
 
   private final Log.Topic refusals = new Log.Topic();
   private volatile boolean isKnown; // a login has succeeded
-  private volatile boolean isLimited; // by a CONNECTION LIMIT of the role or the database
   private volatile long scarceUntil = Long.MIN_VALUE;
   private volatile long refusedUntil = Long.MIN_VALUE;
 
