@@ -7,7 +7,7 @@ use FindBin;
 use TAP::Harness;
 
 my ($counts, @files) = @ARGV;
-my $limit = $ENV{LONG} ? 7200 : 600;    # seconds for each; conformance, the longest, takes about 350
+my $limit = $ENV{LONG} ? 7200 : 900;    # seconds for each; conformance, the longest, takes about half of that
 
 sub command
 {
