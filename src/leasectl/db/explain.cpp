@@ -94,13 +94,6 @@ bool explain_conflict(Session &session, const std::string &name) {
     return true;
 }
 
-// Adds the functions that these objects call in turn, since version 1.4.
-std::string with_helpers(std::string objects) {
-    if (objects.find("dist_lock_check_run") != std::string::npos)
-        objects += ",dist_lock_is_related,dist_lock_overdue,dist_lock_overlap,dist_lock_period_of";
-    return objects;
-}
-
 // The hosted script has internal rights, too. admit() grants them with all others but those to
 // purge.
 void prefer_admit(Session &session, std::vector<Row> &grants) {
@@ -141,7 +134,7 @@ void suggest_grants(Session &session, const std::string &objects) {
     // roles.
     const char *held_run = session.has_periods() ? "{SELECT,UPDATE}" : "{SELECT,INSERT,UPDATE}";
     std::vector<Row> commands =
-        ask(session, grants_query, {"{" + with_helpers(objects) + "}", session.schema(), held_run});
+        ask(session, grants_query, {"{" + objects + "}", session.schema(), held_run});
     if (!session.is_extension() && objects != "lease_break")
         prefer_admit(session, commands);
     for (const Row &each : commands)
