@@ -11,7 +11,7 @@ namespace leasectl {
 namespace {
 
 // With --watch, the connection counts as lost if the server does not answer for so long.
-constexpr Usec patience = 30 * second;
+constexpr Usec watch_timeout = 30 * second;
 
 constexpr int usual_runs = 100;
 
@@ -152,7 +152,8 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
         if (period) {
             Poller poller;
             client.repeat([&] {
-                show(view, client.query(sql, name, boot_now() + patience), line.has("json"), true);
+                show(view, client.query(sql, name, boot_now() + watch_timeout), line.has("json"),
+                     true);
                 poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
             });
         }

@@ -11,7 +11,7 @@ namespace leasectl {
 
 namespace {
 
-constexpr Usec patience = 10 * second;
+constexpr Usec answer_timeout = 10 * second;
 constexpr Usec cancel_time = 2 * second;
 constexpr Usec reconnect_pause = 500 * millisecond;
 
@@ -22,8 +22,8 @@ Refusal::Refusal(const Answer &answer)
       is_final(is_final_error(answer.sqlstate)) {}
 
 Client::Client(ConnectionOptions &options, bool needs_functions)
-    : options_(options), session_(options, patience, needs_functions) {
-    default_connect_timeout(patience);
+    : options_(options), session_(options, answer_timeout, needs_functions) {
+    default_connect_timeout(answer_timeout);
     if (options_.ask_first && !options_.password)
         ask_password(options_);
 }

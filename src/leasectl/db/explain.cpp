@@ -10,7 +10,8 @@ namespace leasectl {
 
 namespace {
 
-constexpr Usec patience = 2 * second; // short, because the exit status does not need the answer
+// It is short, because the exit status does not need the answer.
+constexpr Usec advice_timeout = 2 * second;
 
 constexpr const char *lease_query =
     "SELECT l.state, CASE l.state WHEN 'held' THEN l.owner ELSE l.last_owner END, l.role,"
@@ -60,7 +61,7 @@ std::vector<Row> ask(Session &session, const std::string &sql,
                      const std::vector<Value> &parameters) {
     if (session.state() != Session::State::idle)
         return {};
-    session.send({sql, parameters}, boot_now() + patience);
+    session.send({sql, parameters}, boot_now() + advice_timeout);
     Poller poller;
     for (;;) {
         if (const std::optional<Answer> answer = session.advance())

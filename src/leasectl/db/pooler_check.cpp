@@ -10,7 +10,7 @@ namespace {
 
 // The check finds a lost statement in less than a minute.
 constexpr Usec pause = 35 * second;
-constexpr Usec patience = 10 * second; // for opening the session, and again for the answer
+constexpr Usec check_timeout = 10 * second; // for opening the session, and again for the answer
 
 // Also returns true if the server cannot know. A standby does not list the sessions of its primary,
 // and a server without track_activities lists no statements.
@@ -23,7 +23,7 @@ constexpr const char *query =
 
 } // namespace
 
-PoolerCheck::PoolerCheck(ConnectionOptions &options) : session_(options, patience) {}
+PoolerCheck::PoolerCheck(ConnectionOptions &options) : session_(options, check_timeout) {}
 
 std::string PoolerCheck::start() {
     const Usec now = boot_now();
@@ -43,12 +43,12 @@ bool PoolerCheck::has_lost() {
     if (answer) {
         session_.close();
         check_at_ = now + pause;
-        return answer->in_vain > 0 || (answer->fine && !answer->is_true());
+        return answer->unanswered_for > 0 || (answer->fine && !answer->is_true());
     }
     if (session_.state() == Session::State::closed && now >= check_at_)
         session_.open();
     if (session_.state() == Session::State::idle)
-        session_.send({query, {mark_}}, now + patience);
+        session_.send({query, {mark_}}, now + check_timeout);
     return false;
 }
 

@@ -361,9 +361,9 @@ Answer Session::give_up(const std::string &reason) {
 }
 
 Answer Session::unanswered() {
-    const Usec in_vain = boot_now() - asked_at_;
-    Answer answer = give_up("no answer for " + format_duration(in_vain));
-    answer.in_vain = in_vain;
+    const Usec unanswered_for = boot_now() - asked_at_;
+    Answer answer = give_up("no answer for " + format_duration(unanswered_for));
+    answer.unanswered_for = unanswered_for;
     return answer;
 }
 

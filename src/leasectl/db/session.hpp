@@ -16,7 +16,7 @@ namespace leasectl {
 struct Answer {
     bool fine = false;
     bool disconnected = false; // the session is closed
-    Usec in_vain = 0;          // the time that the session waited, if no answer came
+    Usec unanswered_for = 0;   // the time that the session waited, if no answer came
     std::string sqlstate;
     std::string error; // one line
     std::string hint;

@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::size_t session_count = 8;
 constexpr const char *duration = "about 5 seconds";
-constexpr Usec patience = 10 * second;
+constexpr Usec clean_up_timeout = 10 * second;
 
 Row verdict(const char *name, const std::string &promise, const std::string &violation) {
     if (violation.empty())
@@ -97,10 +97,10 @@ void Conformance::clean_up() {
         client_.query("SELECT @.lease_release(n, o) FROM pg_catalog.unnest($1::pg_catalog.text[])"
                       " AS n CROSS JOIN pg_catalog.unnest($2::pg_catalog.text[]) AS o"
                       " WHERE @.lease_token(n, o) IS NOT NULL",
-                      all, boot_now() + patience);
+                      all, boot_now() + clean_up_timeout);
         client_.query("DELETE FROM @.dist_lock"
                       " WHERE name OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.text[])",
-                      {all[0]}, boot_now() + patience);
+                      {all[0]}, boot_now() + clean_up_timeout);
     } catch (const std::exception &error) {
         say("could not delete the leases whose names begin with " + quoted(prefix_) + ": " +
             error.what());

@@ -8,7 +8,7 @@ namespace leasectl {
 
 namespace {
 
-constexpr Usec patience = 10 * second;
+constexpr Usec answer_timeout = 10 * second;
 
 } // namespace
 
@@ -26,7 +26,7 @@ Value first_value(const Answer &answer) {
 Crowd::Crowd(ConnectionOptions &options, const Signals &signals, std::size_t size)
     : signals_(signals) {
     for (std::size_t i = 0; i < size; i++)
-        members_.emplace_back(options, patience).session.open();
+        members_.emplace_back(options, answer_timeout).session.open();
     const auto is_opening = [](const Member &each) {
         return each.session.state() == Session::State::opening;
     };
@@ -40,7 +40,7 @@ Crowd::Crowd(ConnectionOptions &options, const Signals &signals, std::size_t siz
 // A cancel request that comes too early or too late has no effect. So this repeats the requests
 // until the answers have come.
 Crowd::~Crowd() {
-    const Usec until = boot_now() + patience;
+    const Usec until = boot_now() + answer_timeout;
     for (Usec cancel_at = 0; close_idle_sessions() && boot_now() < until;) {
         if (boot_now() >= cancel_at) {
             for (Member &each : members_)
@@ -100,8 +100,8 @@ bool Crowd::answers_within(std::size_t member, Usec time) {
 }
 
 Answer Crowd::answer(std::size_t member) {
-    if (!answers_within(member, patience))
-        throw Violation("the server did not answer within " + format_duration(patience));
+    if (!answers_within(member, answer_timeout))
+        throw Violation("the server did not answer within " + format_duration(answer_timeout));
     const Answer &answer = *members_[member].answer;
     if (answer.disconnected)
         throw Refusal(answer);

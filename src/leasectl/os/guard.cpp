@@ -45,7 +45,7 @@ constexpr Usec courtesy = 100 * millisecond;
 constexpr Usec pace = 10 * millisecond;
 // A group exists as long as it has zombies, and in some containers no process reaps them. So long
 // after KILL, only zombies are left.
-constexpr Usec patience = 10 * second;
+constexpr Usec time_after_kill = 10 * second;
 
 // Runs in the guard process. Uses only system calls, because leasectl may have had threads when it
 // forked.
@@ -67,7 +67,7 @@ public:
 
 private:
     void act(Usec now) noexcept {
-        if (orphaned_ && (!group_exists(group_) || now >= deadline_.kill_at + patience))
+        if (orphaned_ && (!group_exists(group_) || now >= deadline_.kill_at + time_after_kill))
             _exit(0);
         if (!termed_ && now >= term_time()) {
             termed_ = true;

@@ -69,12 +69,12 @@ bool Signals::asks_to_end(int signal) const {
 }
 
 void report_loss(pid_t run) {
-    constexpr timespec patience = {10, 0};
+    constexpr timespec time_to_be_ended = {10, 0};
     sigset_t term;
     sigemptyset(&term);
     sigaddset(&term, SIGTERM);
     if (run > 0 && sigqueue(run, loss_signal, {}) == 0)
-        sigtimedwait(&term, nullptr, &patience);
+        sigtimedwait(&term, nullptr, &time_to_be_ended);
 }
 
 bool stop_as_job(pid_t whom) {

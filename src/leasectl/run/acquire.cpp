@@ -96,7 +96,7 @@ KeyState Acquisition::look() {
             requests_.tolerate(answer, attempt_.describe(answer));
             continue;
         }
-        KeyState key = attempt_.heed_look(answer);
+        KeyState key = attempt_.read_key_state(answer);
         if (key.has_succeeded)
             throw Failure(exit_ok, explains_ ? key.reason : "");
         if (key.is_missed) // no other machine has reported this key, and no run shows it
@@ -184,7 +184,7 @@ bool Acquisition::start_run() {
             break;
         if (!answer.fine)
             requests_.tolerate(answer, attempt_.describe(answer));
-        else if (!attempt_.heed_start(answer))
+        else if (!attempt_.read_start(answer))
             throw conflict("the server has refused the start");
     }
     forget_tenure();

@@ -113,7 +113,7 @@ Statement Attempt::start() const {
     return start;
 }
 
-KeyState Attempt::heed_look(const Answer &answer) {
+KeyState Attempt::read_key_state(const Answer &answer) {
     const Row &row = answer.rows[0];
     once_.key = row[its_key];
     overlap_ = row[overlap];
@@ -155,7 +155,7 @@ KeyState Attempt::judge(const Row &row) const {
 }
 
 // With --within, an overlap is the intended end of a changed start, or a second line for the job.
-bool Attempt::heed_start(const Answer &answer) {
+bool Attempt::read_start(const Answer &answer) {
     number_ = answer.rows[0][0];
     if (number_ && overlap_ && !once_.within)
         say("warning: " + printable(*overlap_));

@@ -32,8 +32,8 @@ public:
     Statement start() const;
 
     // Both print the server's warnings about the key.
-    KeyState heed_look(const Answer &answer);
-    bool heed_start(const Answer &answer); // returns false if the key may not run
+    KeyState read_key_state(const Answer &answer);
+    bool read_start(const Answer &answer); // returns false if the key may not run
     std::string describe(const Answer &failure) const;
 
     void forget_start() { number_.reset(); } // the tenure has ended

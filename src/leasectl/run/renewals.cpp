@@ -42,8 +42,8 @@ void Renewals::renew_if_due() {
 Renewals::News Renewals::heed(const Answer &answer) {
     const Usec now = boot_now();
     if (!answer.fine) {
-        if (answer.in_vain > 0)
-            latency_.add(answer.in_vain); // the renewal took at least so long
+        if (answer.unanswered_for > 0)
+            latency_.add(answer.unanswered_for); // the renewal took at least so long
         start_over(answer.error);
         return News::none;
     }

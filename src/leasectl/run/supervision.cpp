@@ -25,7 +25,7 @@ namespace {
 constexpr Usec group_pace = 20 * millisecond; // no signal reports that a group has become empty
 // Time for KILL to take effect. Processes that still exist then belong to another user or are
 // blocked in the kernel.
-constexpr Usec patience = second;
+constexpr Usec time_after_kill = second;
 
 // What leasectl knows of its tenure. It only moves down this list.
 enum class Hold {
@@ -247,7 +247,7 @@ void Supervision::end_group(Usec kill_at) {
 
 void Supervision::kill_group() {
     signal_group(command_.group(), SIGKILL);
-    kill_at_ = boot_now() + patience;
+    kill_at_ = boot_now() + time_after_kill;
     gone_by_ = std::min(gone_by_, kill_at_);
 }
 
