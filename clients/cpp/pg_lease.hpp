@@ -2320,13 +2320,7 @@ public:
                 std::this_thread::sleep_for(pause);
                 continue;
             }
-            release.is_awaited = is_fenced || answer.kind == Answer::Kind::no_turn;
-            if (!release.is_awaited)
-                report(release.claim.log, release, answer.message);
-            if (answer.is_final())
-                emit(release, release.began);
-            else
-                postpone(std::move(release));
+            leave_unfinished(std::move(release), answer);
             return std::nullopt;
         }
     }
@@ -2343,6 +2337,17 @@ public:
     }
 
 private:
+    // Lets the caller go on: repeats the release in the background, unless its error would recur.
+    void leave_unfinished(Release release, const Answer &answer) {
+        release.is_awaited = answer.sqlstate == "55P03" || answer.kind == Answer::Kind::no_turn;
+        if (!release.is_awaited)
+            report(release.claim.log, release, answer.message);
+        if (answer.is_final())
+            emit(release, release.began);
+        else
+            postpone(std::move(release));
+    }
+
     Answer ask(Release &release, Demand demand, bool is_first) {
         const Claim &claim = release.claim;
         demand.use = is_first ? Demand::Use::call : Demand::Use::holder;

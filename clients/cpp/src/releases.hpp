@@ -49,13 +49,7 @@ public:
                 std::this_thread::sleep_for(pause);
                 continue;
             }
-            release.is_awaited = is_fenced || answer.kind == Answer::Kind::no_turn;
-            if (!release.is_awaited)
-                report(release.claim.log, release, answer.message);
-            if (answer.is_final())
-                emit(release, release.began);
-            else
-                postpone(std::move(release));
+            leave_unfinished(std::move(release), answer);
             return std::nullopt;
         }
     }
@@ -72,6 +66,17 @@ public:
     }
 
 private:
+    // Lets the caller go on: repeats the release in the background, unless its error would recur.
+    void leave_unfinished(Release release, const Answer &answer) {
+        release.is_awaited = answer.sqlstate == "55P03" || answer.kind == Answer::Kind::no_turn;
+        if (!release.is_awaited)
+            report(release.claim.log, release, answer.message);
+        if (answer.is_final())
+            emit(release, release.began);
+        else
+            postpone(std::move(release));
+    }
+
     Answer ask(Release &release, Demand demand, bool is_first) {
         const Claim &claim = release.claim;
         demand.use = is_first ? Demand::Use::call : Demand::Use::holder;

@@ -68,14 +68,18 @@ public final class Application {
     this.leases = new Leases(pool.source(), settings);
   }
 
-  /** Serves each line of the input in a new thread. */
-  public static void main(String[] arguments) throws IOException {
-    Application application = switch (arguments[0]) {
+  private static Application with(String pool) {
+    return switch (pool) {
       case "hikari" -> new Application(hikari(), new LeaseSettings());
       case "dbcp" -> new Application(dbcp(), new LeaseSettings());
       case "dbcp_waits" -> new Application(dbcp(), new LeaseSettings().waits(2)); // as 1.2 asked
-      default -> throw new IllegalArgumentException(arguments[0]);
+      default -> throw new IllegalArgumentException(pool);
     };
+  }
+
+  /** Serves each line of the input in a new thread. */
+  public static void main(String[] arguments) throws IOException {
+    Application application = with(arguments[0]);
     new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8)).lines()
         .forEach(line -> new Thread(() -> application.serve(line)).start());
     System.exit(0);
