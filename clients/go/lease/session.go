@@ -204,6 +204,9 @@ func await[T any](ctx context.Context, call func() (T, error), late func(T)) (T,
 	}()
 	select {
 	case made := <-results:
+		if deadline, has := ctx.Deadline(); has && !time.Now().Before(deadline) {
+			<-ctx.Done() // a driver's own timer for the deadline can fire before that of the context
+		}
 		if made.err == nil || ctx.Err() == nil {
 			return made.value, made.err
 		}
