@@ -123,7 +123,8 @@ sub close_leases
 sub logs_once
 {
 	my ($self, $text) = @_;
-	my $count = sub { scalar(() = $self->messages =~ /\Q$text\E/g) };
+	my $pattern = join '[\d:]+', map { quotemeta } split /(?<=days )[\d:]+/, $text;    # a duration grows between two calls
+	my $count = sub { scalar(() = $self->messages =~ /$pattern/g) };
 	$self->{stage}->expect($text ne '', 'the server has a message');
 	$self->{stage}->wait_until($count, "the library logs: $text");
 	return $self->{stage}->expect_is($count->(), 1, 'how often it is logged');
