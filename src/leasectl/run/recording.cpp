@@ -90,11 +90,13 @@ void Recording::take_turns(const Statement &statement) {
 
 // The first failure is no news: the request may only have been slow, or its answer was lost.
 void Recording::heed_failure(const Answer &answer) {
-    const bool is_locked = answer.sqlstate == lock_not_available;
+    // The cancel of the first request can arrive late, and end the second one.
+    const bool is_locked =
+        answer.sqlstate == lock_not_available || answer.sqlstate == query_canceled;
     if (++failures_ == 2)
         say("the record of the run waits, and the renewals go on: " +
             (is_locked ? "another transaction has locked the runs" : answer.error));
-    if (is_locked || answer.sqlstate == query_canceled)
+    if (is_locked)
         outage_limit_ = std::max(outage_limit_, boot_now() + release_time);
     else
         session_.close(); // after a failover, another server is the primary
