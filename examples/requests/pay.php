@@ -22,7 +22,7 @@ function pay(PDO $db, int $order): bool
         $db->beginTransaction();
         ask($db, 'SELECT lease_fence(?, ?)', $name, $token);
         if (!ask($db, 'SELECT true FROM payments WHERE order_id = ?', $order)) {
-            ask($db, 'INSERT INTO payments VALUES (?)', $order);
+            ask($db, 'INSERT INTO payments VALUES (?) RETURNING order_id', $order);
         }
         return $db->commit();
     } finally {

@@ -64,8 +64,9 @@ sub send_all
 		$running{$pid} = 1;
 	}
 	return sub {
-		for my $pid (grep { waitpid $_, POSIX::WNOHANG } keys %running)
+		for my $pid (keys %running)
 		{
+			next if !waitpid $pid, POSIX::WNOHANG;
 			delete $running{$pid};
 			fail('a request has no success within two minutes') if $?;
 		}
