@@ -37,7 +37,7 @@ for object in src/*.o src/*/*.o; do # a tree in use has objects of sources that 
     [ -e "${object%.o}.cpp" ] || rm -f "$object" "${object%.o}.d"
 done
 ok 'make after a build does nothing' does_nothing
-ok 'a header of the core is a dependency' compiled_again src/lease/caller.o src/core/tenure.hpp
+ok 'a header of the core is a dependency' compiled_again src/lease/grant.o src/core/tenure.hpp
 leaves_object() { ! compiled_again "$@"; }
 ok 'a header that an object does not include is none' leaves_object src/lease/caller.o src/keeper/round.hpp
 ok 'make install DESTDIR=' make install DESTDIR="$dir/dest-here"
@@ -103,7 +103,7 @@ lib=$dir/vpath/lease.so
 undefined_is_clean() { ! nm -D --undefined-only "$lib" | grep -E ' (_Zn[wa]|_Zd[la]|__cxa_(throw|guard|allocate|begin_catch|pure)|_ZSt[0-9]+__throw|__gxx_personality)'; }
 exports_are_entry_points() {
     ! nm -D --defined-only "$lib" | cut -d ' ' -f 3 |
-        grep -vE "^(Pg_magic_func|_PG_init|(pg_finfo_)?lease_[a-z_]+${COVERAGE:+|__gcov_.*|mangle_path})\$"
+        grep -vE "^(Pg_magic_func|_PG_init|(pg_finfo_)?(lease|dist_lock)_[a-z_]+${COVERAGE:+|__gcov_.*|mangle_path})\$"
 }
 ok 'the library needs nothing of C++ that throws or allocates' undefined_is_clean
 ok 'the library exports its entry points only' exports_are_entry_points
