@@ -40,6 +40,7 @@ class Waits:
         self._adapts = limit is None and not has_pool
         self._may_grow = self._adapts  # as far as the server has answered
         self._is_explained = limit is not None  # the user knows that names are polled
+        self._has_named_pool = False  # as the reason for a lower limit
         self._lock = threading.Lock()
         self._queues: dict[tuple[str, ...], dict[Tenure, Latch]] = {}
 
@@ -84,7 +85,13 @@ class Waits:
         with self._lock:
             if len(self._queues) <= limit or tenure.names in islice(self._queues, int(limit)):
                 return True
-            if not self._is_explained and (not self._may_grow or limit < self._limit):
+            if limit < self._limit and not self._has_named_pool:
+                self._has_named_pool = True
+                self._log.write(
+                    f"the pool can lend only {limit:.0f} connections to waits, so other names are"
+                    " polled, without a place in the server's queue, whatever the option waits says"
+                )
+            elif limit == self._limit and not self._is_explained and not self._may_grow:
                 self._is_explained = True
                 self._log.write(
                     f"more than {limit:.0f} names are awaited, so the others are polled, without a"
