@@ -189,9 +189,9 @@ int Attempt::finish(const Tenure &tenure, Renewals &renewals, const Signals &sig
     if (answer.fine)
         return succeeded ? exit_ok : exit_no;
     // The command may have finished the run, or an earlier request whose answer was lost.
-    const Statement look = {state_query, {options_.name, once_.key, token}};
+    const Statement reading = {state_query, {options_.name, once_.key, token}};
     const std::vector<Row> record = answer.sqlstate == not_in_prerequisite_state
-                                        ? recording.ask(look, look).rows
+                                        ? recording.ask(reading, reading).rows
                                         : std::vector<Row>();
     const Value state = record.empty() ? Value() : record[0][0];
     if (state == "succeeded")
