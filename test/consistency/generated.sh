@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Each generated file is current, and no released script has changed.
 . test/harness/tap.bash
 

@@ -1,4 +1,6 @@
 # What the scripts beside this file share. Sourced, never run.
+# shellcheck source=test/harness/new-bash.bash
+. "$(dirname "${BASH_SOURCE[0]}")/new-bash.bash"
 
 die() {
     printf '%s\n' "$@" >&2

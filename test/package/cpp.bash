@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Installs the library for C++ in each way of its page, and runs the first example. Needs test/harness/beside-server.
 # Invariant: what is installed is outside of the checkout, and so is the program that uses it.
 set -euo pipefail

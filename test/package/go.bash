@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Installs the library for Go in each way of its page, and runs the first example. Needs test/harness/beside-server.
 # Invariant: the programs that use the library are outside of the checkout.
 set -euo pipefail

@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Installs the library for Java as its page says, and runs the first example: test/harness/beside-server test/package/java.bash
 # Invariant: the library that is used is outside of the checkout, and the user's Maven repository stays as it is.
 set -euo pipefail

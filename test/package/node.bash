@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Installs the library for Node.js in each way that its page shows, and runs the first example.
 # Run it from the top folder, under test/harness/beside-server.
 # Invariant: the application is outside of the checkout.

@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Builds in the ways of PGXS users: in place, in another directory, and with DESTDIR. The library must keep
 # the rules for C++ in the server.
 . test/pgxs/lib.bash

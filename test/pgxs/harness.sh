@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Tests the harness. It waits for all processes that a test leaves behind, even if the first process does not
 # reap them (as in a container). It returns the status of the command, and ends a test that hangs.
 . test/pgxs/lib.bash

@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Runs make installcheck on a running server, as users of PGXS do: in the tree, then once more from a
 # directory elsewhere. Runs make prove_installcheck, too.
 . test/pgxs/lib.bash

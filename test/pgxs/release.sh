@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Checks the parts of a release: META.json, make freeze, and the archive for PGXN, which
 # PGXN's client installs.
 . test/pgxs/lib.bash

@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # leasectl runs a job, and sees that each promise holds, with the extension and with the hosted script.
 . test/harness/tap.bash
 if ! command -v leasectl >/dev/null; then
