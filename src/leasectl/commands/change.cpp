@@ -116,8 +116,8 @@ int release_all_leases(const CommandLine &line) {
 int forget_key(const CommandLine &line) {
     const std::string &name = line.operands[0];
     const Value key = line.operands.size() > 1 ? line.operands[1] : Value();
-    const std::string newest = std::string("SELECT key FROM @.lease_runs WHERE ") + runs_of_name +
-                               " ORDER BY started_at DESC, token DESC LIMIT 1";
+    const std::string newest =
+        std::string("SELECT key FROM @.lease_runs") + newest_runs_of_name + " LIMIT 1";
     return make_change(
         line, {objects_of_runs + ",lease_run_forget,lease_run_due,dist_lock_own_run",
                "SELECT key FROM (SELECT COALESCE($2, (" + newest + ")) AS key OFFSET 0) AS k" +

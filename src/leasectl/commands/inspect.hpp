@@ -5,9 +5,12 @@
 
 namespace leasectl {
 
-// Selects the runs of the name $1. Only a query with a condition on started_at can use their index.
-constexpr const char *runs_of_name =
-    "name OPERATOR(pg_catalog.=) $1 AND started_at OPERATOR(pg_catalog.>) '-infinity'";
+// Selects the runs of the name $1, the newest first. Only this form makes the planner use the index
+// of names: see sql/runs/table.sql.
+constexpr const char *newest_runs_of_name =
+    " WHERE name OPERATOR(pg_catalog.=) ANY (ARRAY[$1::pg_catalog.text])"
+    " AND started_at OPERATOR(pg_catalog.>) '-infinity'"
+    " ORDER BY name DESC, started_at DESC, token DESC";
 
 int list_leases(const CommandLine &line);
 int list_runs(const CommandLine &line);

@@ -15,7 +15,7 @@ constexpr Usec watch_timeout = 30 * second;
 
 constexpr int usual_runs = 100;
 
-constexpr const char *is_named = "name OPERATOR(pg_catalog.=) $1";
+const std::string is_named = " WHERE name OPERATOR(pg_catalog.=) $1";
 
 // Leaves out the random number of a default owner.
 std::string brief_owner(const std::string &owner) {
@@ -43,8 +43,8 @@ std::string brief_detail(const std::string &detail) {
 struct View {
     std::string objects; // that the role needs
     std::string select;
-    std::string of_name; // the condition for the name $1
-    std::string order;
+    std::string of_name; // the end of the query for the name $1
+    std::string of_all;  // the same for all names
     std::vector<Column> columns;
 };
 
@@ -62,7 +62,7 @@ const View leases = {
     "::pg_catalog.float8, pg_catalog.to_jsonb(l) OPERATOR(pg_catalog.->>) 'note'"
     " FROM @.leases AS l",
     is_named,
-    "name",
+    " ORDER BY name",
     {{"name", Kind::text, Shown::always, Fit::cut_last},
      {"state", Kind::text},
      {"owner", Kind::text, Shown::in_json},
@@ -91,8 +91,8 @@ const View waiters = {
     " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) since)"
     "::pg_catalog.float8"
     " FROM @.lease_waiters",
-    is_named,
-    "name, kind, position, since, pid",
+    is_named + " ORDER BY kind, position, since, pid",
+    " ORDER BY name, kind, position, since, pid",
     {{"name", Kind::text},
      {"kind", Kind::text},
      {"position", Kind::number},
@@ -112,8 +112,8 @@ const View runs = {objects_of_runs,
                    " owner, pg_catalog.left(detail, 1000) FROM @.lease_runs,"
                    " LATERAL (SELECT CASE WHEN pg_catalog.isfinite(finished_at) THEN finished_at "
                    "END) AS e (ended_at)",
-                   runs_of_name,
-                   "started_at DESC, token DESC",
+                   newest_runs_of_name,
+                   " ORDER BY started_at DESC, token DESC",
                    {{"name", Kind::text, Shown::always, Fit::cut_last},
                     {"key", Kind::text, Shown::always, Fit::cut_last},
                     {"attempt", Kind::number, Shown::always, Fit::dropped},
@@ -143,8 +143,7 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     ConnectionOptions connection = connection_options(line);
     const std::optional<Usec> period = line.duration("watch");
     const std::vector<Value> name(line.operands.begin(), line.operands.end());
-    const std::string sql = view.select + (name.empty() ? "" : " WHERE " + view.of_name) +
-                            " ORDER BY " + view.order +
+    const std::string sql = view.select + (name.empty() ? view.of_all : view.of_name) +
                             (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
     Client client(connection);
     client.connect();

@@ -19,9 +19,9 @@ struct Purge {
 // The key of the last success of the name $2, if that run is older than $1.
 constexpr const char *old_success_query = R"(
     SELECT key FROM (SELECT key, started_at FROM @.lease_runs
-                      WHERE name OPERATOR(pg_catalog.=) $2 AND state OPERATOR(pg_catalog.=) 'succeeded'
-                        AND started_at OPERATOR(pg_catalog.>) '-infinity'
-                      ORDER BY started_at DESC LIMIT 1) AS r
+                      WHERE name OPERATOR(pg_catalog.=) ANY (ARRAY[$2::pg_catalog.text])
+                        AND started_at OPERATOR(pg_catalog.>) '-infinity' AND state OPERATOR(pg_catalog.=) 'succeeded'
+                      ORDER BY name DESC, started_at DESC LIMIT 1) AS r
      WHERE (started_at OPERATOR(pg_catalog.+) $1::pg_catalog.interval) OPERATOR(pg_catalog.<=) pg_catalog.now())";
 
 // These return the numbers of leases and of runs.

@@ -1,9 +1,10 @@
-# The metrics, a check and a purge find the runs of rare and retired names without reading those of the frequent jobs.
+# leasectl, the metrics, a check and a purge find the runs of rare and retired names without reading those of the frequent jobs.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
+use Lease::Ctl;
 use Lease::Node;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
@@ -19,6 +20,17 @@ $session->must(qq{
 	SELECT CASE WHEN i <= 5000 THEN 'retired' WHEN i <= 5200 THEN 'rare ' || i ELSE 'job ' || i % 3 END, i, 1, i, 'a', t, t, true
 	  FROM generate_series(1, $runs) AS i, CAST(now() - ($runs - i) * interval '1 min' AS timestamptz) AS t;
 	ANALYZE dist_lock_run});
+
+# A session reports what it has read when it ends.
+for my $command ([qw(runs retired)], [qw(forget retired)], [qw(purge retired --older-than 1year)])
+{
+	my $read = q{SELECT sum(pg_stat_get_tuples_returned(oid)) FROM pg_class WHERE relname LIKE 'dist_lock_run%'};
+	my $before = $session->must($read);
+	my ($status) = Lease::Ctl::run($node, @$command);
+	is($status, 0, "leasectl @$command succeeds");
+	$node->poll_query_until('postgres', q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name LIKE 'leasectl%'}) or die;
+	cmp_ok($session->must($read) - $before, '<', $runs / 2, 'and does not read the runs of other names');
+}
 
 # Returns how many entries of the table and its indexes the query reads.
 sub entries_read
