@@ -45,8 +45,9 @@ OBJS = $(patsubst $(TOP)/%.cpp,%.o,$(filter-out $(TOP)/src/leasectl/%,$(wildcard
 EXTRA_CLEAN = build tmp_check .flags $(OBJS:.o=.d) $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CPPFLAGS = -I$(srcdir)/src -isystem$(includedir_server) $(if $(ASSERTIONS),-DUSE_ASSERT_CHECKING)
-PG_CXXFLAGS = -std=c++17 -Wall -Wextra -Wno-register \
-	-fno-exceptions -fno-rtti -fvisibility=hidden -fno-plt
+PG_CXXFLAGS = -std=c++17 -Wall -Wextra -Wno-register -fno-exceptions -fno-rtti -fvisibility=hidden
+# Shortens each call of the server. The binaries of macOS have no PLT.
+PG_CXXFLAGS += $(if $(filter darwin,$(PORTNAME)),,-fno-plt)
 PG_CXXFLAGS += $(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage -fprofile-update=atomic)
 # The server's C++ driver links, so that it finds its own library.
 override COMPILER = $(CXX) $(CXXFLAGS)

@@ -103,8 +103,9 @@ bool become_keeper(Keeper &keeper) {
     return OidIsValid(keeper.table);
 }
 
-// Does a round, and returns when the next one is due.
-Usec do_round(Keeper &keeper) {
+// Does a round, and returns when the next one is due. If this function were inlined into PG_TRY,
+// GCC would warn on i386 that longjmp may clobber its variables.
+pg_noinline Usec do_round(Keeper &keeper) {
     if (!become_keeper(keeper)) {
         keeper.done = !keeper.is_permanent;
         return read_clock() + longest_pause;

@@ -85,10 +85,10 @@ const char *reason_for(ClaimStatus status, const Row *row, const Claim &claim, U
     case ClaimStatus::other_role:
         return reason_for_held_by_other(*row, claim, now);
     case ClaimStatus::other_tenure:
-        return psprintf("Token " INT64_FORMAT " %s. The current token is " INT64_FORMAT ".",
-                        claim.token.value_or(0),
+        return psprintf("Token %lld %s. The current token is %lld.",
+                        (long long)claim.token.value_or(0),
                         claim.token < row->token ? "is out of date" : "was never issued",
-                        row->token);
+                        (long long)row->token);
     }
     return "";
 }
@@ -98,8 +98,8 @@ const char *describe_tenure(const Row &row) {
     const std::string_view role = row.granted_to.value_or("");
     const char *with_role = // a row that was inserted manually may have no role
         role.empty() ? "" : psprintf(" with role \"%.*s\"", (int)role.size(), role.data());
-    return psprintf("The owner was \"%.*s\"%s, and the token was " INT64_FORMAT ".",
-                    (int)owner.size(), owner.data(), with_role, row.token);
+    return psprintf("The owner was \"%.*s\"%s, and the token was %lld.", (int)owner.size(),
+                    owner.data(), with_role, (long long)row.token);
 }
 
 const char *time_since(const std::optional<Usec> &instant, Usec now) {

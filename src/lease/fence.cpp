@@ -91,7 +91,7 @@ LeaseTuple require_current(Table &table, std::string_view name, std::int64_t tok
     if (status != ClaimStatus::holder)
         ereport(ERROR,
                 (errcode(sqlstate_lease),
-                 errmsg("token " INT64_FORMAT " is not the current token of lease \"%s\"", token,
+                 errmsg("token %lld is not the current token of lease \"%s\"", (long long)token,
                         pnstrdup(name.data(), name.size())),
                  errdetail_internal("%s", status == ClaimStatus::other_role
                                               ? "The lease was granted to a role whose privileges "

@@ -216,9 +216,8 @@ Row start_tenure(const LeaseTuple &lease, const Row *last, std::string_view owne
                 (errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
                  errmsg("no token is left for lease \"%s\"",
                         pnstrdup(lease.name.data(), lease.name.size())),
-                 errdetail("Token " INT64_FORMAT
-                           " in its row is too close to the maximum of type bigint.",
-                           last->token),
+                 errdetail("Token %lld in its row is too close to the maximum of type bigint.",
+                           (long long)last->token),
                  errhint("If the token was inserted manually, set it to 0 in \"dist_lock\".")));
     const Usec expiry = expiry_after(now, ttl);
     const std::int64_t token = draw_token(*lease.table, last);

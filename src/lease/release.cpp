@@ -247,7 +247,7 @@ bool end_superseded_tenure(Table &table, std::string_view name, const Claim &cla
         ereport(LOG_SERVER_ONLY,
                 (errmsg("lease \"%s\" was released because the server has forgotten a later tenure",
                         pnstrdup(name.data(), name.size())),
-                 errdetail("A renewal had token " INT64_FORMAT ".", *claim.token)));
+                 errdetail("A renewal had token %lld.", (long long)*claim.token)));
     return done.has_value();
 }
 
