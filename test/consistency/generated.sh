@@ -3,7 +3,7 @@
 . test/harness/tap.bash
 
 scripts_are_as_released() {
-    sha256sum --check --quiet --strict sql/released.sha256 || {
+    cut -c 67- sql/released.sha256 | xargs test/harness/sha256 | diff sql/released.sha256 - || {
         echo 'A script that was released must not change: servers have it, and no update would'
         echo 'bring them the change. Write a script from that version to the next instead.'
         echo '(For the unreleased version: make freeze. See "Scripts and versions" in CONTRIBUTING.md.)'
