@@ -10,6 +10,8 @@ programs() {
     done
 }
 
+missing_libpq() { [ -e "$("$PG_CONFIG" --includedir 2>/dev/null)/libpq-fe.h" ] || echo libpq-dev; }
+
 missing_server() {
     local bindir pgxs headers
     bindir=$("$PG_CONFIG" --bindir 2>/dev/null) || bindir=/usr/lib/postgresql/${major:-none}/bin
@@ -18,7 +20,8 @@ missing_server() {
     pgxs=$("$PG_CONFIG" --pgxs 2>/dev/null) || pgxs=
     headers=$("$PG_CONFIG" --includedir-server 2>/dev/null) || headers=
     has c++ || echo g++
-    [ -e "$("$PG_CONFIG" --includedir 2>/dev/null)/libpq-fe.h" ] || echo libpq-dev
+    has perl || echo perl
+    ! has apt-get || missing_libpq # elsewhere, the build goes on without leasectl
     # Debian's client package has pg_config and the makefiles, too.
     [ -e "$pgxs" ] && [ -e "$headers/postgres.h" ] || echo "postgresql-server-dev-${major:-default}"
     if ! [ -x "$bindir/initdb" ] || ! [ -x "$bindir/postgres" ] || ! [ -x "$bindir/psql" ]; then
@@ -27,6 +30,7 @@ missing_server() {
 }
 
 missing_for_suites() {
+    ! wanted consistency smoke || perl -MFindBin -MTAP::Harness -MTest::More -e 1 2>/dev/null || echo perl
     if wanted unit chaos tap server; then
         # The preprocessor knows where headers are, if there is a compiler yet.
         echo '#include <boost/test/unit_test.hpp>' | c++ -E -x c++ - >/dev/null 2>&1 ||
@@ -101,6 +105,7 @@ missing_repack() { [ -x "$("$PG_CONFIG" --bindir)/pg_repack" ] || echo "postgres
 # missing_optional TARGET: what only some of its tests need
 missing_optional() {
     case $1 in
+        demo | test) missing_libpq ;;
         lint) missing_languages lint ;;
         bench-clients) missing_languages bench ;;
         test-faults) missing_repack ;;

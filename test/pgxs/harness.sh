@@ -47,6 +47,21 @@ idle_run() {
         "$dir/idle" "$@" >"$dir/idle.log" || rc=$?
     echo "$(tail -n 1 "$dir/idle.log"): $rc"
 }
+# Prints what a machine without apt-get, a compiler and a server lacks for make test, and the exit status.
+lacks_on_bare_machine() {
+    local program
+    mkdir "$dir/bare"
+    for program in bash cut dirname echo find realpath sed sort tail xargs; do ln -s "$(type -P "$program")" "$dir/bare/"; done
+    PATH=$dir/bare PG_CONFIG=pg_config SUITES=regress test/harness/deps test 2>&1
+    echo "status $?"
+}
+ok 'without apt-get, one message lists all that is missing' diff <(lacks_on_bare_machine | sed -E 's/-[0-9]+\b//g') - <<'END'
+There is no apt-get here, so install the equivalents of these packages of Debian:
+  needed: g++ perl postgresql-server-dev
+  !!! for parts that are left out otherwise: libpq-dev
+If PostgreSQL is installed, name its pg_config: make test PG_CONFIG=path
+status 1
+END
 ok 'idle steps are counted' test "$(idle_run 'echo 2 passed, 0 failed' 'echo 3 passed, 0 failed')" = '5 passed, 0 failed: 0'
 ok 'one that fails without a count fails the run' test "$(idle_run false 'echo 3 passed, 0 failed')" = '3 passed, 1 failed: 1'
 ok 'a step follows them' test "$(THEN='echo 4 passed, 0 failed' idle_run true)" = '4 passed, 0 failed: 0'
