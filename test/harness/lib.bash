@@ -55,8 +55,8 @@ add_counts() {
 # clean_copy REPOSITORY DIRECTORY: the sources, also those that are not committed, and nothing that was built.
 clean_copy() {
     mkdir -p "$2"
-    tar -C "$1" --exclude=./.git --exclude=./build --exclude=node_modules --exclude='*.o' --exclude='*.so' --exclude='*.gc??' \
-        --exclude='./src/*.d' -cf - . | tar -C "$2" -xf -
+    tar -C "$1" --exclude=./.git --exclude=./build --exclude=node_modules --exclude='*.o' --exclude='*.so' --exclude='*.dylib' \
+        --exclude='*.gc??' --exclude='./src/*.d' -cf - . | tar -C "$2" -xf -
 }
 
 # add_released_sources REPOSITORY TREE: puts the sources of each released version into build/VERSION, for the
