@@ -5,6 +5,10 @@ TOP := $(patsubst %/,%,$(dir $(realpath $(firstword $(MAKEFILE_LIST)))))
 .DEFAULT_GOAL := all
 EXTVERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(TOP)/lease.control)
 
+# prefix=DIR tells only where the files go. PGXS 18 would also look for the server's headers there, so it never sees it.
+INSTALL_PREFIX := $(if $(filter command,$(origin prefix)),$(prefix))
+override prefix :=
+
 # leasectl has a makefile of its own.
 BY_LEASECTL = leasectl install-leasectl uninstall-leasectl
 .PHONY: $(BY_LEASECTL) hosted dist freeze
@@ -12,6 +16,11 @@ $(BY_LEASECTL):
 	@+$(MAKE) --no-print-directory -f $(TOP)/src/leasectl/leasectl.mk $@
 # Otherwise `make -j install` would build leasectl twice at the same time.
 install-leasectl: leasectl
+ifneq ($(INSTALL_PREFIX),)
+$(BY_LEASECTL): export bindir = $(INSTALL_PREFIX)/bin
+$(BY_LEASECTL): export mandir = $(INSTALL_PREFIX)/share/man
+$(BY_LEASECTL): export completionsdir = $(INSTALL_PREFIX)/share/bash-completion/completions
+endif
 
 hosted:
 	@mkdir -p build
@@ -28,7 +37,7 @@ dist:
 # Keeps the checksums of released scripts, so that a change of such a script still fails the tests.
 freeze:
 	@! grep -qF '## [$(EXTVERSION).' $(TOP)/CHANGELOG.md || { echo "Version $(EXTVERSION) is released. Open the next version first." >&2; exit 1; }
-	cd $(TOP) && { grep -vF -e '--$(EXTVERSION).sql' sql/released.sha256; sha256sum sql/lease*--$(EXTVERSION).sql; } | \
+	cd $(TOP) && { grep -vF -e '--$(EXTVERSION).sql' sql/released.sha256; test/harness/sha256 sql/lease*--$(EXTVERSION).sql; } | \
 		LC_ALL=C sort -k 2 -o sql/released.sha256
 
 include $(TOP)/test/harness/targets.mk
@@ -69,6 +78,27 @@ ifeq ($(wildcard $(PGXS)),)
 $(error no PGXS found by $(PG_CONFIG): install postgresql-server-dev-NN, or say PG_CONFIG=path)
 endif
 include $(PGXS)
+
+# The folders are those that PostgreSQL's manual names for extension_control_path.
+ifneq ($(INSTALL_PREFIX),)
+ifeq ($(filter 15 16 17,$(MAJORVERSION)),)
+OWN_FOLDER = $(if $(findstring postgres,$(INSTALL_PREFIX))$(findstring pgsql,$(INSTALL_PREFIX)),,/postgresql)
+datadir = $(INSTALL_PREFIX)/share$(OWN_FOLDER)
+pkglibdir = $(INSTALL_PREFIX)/lib$(OWN_FOLDER)
+else
+$(warning prefix applies only to leasectl, because PostgreSQL $(MAJORVERSION) loads extensions only from its own folders)
+endif
+endif
+
+# PGXS names the compiler that built the server. This machine may have another one, as with conda-forge's server.
+ifeq ($(shell command -v $(firstword $(CXX)) 2>/dev/null),)
+CXX = c++
+endif
+
+# The linker of macOS reads the server's program. PGXS looks for it in bindir, which may be set for leasectl.
+ifeq ($(PORTNAME),darwin)
+BE_DLLLIBS = -bundle_loader $(shell $(PG_CONFIG) --bindir)/postgres
+endif
 
 # The core is pure: without the server's headers in reach it cannot be otherwise.
 $(CORE): override CPPFLAGS := $(filter-out -I% -isystem$(includedir_server),$(CPPFLAGS))

@@ -15,11 +15,6 @@ builds_without_warning() {
 
 has_no_built_files() { diff -r "$1" "$dir/clean"; }
 
-# Succeeds if make does not compile or link anything.
-does_nothing() {
-    make "$@" >"$dir/log" 2>&1 && ! grep -e ' -o ' "$dir/log"
-}
-
 # compiled_again OBJECT HEADER: `make OBJECT` compiles it after a change of HEADER.
 compiled_again() {
     touch "$2"

@@ -17,6 +17,12 @@ copy_sources() {
 
 make() { command make -j "$(nproc)" "PG_CONFIG=$PG_CONFIG" "$@"; }
 
+# Succeeds if make does not compile or link anything.
+does_nothing() {
+    local log
+    log=$(make "$@" 2>&1) && ! grep -e ' -o ' <<<"$log"
+}
+
 # As in the Makefile.
 completions=$("$PG_CONFIG" --sharedir)/bash-completion/completions
 [[ $("$PG_CONFIG" --bindir) != /usr/* ]] || completions=/usr/share/bash-completion/completions
