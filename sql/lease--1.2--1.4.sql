@@ -41,7 +41,7 @@ COMMENT ON FUNCTION dist_lock_purge_leases(text[], interval) IS
 -- Invariant: it does not lock dist_lock, and no job waits for it long enough to be the victim of a deadlock.
 --
 -- Each round takes all locks or none. It waits in the queue of each lock, so that open transactions end and new ones
--- wait. Jobs lock the views in different orders. So the next round begins with the view at which this one has failed.
+-- wait. Jobs take these locks in different orders. So the next round begins with the lock at which this one has failed.
 
 DO $$
 DECLARE
@@ -56,17 +56,17 @@ BEGIN
     LOOP
         round_ends_at := LEAST(clock_timestamp() + round_time, gives_up_at);
         BEGIN
-            -- A query locks a view before its table.
+            -- The table of the runs comes last, because a query locks a view before its table.
             FOR relation IN
                 SELECT n.name, c.relowner::regrole AS owner
                   FROM pg_catalog.unnest(names) WITH ORDINALITY AS n (name, place)
                        JOIN pg_class AS c ON c.oid = to_regclass(n.name)::oid
-                 ORDER BY c.relkind DESC, n.place
+                 ORDER BY n.name = 'dist_lock_run', n.place
             LOOP
                 PERFORM set_config('lock_timeout', pg_catalog.format('%ss',
                     GREATEST(date_part('epoch', round_ends_at - clock_timestamp()), 0.001)), true);
                 -- LOCK TABLE would follow a view into dist_lock.
-                EXECUTE pg_catalog.format('ALTER TABLE %I OWNER TO %s', relation.name, relation.owner);
+                EXECUTE pg_catalog.format('ALTER TABLE %s OWNER TO %s', relation.name, relation.owner);
             END LOOP;
             EXIT;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -159,7 +159,7 @@ COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outco
 
 -- UPDATE or DELETE on a view allows LOCK TABLE, which follows the view into its tables with the rights of the view's
 -- owner. In this view it goes on with the caller's rights, and fails, because roles may only read pg_cursors. So each view
--- that roles change names this one before dist_lock.
+-- that roles change names this one before dist_lock. The planner drops it behind "true OR", so that a query needs no right on it.
 CREATE OR REPLACE VIEW dist_lock_guard WITH (security_invoker) AS SELECT FROM pg_catalog.pg_cursors WHERE false;
 COMMENT ON VIEW dist_lock_guard IS 'Internal. Has no rows, and keeps roles from locking dist_lock through the views of the runs.';
 
@@ -168,7 +168,7 @@ COMMENT ON VIEW dist_lock_guard IS 'Internal. Has no rows, and keeps roles from 
 CREATE OR REPLACE VIEW dist_lock_held_run WITH (security_barrier) AS
 SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period, period_start, period_end
   FROM dist_lock_run AS r
- WHERE NOT EXISTS (TABLE dist_lock_guard)
+ WHERE (true OR EXISTS (TABLE dist_lock_guard))
    AND (SELECT bool_or(d.granted_to IS NULL
                        OR pg_catalog.pg_has_role(current_user, to_regrole(quote_ident(d.granted_to)), 'USAGE')
                        OR lease_token(d.name, d.owner) = d.token) -- knows the holder after its role was renamed
@@ -190,7 +190,7 @@ COMMENT ON VIEW dist_lock_new_run IS 'Internal. The runs that the caller may sta
 
 CREATE OR REPLACE VIEW dist_lock_own_run WITH (security_barrier) AS
 SELECT name, key FROM dist_lock_run AS r
- WHERE NOT EXISTS (TABLE dist_lock_guard)
+ WHERE (true OR EXISTS (TABLE dist_lock_guard))
    AND (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
         OR pg_catalog.has_table_privilege(tableoid, 'DELETE'))
    AND (succeeded IS NOT NULL

@@ -2,7 +2,7 @@
 -- Invariant: it does not lock dist_lock, and no job waits for it long enough to be the victim of a deadlock.
 --
 -- Each round takes all locks or none. It waits in the queue of each lock, so that open transactions end and new ones
--- wait. Jobs lock the views in different orders. So the next round begins with the view at which this one has failed.
+-- wait. Jobs take these locks in different orders. So the next round begins with the lock at which this one has failed.
 
 DO $$
 DECLARE
@@ -17,17 +17,17 @@ BEGIN
     LOOP
         round_ends_at := LEAST(clock_timestamp() + round_time, gives_up_at);
         BEGIN
-            -- A query locks a view before its table.
+            -- The table of the runs comes last, because a query locks a view before its table.
             FOR relation IN
                 SELECT n.name, c.relowner::regrole AS owner
                   FROM pg_catalog.unnest(names) WITH ORDINALITY AS n (name, place)
                        JOIN pg_class AS c ON c.oid = to_regclass(n.name)::oid
-                 ORDER BY c.relkind DESC, n.place
+                 ORDER BY n.name = 'dist_lock_run', n.place
             LOOP
                 PERFORM set_config('lock_timeout', pg_catalog.format('%ss',
                     GREATEST(date_part('epoch', round_ends_at - clock_timestamp()), 0.001)), true);
                 -- LOCK TABLE would follow a view into dist_lock.
-                EXECUTE pg_catalog.format('ALTER TABLE %I OWNER TO %s', relation.name, relation.owner);
+                EXECUTE pg_catalog.format('ALTER TABLE %s OWNER TO %s', relation.name, relation.owner);
             END LOOP;
             EXIT;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN

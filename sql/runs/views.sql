@@ -40,7 +40,7 @@ COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outco
 
 -- UPDATE or DELETE on a view allows LOCK TABLE, which follows the view into its tables with the rights of the view's
 -- owner. In this view it goes on with the caller's rights, and fails, because roles may only read pg_cursors. So each view
--- that roles change names this one before dist_lock.
+-- that roles change names this one before dist_lock. The planner drops it behind "true OR", so that a query needs no right on it.
 CREATE OR REPLACE VIEW dist_lock_guard WITH (security_invoker) AS SELECT FROM pg_catalog.pg_cursors WHERE false;
 COMMENT ON VIEW dist_lock_guard IS 'Internal. Has no rows, and keeps roles from locking dist_lock through the views of the runs.';
 
@@ -49,7 +49,7 @@ COMMENT ON VIEW dist_lock_guard IS 'Internal. Has no rows, and keeps roles from 
 CREATE OR REPLACE VIEW dist_lock_held_run WITH (security_barrier) AS
 SELECT name, key, attempt, token, owner, finished_at, succeeded, detail, period, period_start, period_end
   FROM dist_lock_run AS r
- WHERE NOT EXISTS (TABLE dist_lock_guard)
+ WHERE (true OR EXISTS (TABLE dist_lock_guard))
    AND (SELECT bool_or(d.granted_to IS NULL
                        OR pg_catalog.pg_has_role(@caller@, to_regrole(quote_ident(d.granted_to)), 'USAGE')
                        OR lease_token(d.name, d.owner) = d.token) -- knows the holder after its role was renamed
@@ -71,7 +71,7 @@ COMMENT ON VIEW dist_lock_new_run IS 'Internal. The runs that the caller may sta
 
 CREATE OR REPLACE VIEW dist_lock_own_run WITH (security_barrier) AS
 SELECT name, key FROM dist_lock_run AS r
- WHERE NOT EXISTS (TABLE dist_lock_guard)
+ WHERE (true OR EXISTS (TABLE dist_lock_guard))
    AND (pg_catalog.pg_has_role(to_regrole(quote_ident(role::text)), 'USAGE')
         OR pg_catalog.has_table_privilege(tableoid, 'DELETE'))
    AND (succeeded IS NOT NULL

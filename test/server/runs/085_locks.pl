@@ -41,6 +41,10 @@ is($guest->query("SELECT; LOCK $_"), '42501', "a refused lock on $_ does not wai
   for qw(dist_lock_held_run dist_lock_own_run);
 $holder->must('COMMIT');
 
+$holder->must('REVOKE SELECT ON pg_cursors FROM PUBLIC; REVOKE SELECT ON dist_lock_guard FROM PUBLIC');
+is($guest->query($work =~ s/'job'/'other'/gr), 'f||t', 'a run needs no right on the view that refuses the locks, or on what that reads');
+is($guest->query('SELECT; LOCK dist_lock_own_run'), '42501', 'and the lock is still refused');
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();

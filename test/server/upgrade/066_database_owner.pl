@@ -57,6 +57,17 @@ $node->safe_psql('copy', 'CREATE EXTENSION lease;' . $grants =~ s/\bapp_owner\b/
 command_ok([ 'pg_restore', @as_owner, '-d', 'copy', '--no-comments', '--exit-on-error', $file ], 'he restores the leases into another');
 is($node->safe_psql('copy', q{SELECT owner, note FROM leases WHERE state = 'held'}), 'b|here', 'which are held there, with their notes');
 
+# The old objects belong to the installer, and the new ones to the superuser who updates.
+{
+	$admin->must($_) for 'CREATE DATABASE demoted', 'CREATE ROLE installer SUPERUSER';
+	my $session = Lease::Session->connect($node, database => 'demoted');
+	$session->must(q{SET ROLE installer; CREATE EXTENSION lease VERSION '1.3'; RESET ROLE; ALTER ROLE installer NOSUPERUSER});
+	$session->must('ALTER EXTENSION lease UPDATE; SET ROLE regress_lease_user');
+	is($session->query(q{SELECT lease_run_finish('job', lease_try_once('job', 'a', '1 h', 'key')), lease_run_forget('job', 'key')}),
+		'|t', 'runs work after an update, although the installer is no superuser any more');
+	$session->quit;
+}
+
 # The owner drops the database. With FORCE, the owner may end his own sessions, but not the keeper.
 {
 	local $ENV{PGUSER} = 'regress_lease_owner';

@@ -21,11 +21,13 @@ my $finish = q{SELECT lease_run_finish('job :client_id', lease_token('job :clien
 # Each script keeps its transactions open for 0.4 s. The four clients are 0.1 s apart.
 my %transactions = (
 	'start and finish' => "BEGIN; $start; SELECT pg_sleep(0.4); $finish; COMMIT;",
-	'finish and start' => "BEGIN; $finish; SELECT pg_sleep(0.4); $start; COMMIT;");
+	'finish and start' => "BEGIN; $finish; SELECT pg_sleep(0.4); $start; COMMIT;",
+	'try, start and finish' => "BEGIN; SELECT lease_try('job :client_id', 'a', '1 h'); SELECT pg_sleep(0.4); $start; $finish; COMMIT;");
 my %forms = (
 	extension => { install => sub { "CREATE EXTENSION lease VERSION '$_[0]'" }, update => 'ALTER EXTENSION lease UPDATE' },
 	hosted => {
-		install => sub { slurp_file("$Lease::Hosted::top/build/$_[0]/sql/lease-hosted-plain.sql") },
+		# With this setting, each try reads a table that the update changes.
+		install => sub { slurp_file("$Lease::Hosted::top/build/$_[0]/sql/lease-hosted-plain.sql") . "CALL lease_internal.configure('recovery_grace', '1 min')" },
 		update => slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql") });
 
 sub install
@@ -37,7 +39,7 @@ sub install
 
 for my $form (sort keys %forms)
 {
-	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ])
+	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ], [ '1.3', 'try, start and finish' ])
 	{
 		my ($version, $kind) = @$case;
 		install($form, $version);
