@@ -1,4 +1,5 @@
 # Runs `make lint`, and `make test-all` on each supported major of PostgreSQL, with the packages of apt.postgresql.org.
+# On macOS, it runs the first commands of README with the server of Homebrew.
 name: test
 
 on:
@@ -66,3 +67,31 @@ jobs:
       # Installs the server and all that the tests need.
       - name: Run all tests
         run: make test-all
+
+  macos:
+    name: macOS, PostgreSQL ${{ matrix.major }}
+    runs-on: macos-15
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        major: [17, 18] # the tests copy the first server, and lead the second to the build by its settings
+    env:
+      MAJOR: ${{ matrix.major }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+
+      - run: make hosted # needs no more than macOS has
+
+      - name: Install the server, bash and Boost.Test
+        run: |
+          brew install bash boost "postgresql@$MAJOR"
+          echo "$(brew --prefix "postgresql@$MAJOR")/bin" >>"$GITHUB_PATH"
+          echo "PG_SYSROOT=$(xcrun --show-sdk-path)" >>"$GITHUB_ENV"
+
+      - run: make PG_SYSROOT="$PG_SYSROOT"
+      - run: make demo
+      - run: make test
+      - run: make install PG_SYSROOT="$PG_SYSROOT"
