@@ -104,14 +104,14 @@ endif
 $(CORE): override CPPFLAGS := $(filter-out -I% -isystem$(includedir_server),$(CPPFLAGS))
 
 # LEASECTL= leaves leasectl out, for packages of its own.
-LEASECTL ?= $(and $(filter linux,$(PORTNAME)),$(wildcard $(includedir)/libpq-fe.h))
+LEASECTL ?= $(wildcard $(includedir)/libpq-fe.h)
 ifneq ($(LEASECTL),)
 all: leasectl
 install: install-leasectl
 uninstall: uninstall-leasectl
 else ifeq ($(origin LEASECTL),file)
 all:
-	@echo 'The extension is built without leasectl, which needs Linux and the headers of libpq.'
+	@echo 'The extension is built without leasectl, which needs the headers of libpq.'
 endif
 
 OBJ_FOLDERS = $(addprefix $(CURDIR)/,$(patsubst %/,%,$(sort $(dir $(OBJS)))))

@@ -187,6 +187,20 @@ The first process of a container inherits processes whose parents have ended. *l
 Without a */proc* of its own PID namespace, *leasectl* takes zombies for running processes. Zombies in the group then delay the release
 by twice the time of *--grace* and one second.
 
+# OTHER SYSTEMS THAN LINUX
+
+On macOS and the BSDs, *leasectl* uses portable system calls. These calls are tested only on Linux, in a build with *LEASECTL_PORTABLE=1*.
+They are weaker in these points:
+
+- *Suspend.* After the machine wakes up, *leasectl* needs up to 0.1 seconds to notice that the lease has expired, and the command runs meanwhile.
+  On FreeBSD and NetBSD, the clock may stand still during a suspend. The command then runs until the next renewal finds the loss.
+- *Kill by name.* The guard keeps the name of the program. So *pkill -KILL leasectl* can end both processes, and the command then continues
+  without a lease. Send KILL only to a process ID.
+- *Zombies* in the group can delay the release, as in a container without */proc*.
+- *URG.* On macOS and OpenBSD, *leasectl run* takes each URG for a *hand-over* without an answer, and ends the command.
+- *Warnings* of libpq and of the server at the start of a session go directly to standard error, even without *--verbose*. The same holds on
+  Linux with another C library than glibc.
+
 # ROLLING DEPLOYMENTS
 
 Start the new node with *--wait forever*, without *--keep*. Then send TERM to the old *leasectl*. When its command has ended, the node that has

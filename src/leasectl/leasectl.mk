@@ -5,7 +5,8 @@
 #   make install-leasectl     DESTDIR=, bindir=, mandir=, completionsdir=: where the files go
 #   make uninstall-leasectl
 #
-# The build writes to build/leasectl in the current directory.
+# The build writes to build/leasectl in the current directory. The compiler's macros choose between the calls of
+# Linux and portable ones (os/system.hpp). LEASECTL_PORTABLE=1 chooses the portable ones on Linux, too.
 
 PG_CONFIG ?= pg_config
 TOP := $(patsubst %/src/leasectl/,%,$(dir $(realpath $(lastword $(MAKEFILE_LIST)))))
@@ -17,9 +18,11 @@ bindir ?= $(shell $(PG_CONFIG) --bindir)
 mandir ?= $(shell $(PG_CONFIG) --mandir)
 includedir ?= $(shell $(PG_CONFIG) --includedir)
 libdir ?= $(shell $(PG_CONFIG) --libdir)
-# The directory of bash-completion. If the server is not installed in /usr, its share directory.
-completionsdir ?= $(if $(filter /usr/%,$(bindir)),/usr/share,$(shell $(PG_CONFIG) --sharedir))/bash-completion/completions
-SCDOC ?= $(shell command -v scdoc)
+# The directory of bash-completion, if the server is installed in /usr of Linux. Otherwise the server's share
+# directory, because /usr/share belongs to the system on macOS and the BSDs.
+IN_USR_OF_LINUX = $(and $(filter /usr/%,$(bindir)),$(filter Linux,$(shell uname -s)))
+completionsdir ?= $(if $(IN_USR_OF_LINUX),/usr/share,$(shell $(PG_CONFIG) --sharedir))/bash-completion/completions
+SCDOC ?= $(shell command -v scdoc 2>/dev/null)
 
 VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(TOP)/lease.control)
 CXXFLAGS ?= -O2 -g
@@ -27,12 +30,14 @@ CXXFLAGS ?= -O2 -g
 FLAGS := $(CXXFLAGS) -std=c++17 -Wall -Wextra -pthread \
 	$(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage -fprofile-update=atomic) \
 	$(LEASECTL_SANITIZE:%=-fno-sanitize-recover=all -fsanitize=% -fno-sanitize=vptr)
-DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) -DLEASE_VERSION='"$(VERSION)"'
+DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) -DLEASE_VERSION='"$(VERSION)"' \
+	$(if $(LEASECTL_PORTABLE),-DLEASECTL_PORTABLE)
 SOURCES := $(wildcard $(TOP)/src/leasectl/*.cpp $(TOP)/src/leasectl/*/*.cpp)
 OBJECTS := $(SOURCES:$(TOP)/src/leasectl/%.cpp=$(OUT)/%.o)
 FILES := $(OUT)/leasectl $(if $(SCDOC),$(OUT)/leasectl.1)
 
 .SUFFIXES:
+.DELETE_ON_ERROR:
 .PHONY: leasectl install-leasectl uninstall-leasectl FORCE
 leasectl: $(FILES)
 	@:
@@ -50,7 +55,8 @@ $(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
 # early: .TH switches it on again. A line may also end after "-", but not after "\-".
 $(OUT)/leasectl.1: $(TOP)/doc/leasectl.1.scd $(OUT)/.flags
 	$(SCDOC) <$< >$@.tmp
-	sed -i -e '/^\.TH /a .nh' -e '/^\(\.\|\\h\)/!s/-/\\-/g' $@.tmp && mv $@.tmp $@
+	sed -e '/^\.TH /{p;s/.*/.nh/;}' -e '/^\./b' -e '/^\\h/b' -e 's/-/\\-/g' $@.tmp >$@
+	@rm $@.tmp
 
 # Changed flags need a new build.
 $(OUT)/.flags: FORCE

@@ -65,7 +65,18 @@ my $refused = Lease::Ctl::start($node, 'run', 'refused', '--wait', 'forever', 't
 # leasectl is killed, by a search for its name or for its arguments.
 my $run = start('killed', '3s', 'fork');
 my ($guard) = guard_of($run);
-unlike(slurp_file("/proc/$guard/$_"), qr/leasectl|killed/, "pkill does not take the guard for leasectl: $_") for 'comm', 'cmdline';
+unlike(slurp_file("/proc/$guard/cmdline"), qr/leasectl|killed/, 'pkill -f does not take the guard for leasectl');
+my @kinds = sort map { readlink($_) =~ /\[(signalfd|timerfd)\]/ } glob "/proc/{$run->{pid},$guard}/fd/*";
+if ($ENV{LEASECTL_PORTABLE})
+{
+	is(slurp_file("/proc/$guard/comm"), "leasectl\n", 'the portable guard keeps the name of the program, as the manual warns');
+	is("@kinds", '', 'the portable build uses neither signalfd nor timerfd');
+}
+else
+{
+	is(slurp_file("/proc/$guard/comm"), "lease-guard\n", 'nor does pkill');
+	like("@kinds", qr/^signalfd timerfd/, 'on Linux, leasectl uses signalfd and timerfd');
+}
 $run->signal('KILL');
 is($run->status, 'killed by 9', 'kill -9 of leasectl');
 dead_in_time('kill -9', 'killed', expiry('killed'));
@@ -139,7 +150,7 @@ my $full = Lease::Ctl::start($node, 'run', 'full', '--ttl', '10s', '--verbose', 
 Lease::Ctl::ticks("$dir/full") or die $full->err;
 is(system('prlimit', '--pid', $full->{pid}, '--nofile=5:'), 0, 'no more descriptors');
 sql(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'full'});
-ok(Lease::Ctl::wait_for(sub { $full->err =~ /retrying: could not create an eventfd/ }), 'leasectl reports the reason') or diag($full->err);
+ok(Lease::Ctl::wait_for(sub { $full->err =~ /retrying: could not create a pipe/ }), 'leasectl reports the reason') or diag($full->err);
 ok(!$full->ends(0), 'the command continues');
 is(system('prlimit', '--pid', $full->{pid}, '--nofile=1024:'), 0, 'descriptors again');
 ok(Lease::Ctl::wait_for(sub { $full->err =~ /renewed again/ }), 'a new connection was made') or diag($full->err);

@@ -50,8 +50,8 @@ ok 'all but the manual page is installed' installed_in "$dir/dest-plain" \
     "$("$PG_CONFIG" --bindir)/leasectl" "$completions/leasectl"
 ok 'without the headers of libpq' make install includedir=/none DESTDIR="$dir/dest-server"
 ok 'all but leasectl is installed' installed_in "$dir/dest-server" none
-ok 'on a system other than Linux, make says in one line that it leaves leasectl out' \
-    test "$(make -s PORTNAME=freebsd -o lease.so -o .flags all 2>&1 | grep -c leasectl)" = 1
+ok 'make says in one line that it leaves leasectl out' \
+    test "$(make -s includedir=/none -o lease.so -o .flags all 2>&1 | grep -c leasectl)" = 1
 
 # A machine with the headers of libpq, but without a server and PGXS.
 cat >"$dir/pg_config" <<END

@@ -62,7 +62,7 @@ std::optional<std::string> Question::ask(Usec until) {
 bool Question::show() {
     heed_signals();
     while (!is_in_foreground()) {
-        if (!stop_as_job(0))
+        if (!signals_.stop_as_job(0))
             return false;
         heed_signals();
     }
@@ -91,7 +91,7 @@ void Question::heed_signals() {
         if (each == SIGTSTP || each == SIGCONT)
             hide(); // a shell may have changed the terminal, so ask() shows the question again
         if (each == SIGTSTP)
-            stop_as_job(0);
+            signals_.stop_as_job(0);
     }
 }
 

@@ -1,14 +1,14 @@
 #include "leasectl/os/background.hpp"
 
+#include "leasectl/os/descriptors.hpp"
+
 #include <atomic>
 #include <system_error>
 #include <thread>
 #include <utility>
 
-#include <cerrno>
 #include <csignal>
 
-#include <sys/eventfd.h>
 #include <unistd.h>
 
 namespace leasectl {
@@ -43,17 +43,18 @@ bool anything_in_background() {
     return in_background > 0;
 }
 
-Event::Event() : fd_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
-    if (fd_ < 0)
-        throw std::system_error(errno, std::generic_category(), "could not create an eventfd");
+Event::Event() {
+    make_pipe(pipe_, Blocking::no);
 }
 
 Event::~Event() {
-    close(fd_);
+    close(pipe_[0]);
+    close(pipe_[1]);
 }
 
 void Event::set() const {
-    eventfd_write(fd_, 1);
+    const char byte = 'x';
+    [[maybe_unused]] const ssize_t written = write(pipe_[1], &byte, 1); // a full pipe is readable
 }
 
 } // namespace leasectl

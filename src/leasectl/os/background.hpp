@@ -21,10 +21,10 @@ public:
     Event &operator=(const Event &) = delete;
 
     void set() const;
-    int fd() const { return fd_; } // readable after set()
+    int fd() const { return pipe_[0]; } // readable after set()
 
 private:
-    int fd_;
+    int pipe_[2] = {};
 };
 
 } // namespace leasectl

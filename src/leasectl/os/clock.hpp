@@ -1,5 +1,5 @@
-// Times in microseconds of CLOCK_BOOTTIME. This clock also runs while the machine is suspended, and
-// an administrator cannot set it.
+// Times in microseconds of a clock that an administrator cannot set. The clock also runs while the
+// machine is suspended, if the system has such a clock.
 #pragma once
 
 #include <cstdint>
@@ -23,11 +23,6 @@ Usec boot_now() noexcept;
 constexpr Usec later(Usec time, Usec duration) {
     return time == never || duration == never ? never : time + duration;
 }
-
-// Arms a timerfd of CLOCK_BOOTTIME, or disarms it if `at` is `never`.
-void arm_timer(int fd, Usec at) noexcept;
-
-int make_timer();
 
 // Waits until a descriptor is ready, or until the given time, even if the machine is suspended
 // meanwhile. Skips entries with a negative descriptor. EINTR counts as ready.

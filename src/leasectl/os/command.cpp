@@ -1,18 +1,16 @@
 #include "leasectl/os/command.hpp"
 
+#include "leasectl/os/descriptors.hpp"
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/os/guard.hpp"
 #include "leasectl/os/program.hpp"
+#include "leasectl/os/system.hpp"
 
-#include <cctype>
 #include <cerrno>
 #include <cstdlib>
-#include <fstream>
-#include <sstream>
 #include <system_error>
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -22,58 +20,28 @@ namespace leasectl {
 
 namespace {
 
-void make_pipe(int (&ends)[2]) {
-    if (pipe2(ends, O_CLOEXEC) != 0)
-        throw std::system_error(errno, std::generic_category(), "could not create a pipe");
-}
-
 bool is_pipe(int fd) {
     struct stat status = {};
     return fstat(fd, &status) == 0 && S_ISFIFO(status.st_mode);
-}
-
-// Returns false in a chroot without /proc, and if /proc shows another PID namespace, where these
-// process IDs belong to other processes. The line NSpid has an ID for each namespace, from that of
-// /proc to that of leasectl.
-bool proc_is_ours() {
-    std::ifstream file("/proc/self/status");
-    const std::string ours = "NSpid:\t" + std::to_string(getpid());
-    std::string line;
-    while (std::getline(file, line))
-        if (line == ours)
-            return true;
-    return false;
-}
-
-// Reads /proc/PID/stat. Its second field, a name in parentheses, may contain any characters.
-bool is_live_member(const std::string &pid, pid_t group) {
-    std::ifstream file("/proc/" + pid + "/stat");
-    std::string line;
-    std::getline(file, line);
-    std::istringstream fields(line.substr(line.rfind(')') + 1));
-    char state = 0;
-    pid_t parent = 0;
-    pid_t its_group = 0;
-    return fields >> state >> parent >> its_group && its_group == group && state != 'Z' &&
-           state != 'X';
 }
 
 } // namespace
 
 Command::Command(std::vector<char *> argv, const std::vector<std::string> &environment,
                  const Signals &signals)
-    : name_(argv.front()), shares_terminal_(is_pipe(STDIN_FILENO) || is_pipe(STDOUT_FILENO) ||
-                                            !signals.asks_to_end(SIGINT)) {
+    : signals_(signals), name_(argv.front()),
+      shares_terminal_(is_pipe(STDIN_FILENO) || is_pipe(STDOUT_FILENO) ||
+                       !signals.asks_to_end(SIGINT)) {
     int start[2] = {};
     int report[2] = {};
-    make_pipe(start);
-    make_pipe(report);
-    const std::vector<char *> variables = environment_with(environment);
+    make_pipe(start, Blocking::yes);
+    make_pipe(report, Blocking::yes);
+    std::vector<char *> variables = environment_with(environment);
     terminal_ = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
     pid_ = fork();
     if (pid_ == 0) {
         close(start[1]);
-        become(argv.data(), variables.data(), start[0], report[1], signals);
+        become(argv.data(), variables.data(), start[0], report[1]);
     }
     const int error = errno;
     close(start[0]);
@@ -94,14 +62,14 @@ Command::~Command() {
 
 // Runs in the new process. Uses only system calls between fork and exec, because leasectl may have
 // threads.
-void Command::become(char *const *argv, char *const *environment, int start, int report,
-                     const Signals &signals) noexcept {
+void Command::become(char *const *argv, char **environment, int start, int report) const noexcept {
     setpgid(0, 0);
     char byte = 0;
     if (read(start, &byte, 1) != 1)
         _exit(0);
-    signals.restore();
-    execvpe(argv[0], argv, environment);
+    signals_.restore();
+    replace_environment(environment);
+    execvp(argv[0], argv);
     const int error = errno;
     if (write(report, &error, sizeof error) < 0)
         _exit(exit_not_found);
@@ -117,17 +85,14 @@ void Command::go() {
 }
 
 void Command::look() {
-    siginfo_t info = {};
-    if (has_ended() || waitid(P_PID, static_cast<id_t>(pid_), &info,
-                              WEXITED | WSTOPPED | WCONTINUED | WNOHANG) != 0)
+    int status = 0;
+    if (has_ended() || waitpid(pid_, &status, WUNTRACED | WCONTINUED | WNOHANG) != pid_)
         return;
-    if (info.si_pid == 0)
-        return;
-    stop_signal_ = info.si_code == CLD_STOPPED ? info.si_status : 0;
-    if (info.si_code == CLD_EXITED)
-        wait_status_ = info.si_status;
-    else if (info.si_code == CLD_KILLED || info.si_code == CLD_DUMPED)
-        wait_status_ = ended_by(info.si_status);
+    stop_signal_ = WIFSTOPPED(status) ? WSTOPSIG(status) : 0;
+    if (WIFEXITED(status))
+        wait_status_ = WEXITSTATUS(status);
+    else if (WIFSIGNALED(status))
+        wait_status_ = ended_by(WTERMSIG(status));
     if (!has_ended())
         return;
     interrupted_job_ = has_terminal_ && wait_status_ == exit_interrupted;
@@ -144,17 +109,7 @@ void Command::look() {
 }
 
 bool Command::has_group() const {
-    if (!group_exists(pid_))
-        return false;
-    DIR *processes = proc_is_ours() ? opendir("/proc") : nullptr;
-    if (processes == nullptr)
-        return true;
-    bool found = false;
-    while (const dirent *each = readdir(processes))
-        found = found || (std::isdigit(static_cast<unsigned char>(each->d_name[0])) != 0 &&
-                          is_live_member(each->d_name, pid_));
-    closedir(processes);
-    return found;
+    return group_exists(pid_) && !has_only_zombies(pid_);
 }
 
 void Command::share_interrupt() const {
@@ -199,7 +154,7 @@ void Command::stop_with_it() {
     take_terminal();
     if (wants_terminal)
         kill(job, SIGSTOP);
-    else if (!stop_as_job(job)) // after ^Z, or after an editor has stopped itself because of ^Z
+    else if (!signals_.stop_as_job(job)) // after ^Z, also if an editor has stopped itself
         resume();
 }
 

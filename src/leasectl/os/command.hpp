@@ -47,9 +47,10 @@ private:
     bool has_to_give() const; // leasectl is in the foreground of the terminal
     void give_terminal();
     void take_terminal();
-    [[noreturn]] static void become(char *const *argv, char *const *environment, int start,
-                                    int report, const Signals &signals) noexcept;
+    [[noreturn]] void become(char *const *argv, char **environment, int start,
+                             int report) const noexcept;
 
+    const Signals &signals_;
     std::string name_;
     pid_t pid_ = -1;
     int go_ = -1;

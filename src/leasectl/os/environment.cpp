@@ -3,7 +3,8 @@
 #include <cstdlib>
 #include <set>
 
-#include <unistd.h>
+// POSIX leaves this declaration to the program.
+extern "C" char **environ;
 
 namespace leasectl {
 
@@ -40,6 +41,10 @@ std::vector<char *> environment_with(const std::vector<std::string> &added) {
         result.push_back(const_cast<char *>(one.c_str()));
     result.push_back(nullptr);
     return result;
+}
+
+void replace_environment(char **variables) noexcept {
+    environ = variables;
 }
 
 } // namespace leasectl

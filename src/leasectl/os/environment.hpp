@@ -17,4 +17,7 @@ void default_variable(const std::string &name, const std::string &value);
 // to the environment.
 std::vector<char *> environment_with(const std::vector<std::string> &added);
 
+// Makes these variables the environment of a new process, before it calls exec.
+void replace_environment(char **variables) noexcept;
+
 } // namespace leasectl

@@ -1,15 +1,15 @@
 #include "leasectl/os/guard.hpp"
 
+#include "leasectl/os/descriptors.hpp"
+#include "leasectl/os/system.hpp"
+
 #include <algorithm>
 #include <cerrno>
 #include <csignal>
 #include <cstring>
 #include <system_error>
 
-#include <fcntl.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -35,6 +35,7 @@ constexpr const char *guard_name = "lease-guard";
 
 enum class Kind : char { deadline, only_kill };
 
+// The socket is a stream, but it passes such a short message whole or not at all.
 struct Message {
     Kind kind;
     Deadline deadline;
@@ -58,8 +59,7 @@ public:
         for (;;) {
             act(boot_now());
             pollfd fds[] = {{orphaned_ ? -1 : fd_, POLLIN, 0}, {timer_, POLLIN, 0}};
-            arm_timer(timer_, next());
-            poll(fds, 2, -1);
+            poll_until(fds, 2, next());
             if (!orphaned_)
                 listen();
         }
@@ -99,7 +99,7 @@ private:
     void listen() noexcept {
         Message message = {};
         for (;;) {
-            const ssize_t got = recv(fd_, &message, sizeof message, MSG_DONTWAIT);
+            const ssize_t got = recv(fd_, &message, sizeof message, 0);
             if (got < 0 && (errno == EAGAIN || errno == EINTR))
                 return;
             if (got != static_cast<ssize_t>(sizeof message)) {
@@ -131,7 +131,7 @@ private:
     void tell() const noexcept {
         const char byte = 'x';
         if (!orphaned_)
-            send(fd_, &byte, 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+            send(fd_, &byte, 1, 0);
     }
 
     int fd_;
@@ -144,34 +144,31 @@ private:
     bool orphaned_ = false;
 };
 
+// The limit of a process can be a billion, and the guard has no time to close so many one by one.
+int descriptor_limit() noexcept {
+    constexpr long most = 65536;
+    const long limit = sysconf(_SC_OPEN_MAX);
+    return static_cast<int>(limit > 0 ? std::min(limit, most) : most);
+}
+
 // Closes the descriptors of leasectl. Otherwise its sessions would stay open, and a program that
 // reads its output would wait for the guard.
 void close_all_but(int kept, int also) noexcept {
-    const int low = std::min(kept, also);
-    const int high = std::max(kept, also);
-    // cppcheck-suppress ConfigurationNotChecked
-#ifdef SYS_close_range
-    if (syscall(SYS_close_range, high + 1, ~0U, 0) == 0) {
-        for (int fd = 0; fd < high; fd++)
-            if (fd != low)
-                close(fd);
-        return;
-    }
-#endif
-    const long most = sysconf(_SC_OPEN_MAX);
-    for (int fd = 0; fd < (most > 0 ? most : 65536); fd++)
-        if (fd != low && fd != high)
+    const int above = std::max(kept, also) + 1;
+    const int end = close_from(above) ? above : descriptor_limit();
+    for (int fd = 0; fd < end; fd++)
+        if (fd != kept && fd != also)
             close(fd);
 }
 
 [[noreturn]] void be_guard(int fd, int timer, pid_t group, Deadline deadline, Usec grace) noexcept {
     setsid();
     // Otherwise pkill(1) with the name or the arguments of leasectl would kill the guard, too.
-    prctl(PR_SET_NAME, guard_name);
+    name_process(guard_name);
     std::strncpy(title, guard_name, title_size);
     sigset_t all;
     sigfillset(&all);
-    sigprocmask(SIG_SETMASK, &all, nullptr);
+    pthread_sigmask(SIG_SETMASK, &all, nullptr);
     close_all_but(fd, timer);
     if (chdir("/") != 0)
         _exit(1);
@@ -189,10 +186,11 @@ void keep_title(int argc, char **argv) {
 Guard::Guard(pid_t group, Deadline deadline, Usec grace) {
     const int timer = make_timer();
     int ends[2] = {};
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
-        const int error = errno;
+    try {
+        make_socket_pair(ends);
+    } catch (const std::system_error &) {
         close(timer);
-        throw std::system_error(error, std::generic_category(), "could not create a socket");
+        throw;
     }
     pid_ = fork();
     if (pid_ == 0)
@@ -230,17 +228,17 @@ bool Guard::is_alive() noexcept {
 
 void Guard::extend(Deadline deadline) const noexcept {
     const Message message{Kind::deadline, deadline};
-    send(fd_, &message, sizeof message, MSG_DONTWAIT | MSG_NOSIGNAL);
+    send(fd_, &message, sizeof message, 0);
 }
 
 void Guard::only_kill(Deadline deadline) const noexcept {
     const Message message{Kind::only_kill, deadline};
-    send(fd_, &message, sizeof message, MSG_DONTWAIT | MSG_NOSIGNAL);
+    send(fd_, &message, sizeof message, 0);
 }
 
 bool Guard::has_acted() noexcept {
     char byte = 0;
-    if (recv(fd_, &byte, 1, MSG_DONTWAIT) > 0)
+    if (recv(fd_, &byte, 1, 0) > 0)
         acted_ = true;
     return acted_;
 }

@@ -27,6 +27,7 @@ void keep_title(int argc, char **argv);
 
 class Guard {
 public:
+    // The caller has a Signals object, so that a message to a dead guard raises no PIPE.
     Guard(pid_t group, Deadline deadline, Usec grace);
     ~Guard(); // ends the process before it can notice the closed socket
     Guard(const Guard &) = delete;

@@ -2,13 +2,16 @@
 
 #include "leasectl/os/exit_status.hpp"
 
+#include <unistd.h>
+#ifdef __APPLE__
 #include <sys/random.h>
+#endif
 
 namespace leasectl {
 
 unsigned long long random_number() {
     unsigned long long chance = 0;
-    if (getrandom(&chance, sizeof chance, 0) != static_cast<ssize_t>(sizeof chance))
+    if (getentropy(&chance, sizeof chance) != 0)
         throw Failure(exit_unavailable, "could not get random bytes");
     return chance;
 }

@@ -1,11 +1,8 @@
 #include "leasectl/os/signals.hpp"
 
 #include "leasectl/os/exit_status.hpp"
+#include "leasectl/os/system.hpp"
 
-#include <cerrno>
-#include <system_error>
-
-#include <sys/signalfd.h>
 #include <unistd.h>
 
 namespace leasectl {
@@ -16,9 +13,38 @@ namespace {
 constexpr int caught[] = {SIGTERM, SIGINT,  SIGHUP,  SIGQUIT, SIGUSR1,    SIGUSR2,
                           SIGTSTP, SIGCONT, SIGCHLD, SIGTTOU, loss_signal};
 
-bool is_ignored(int signal) {
-    struct sigaction found = {};
-    return sigaction(signal, nullptr, &found) == 0 && found.sa_handler == SIG_IGN;
+// Container runtimes that are written in Go pass their own URG on, but not by sigqueue. macOS and
+// OpenBSD have no sigqueue, so each URG is a loss there.
+#if _POSIX_REALTIME_SIGNALS > 0
+bool send_loss(pid_t run) {
+    return sigqueue(run, loss_signal, {}) == 0;
+}
+
+bool is_stray(const Arrival &arrival) {
+    return arrival.signal == loss_signal && arrival.code != SI_QUEUE;
+}
+#else
+bool send_loss(pid_t run) {
+    return kill(run, loss_signal) == 0;
+}
+
+bool is_stray(const Arrival &) {
+    return false;
+}
+#endif
+
+// Changes only this thread. On macOS, sigprocmask() would change the background threads, too.
+void change_mask(int how, int signal) {
+    sigset_t only;
+    sigemptyset(&only);
+    sigaddset(&only, signal);
+    pthread_sigmask(how, &only, nullptr);
+}
+
+bool is_pending(int signal) {
+    sigset_t pending;
+    sigpending(&pending);
+    return sigismember(&pending, signal) == 1;
 }
 
 } // namespace
@@ -26,76 +52,65 @@ bool is_ignored(int signal) {
 Signals::Signals() {
     sigset_t mask;
     sigemptyset(&mask);
-    sigemptyset(&ignored_);
     for (const int each : caught) {
         sigaddset(&mask, each);
-        if (is_ignored(each))
-            sigaddset(&ignored_, each);
+        sigaction(each, nullptr, &actions_before_[each]);
     }
-    sigprocmask(SIG_BLOCK, &mask, &before_);
+    pthread_sigmask(SIG_BLOCK, &mask, &mask_before_);
     struct sigaction ignore = {};
     ignore.sa_handler = SIG_IGN;
-    sigaction(SIGPIPE, &ignore, &pipe_before_);
-    fd_ = signalfd(-1, &mask, SFD_CLOEXEC | SFD_NONBLOCK);
-    if (fd_ < 0)
-        throw std::system_error(errno, std::generic_category(), "could not create a signalfd");
+    sigaction(SIGPIPE, &ignore, &actions_before_[SIGPIPE]);
+    fd_ = open_signals(mask);
 }
 
 Signals::~Signals() {
-    close(fd_);
+    close_signals(fd_);
 }
 
 std::vector<int> Signals::take() const {
     std::vector<int> taken;
-    signalfd_siginfo info = {};
-    while (read(fd_, &info, sizeof info) == static_cast<ssize_t>(sizeof info)) {
-        const int signal = static_cast<int>(info.ssi_signo);
-        // Container runtimes that are written in Go pass their own URG on, but not by sigqueue.
-        if (signal != loss_signal || info.ssi_code == SI_QUEUE)
-            taken.push_back(signal);
-    }
+    while (const std::optional<Arrival> arrival = read_signal(fd_))
+        if (!is_stray(*arrival))
+            taken.push_back(arrival->signal);
     return taken;
 }
 
 void Signals::restore() const noexcept {
-    sigaction(SIGPIPE, &pipe_before_, nullptr);
-    sigprocmask(SIG_SETMASK, &before_, nullptr);
+    for (const auto &[signal, action] : actions_before_)
+        sigaction(signal, &action, nullptr);
+    pthread_sigmask(SIG_SETMASK, &mask_before_, nullptr);
 }
 
 bool Signals::asks_to_end(int signal) const {
     const bool wish =
         signal == SIGTERM || signal == SIGINT || signal == SIGHUP || signal == SIGQUIT;
-    return wish && sigismember(&ignored_, signal) == 0;
+    return wish && actions_before_.at(signal).sa_handler != SIG_IGN;
+}
+
+bool Signals::stop_as_job(pid_t whom) const {
+    struct sigaction action = {};
+    sigaction(SIGTSTP, &actions_before_.at(SIGTSTP), &action);
+    kill(whom, SIGTSTP);
+    change_mask(SIG_UNBLOCK, SIGTSTP); // leasectl stops here
+    change_mask(SIG_BLOCK, SIGTSTP);
+    sigaction(SIGTSTP, &action, nullptr);
+    return is_pending(SIGCONT);
 }
 
 void report_loss(pid_t run) {
-    constexpr timespec time_to_be_ended = {10, 0};
-    sigset_t term;
-    sigemptyset(&term);
-    sigaddset(&term, SIGTERM);
-    if (run > 0 && sigqueue(run, loss_signal, {}) == 0)
-        sigtimedwait(&term, nullptr, &time_to_be_ended);
-}
-
-bool stop_as_job(pid_t whom) {
-    sigset_t stop;
-    sigemptyset(&stop);
-    sigaddset(&stop, SIGTSTP);
-    kill(whom, SIGTSTP);
-    sigprocmask(SIG_UNBLOCK, &stop, nullptr); // leasectl stops here
-    sigprocmask(SIG_BLOCK, &stop, nullptr);
-    sigset_t pending;
-    sigpending(&pending);
-    return sigismember(&pending, SIGCONT) == 1;
+    constexpr Usec time_to_be_ended = 10 * second;
+    constexpr int pause_ms = 10;
+    if (run <= 0 || !send_loss(run))
+        return;
+    const Usec until = boot_now() + time_to_be_ended;
+    while (!is_pending(SIGTERM) && boot_now() < until)
+        poll(nullptr, 0, pause_ms);
 }
 
 void end_by_signal(int number) {
-    sigset_t only;
-    sigemptyset(&only);
-    sigaddset(&only, number);
     signal(number, SIG_DFL);
     kill(getpid(), number);
-    pthread_sigmask(SIG_UNBLOCK, &only, nullptr);
+    change_mask(SIG_UNBLOCK, number);
     _exit(exit_signal + number); // the signal does not end the first process of a container
 }
 

@@ -1,7 +1,8 @@
-// Blocks signals in leasectl, and reads them through a descriptor. The command gets the signal
-// settings that leasectl was started with.
+// Blocks signals in leasectl, reads them through a descriptor, and ignores PIPE. The command gets
+// the signal settings that leasectl was started with.
 #pragma once
 
+#include <map>
 #include <vector>
 
 #include <csignal>
@@ -25,7 +26,7 @@ public:
     Signals(const Signals &) = delete;
     Signals &operator=(const Signals &) = delete;
 
-    int fd() const { return fd_; }
+    int fd() const { return fd_; } // for a Poller
     std::vector<int> take() const; // the signals that have arrived; never waits
 
     // Returns true for TERM, INT, HUP and QUIT. Returns false if leasectl was started with the
@@ -36,17 +37,16 @@ public:
     // exec.
     void restore() const noexcept;
 
+    // Stops leasectl as ^Z does, together with `whom`, a process or group as in kill(). Returns
+    // true after a shell has continued leasectl. If no shell could do that, stops no process and
+    // returns false at once.
+    bool stop_as_job(pid_t whom) const;
+
 private:
-    sigset_t before_ = {};
-    struct sigaction pipe_before_ = {};
-    sigset_t ignored_ = {}; // ignored at the start; they arrive anyway, because they are blocked
+    sigset_t mask_before_ = {};
+    std::map<int, struct sigaction> actions_before_; // a signal that was ignored arrives anyway
     int fd_;
 };
-
-// Stops leasectl as ^Z does, together with `whom`, a process or group as in kill(). Returns true
-// after a shell has continued leasectl. If no shell could do that, stops no process and returns
-// false at once.
-bool stop_as_job(pid_t whom);
 
 // Ends leasectl by INT or TERM, as if it did not handle the signal.
 [[noreturn]] void end_by_signal(int number);

@@ -122,7 +122,7 @@ void Requests::end_after_signal() {
 void Requests::heed_signals() {
     for (const int each : signals_.take()) {
         if (each == SIGTSTP)
-            stop_as_job(getpid());
+            signals_.stop_as_job(getpid());
         if (!signals_.asks_to_end(each))
             continue;
         give_up_at_ = boot_now() + (signal_ == 0 ? farewell : 0);

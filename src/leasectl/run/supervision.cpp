@@ -259,7 +259,8 @@ void Supervision::reap_orphans() const {
         if (waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid == 0 ||
             info.si_pid == command_.group() || info.si_pid == guard_->pid())
             return;
-        waitpid(info.si_pid, nullptr, WNOHANG);
+        if (waitpid(info.si_pid, nullptr, WNOHANG) <= 0)
+            return; // macOS also reports a stopped child, again and again
     }
 }
 

@@ -88,6 +88,7 @@ Lines &lines() {
 
 thread_local std::string *overheard = nullptr;
 
+#ifdef __GLIBC__
 // Receives what libraries write to the stream `stderr`. leasectl itself does not use the stream.
 ssize_t hear(void *, const char *text, std::size_t size) {
     if (overheard != nullptr)
@@ -97,10 +98,7 @@ ssize_t hear(void *, const char *text, std::size_t size) {
     return static_cast<ssize_t>(size);
 }
 
-// Replaces the stream, which only glibc allows. With other C libraries, messages of libpq go
-// directly to standard error.
 void replace_stderr() {
-#ifdef __GLIBC__
     cookie_io_functions_t functions = {};
     functions.write = hear;
     FILE *const stream = fopencookie(nullptr, "w", functions);
@@ -108,8 +106,11 @@ void replace_stderr() {
         return;
     std::setvbuf(stream, nullptr, _IONBF, 0);
     stderr = stream;
-#endif
 }
+#else
+// Only glibc lets a program replace the stream. Here libpq writes directly to standard error.
+void replace_stderr() {}
+#endif
 
 std::once_flag replaced;
 

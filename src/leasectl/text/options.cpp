@@ -77,7 +77,7 @@ int read_options(CommandLine &line, int argc, char **argv) {
     const Syntax syntax = line.syntax != nullptr ? *line.syntax : Syntax();
     const GetoptTables tables = make_tables(syntax.options);
     const Option *before = nullptr;
-    optind = 0; // makes glibc start again
+    optind = 0; // makes getopt_long start again, also on macOS and the BSDs
     opterr = 0;
     while (line.wish == CommandLine::Wish::work) {
         const int word = std::max(optind, 1); // the current argument, even inside "-vq"

@@ -1,0 +1,111 @@
+// Implements system.hpp with POSIX alone. A handler writes each signal into a pipe.
+// Invariant: the handler runs only while leasectl polls or reads that pipe. At all other times the
+// signals are blocked, as on Linux, so they interrupt no call and reach no new process.
+#include "leasectl/os/system.hpp"
+
+#ifndef LEASECTL_LINUX
+
+#include "leasectl/os/descriptors.hpp"
+
+#include <algorithm>
+#include <cerrno>
+
+#include <unistd.h>
+
+namespace leasectl {
+
+namespace {
+
+// The timeout of poll() stands still during a suspend, so a wait reads the clock this often.
+constexpr Usec longest_sleep = 100 * millisecond;
+
+int signal_pipe[2] = {-1, -1}; // stays open until the process ends
+sigset_t handled;
+
+extern "C" void write_arrival(int signal, siginfo_t *info, void *) {
+    const int error = errno;
+    const Arrival arrival = {signal, info->si_code};
+    [[maybe_unused]] const ssize_t written = write(signal_pipe[1], &arrival, sizeof arrival);
+    errno = error;
+}
+
+// Lets the handler run meanwhile if `fds` has the pipe.
+int poll_with_signals(pollfd *fds, nfds_t count, int timeout) noexcept {
+    const auto is_pipe = [](const pollfd &each) {
+        return each.fd >= 0 && each.fd == signal_pipe[0];
+    };
+    if (std::none_of(fds, fds + count, is_pipe))
+        return poll(fds, count, timeout);
+    sigset_t before;
+    pthread_sigmask(SIG_UNBLOCK, &handled, &before);
+    const int ready = poll(fds, count, timeout);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
+    return ready;
+}
+
+// Rounds up, so that a wait does not end early.
+int milliseconds(Usec duration) noexcept {
+    return static_cast<int>((duration + millisecond - 1) / millisecond);
+}
+
+int timeout_for(Usec until) noexcept {
+    if (until == never)
+        return -1;
+    return milliseconds(std::clamp<Usec>(until - boot_now(), 0, longest_sleep));
+}
+
+} // namespace
+
+int make_timer() {
+    return -1;
+}
+
+void poll_until(pollfd *fds, nfds_t count, Usec until) noexcept {
+    int ready = 0;
+    do {
+        ready = poll_with_signals(fds, count, timeout_for(until));
+    } while (ready == 0 && boot_now() < until);
+    // macOS cannot poll /dev/tty, and says so at once. Without a pause, the caller would spin.
+    const auto is_refused = [](const pollfd &each) { return (each.revents & POLLNVAL) != 0; };
+    if (std::any_of(fds, fds + count, is_refused))
+        poll(nullptr, 0, timeout_for(std::min(until, boot_now() + longest_sleep)));
+}
+
+int open_signals(const sigset_t &signals) {
+    if (signal_pipe[0] < 0)
+        make_pipe(signal_pipe, Blocking::no);
+    handled = signals;
+    struct sigaction action = {};
+    action.sa_sigaction = write_arrival;
+    action.sa_flags = SA_SIGINFO;
+    action.sa_mask = signals;
+    for (int signal = 1; signal < NSIG; signal++)
+        if (sigismember(&signals, signal) == 1)
+            sigaction(signal, &action, nullptr);
+    return signal_pipe[0];
+}
+
+std::optional<Arrival> read_signal(int fd) {
+    pollfd wanted = {fd, POLLIN, 0};
+    poll_with_signals(&wanted, 1, 0); // moves pending signals into the pipe
+    Arrival arrival = {};
+    if (read(fd, &arrival, sizeof arrival) != static_cast<ssize_t>(sizeof arrival))
+        return std::nullopt;
+    return arrival;
+}
+
+void close_signals(int) {}
+
+void name_process(const char *) noexcept {}
+
+bool close_from(int) noexcept {
+    return false;
+}
+
+bool has_only_zombies(pid_t) {
+    return false;
+}
+
+} // namespace leasectl
+
+#endif
