@@ -32,6 +32,12 @@ FLAGS := $(CXXFLAGS) -std=c++17 -Wall -Wextra -pthread \
 	$(LEASECTL_SANITIZE:%=-fno-sanitize-recover=all -fsanitize=% -fno-sanitize=vptr)
 DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) -DLEASE_VERSION='"$(VERSION)"' \
 	$(if $(LEASECTL_PORTABLE),-DLEASECTL_PORTABLE)
+# leasectl finds the server's libpq by an rpath, as psql does, unless the server was built without one, as in Debian.
+# A server that meson has built tells that only through PGXS, which a machine with only libpq lacks.
+WITHOUT_RPATH := $(or $(findstring --disable-rpath,$(shell $(PG_CONFIG) --configure)),$(shell \
+	grep -s '^enable_rpath.*no' '$(dir $(shell $(PG_CONFIG) --pgxs))../Makefile.global'))
+RPATH := -Wl,-rpath,$(libdir)
+LINK_FLAGS := $(LDFLAGS) -L$(libdir) $(if $(WITHOUT_RPATH),,$(RPATH)) -lpq
 SOURCES := $(wildcard $(TOP)/src/leasectl/*.cpp $(TOP)/src/leasectl/*/*.cpp)
 OBJECTS := $(SOURCES:$(TOP)/src/leasectl/%.cpp=$(OUT)/%.o)
 FILES := $(OUT)/leasectl $(if $(SCDOC),$(OUT)/leasectl.1)
@@ -42,8 +48,8 @@ FILES := $(OUT)/leasectl $(if $(SCDOC),$(OUT)/leasectl.1)
 leasectl: $(FILES)
 	@:
 
-$(OUT)/leasectl: $(OBJECTS)
-	$(CXX) $(FLAGS) -o $@ $^ $(if $(COVERAGE),$(TOP)/test/coverage/flush.cpp) $(LDFLAGS) -L$(libdir) -lpq
+$(OUT)/leasectl: $(OBJECTS) $(OUT)/.link-flags
+	$(CXX) $(FLAGS) -o $@ $(OBJECTS) $(if $(COVERAGE),$(TOP)/test/coverage/flush.cpp) $(LINK_FLAGS)
 $(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
 	@mkdir -p $(@D)
 	$(CXX) $(FLAGS) $(DEFINES) -MMD -MP -MT '$$(OUT)/$*.o' -c -o $@ $<
@@ -59,9 +65,11 @@ $(OUT)/leasectl.1: $(TOP)/doc/leasectl.1.scd $(OUT)/.flags
 	@rm $@.tmp
 
 # Changed flags need a new build.
-$(OUT)/.flags: FORCE
+$(OUT)/.flags: USED = $(CXX) $(FLAGS) $(DEFINES)
+$(OUT)/.link-flags: USED = $(LINK_FLAGS)
+$(OUT)/.flags $(OUT)/.link-flags: FORCE
 	@mkdir -p $(@D)
-	@echo '$(CXX) $(FLAGS) $(DEFINES)' | cmp -s - $@ || echo '$(CXX) $(FLAGS) $(DEFINES)' >$@
+	@echo '$(USED)' | cmp -s - $@ || echo '$(USED)' >$@
 
 install-leasectl: $(FILES)
 	mkdir -p '$(DESTDIR)$(bindir)' '$(DESTDIR)$(completionsdir)' '$(DESTDIR)$(mandir)/man1'
