@@ -57,6 +57,8 @@ func (a *acquisition) demand(p purpose) demand {
 	d := demand{purpose: p, began: now(), until: never, login: tryLimit}
 	if a.hasAsked && a.until > d.began {
 		d.until = a.until
+	} else {
+		d.mayBeOnlyTry = true
 	}
 	a.hasAsked = true
 	return d

@@ -9,7 +9,7 @@ import (
 const roundLimit = time.Second / 2 // then a call without a session takes that of a wait, and may log in again
 
 // connections lends sessions to calls, waits and the renewer. It opens its own if it can, and else borrows.
-// Invariant: a caller without a session fails after 10 seconds in which the server has answered no other call.
+// Invariant: a caller without a session fails after the source's patience, counted from the last answer to any call.
 type connections struct {
 	*stock
 	source      *source
@@ -27,6 +27,7 @@ type demand struct {
 	began, until instant       // it has at least 2 seconds
 	login        time.Duration // for each host
 	isRepeat     bool          // of a statement that got no answer
+	mayBeOnlyTry bool          // the first request of an acquisition, or one after the end of its wait
 	seat         int           // of a wait: the number of waits on the server, with this one
 }
 
@@ -113,7 +114,7 @@ func (c *connections) awaitSlot(ctx context.Context, d demand) bool {
 }
 
 func (c *connections) patienceFor(d demand) time.Duration {
-	return max(instant(c.answeredAt.Load()), d.began) + c.source.loginTime - now()
+	return max(instant(c.answeredAt.Load()), d.began) + c.source.patience(d) - now()
 }
 
 // with lends a session to the call. The drivers do not show that an idle connection has ended, or leads to a server

@@ -19,6 +19,7 @@ type source struct {
 	connect     *origin
 	borrow      *origin
 	fallback    *fallback     // if it has both
+	isConnector bool          // it connects with the application's connector
 	limitsLogin bool          // the connection string has the user's time limit, or one for each of several hosts
 	loginTime   time.Duration // for which a call waits for a connection: 10 seconds, or a longer connect_timeout
 
@@ -87,7 +88,7 @@ func sourceOfConnector(connector driver.Connector) *source {
 		return sql.OpenDB(struct{ driver.Connector }{connector}), nil // the struct hides a method Close, which the DB would call
 	}}
 	if !isOfPgxpool(connector) {
-		return &source{connect: made, loginTime: max(tryLimit, timeoutOfConnector(connector))}
+		return &source{connect: made, isConnector: true, loginTime: max(tryLimit, timeoutOfConnector(connector))}
 	}
 	made.usage = usageOfPgxpool(reflect.ValueOf(connector))
 	if made.usage == nil {
@@ -136,6 +137,20 @@ func (s *source) mayBeStale() int {
 	return ofPgxpool
 }
 
+// patience returns how long a call waits for a connection. The library cannot give a connector a time limit for each
+// of its hosts. So a try that may be the only one awaits the whole login, unless a Fallback can serve.
+func (s *source) patience(d demand) time.Duration {
+	if d.mayBeOnlyTry && s.isConnector && s.fallback == nil {
+		return s.timeForAllHosts(d.login)
+	}
+	return s.loginTime
+}
+
+func (s *source) timeForAllHosts(timeout time.Duration) time.Duration {
+	const hosts = 3
+	return max(hosts*timeout, s.loginTime)
+}
+
 // shortage returns the error for a call that got no connection in time.
 func (s *source) shortage() error {
 	if s.connect == nil {
@@ -146,7 +161,7 @@ func (s *source) shortage() error {
 
 // logIn opens a connection of our own. The timeout is for each host, in whole seconds.
 func (s *source) logIn(timeout time.Duration) (*session, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), max(3*timeout, s.loginTime)) // a connector may lack a time limit
+	ctx, cancel := context.WithTimeout(context.Background(), s.timeForAllHosts(timeout)) // a connector may lack a time limit
 	defer cancel()
 	if s.limitsLogin {
 		ctx = context.Background()
