@@ -75,6 +75,19 @@ func (c *connections) ask(ctx context.Context, p purpose, t times, statement sta
 	return answer, err
 }
 
+// consult makes a short call for a waiter, and returns its answer, or "" after any error. The call goes on after the end
+// of ctx, because to end it would break its session.
+func (c *connections) consult(ctx context.Context, t times, ask func(*session) (string, error)) string {
+	answer, _ := await(ctx, func() (answer string, err error) {
+		err = c.call(context.Background(), newDemand(forCheck, t), func(s *session) (err error) {
+			answer, err = ask(s)
+			return err
+		})
+		return answer, err
+	}, func(string) {})
+	return answer
+}
+
 // call is with, within the limit of the setting Connections. d.until does not end the wait for a slot, so a short
 // wait gets its turn among many calls, as a try does.
 func (c *connections) call(ctx context.Context, d demand, call func(*session) error) error {

@@ -124,6 +124,21 @@ func (f *fallback) isScarce() bool {
 	return isScarce && f.source.borrow.usage().size > 1
 }
 
+// divideLimit returns the pool's share of the CONNECTION LIMIT, and the room beside it. A pool without a size gets half
+// of the limit. There is no room while logins fail.
+func (f *fallback) divideLimit() (share, room int) {
+	share = f.source.borrow.usage().size
+	f.mutex.Lock()
+	defer f.mutex.Unlock()
+	if now() < f.scarceUntil {
+		return share, 0
+	}
+	if share == noLimit {
+		share = f.limit / 2
+	}
+	return share, f.limit - share
+}
+
 // leavesNoRoom returns whether the pool is full, and needs the whole limit for that.
 func (f *fallback) leavesNoRoom() bool {
 	pool := f.source.borrow.usage()

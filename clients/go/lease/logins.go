@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"strconv"
 )
 
 // This file gets new sessions for connections: by a login, or from the application's pool.
@@ -26,6 +27,9 @@ func (c *connections) open(ctx context.Context, d demand) (*session, error) {
 	if c.source.isScarce() {
 		pool := c.source.borrow.usage()
 		if d.purpose == forWait && d.seat > pool.waits() {
+			if c.limitHasRoom(ctx, d.seat-pool.waits()) {
+				return c.logIn(ctx, d)
+			}
 			return nil, errNoConnection
 		}
 		if !pool.isFull() {
@@ -35,6 +39,19 @@ func (c *connections) open(ctx context.Context, d demand) (*session, error) {
 		}
 	}
 	return c.logIn(ctx, d)
+}
+
+// limitHasRoom returns whether so many waits can have logins of their own, and the pool can still open all its
+// connections. Other processes can share the CONNECTION LIMIT, so the server tells how much of it is free.
+func (c *connections) limitHasRoom(ctx context.Context, waits int) bool {
+	share, room := c.source.fallback.divideLimit()
+	if waits > room {
+		return false
+	}
+	free, err := strconv.Atoi(c.consult(ctx, usualTimes, func(s *session) (string, error) {
+		return s.ask(context.Background(), tryLimit, query(findFreeLogins))
+	}))
+	return err == nil && free > 0 && free > share-c.source.borrow.usage().open
 }
 
 // mustShare returns whether a new session would have another role than the leases, which still have one that answers.

@@ -58,10 +58,14 @@ const (
 		" WHERE p.oid" + equals + "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
 
 	// The CONNECTION LIMITs of the login's role and of the database, as l.most. A superuser has none.
-	limits = " FROM (SELECT rolconnlimit FROM pg_catalog.pg_roles WHERE rolname" + equals + "session_user UNION ALL" +
-		" SELECT datconnlimit FROM pg_catalog.pg_database WHERE datname" + equals + "pg_catalog.current_database()) AS l (most)" +
+	limits = " FROM (SELECT rolconnlimit, true FROM pg_catalog.pg_roles WHERE rolname" + equals + "session_user UNION ALL" +
+		" SELECT datconnlimit, false FROM pg_catalog.pg_database WHERE datname" + equals + "pg_catalog.current_database()) AS l (most, is_of_role)" +
 		" WHERE l.most OPERATOR(pg_catalog.>=) 0 AND pg_catalog.current_setting('is_superuser')" + equals + "'off'"
 	findLimit = "SELECT pg_catalog.min(l.most)" + limits
+
+	// Returns how many more logins these limits allow now, or NULL.
+	findFreeLogins = "SELECT pg_catalog.min(l.most OPERATOR(pg_catalog.-) (SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity WHERE" +
+		" CASE WHEN l.is_of_role THEN usename" + equals + "session_user ELSE datname" + equals + "pg_catalog.current_database() END))" + limits
 
 	// Returns whether the server uses less than half of max_connections, and has no other limit.
 	hasRoom = "SELECT NOT EXISTS (SELECT" + limits + ") AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2" +

@@ -132,16 +132,12 @@ func (a *acquisition) waitBeyondSlots() (grant, error) {
 
 // hasRoom returns false behind a pooler, whose limit the server does not know, and after any error.
 func (a *acquisition) hasRoom() bool {
-	connections, times := a.link.connections, a.options.times
-	answer, _ := await(a.ctx, func() (answer string, err error) { // the end of a.ctx would break the session
-		err = connections.call(context.Background(), newDemand(forCheck, times), func(s *session) (err error) {
-			if s.isDirect {
-				answer, err = s.ask(context.Background(), times.answer(), query(hasRoom))
-			}
-			return err
-		})
-		return answer, err
-	}, func(string) {})
+	answer := a.link.connections.consult(a.ctx, a.options.times, func(s *session) (string, error) {
+		if !s.isDirect {
+			return "", nil
+		}
+		return s.ask(context.Background(), a.options.answer(), query(hasRoom))
+	})
 	return answer == "true"
 }
 

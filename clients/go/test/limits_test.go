@@ -1,0 +1,66 @@
+package test
+
+import (
+	"database/sql"
+	"fmt"
+	"testing"
+	"time"
+
+	"lease"
+)
+
+// useFallback gives the leases of the test a role with that CONNECTION LIMIT, and returns their pool.
+func (s *stage) useFallback(limit, poolSize int, settings ...lease.Setting) *sql.DB {
+	user := "user=" + s.role(fmt.Sprint("CONNECTION LIMIT ", limit))
+	pool := s.pool(user)
+	pool.SetMaxOpenConns(poolSize)
+	s.leases = s.open(user, append(settings, lease.Fallback(pool))...)
+	return pool
+}
+
+func TestWaitsBesideASmallPoolLogInIfTheLimitHasRoom(t *testing.T) {
+	t.Parallel()
+	for _, poolSize := range []int{2, 0} {
+		t.Run(fmt.Sprint("size ", poolSize), func(t *testing.T) {
+			test(t, func(s *stage) {
+				pool := s.useFallback(50, poolSize, lease.Waits(4))
+				waiters := make(map[*job]<-chan error)
+				for i := range 4 {
+					held := s.hold(fmt.Sprint(i), time.Hour)
+					waiters[&held] = start(func() error { return s.run(held.Name, forever) })
+				}
+				s.awaitWaiters(4)
+				for held, waiter := range waiters {
+					s.equal(must(held.HandOver(background, pool, "")), "true")
+					s.is(held.end(nil), nil)
+					s.is(<-waiter, nil)
+				}
+			})
+		})
+	}
+}
+
+func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
+	test(t, func(s *stage) {
+		s.exec("CREATE EXTENSION pg_stat_statements")
+		pool, others := s.useFallback(6, 3), s.pool("user="+s.database)
+		var theirs []*sql.Conn
+		for range 3 {
+			theirs = append(theirs, must(others.Conn(background)))
+		}
+		held := s.hold("job", time.Hour)
+		waiter := start(func() error { return s.run("job", forever) })
+		s.await(`SELECT sum(calls) > 1 FROM pg_stat_statements JOIN pg_database ON oid = dbid
+			WHERE datname = current_database() AND query ~ 'WHEN l.is_of_role'`) // it has asked for room again
+		s.equal(s.query("SELECT count(*) FROM lease_waiters"), "0")
+		s.is(pool.Ping(), nil)
+
+		for _, conn := range theirs {
+			conn.Close()
+		}
+		others.Close()
+		s.awaitWaiters(1)
+		s.is(held.end(nil), nil)
+		s.is(<-waiter, nil)
+	}, "pgx/v5")
+}
