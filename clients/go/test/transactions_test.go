@@ -1,0 +1,44 @@
+package test
+
+import (
+	"testing"
+	"time"
+
+	"lease"
+)
+
+// A finisher begins a transaction on the only connection of its pool, and calls Finish in it.
+type finisher func(*lease.Lease) (rollBack func() error)
+
+// checkReuse ends a run while another transaction has the connection of its Finish. Only a release that Run awaits
+// lets Run see the rollback, and lets the next try succeed.
+func (s *stage) checkReuse(finish finisher) {
+	held, other := s.hold("job", time.Hour, lease.Once("key")), s.hold("other", time.Hour, lease.Once("key"))
+	s.is(finish(held.Lease)(), nil)
+	defer finish(other.Lease)()
+	s.contains(held.end(nil), "the transaction of Finish has not committed")
+	s.is(s.run("job"), nil)
+}
+
+func TestTransactionHasEndedThoughItsConnectionIsInAnother(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := s.pool("")
+		pool.SetMaxOpenConns(1)
+		s.checkReuse(func(l *lease.Lease) func() error {
+			tx := must(pool.Begin())
+			s.is(l.Finish(background, tx), nil)
+			return tx.Rollback
+		})
+	})
+}
+
+func TestTransactionOfPgxHasEndedThoughItsConnectionIsInAnother(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := s.pgxpool("pool_max_conns=1")
+		s.checkReuse(func(l *lease.Lease) func() error {
+			tx := must(pool.Begin(background))
+			s.is(lease.FinishPgx(background, l, tx), nil)
+			return func() error { return tx.Rollback(background) }
+		})
+	}, "pgx/v5")
+}
