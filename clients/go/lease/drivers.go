@@ -12,11 +12,18 @@ import (
 	"time"
 )
 
-// The library reaches the drivers and GORM by reflection, so that the module depends on none. It reads a few private
-// fields, and writes none. If reflection finds nothing, a connection is used like that of any other driver.
+// The library reaches the drivers and GORM by reflection, so that the module depends on none. If reflection finds
+// nothing, a connection is used like that of any other driver.
+//
+// It reads these private fields, because no method tells the same, and writes none:
+//   - The flag of a pgx.Tx shows an open fence. Without it, the release waits 0.2 seconds for that fence.
+//   - The pgxpool behind a connector or DB tells its size and use. Without it, the pool counts as one without a size.
+//   - The process ID of lib/pq shows that there is no pooler. Without it, the waits get no more than their limit.
+//   - The settings of a connector of lib/pq have connect_timeout. Without them, a login has the usual time.
 
 // Parts of the import paths of the drivers
 const (
+	pgxPath  = "/jackc/pgx/"
 	pgx4Path = "/pgx/v4/"
 	pgx5Path = "/pgx/v5/"
 	pqPath   = "/lib/pq"
@@ -159,12 +166,12 @@ func isFrom(value any, path string) bool {
 
 func isOfPackage(kind reflect.Type, path string) bool { return strings.Contains(kind.PkgPath(), path) }
 
-// get calls a chain of methods without arguments. It returns nil if one is missing.
+// get calls a chain of methods without arguments. It returns nil if one is missing, or has another form.
 func get(value any, methods ...string) any {
 	found := reflect.ValueOf(value)
 	for _, name := range methods {
 		method := found.MethodByName(name)
-		if !method.IsValid() {
+		if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
 			return nil
 		}
 		found = method.Call(nil)[0]
@@ -177,9 +184,7 @@ func field(value any, name string) reflect.Value { return member(reflect.ValueOf
 
 // member is field for a Value, which may be a private field itself.
 func member(value reflect.Value, name string) reflect.Value {
-	for value.Kind() == reflect.Pointer || value.Kind() == reflect.Interface {
-		value = value.Elem()
-	}
+	value = behindPointers(value)
 	if value.Kind() != reflect.Struct {
 		return reflect.Value{}
 	}
@@ -189,6 +194,23 @@ func member(value reflect.Value, name string) reflect.Value {
 	}
 	found, _ := value.FieldByIndexErr(declared.Index) // fails at an embedded nil
 	return found
+}
+
+// privateOfPgx is member for the types of pgx alone. In an application's wrapper, the same name can have another meaning.
+func privateOfPgx(value reflect.Value, name string) reflect.Value {
+	value = behindPointers(value)
+	if !value.IsValid() || !isOfPackage(value.Type(), pgxPath) {
+		return reflect.Value{}
+	}
+	return member(value, name)
+}
+
+// behindPointers follows pointers and interfaces. It returns the zero Value at a nil.
+func behindPointers(value reflect.Value) reflect.Value {
+	for value.Kind() == reflect.Pointer || value.Kind() == reflect.Interface {
+		value = value.Elem()
+	}
+	return value
 }
 
 // valueOf returns the value of an exported field, or nil.

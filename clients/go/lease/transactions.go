@@ -30,12 +30,12 @@ func watchPgx(tx any) watch {
 	outermost := reflect.ValueOf(tx)
 	for inner := outermost; inner.IsValid(); {
 		outermost = inner
-		inner = member(outermost, "tx") // of a savepoint
+		inner = privateOfPgx(outermost, "tx") // of a savepoint
 		if !inner.IsValid() {
-			inner = member(outermost, "t") // of a pgxpool
+			inner = privateOfPgx(outermost, "t") // of a pgxpool
 		}
 	}
-	closed := member(outermost, "closed")
+	closed := privateOfPgx(outermost, "closed")
 	if closed.Kind() != reflect.Bool || !closed.CanAddr() {
 		return nil
 	}

@@ -49,11 +49,15 @@ type pgxpoolStat interface {
 
 // usageOfPgxpool returns a function that asks the pool behind a connector of stdlib.GetPoolConnector, or nil.
 func usageOfPgxpool(connector reflect.Value) func() usage {
-	pool := member(connector, "pool")
+	pool := privateOfPgx(connector, "pool")
 	if pool.Kind() != reflect.Pointer || pool.IsNil() || !isOfPackage(pool.Type().Elem(), pgx5Path) {
 		return nil
 	}
-	stat := reflect.NewAt(pool.Type().Elem(), pool.UnsafePointer()).MethodByName("Stat")
+	pool = reflect.NewAt(pool.Type().Elem(), pool.UnsafePointer())
+	if _, hasStat := get(pool.Interface(), "Stat").(pgxpoolStat); !hasStat {
+		return nil
+	}
+	stat := pool.MethodByName("Stat")
 	return func() usage {
 		read := stat.Call(nil)[0].Interface().(pgxpoolStat)
 		open := int(read.TotalConns())
