@@ -200,12 +200,14 @@ func (a *acquisition) request(s *session, patience time.Duration, statement stat
 	asking, end := context.WithTimeout(context.Background(), patience)
 	defer end()
 	defer afterEnd(a.ctx, func() { time.AfterFunc(farewell, end) })()
-	if got.sent, got.server = now(), s.server; statement.isWait {
+	got.sent, got.server = now(), s.server
+	if statement.isWait {
 		got.tokens, err = a.supervise(asking, end, s, statement)
 	} else {
 		got.tokens, err = s.ask(asking, never, statement)
 	}
-	if a.isSilent = isSilence(err); got.tokens != "" || isUnanswered(err) || hasState(err, "57014") {
+	a.isSilent = isSilence(err)
+	if got.tokens != "" || isUnanswered(err) || hasState(err, "57014") {
 		a.mayHold.Store(true)
 	} else if err == nil && len(a.Names) == 1 { // of several leases, some may be left
 		a.mayHold.Store(false)

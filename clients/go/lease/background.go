@@ -42,7 +42,8 @@ func (m *mailbox[T]) post(item T) bool {
 	if len(m.pending) >= mailboxSize {
 		return false
 	}
-	if m.pending = append(m.pending, item); len(m.pending) == 1 {
+	m.pending = append(m.pending, item)
+	if len(m.pending) == 1 {
 		m.background.start(m.drain)
 	}
 	return true

@@ -71,13 +71,15 @@ func (b *batches) join(own *change) bool {
 	defer b.mutex.Unlock()
 	if before := b.latest; before == nil || !before.isOpen || len(before.changes) == largestBatch {
 		b.latest = &batch{begun: make(chan struct{}), done: make(chan struct{})}
-		if b.latest.isOpen = before != nil && (!isClosed(before.done) || before.callers.Load() > 0); b.latest.isOpen {
+		b.latest.isOpen = before != nil && (!isClosed(before.done) || before.callers.Load() > 0)
+		if b.latest.isOpen {
 			go b.send(b.latest, before, own.demand)
 		} else {
 			close(b.latest.begun)
 		}
 	}
-	if own.batch = b.latest; own.batch.isOpen {
+	own.batch = b.latest
+	if own.batch.isOpen {
 		own.batch.changes = append(own.batch.changes, own)
 		own.batch.callers.Add(1)
 	}
@@ -104,7 +106,8 @@ func (b *batches) await(ctx context.Context, own *change) string {
 		own.lease.lateBatch = done
 		b.connections.doubt()
 	}
-	if own.isInDoubt = isUnanswered(err); own.isInDoubt {
+	own.isInDoubt = isUnanswered(err)
+	if own.isInDoubt {
 		own.lease.mayHold.Store(true)
 		own.demand.began, own.demand.isRepeat = now(), isSilence(err)
 	}
@@ -134,7 +137,8 @@ func (b *batches) send(own, before *batch, d demand) {
 	close(own.begun)
 	defer b.seal(own)
 	_ = b.connections.call(context.Background(), d, func(s *session) error {
-		if b.seal(own); s.server.combines() && len(own.changes) > 0 {
+		b.seal(own)
+		if s.server.combines() && len(own.changes) > 0 {
 			own.ask(s)
 		}
 		// A pooler's session can have an older library, and a role can lose its rights.
@@ -162,7 +166,8 @@ func (b *batch) ask(s *session) {
 	var releases, tries []*change
 	var patience time.Duration
 	for _, c := range b.changes {
-		if patience = clamp(c.patience, patience, never); c.isRelease {
+		patience = clamp(c.patience, patience, never)
+		if c.isRelease {
 			releases = append(releases, c)
 		} else {
 			tries = append(tries, c)

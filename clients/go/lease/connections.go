@@ -139,7 +139,8 @@ func (c *connections) with(ctx context.Context, d demand, call func(*session) er
 			return err
 		}
 		isOld := s.statements > 0 || s.isBorrowed
-		if err = s.prepare(ctx, tryLimit); err == nil {
+		err = s.prepare(ctx, tryLimit)
+		if err == nil {
 			err = call(s)
 		}
 		mayRepeat := isOld && s.isBroken && !hasMoved(err) && repeats < c.source.mayBeStale()

@@ -61,7 +61,8 @@ func findPgx(conn *sql.Conn) (found *pgx) {
 func execMode(conn any) any {
 	mode := field(get(conn, "Conn", "Config"), "DefaultQueryExecMode") // of a copy
 	for number := int64(0); mode.CanInt() && mode.CanSet() && number < 10; number++ {
-		if mode.SetInt(number); fmt.Sprint(mode.Interface()) == "exec" {
+		mode.SetInt(number)
+		if fmt.Sprint(mode.Interface()) == "exec" {
 			return mode.Interface()
 		}
 	}

@@ -107,7 +107,8 @@ func (l *Leases) Run(ctx context.Context, name string, ttl time.Duration, work f
 // Once and OncePer need Run, which knows the outcome of the work.
 func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, settings ...Option) (*Lease, error) {
 	lease := newLease(detached{ctx}, l, name, ttl, append([]Option{Wait(Forever)}, settings...))
-	if lease.isAcquired = true; lease.options.run.isWanted() {
+	lease.isAcquired = true
+	if lease.options.run.isWanted() {
 		return nil, stateError{"22023", "the options Once and OncePer need Run"}
 	}
 	acquiring, cancel := context.WithCancel(ctx)
@@ -129,7 +130,8 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 		lease.cancel(nil)
 		return err
 	}
-	if err = lease.acquire(acquiring); err != nil {
+	err = lease.acquire(acquiring)
+	if err != nil {
 		if ctx.Err() == nil && errors.Is(lease.Err(), ErrClosed) {
 			err = ErrClosed
 		}

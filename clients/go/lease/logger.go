@@ -37,7 +37,8 @@ func (l *logger) sayRarely(topic string, message error) {
 		return
 	}
 	l.say(message.Error())
-	if l.floods[topic] = new(flood); len(l.floods) == 1 {
+	l.floods[topic] = new(flood)
+	if len(l.floods) == 1 {
 		time.AfterFunc(floodPause, l.flush)
 	}
 }
@@ -46,7 +47,8 @@ func (l *logger) flush() {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	for topic, f := range l.floods {
-		if delete(l.floods, topic); f.count == 1 {
+		delete(l.floods, topic)
+		if f.count == 1 {
 			l.say(f.last.Error())
 		} else if f.count > 1 {
 			l.say(fmt.Sprintf("%v (and %d more like it)", f.last, f.count-1))

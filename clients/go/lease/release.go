@@ -35,7 +35,9 @@ func (l *Lease) Release() error {
 }
 
 func (l *Lease) endByWork(how *end) {
-	if l.end, how.isByWork = how, true; l.isAcquired {
+	how.isByWork = true
+	l.end = how
+	if l.isAcquired {
 		l.leases.retire(l)
 	}
 }

@@ -81,7 +81,8 @@ func (r *renewer) add(l *Lease, sent instant) {
 func (r *renewer) remove(l *Lease) {
 	r.mutex.Lock()
 	n := r.held[l]
-	if delete(r.held, l); n != nil && len(r.held) == 0 {
+	delete(r.held, l)
+	if n != nil && len(r.held) == 0 {
 		r.abandon(r.current)
 		r.abandon(r.late)
 		r.current, r.late, r.resumeAt, r.outage.since = nil, nil, 0, 0
@@ -112,7 +113,8 @@ func (r *renewer) run() {
 	}
 	for due := r.plan(); len(due) > 0; due = r.plan() {
 		for until := now() + planLimit; len(due) > 0; {
-			if due = r.renewFirst(due); now() >= until {
+			due = r.renewFirst(due)
+			if now() >= until {
 				break
 			}
 		}
@@ -145,7 +147,8 @@ func (r *renewer) plan() (due []*renewal) {
 		next = clamp(n.due, 0, next)
 		r.shortest.ttl, r.longest.ttl = clamp(l.options.ttl, 0, r.shortest.ttl), clamp(l.options.ttl, r.longest.ttl, never)
 	}
-	if next = clamp(next, r.resumeAt, never); at < next {
+	next = clamp(next, r.resumeAt, never)
+	if at < next {
 		r.alarm.set(next)
 		return nil
 	}
@@ -192,12 +195,14 @@ func (r *renewer) renewFirst(due []*renewal) []*renewal {
 	case r.current == q && err != nil:
 		r.fail(q, err)
 	case r.current == q:
-		if r.succeed(q); r.late != nil { // whose commit may be slow, and may have made this request skip its rows
+		r.succeed(q)
+		if r.late != nil { // whose commit may be slow, and may have made this request skip its rows
 			time.AfterFunc(tryLimit, r.late.cancel)
 		}
 		return due
 	case r.late == q:
-		if r.late = nil; err == nil && (r.current == nil || !r.current.isSent) {
+		r.late = nil
+		if err == nil && (r.current == nil || !r.current.isSent) {
 			r.abandon(r.current)
 			r.succeed(q)
 		}

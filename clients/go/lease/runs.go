@@ -89,7 +89,8 @@ func (a *acquisition) checkRun(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if a.options.run.key, a.RunKey = a.run.Key, a.run.Key; a.run.Warning != warning {
+	a.options.run.key, a.RunKey = a.run.Key, a.run.Key
+	if a.run.Warning != warning {
 		a.leases.log.say(a.run.Warning)
 	}
 	if !a.run.Due {

@@ -176,7 +176,8 @@ func (s *session) discard() {
 			}
 			return driver.ErrBadConn
 		})
-		if s.close(); s.pgx != nil {
+		s.close()
+		if s.pgx != nil {
 			<-s.pgx.conn.CleanupDone()
 		}
 		return true, nil

@@ -197,12 +197,14 @@ func (s *source) open(ctx context.Context, from *origin, timeout time.Duration) 
 	return await(ctx, func() (_ *session, err error) {
 		db := from.pool
 		if db == nil {
-			if db, err = from.newDB(timeout); err != nil {
+			db, err = from.newDB(timeout)
+			if err != nil {
 				return nil, err
 			}
 		}
 		made := &session{source: s, origin: from, db: db, isWanted: make(chan struct{}, 1)}
-		if made.conn, err = db.Conn(ctx); err != nil {
+		made.conn, err = db.Conn(ctx)
+		if err != nil {
 			made.closeDB()
 			return nil, err
 		}

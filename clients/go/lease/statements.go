@@ -35,7 +35,8 @@ func (s statement) in(schema string, inlines bool) statement {
 			text.WriteByte(c)
 		}
 	}
-	if s.text = text.String(); inlines {
+	s.text = text.String()
+	if inlines {
 		s.values = nil
 	}
 	return s

@@ -143,7 +143,8 @@ func (k *stock) keepsLoan() bool {
 func (k *stock) queue(p purpose) (t turn, hasAny bool) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
-	switch t = make(turn, 1); {
+	t = make(turn, 1)
+	switch {
 	case len(k.idle) > 0:
 		t <- result[*session]{value: k.idle[0]}
 		k.idle = k.idle[1:]
@@ -199,7 +200,8 @@ func (k *stock) closeWhile(condition func(*session) bool) {
 func (k *stock) closeAndUnlock(condition func(*session) bool) {
 	var borrowed []*session
 	for ; len(k.idle) > 0 && condition(k.idle[0]); k.idle = k.idle[1:] {
-		if k.count--; k.idle[0].isBorrowed {
+		k.count--
+		if k.idle[0].isBorrowed {
 			borrowed = append(borrowed, k.idle[0])
 		} else {
 			k.background.start(k.idle[0].close)

@@ -74,7 +74,8 @@ func (l *Lease) shutDown() {
 func (l *Lease) startWork(called instant) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.isWorking = l.check() == nil; l.isWorking {
+	l.isWorking = l.check() == nil
+	if l.isWorking {
 		l.report("grant", called)
 	}
 	return l.loss

@@ -72,7 +72,8 @@ func (w *waits) leave(key string, place *list.Element) {
 	defer w.mutex.Unlock()
 	queue := w.queues[key]
 	wasFirst := queue.Front() == place
-	if queue.Remove(place); queue.Len() == 0 {
+	queue.Remove(place)
+	if queue.Len() == 0 {
 		delete(w.queues, key)
 	} else if wasFirst {
 		close(queue.Front().Value.(chan struct{}))
@@ -193,7 +194,8 @@ func (a *acquisition) supervise(asking context.Context, end func(), s *session, 
 			go lease.cancelWait(asking)
 		case <-s.isWanted:
 			a.pollsUntil = now() + farewell + pollLimit
-			if isCancelled = !s.cancelNatively(); isCancelled {
+			isCancelled = !s.cancelNatively()
+			if isCancelled {
 				end()
 			}
 		}

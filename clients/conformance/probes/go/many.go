@@ -128,7 +128,8 @@ func obey(ctx context.Context, id string, l *lease.Lease, order string) (err err
 		tx := must(db.Begin())
 		defer tx.Rollback()
 		must(tx.Exec("INSERT INTO written VALUES ($1)", l.Token))
-		if err = l.Finish(ctx, tx); err == nil {
+		err = l.Finish(ctx, tx)
+		if err == nil {
 			err = tx.Commit()
 		}
 	case "fence":
