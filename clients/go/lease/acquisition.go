@@ -43,7 +43,7 @@ func (l *Lease) acquire(ctx context.Context) error {
 		err = l.startWork(began)
 	}
 	if err != nil {
-		r := release{lease: l, limit: releaseLimit, expiry: add(now(), clamp(l.options.ttl, releaseLimit, never))}
+		r := release{lease: l, limit: releaseLimit, expiry: add(now(), max(l.options.ttl, releaseLimit))}
 		if a.isSilent {
 			r.limit = lossLimit
 		}
@@ -130,7 +130,7 @@ func (a *acquisition) repeat(step func() error) error {
 		}
 		at := now()
 		// After a lost answer, the same owner asks again and gets the same tenure.
-		isInDoubt := a.mayHold.Load() && at-a.until < clamp(a.options.ttl, 0, doubtLimit)
+		isInDoubt := a.mayHold.Load() && at-a.until < min(a.options.ttl, doubtLimit)
 		isHopeless := isFinal(err) || refusesLogin(err) && !a.link.connections.source.hasConnected.Load()
 		if isHopeless || at >= a.until && !isInDoubt {
 			return err

@@ -166,7 +166,7 @@ func (b *batch) ask(s *session) {
 	var releases, tries []*change
 	var patience time.Duration
 	for _, c := range b.changes {
-		patience = clamp(c.patience, patience, never)
+		patience = max(patience, c.patience)
 		if c.isRelease {
 			releases = append(releases, c)
 		} else {

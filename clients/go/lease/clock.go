@@ -84,7 +84,7 @@ func (a *alarm) set(at instant) {
 // sleep waits until that time. It returns false if done was closed before.
 func sleep(done <-chan struct{}, until instant) bool {
 	for left := until - now(); left > 0 && !isClosed(done); left = until - now() {
-		timer := time.NewTimer(clamp(left, 0, longestSleep))
+		timer := time.NewTimer(min(left, longestSleep))
 		select {
 		case <-done:
 			timer.Stop()

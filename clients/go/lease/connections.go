@@ -196,14 +196,14 @@ func (c *connections) prefersNew(d demand) bool {
 // awaitTurn waits one round for a session that comes back or is borrowed. After nil and no error, another round is due.
 func (c *connections) awaitTurn(ctx context.Context, d demand, shortage error) (*session, error) {
 	turn, hasAny := c.queue(d.purpose)
-	left := clamp(c.patienceFor(d), 0, d.until-now())
+	left := min(c.patienceFor(d), d.until-now())
 	mayBorrow := c.source.borrow != nil && !c.mustShare(d)
 	if c.source.borrow == nil && !hasAny {
 		left = 0
 	} else if mayBorrow && len(turn) == 0 && (!c.isBorrowing.Swap(true) || d.purpose == forRenewal) {
 		go c.borrow() // for a renewal also beside an earlier request, which may hang on a dead connection
 	}
-	timer := time.NewTimer(clamp(left, 0, roundLimit))
+	timer := time.NewTimer(min(left, roundLimit))
 	defer timer.Stop()
 	select {
 	case got := <-turn:

@@ -179,7 +179,7 @@ func (l *Leases) Close() {
 	l.log.flush()
 	l.background.wait(until)
 	l.connections().close(l.isClosed.Load())
-	l.background.wait(clamp(until, now()+requestLimit, never))
+	l.background.wait(max(until, now()+requestLimit))
 }
 
 // Shutdown ends all waits and later calls with ErrClosed, and tells each work that its lease is lost.

@@ -175,7 +175,7 @@ func (r *release) repeat(at, until, atLockUntil instant) (isOver bool) {
 			if isFinal(err) || refusesLogin(err) || l.leases.isClosed.Load() && again-r.outage.since > releaseLimit {
 				return true
 			}
-			sleep(nil, clamp(again, 0, until))
+			sleep(nil, min(again, until))
 		}
 	}
 	return false
@@ -186,7 +186,7 @@ func (r *release) ask(at, until instant) (err error) {
 	if r.quietUntil == never && !l.hasOpenFence() {
 		r.quietUntil = at + commitLimit
 	}
-	own := &change{lease: l, isRelease: true, time: r.keep, patience: clamp(r.patience, 0, until-at),
+	own := &change{lease: l, isRelease: true, time: r.keep, patience: min(r.patience, until-at),
 		demand: demand{began: at, until: until, login: l.options.connect()}}
 	alone := func() {
 		r.isInDoubt = r.isInDoubt || own.isInDoubt

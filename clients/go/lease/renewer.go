@@ -72,7 +72,7 @@ func (r *renewer) add(l *Lease, sent instant) {
 	if r.current == nil {
 		r.resumeAt = 0
 	} else {
-		r.resumeAt = clamp(r.resumeAt, 0, n.due)
+		r.resumeAt = min(r.resumeAt, n.due)
 	}
 	r.alarm.set(n.due)
 }
@@ -144,17 +144,18 @@ func (r *renewer) plan() (due []*renewal) {
 	at, next := now(), never
 	r.shortest.ttl, r.longest.ttl = never, 0
 	for l, n := range r.held {
-		next = clamp(n.due, 0, next)
-		r.shortest.ttl, r.longest.ttl = clamp(l.options.ttl, 0, r.shortest.ttl), clamp(l.options.ttl, r.longest.ttl, never)
+		next = min(next, n.due)
+		r.shortest.ttl = min(r.shortest.ttl, l.options.ttl)
+		r.longest.ttl = max(r.longest.ttl, l.options.ttl)
 	}
-	next = clamp(next, r.resumeAt, never)
+	next = max(next, r.resumeAt)
 	if at < next {
 		r.alarm.set(next)
 		return nil
 	}
 	for l, n := range r.held {
 		if n.due <= at || !n.isLocked && n.due-at <= l.options.ttl/12 {
-			n.due = clamp(n.due, 0, at)
+			n.due = min(n.due, at)
 			due = append(due, n)
 		}
 	}
@@ -187,7 +188,7 @@ func (r *renewer) renewFirst(due []*renewal) []*renewal {
 	r.mutex.Lock()
 	if err == nil && r.current == q {
 		q.began, q.isSent = now(), true
-		r.resumeAt = clamp(r.resumeAt, 0, q.began+patience)
+		r.resumeAt = min(r.resumeAt, q.began+patience)
 		r.alarm.set(r.resumeAt)
 		due, err = r.send(ctx, s, q, due)
 	}

@@ -123,7 +123,7 @@ func arraysOf(changes []*change) []any {
 func (l *Lease) waitStatement(until instant) statement {
 	var wait any
 	if until != never {
-		wait = interval(clamp(until-now(), 0, never))
+		wait = interval(max(until-now(), 0))
 	}
 	text, names := "CALL @.lease_acquire(owner => $1, ttl => $2, wait => $3, name => $4)", l.Names[0]
 	if len(l.Names) > 1 {

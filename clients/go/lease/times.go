@@ -42,7 +42,7 @@ type times struct {
 var usualTimes = timesFor(time.Minute)
 
 // timesFor returns the times with the default grace.
-func timesFor(ttl time.Duration) times { return times{ttl, clamp(ttl/4, 0, 2*time.Second)} }
+func timesFor(ttl time.Duration) times { return times{ttl, min(ttl/4, 2*time.Second)} }
 
 // margin is for a scheduler that is late, and for clocks that run at different rates.
 func (t times) margin() time.Duration { return clamp(t.ttl/50, 20*time.Millisecond, time.Second/2) }
@@ -57,7 +57,7 @@ func (t times) renewal() time.Duration { return t.ttl / 3 }
 func (t times) patience() time.Duration { return t.ttl / 6 }
 
 // answer is how long the answer to a try or a hand-over may take.
-func (t times) answer() time.Duration { return clamp(t.ttl, 0, tryLimit) }
+func (t times) answer() time.Duration { return min(t.ttl, tryLimit) }
 
 // connect is the time limit for a connection to one host, in whole seconds.
 func (t times) connect() time.Duration { return loginLimit(t.patience()) }
@@ -81,13 +81,5 @@ func max(a, b time.Duration) time.Duration {
 	return b
 }
 
-// clamp returns the duration, or the limit that it exceeds.
-func clamp(duration, least, most time.Duration) time.Duration {
-	if duration > most {
-		duration = most
-	}
-	if duration < least {
-		duration = least
-	}
-	return duration
-}
+// clamp keeps a duration between two limits. If they conflict, the lower one counts.
+func clamp(duration, least, most time.Duration) time.Duration { return max(least, min(duration, most)) }

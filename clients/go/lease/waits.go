@@ -152,7 +152,7 @@ func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 		onSession()
 		for {
 			began := now()
-			got, err = a.request(s, add(clamp(a.until-began, 0, never), slack), a.waitStatement(a.until))
+			got, err = a.request(s, add(max(a.until-began, 0), slack), a.waitStatement(a.until))
 			if err != nil && began < a.pollsUntil { // it has given way
 				return a.ctx.Err()
 			}
