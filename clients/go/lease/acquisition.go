@@ -169,7 +169,8 @@ func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired
 
 func (a *acquisition) try() (got grant, err error) {
 	own := &change{lease: a.Lease, time: a.options.ttl, patience: a.options.answer(), demand: a.demand(forCall)}
-	switch answer := a.link.batches.make(a.ctx, own, func() { got, err = a.tryAlone(own.demand) }); answer {
+	answer := a.link.batches.make(a.ctx, own, func() { got, err = a.tryAlone(own.demand) })
+	switch answer {
 	case "":
 	case "0":
 		a.mayHold.Store(false)

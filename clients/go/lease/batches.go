@@ -97,7 +97,8 @@ func (b *batches) await(ctx context.Context, own *change) string {
 	case <-ctx.Done():
 	}
 	answer, err := "", errSilent
-	switch done := own.batch.done; {
+	done := own.batch.done
+	switch {
 	case !isClosed(done) && b.withdraw(own):
 		return ""
 	case isClosed(done) || ctx.Err() != nil && !sleep(done, now()+farewell):

@@ -155,7 +155,8 @@ func (r *release) report(since instant) {
 
 // repeat asks until then, or at a lock until the second instant. It returns false if a later request could succeed.
 func (r *release) repeat(at, until, atLockUntil instant) (isOver bool) {
-	for l, began := r.lease, at; at < until; at = now() {
+	l, began := r.lease, at
+	for ; at < until; at = now() {
 		r.sent = at
 		err := r.ask(at, until)
 		switch {

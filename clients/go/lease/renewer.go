@@ -112,7 +112,8 @@ func (r *renewer) run() {
 		r.leaveBehind(q)
 	}
 	for due := r.plan(); len(due) > 0; due = r.plan() {
-		for until := now() + planLimit; len(due) > 0; {
+		until := now() + planLimit
+		for len(due) > 0 {
 			due = r.renewFirst(due)
 			if now() >= until {
 				break
@@ -280,7 +281,8 @@ func renewEach(ctx context.Context, s *session, leases []*Lease) ([]verdict, err
 
 // renewOne is for servers before 1.2.
 func renewOne(ctx context.Context, s *session, leases []*Lease) ([]verdict, error) {
-	switch renewed, err := s.ask(ctx, never, leases[0].renewStatement(withoutWaiting)); {
+	renewed, err := s.ask(ctx, never, leases[0].renewStatement(withoutWaiting))
+	switch {
 	case hasState(err, "55P03", "22"):
 		return []verdict{unknown}, nil
 	case err != nil:

@@ -184,7 +184,8 @@ func (a *acquisition) supervise(asking context.Context, end func(), s *session, 
 		tokens, err := s.ask(asking, never, statement)
 		answered <- result[string]{tokens, err}
 	}()
-	for isCancelled := false; ; {
+	isCancelled := false
+	for {
 		select {
 		case got := <-answered:
 			s.isSpent = isCancelled
@@ -214,7 +215,8 @@ func (l *Lease) checkWait(asking context.Context, end func()) {
 			return
 		case <-timer.C:
 		}
-		switch mayWait, err := l.link.connections.ask(context.Background(), forCheck, timesFor(soon), l.mayWaitStatement()); {
+		mayWait, err := l.link.connections.ask(context.Background(), forCheck, timesFor(soon), l.mayWaitStatement())
+		switch {
 		case err != nil:
 			timer.Reset(soon)
 		case mayWait == "false":
