@@ -17,6 +17,7 @@ type connections struct {
 	answeredAt  atomic.Int64  // the instant of the last answer to a call
 	isRetired   atomic.Bool   // new connections have another role
 	isBorrowing atomic.Bool
+	first       atomic.Pointer[server] // of the first session, with whose role a follower compares
 	refusal     atomic.Pointer[refusal]
 	lateLogin   atomic.Pointer[chan struct{}] // closed at the end of the last login that a Fallback had to replace
 }
@@ -141,6 +142,7 @@ func (c *connections) with(ctx context.Context, d demand, call func(*session) er
 		isOld := s.statements > 0 || s.isBorrowed
 		err = s.prepare(ctx, tryLimit)
 		if err == nil {
+			c.first.CompareAndSwap(nil, s.server)
 			err = call(s)
 		}
 		mayRepeat := isOld && s.isBroken && !hasMoved(err) && repeats < c.source.mayBeStale()

@@ -23,8 +23,9 @@ type Leases struct {
 	events     *events // or nil
 	clock      *clock
 	source     *source
-	calls      int                  // the setting Connections
-	link       atomic.Pointer[link] // for new calls
+	calls      int                   // the setting Connections
+	link       atomic.Pointer[link]  // for new calls
+	follow     func(context.Context) // replaces the link if the pool has another role
 	waits      *waits
 	background tasks // that Close waits for
 
@@ -75,6 +76,10 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	l := &Leases{clock: newClock(), source: source, calls: config.connections, waits: newWaits(config, source.connect != nil)}
 	if config.fallback != nil && source.borrow == nil {
 		source.borrow, source.fallback = originOfPool(config.fallback), newFallback(source, l.followRole)
+	}
+	l.follow = source.follow
+	if source.connect == nil {
+		l.follow = newFollower(l).follow
 	}
 	l.log = newLogger(config.log, &l.background)
 	l.events = newEvents(config.onEvent, l.log, &l.background)
@@ -142,7 +147,7 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 
 func (l *Leases) admit(ctx context.Context, lease *Lease) bool {
 	if !l.isClosed.Load() {
-		l.source.follow(ctx)
+		l.follow(ctx)
 	}
 	lease.link = l.link.Load()
 	l.mutex.Lock()

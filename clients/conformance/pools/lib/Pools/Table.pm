@@ -26,9 +26,9 @@ go       pgxpool_example      3     2     3     2       23          2*      +   
 go       pgxpool_settings     23    O     23    O       23          C       C       2     O       O
 go       pgxpool_lending      L     23    L     23      23          23      +       23    23      23
 go       sql_fallback         3     2     3     2       23          2       +       2     2       2
-go       sql_pgx              L     23    L     23      23          23      +       23    23      23
-go       sql_pgx4             L     23    L     23      23          23      +       23    23      23
-go       sql_pq               L     23    L     23      23          23      +       23    23      23
+go       sql_pgx              L     23    L     23      23          23      2       23    23      23
+go       sql_pgx4             L     23    L     23      23          23      2       23    23      23
+go       sql_pq               L     23    L     23      23          23      2       23    23      23
 node     pg                   23*   O     23    O       23          +       +       O     O       O
 TABLE
 
