@@ -12,7 +12,7 @@ use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = Lease::Node::make('record');
+my $node = Lease::Node::make('record', streaming => 1);
 my $dir = $node->basedir;
 
 sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
@@ -64,6 +64,19 @@ for my $name (sort keys %runs)
 }
 is(sql(q{SELECT count(*) FROM leases WHERE state = 'held'}), 0, 'all leases are released');
 $pooler->stop;
+
+# A cancel would end the wait for a synchronous standby, and a failover could then lose a reported success.
+unlink "$dir/end" or die $!;
+my $replicated = job('replicated', 0, qw(--ttl 10min));
+sql(q{ALTER SYSTEM SET synchronous_standby_names = 'absent'});
+$node->reload;
+await(q{SELECT current_setting('synchronous_standby_names') = 'absent'});
+append_to_file("$dir/end", '');
+ok(await(q{SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '3 s'}),
+	'the record of a success waits for a slow standby');
+sql('ALTER SYSTEM RESET synchronous_standby_names');
+$node->reload;
+is($replicated->status . $replicated->err, '0', 'and ends without a warning');
 
 # The report is too slow: it waits for a lock that the test holds until all attempts have failed.
 sql(q{CREATE ROLE reporter LOGIN; CREATE TABLE report (n int); GRANT INSERT ON report TO reporter;

@@ -10,7 +10,7 @@ namespace leasectl {
 namespace {
 
 constexpr Usec longest_recording = 60 * minute;
-constexpr Usec longest_first_wait = 2 * second;
+constexpr Usec first_wait_of_failure = 2 * second; // ends before the limit of an outage
 constexpr Usec between_requests = second;
 
 constexpr const char *lock_not_available = "55P03";
@@ -26,10 +26,12 @@ Answer failure(const char *sqlstate, const std::string &error) {
 } // namespace
 
 // A failure without a record counts as a lost run, which has nearly the same effect. So only a
-// success is worth the wait for the end of an outage.
+// success is worth the wait for the end of an outage, or for a slow synchronous standby.
 Recording::Recording(Session &session, const Tenure &tenure, Renewals &renewals,
                      const Signals &signals, const Ending &ending)
     : session_(session), tenure_(tenure), renewals_(renewals), signals_(signals),
+      first_wait_(std::min(tenure.patience(),
+                           ending.is_success() ? longest_silence : first_wait_of_failure)),
       give_up_at_(boot_now() + (ending.interrupted_by != 0 ? release_time : longest_recording)),
       outage_limit_(ending.is_success() ? never : boot_now() + release_time) {}
 
@@ -81,7 +83,7 @@ void Recording::take_turns(const Statement &statement) {
     turn_ = Turn::record;
     if (session_.state() != Session::State::idle || now < ask_at_)
         return;
-    const Usec wait = failures_ == 0 ? std::min(tenure_.patience(), longest_first_wait) : 0;
+    const Usec wait = failures_ == 0 ? first_wait_ : 0;
     session_.send(statement, now + wait + std::clamp(tenure_.patience(), second, longest_silence));
     turn_ = Turn::asked;
     cancel_at_ = failures_ == 0 ? now + wait : never;

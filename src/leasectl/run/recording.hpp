@@ -33,6 +33,7 @@ private:
     Renewals &renewals_;
     const Signals &signals_;
     Poller poller_;
+    const Usec first_wait_; // until the first request is canceled
     Usec give_up_at_;
     Usec outage_limit_;      // never for a success
     int failures_ = 0;       // of the current statement
