@@ -2,7 +2,7 @@
 # The first two queries return at most one row for each lease, and the third always returns four rows.
 # An SQL_ASCII database accepts names that are not valid UTF-8. One such name would hide all metrics. So the
 # queries escape all bytes beyond ASCII in such a database, for example as \303\244.
-# The queries leave out names that begin with the setting lease_exporter.skip_prefix of their session.
+# The queries leave out names that begin with a prefix in the setting lease_exporter.skip_prefix of their session. Commas separate the prefixes.
 
 lease:
   query: |
@@ -14,7 +14,7 @@ lease:
            takeovers AS lost_total,
            extract(epoch FROM acquired_at) AS acquired_timestamp_seconds
       FROM leases
-     WHERE starts_with(name, (SELECT NULLIF(current_setting('lease_exporter.skip_prefix', true), ''))) IS NOT TRUE
+     WHERE name ^@ ANY (ARRAY(SELECT string_to_table(current_setting('lease_exporter.skip_prefix', true), ',', ''))) IS NOT TRUE
   metrics:
     - name: {usage: LABEL, description: "Name of the lease"}
     - held: {usage: GAUGE, description: "1 if an owner holds the lease, else 0"}
@@ -31,7 +31,7 @@ lease_renewal:
            extract(epoch FROM expiry - renewed_at) AS ttl_seconds
       FROM leases
      WHERE state = 'held' AND min_margin IS NOT NULL AND isfinite(expiry)
-       AND starts_with(name, (SELECT NULLIF(current_setting('lease_exporter.skip_prefix', true), ''))) IS NOT TRUE
+       AND name ^@ ANY (ARRAY(SELECT string_to_table(current_setting('lease_exporter.skip_prefix', true), ',', ''))) IS NOT TRUE
   metrics:
     - name: {usage: LABEL, description: "Name of the lease"}
     - margin_seconds: {usage: GAUGE, description: "Shortest time that was left at a renewal of the current tenure"}
@@ -64,11 +64,11 @@ lease_recovery:
 # "= ANY" and the order by name keep the planner from walking the runs of all names to find those of a rare one.
 lease_run:
   query: |
-    WITH RECURSIVE skipped (prefix) AS (SELECT NULLIF(current_setting('lease_exporter.skip_prefix', true), '')),
+    WITH RECURSIVE skipped (prefix) AS (SELECT string_to_table(current_setting('lease_exporter.skip_prefix', true), ',', '')),
     names (name) AS (
-        (SELECT name FROM lease_runs WHERE starts_with(name, (TABLE skipped)) IS NOT TRUE ORDER BY name LIMIT 1)
+        (SELECT name FROM lease_runs WHERE name ^@ ANY (ARRAY(TABLE skipped)) IS NOT TRUE ORDER BY name LIMIT 1)
         UNION ALL
-        SELECT (SELECT r.name FROM lease_runs AS r WHERE r.name > n.name AND starts_with(r.name, (TABLE skipped)) IS NOT TRUE
+        SELECT (SELECT r.name FROM lease_runs AS r WHERE r.name > n.name AND r.name ^@ ANY (ARRAY(TABLE skipped)) IS NOT TRUE
                  ORDER BY r.name LIMIT 1)
           FROM names AS n WHERE n.name IS NOT NULL)
     SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN encode(convert_to(n.name, 'SQL_ASCII'), 'escape') ELSE n.name END AS name,

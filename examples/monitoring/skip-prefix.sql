@@ -1,1 +1,1 @@
-ALTER ROLE monitor SET lease_exporter.skip_prefix = 'order-';
+ALTER ROLE monitor SET lease_exporter.skip_prefix = 'order-,webhook-';

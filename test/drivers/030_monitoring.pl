@@ -142,12 +142,12 @@ ok($margin > 500 && $margin < 600, 'smallest margin: almost ten minutes were lef
 cmp_ok(abs($metric{'lease_acquired_timestamp_seconds{again}'} - time), '<', 60, 'time of the last grant, after the release');
 
 # The exporter leaves a prefix out, by the line of the page.
-$look->must("SELECT lease_try_once('$_', 'me', '1 h', 'key'), lease_renew('$_', 'me', '1 h')") for qw(order-1 order-2 orders);
-sub orders { scrape(); return join ' ', sort grep { /^lease_(?:held|renewal_ttl_seconds|run_running)\{order/ } keys %metric }
+$look->must("SELECT lease_try_once('$_', 'me', '1 h', 'key'), lease_renew('$_', 'me', '1 h')") for qw(order-1 webhook-2 orders);
+sub orders { scrape(); return join ' ', sort grep { /^lease_(?:held|renewal_ttl_seconds|run_running)\{(?:order|webhook)/ } keys %metric }
 is(scalar(split ' ', orders()), 9, 'without the setting, each query has all names');
 $look->must(examples('monitoring/skip-prefix.sql'));
 $look->must(q{SELECT count(pg_terminate_backend(pid, 60000)) FROM pg_stat_activity WHERE usename = 'monitor'});
-ok(until_true(sub { orders() eq 'lease_held{orders} lease_renewal_ttl_seconds{orders} lease_run_running{orders}' }), 'with it, no query has a name of the prefix');
+ok(until_true(sub { orders() eq 'lease_held{orders} lease_renewal_ttl_seconds{orders} lease_run_running{orders}' }), 'with it, no query has a name of the prefixes');
 is($metric{'lease_run_failed{retried}'}, 2, 'later names stay');
 
 # Owners, long queries and pg_stat_statements
