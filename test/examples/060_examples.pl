@@ -65,6 +65,10 @@ like($node->safe_psql('app_test', "$run $free $run SELECT attempt, state FROM le
 	qr/\n1\|succeeded\z/, 'a key that one test has finished runs again in the next test');
 is($node->safe_psql('app_test', q{SELECT l.state, r.state FROM leases AS l LEFT JOIN lease_runs AS r USING (name) WHERE l.role <> 'app' ORDER BY name}),
 	"cooling|\nheld|succeeded", 'the leases and runs of another role stay');
+$node->safe_psql('app_test', q{SELECT lease_run_finish('shared', lease_try_once('shared', 'admin', '1 h', 'today', 2), false), lease_release('shared', 'admin')});
+like($node->safe_psql('app_test', "SELECT lease_run_finish('shared', lease_try_once('shared', 'test 4', '1 h', 'today', 2)); $free
+		SELECT name, count(*) FROM lease_runs WHERE name <> 'theirs' GROUP BY name", extra_params => [ '-U', 'app' ]),
+	qr/\nt\nshared\|2\z/, 'a key with an attempt of another role stays, and the other keys go');
 
 sub runs { my ($sql) = @_; return $node->safe_psql('postgres', $sql); }
 
