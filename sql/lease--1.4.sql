@@ -1119,10 +1119,11 @@ DECLARE
     batch pg_catalog.record;
     was_refused boolean := false;
 BEGIN
-    COMMIT; -- fails inside a transaction block
     leases := 0;
     runs := 0;
     WHILE last_run IS NOT NULL LOOP
+        COMMIT; -- fails inside a transaction block
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- at a stricter level, a try of an old name would end the purge
         SET LOCAL search_path = pg_catalog, pg_temp;
         PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
            FROM pg_extension WHERE extname = 'lease';
@@ -1164,8 +1165,8 @@ BEGIN
             runs := runs + batch.deleted;
             was_refused := was_refused OR batch.refused;
         END IF;
-        COMMIT;
     END LOOP;
+    COMMIT;
     IF was_refused THEN
         RAISE WARNING 'old runs of other roles were not purged' USING
             HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';

@@ -588,18 +588,18 @@ BEGIN
 END $$;
 
 -- Returns the earliest instant at which this copy of the leases is known to have accepted writes on a new timeline.
--- The server may be older than a restored dump, so its own times count only after a failover.
+-- The server may be older than a restored dump. So its start counts only after a failover, and a checkpoint only if it
+-- is younger than the restored rows. Without these times, the period would not end while each refused call rolls back.
 CREATE OR REPLACE FUNCTION lease_internal.recovery_start(here text) RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
     is_failover boolean := EXISTS (SELECT FROM timeline WHERE substr(name, 9) = substr(here, 9) AND noted_in = tableoid);
 BEGIN
-    IF NOT is_failover THEN
-        RETURN clock_timestamp();
-    END IF;
     RETURN LEAST(clock_timestamp(),
-        (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
-        (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+        (SELECT backend_start FROM pg_stat_activity WHERE is_failover AND backend_type = 'walwriter'), -- needs pg_read_all_stats
+        (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint()
+          WHERE left(redo_wal_file, 8) = left(here, 8)
+            AND (is_failover OR age(split_part(next_xid, ':', 2)::xid) < (SELECT min(age(xmin)) FROM timeline))));
 END $$;
 
 -- Returns the end of the recovery period, or NULL.
@@ -3257,10 +3257,11 @@ DECLARE
     batch pg_catalog.record;
     was_refused boolean := false;
 BEGIN
-    COMMIT; -- fails inside a transaction block
     leases := 0;
     runs := 0;
     WHILE last_run IS NOT NULL LOOP
+        COMMIT; -- fails inside a transaction block
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- at a stricter level, a try of an old name would end the purge
         SET LOCAL search_path = pg_catalog, pg_temp;
         PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
         -- Only a plan for the given prefix has its range in an index. The statistics of such names are soon outdated.
@@ -3301,8 +3302,8 @@ BEGIN
             runs := runs + batch.deleted;
             was_refused := was_refused OR batch.refused;
         END IF;
-        COMMIT;
     END LOOP;
+    COMMIT;
     IF was_refused THEN
         RAISE WARNING 'old runs of other roles were not purged' USING
             HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';

@@ -29,18 +29,18 @@ BEGIN
 END $$;
 
 -- Returns the earliest instant at which this copy of the leases is known to have accepted writes on a new timeline.
--- The server may be older than a restored dump, so its own times count only after a failover.
+-- The server may be older than a restored dump. So its start counts only after a failover, and a checkpoint only if it
+-- is younger than the restored rows. Without these times, the period would not end while each refused call rolls back.
 CREATE OR REPLACE FUNCTION lease_internal.recovery_start(here text) RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
     is_failover boolean := EXISTS (SELECT FROM timeline WHERE substr(name, 9) = substr(here, 9) AND noted_in = tableoid);
 BEGIN
-    IF NOT is_failover THEN
-        RETURN clock_timestamp();
-    END IF;
     RETURN LEAST(clock_timestamp(),
-        (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter'), -- needs pg_read_all_stats
-        (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint() WHERE left(redo_wal_file, 8) = left(here, 8)));
+        (SELECT backend_start FROM pg_stat_activity WHERE is_failover AND backend_type = 'walwriter'), -- needs pg_read_all_stats
+        (SELECT checkpoint_time + '1 s' FROM pg_control_checkpoint()
+          WHERE left(redo_wal_file, 8) = left(here, 8)
+            AND (is_failover OR age(split_part(next_xid, ':', 2)::xid) < (SELECT min(age(xmin)) FROM timeline))));
 END $$;
 
 -- Returns the end of the recovery period, or NULL.

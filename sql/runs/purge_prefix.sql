@@ -15,10 +15,11 @@ DECLARE
     batch pg_catalog.record;
     was_refused boolean := false;
 BEGIN
-    COMMIT; -- fails inside a transaction block
     leases := 0;
     runs := 0;
     WHILE last_run IS NOT NULL LOOP
+        COMMIT; -- fails inside a transaction block
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- at a stricter level, a try of an old name would end the purge
         SET LOCAL search_path = pg_catalog, pg_temp;
         PERFORM @set_search_path@;
         -- Only a plan for the given prefix has its range in an index. The statistics of such names are soon outdated.
@@ -59,8 +60,8 @@ BEGIN
             runs := runs + batch.deleted;
             was_refused := was_refused OR batch.refused;
         END IF;
-        COMMIT;
     END LOOP;
+    COMMIT;
     IF was_refused THEN
         RAISE WARNING 'old runs of other roles were not purged' USING
             HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';

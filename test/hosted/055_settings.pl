@@ -72,6 +72,15 @@ for my $server ($node, $other)
 	is($app->must("SELECT ends_at - interval '1 h' BETWEEN '$restored' AND now() FROM lease_recovery"), 't', 'it begins the recovery period');
 	is($app->must(q{SELECT lease_try('new', 'b', '1 h')}), 'f', 'the restored database grants no lease');
 }
+$other->safe_psql('postgres', 'CREATE DATABASE unattended OWNER tenant; CHECKPOINT');
+system_or_bail('psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', '-f', $dump, $other->connstr('unattended'));
+$app = Lease::Session->connect($other, user => 'app', database => 'unattended');
+$app->must('SET default_transaction_read_only = on');
+my $has_begun = q{SELECT ends_at - interval '1 h' < now() FROM lease_recovery};
+$other->poll_query_until('postgres', q{SELECT checkpoint_time + '1 s' < now() FROM pg_control_checkpoint()});
+is($app->must($has_begun), 'f', 'a checkpoint before the restore does not begin the period');
+$other->safe_psql('postgres', 'CHECKPOINT');
+ok(eventually($app, $has_begun), 'a later one does, also if no call commits');
 is($node->safe_psql('postgres', 'TABLE lease_recovery'), '', 'the database that was dumped has no period');
 $_->stop for $standby, $other;
 

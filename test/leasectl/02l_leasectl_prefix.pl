@@ -99,13 +99,24 @@ $blocker->send("DO 'BEGIN PERFORM pg_advisory_lock(2), pg_sleep(0.05), pg_adviso
 is($taker->must(q{SELECT pg_advisory_unlock(2), lease_try('order-0700', 'a', '1 h')}), 't|t', 'a try of a locked row waits for the batch, and succeeds');
 is($purger->got, '1000|0', 'the purge completes');
 $blocker->got;
+
+# This trigger stops the purge after it has read the names.
+add_leases(q{'late-' || i}, 2);
+sql(q{CREATE TRIGGER pause_first BEFORE DELETE ON dist_lock EXECUTE FUNCTION pause()});
+$blocker->must('SELECT pg_advisory_lock(1)');
+$purger->must(q{SET default_transaction_isolation = 'repeatable read'});
+$purger->send(q{CALL lease_purge_prefix('10 min', 'late-')});
+$node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM pg_locks WHERE NOT granted});
+my $is_taken = $taker->must(q{SELECT lease_try('late-2', 'a', '1 h')}) eq 't';    # the extension has locked the row by now
+$blocker->must('SELECT pg_advisory_unlock(1)');
+is($purger->got, $is_taken ? '1|0' : '2|0', 'a try does not end the purge of a session whose default is REPEATABLE READ');
 $_->quit for $blocker, $purger, $taker;
 
 # Full pages and sorted names make a million rows cheap. Two percent of them share only the prefix "shop:".
 sql(q{DROP TRIGGER pause ON dist_lock; ALTER TABLE dist_lock SET (fillfactor = 100)});
 sql(q{BEGIN; TRUNCATE dist_lock, dist_lock_run;
 	INSERT INTO dist_lock (name, token)
-	SELECT CASE WHEN i < 1020000 THEN 'shop:job:' ELSE 'shop:order-' END || i, 1 FROM generate_series(1000001, 1999999) AS i;
+	SELECT CASE WHEN i < 1020000 THEN 'shop:job:' ELSE 'shop:order-20261227-' END || i, 1 FROM generate_series(1000001, 1999999) AS i;
 	COMMIT});
 sql(q{SELECT lease_try('held', 'a', '1 h')});
 sql('ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf()');
@@ -114,7 +125,7 @@ my $healthy = leasectl('doctor');
 like($healthy, qr/\A0\|(?:ok .*\n)+\|\z/, 'doctor gives no hint below a million idle leases');
 sql(q{SELECT lease_release('held', 'a')});
 is(leasectl('doctor'), substr($healthy, 0, -1) . "hint     purge        at least 1,000,000 leases are idle; to delete names that are used once, run each minute: "
-	  . qq{leasectl purge --prefix "shop:order-" --older-than 10min\n|}, 'from a million, it adds a hint with their prefix, and keeps its status');
+	  . qq{leasectl purge --prefix "shop:order-" --older-than 10min\n|}, 'from a million, it adds a hint with their prefix up to the date, and keeps its status');
 
 Lease::Node::unhurt($node);
 $node->stop('immediate');

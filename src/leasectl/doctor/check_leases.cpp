@@ -51,7 +51,8 @@ constexpr const char *fences_query =
 
 // Returns a row if a million leases are idle, with the commonest prefix in a sample of their names.
 // A prefix ends with a separator, or before a final number. Of those that are about equally common,
-// the longest one has the fewest names of jobs. NULL: no prefix has a tenth of the names.
+// the longest one has the fewest names of jobs, but one with a year would soon be outdated.
+// NULL: no prefix has a tenth of the names.
 constexpr const char *idle_prefix_query = R"(
     WITH sample AS (
         SELECT * FROM (SELECT name, row_number() OVER () AS number FROM @.leases
@@ -63,7 +64,7 @@ constexpr const char *idle_prefix_query = R"(
         GROUP BY prefix
     )
     SELECT (SELECT prefix FROM prefixes WHERE count >= 100 AND count >= 0.9 * (SELECT max(count) FROM prefixes)
-            ORDER BY length(prefix) DESC, count DESC, prefix LIMIT 1)
+            ORDER BY prefix ~ '[0-9]{4}', length(prefix) DESC, count DESC, prefix LIMIT 1)
     FROM sample WHERE number = 1000000)";
 
 } // namespace
