@@ -109,6 +109,7 @@ sub transfers_and_events
 	sleep 0.05 while $running->();
 	is(sql('SELECT balance FROM accounts ORDER BY id'), "80\n120", 'transfers in both directions lose no update');
 
+	$node->restart;    # which leaves dead connections in the pool
 	is(post("$address/webhooks/first"), 200, "delivery $_ of an event succeeds") for 1, 2;
 	sql(q{ALTER TABLE deliveries ADD CHECK (event <> 'bad')});
 	is(post("$address/webhooks/bad"), 503, "failed attempt $_ is no success") for 1 .. 3;

@@ -49,6 +49,7 @@ def receive(event: str) -> HTTPStatus:
             db.execute("INSERT INTO deliveries VALUES (%s)", [event])
             lease.finish(db)  # the write and the success commit together
 
+    pool.check()  # after a restart of the server, each dead connection would use up an attempt
     name, attempts = f"webhook-{event}", 3
     if leases.run(name, deliver, once=event, attempts=attempts):
         return HTTPStatus.OK
