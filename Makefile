@@ -93,6 +93,8 @@ endif
 # PGXS names the compiler that built the server. This machine may have another one, as with conda-forge's server.
 ifeq ($(shell command -v $(firstword $(CXX)) 2>/dev/null),)
 CXX = c++
+# GCC refuses this option for C++ before version 13.
+override CXXFLAGS := $(filter-out -fexcess-precision=standard,$(CXXFLAGS))
 endif
 
 # The linker of macOS reads the server's program. PGXS looks for it in bindir, which may be set for leasectl.
