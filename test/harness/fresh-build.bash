@@ -18,18 +18,31 @@ link_missing() {
     [ ${#entries[@]} -eq 0 ] || ln -s "${entries[@]}" "$2$1/"
 }
 
+# redirect DESTDIR FOLDER PROGRAM...: puts DESTDIR before the name of FOLDER in these programs, if they have room for it.
+# conda leaves such room, because it writes the names when it installs a program.
+redirect() {
+    perl -0777 -pi -e 'BEGIN { ($to, $folder) = splice @ARGV, 0, 2; $room = length $to } s/\Q$folder\E\0{$room}(?=\0)/$to$folder/g' "$@"
+}
+
+# uses_share FOLDER PG_CONFIG
+uses_share() { [ "$("$2" --sharedir)" -ef "$1" ]; }
+
 # copy_server DESTDIR: adds the server to the build. PostgreSQL looks for its folders relative to its program, after it
 # has resolved links. So postgres is a copy, and so is pg_ctl, which starts the postgres beside itself. The rest are links.
 copy_server() {
-    local share folder folders
+    local bin=$1$BINDIR share lib folder folders
     share=$("$PG_CONFIG" --sharedir)
-    folders=("$BINDIR" "$share" "$share/extension" "$("$PG_CONFIG" --pkglibdir)" "$("$PG_CONFIG" --libdir)")
+    lib=$("$PG_CONFIG" --pkglibdir)
+    folders=("$BINDIR" "$share" "$share/extension" "$lib" "$("$PG_CONFIG" --libdir)")
     mkdir -p "${folders[@]/#/"$1"}" # before any link exists that mkdir could follow
-    cp "$BINDIR"/{postgres,pg_ctl,pg_config} "$1$BINDIR/"
+    cp "$BINDIR"/{postgres,pg_ctl,pg_config} "$bin/"
     for folder in "${folders[@]}"; do link_missing "$folder" "$1"; done
-    [ "$("$1$BINDIR/pg_config" --sharedir)" -ef "$1$share" ] ||
+    if ! uses_share "$1$share" "$bin/pg_config"; then # the programs of conda-forge do not look beside themselves
+        for folder in "$share" "$lib"; do redirect "$1" "$folder" "$bin"/{postgres,pg_config}; done
+    fi
+    uses_share "$1$share" "$bin/pg_config" ||
         die "This server cannot load an extension from another folder, and neither can a copy of it. Run 'make install' first."
-    ln -sf "$BINDIR/pg_config" "$1$BINDIR/" # tests ask it for the folders of the real server
+    ln -sf "$BINDIR/pg_config" "$bin/" # tests ask it for the folders of the real server
 }
 
 # use_build DESTDIR FILE: writes the settings that lead a server to the build into FILE. PostgreSQL has such settings since
