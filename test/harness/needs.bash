@@ -102,6 +102,15 @@ missing_drivers() {
 
 missing_repack() { [ -x "$("$PG_CONFIG" --bindir)/pg_repack" ] || echo "postgresql-$major-repack"; }
 
+missing_for_systems() {
+    local system
+    for system in $SYSTEMS; do
+        case $system in
+            i386) programs i686-linux-gnu-g++:g++-i686-linux-gnu ;;
+        esac
+    done
+}
+
 # missing_optional TARGET: what only some of its tests need
 missing_optional() {
     case $1 in
@@ -109,6 +118,7 @@ missing_optional() {
         lint) missing_languages lint ;;
         bench-clients) missing_languages bench ;;
         test-faults) missing_repack ;;
+        test-systems) missing_for_systems ;;
     esac
     [ "$1" = test ] || return 0
     ! wanted tap server chaos || missing_repack
