@@ -6,15 +6,15 @@ Invariant: an object counts as being in a transaction only if its driver or fram
 import inspect
 import sys
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
 
 from ._clock import Job
 from ._drivers import Arguments
 from ._errors import Error
-from ._session import copy_of_socket, cut
-from ._statements import qualified, with_colons
+from ._session import Session, copy_of_socket, cut
+from ._statements import IS_OPEN, qualified, with_colons
 
 
 def is_in_transaction(db: Any) -> bool:
@@ -26,22 +26,44 @@ def is_in_transaction(db: Any) -> bool:
     return bool(not db.autocommit or db.info.transaction_status != 0)
 
 
-def watch_transaction(db: Any) -> Callable[[], bool]:
-    """Returns a function that tells any thread whether a driver's connection has a transaction.
+class FencedTransaction:
+    """A transaction of the application that has passed a fence. Any thread may ask about it.
 
-    A connection that the application drops must still close, and so end its fence.
+    The driver shows only whether the connection has a transaction, which can be a later one of
+    another user of the pool. The server knows the transaction by its ID.
     """
-    with suppress(TypeError):  # such as the proxy of asyncpg's pool
-        db = weakref.proxy(db)
 
-    def is_open() -> bool:
-        with suppress(Exception):  # it is gone, or back in its pool
-            if hasattr(db, "is_in_transaction"):  # asyncpg
-                return bool(db.is_in_transaction())
-            return not db.closed and bool(db.info.transaction_status)
+    def __init__(self, db: Any, transaction_id: str) -> None:
+        # A connection that the application drops must still close, and so end its fence.
+        with suppress(TypeError):  # such as the proxy of asyncpg's pool
+            db = weakref.proxy(db)
+        self._db = db
+        self._id = transaction_id
+        self._has_ended = False
+
+    def seems_open(self) -> bool:
+        """Sends nothing. False is certain."""
+        if self._has_ended:
+            return False
+        with suppress(Exception):  # the connection is gone, or back in its pool
+            if hasattr(self._db, "is_in_transaction"):  # asyncpg
+                return bool(self._db.is_in_transaction())
+            return not self._db.closed and bool(self._db.info.transaction_status)
         return False
 
-    return is_open
+    def verify(self, session: Session, until: float) -> None:
+        """Corrects `seems_open` by the answer of the server."""
+        if self.seems_open():
+            self._has_ended = not session.ask(IS_OPEN, {"id": self._id}, until)
+
+
+def first_value(cursor: Any, row: Any) -> str | None:
+    """Returns None without a row. The application chooses the type of the cursor's rows."""
+    if row is None:
+        return None
+    if hasattr(cursor, "pgresult"):  # psycopg 3
+        return str(cursor.pgresult.get_value(0, 0), "ascii")
+    return str(next(iter(row.values())) if isinstance(row, Mapping) else row[0])
 
 
 def require_transaction(is_open: bool, call: str) -> None:
@@ -81,20 +103,21 @@ class Link:
             self.ask("SELECT 1", "", {})
         return is_in_transaction(self.of_driver)
 
-    def ask(self, statement: str, schema: str, arguments: Arguments) -> bool:
-        """Returns whether the answer has a row."""
+    def ask(self, statement: str, schema: str, arguments: Arguments) -> str | None:
+        """Returns the first value of the answer, or None if it has no row."""
         with self._db.cursor() as cursor:
             cursor.execute(qualified(statement, schema), arguments)
-            return cursor.fetchone() is not None
+            return first_value(cursor, cursor.fetchone())
 
 
 class _AlchemyLink(Link):
     def is_in_transaction(self) -> bool:
         return not self._db.connection.dbapi_connection.autocommit
 
-    def ask(self, statement: str, schema: str, arguments: Arguments) -> bool:
+    def ask(self, statement: str, schema: str, arguments: Arguments) -> str | None:
         text = sys.modules["sqlalchemy"].text(with_colons(statement, schema))
-        return bool(self._db.execute(text, arguments).all())
+        rows = self._db.execute(text, arguments).all()
+        return str(rows[0][0]) if rows else None
 
 
 def is_of_django(db: Any) -> bool:

@@ -11,15 +11,15 @@ from typing import Any, Protocol, Self
 
 from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
 from ._fence import (
+    FencedTransaction,
     Link,
     cutter,
     link_for,
     require_autocommit,
     require_transaction,
-    watch_transaction,
 )
 from ._releases import Releases
-from ._statements import HAND_OVER, IS_HELD, RUN_FINISH
+from ._statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_WORK
 from ._tenure import Tenure
 from ._times import Seconds, clock, seconds
 
@@ -176,29 +176,30 @@ class BaseLease:
             self._tenure.lose_at_fence(with_detail(error))
             raise self._loss() from error
 
-    def _ask(self, link: Link, statement: str, **arguments: object) -> bool:
+    def _ask(self, link: Link, statement: str, **arguments: object) -> str | None:
         with self._asking():
             return link.ask(statement, self._tenure.schema, self._tenure.parameters | arguments)
 
     def _fence(self, db: Any) -> None:
         link = link_for(db)
-        self._begin_fence(link.of_driver, link.is_in_transaction(), "fence")
-        self._ask(link, self._tenure.statements.fence)
+        require_transaction(link.is_in_transaction(), "fence")
+        self._note_fence(link.of_driver, self._ask(link, self._tenure.statements.fence))
 
     def _finish(self, db: Any, detail: str | None) -> None:
         link = link_for(db)
-        self._begin_finish(link.of_driver, link.is_in_transaction())
-        self._ask(link, RUN_FINISH, succeeded=True, detail=detail)
+        self._begin_finish(link.is_in_transaction())
+        transaction_id = self._ask(link, RUN_FINISH_BY_WORK, succeeded=True, detail=detail)
+        self._note_fence(link.of_driver, transaction_id)
 
-    def _begin_fence(self, db: Any, is_in_transaction: bool, call: str) -> None:
-        require_transaction(is_in_transaction, call)
-        self._tenure.is_in_transaction = watch_transaction(db)
-
-    def _begin_finish(self, db: Any, is_in_transaction: bool) -> None:
+    def _begin_finish(self, is_in_transaction: bool) -> None:
         if not self._tenure.run:
             raise Error("finish() needs a run with once or once_per")
-        self._begin_fence(db, is_in_transaction, "finish")
+        require_transaction(is_in_transaction, "finish")
         self._tenure.run.is_finished_by_work = True
+
+    def _note_fence(self, db: Any, transaction_id: str | None) -> None:
+        if transaction_id:  # an empty list of names has no fence
+            self._tenure.fenced = FencedTransaction(db, transaction_id)
 
     def _set_note(self, db: Any, note: str | None) -> None:
         if not self._ask(link_for(db), self._tenure.statements.set_note, note=note):
@@ -214,9 +215,9 @@ class BaseLease:
                 raise self._loss_of_claim()
         return self._tenure.is_handed_over
 
-    def _note_hand_over(self, is_done: bool) -> None:
+    def _note_hand_over(self, answer: str | None) -> None:
         """Ends the renewals without a release, unless the lease was lost before."""
-        if is_done and not self._tenure.why:
+        if answer and not self._tenure.why:
             self._tenure.is_handed_over = True
             self._releases.start(self._tenure)
 

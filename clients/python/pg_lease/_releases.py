@@ -26,7 +26,6 @@ from ._times import CANCEL_TIME, RELEASE_TIME, clock, interval
 
 _TIME_AFTER_LOSS = 1
 _TIME_AT_FENCE = 0.2  # until the caller returns
-_TIME_FOR_ROLLBACK = 2
 _FIRST_PAUSE = 0.02  # at a lock
 _LONGEST_RECORD = 3600
 _RECORD_AFTER_CLOSE = 2  # leaves close() the time for the release
@@ -98,8 +97,6 @@ class _Release:
         self._timer.set(self._let_caller_go, self._began + self._patience)
         tenure.awaited_until = self._began + (_TIME_AFTER_LOSS if tenure.why else RELEASE_TIME)
         if record and record.failure is not None:
-            if record.is_finished_by_work:
-                yield from self._await_transaction()
             yield from self._record(record)
         self._releases.renewer.remove(tenure)
         if (yield from self._release()) and record and record.failure is None:
@@ -111,27 +108,27 @@ class _Release:
             yield from self._await_tellers()
         tenure.end()
 
-    def _await_transaction(self) -> Steps[None]:
-        """The failed work has locked its run. It rolls back as soon as the caller goes on."""
-        while self._tenure.is_in_transaction() and clock() < self._began + _TIME_FOR_ROLLBACK:
-            self._timer.set(self._let_caller_go, 0)
-            yield Pause(self._timer, clock() + _FIRST_PAUSE)
-
     def _record(self, record: Run) -> Steps[None]:
         """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
         tenure, releases, began = self._tenure, self._releases, self._began
-        late = began + tenure.times.stall
+        claim, late = tenure.parameters, began + tenure.times.stall
+        # The transaction of finish() rolls back as soon as the caller has got the work's error.
+        is_behind_work = record.is_finished_by_work and tenure.may_have_open_fence()
 
         def finish(session: Session, until: float) -> None:
+            ask = self._briefly(session, until)
+            if is_behind_work and self._must_be_quiet(session) and record.is_locked(ask, claim):
+                raise Error("the transaction of finish() has locked the run", LOCKED)
             may_wait = clock() < late and not releases.connections.is_needed_by_renewer()
-            record.finish(self._briefly(session, until), tenure.parameters, may_wait)
+            record.finish(ask, claim, may_wait)
 
         def limit() -> float:
             closing = releases.closed_at + _RECORD_AFTER_CLOSE
             return min(tenure.expiry, began + _LONGEST_RECORD, closing)
 
         releases.renewer.share(tenure, late)
-        at_lock = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
+        waits = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
+        at_lock = "" if is_behind_work else waits
         call = yield from self._persist("record the run of", finish, limit, at_lock=at_lock)
         if call.error:
             verb = "may not be" if isinstance(call.error, Unconnected) else "was not"
@@ -164,15 +161,14 @@ class _Release:
         claim, limit = tenure.parameters, clock() + tenure.times.ttl
 
         def ask(session: Session, until: float) -> str | None:
-            if "batches" in session.server.features and tenure.is_in_transaction():
+            if self._must_be_quiet(session):
                 return self._release_quietly(session, keep, until)
             token = None if tenure.unanswered else claim["token"]  # a late grant has another
             statement = tenure.statements.release_for(session.server.features)
             answer = session.ask(statement, {**claim, "keep": keep, "token": token}, until)
             return None if answer == "f" else answer
 
-        is_plain = tenure.is_single and not tenure.is_in_transaction()
-        change = Change(tenure.names[0], tenure.owner, keep, True) if is_plain else None
+        change = Change(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
         call = yield from self._persist("release", ask, lambda: limit, change)
         self._sent = call.sent or self._sent
         if not call.answer and not call.error and tenure.has_work and not self._may_be_free:
@@ -180,8 +176,11 @@ class _Release:
                 tenure.lose((yield from self._change_of_role()) or "it had ended before the work")
         return not call.error
 
+    def _must_be_quiet(self, session: Session) -> bool:
+        """The caller's own fence is no reason for an error in the server's log."""
+        return self._tenure.may_have_open_fence() and "batches" in session.server.features
+
     def _release_quietly(self, session: Session, keep: str | None, until: float) -> str | None:
-        """Causes no error in the server's log, although the caller's fence is probably open."""
         names, owner = list(self._tenure.names), self._tenure.owner
         arrays = {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
         answers = elements(session.ask(RELEASE_EACH, arrays, until))
@@ -218,7 +217,13 @@ class _Release:
 
         def job(session: Session) -> str | None:
             now = clock()  # half of the time is left for a try on a new connection
-            return ask(session, now + min(patience, max((limit() - now) / 2, 1)))
+            until = now + min(patience, max((limit() - now) / 2, 1))
+            try:
+                return ask(session, until)
+            except Exception as error:
+                if sqlstate(error) == LOCKED and tenure.fenced:  # the lock may be another one's
+                    tenure.fenced.verify(session, until)
+                raise
 
         while True:
             left, is_urgent = limit() - clock(), not pause  # many at a lock must not stall others
@@ -250,7 +255,7 @@ class _Release:
     def _note_lock(self, again: float) -> None:
         """Lets the caller go, unless it awaits the record of its success. close() waits on."""
         if self._tenure.awaited_until < math.inf:
-            patience = 0 if self._tenure.is_in_transaction() else _TIME_AT_FENCE
+            patience = 0 if self._tenure.may_have_open_fence() else _TIME_AT_FENCE
             self._timer.set(self._let_caller_go, self._began + patience)
             self._tenure.awaited_until = again + RELEASE_TIME
 

@@ -117,6 +117,10 @@ class Run:
             elif state != "55000":
                 raise
 
+    def is_locked(self, ask: Ask, claim: Arguments) -> bool:
+        """Returns whether `finish` would fail at the lock of the run's row."""
+        return bool(ask(sql.RUN_IS_LOCKED, claim))
+
     def state(self, ask: Ask, claim: Arguments) -> str | None:
         return ask(sql.RUN_STATE, {**claim, "key": self.key})
 

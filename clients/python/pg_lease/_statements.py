@@ -61,12 +61,13 @@ _WAIT = "%(wait)s::pg_catalog.interval"
 _KEEP = "%(keep)s::pg_catalog.interval"
 _NAMES = "%(name)s::pg_catalog.text[]"
 _TOKENS = "%(token)s::pg_catalog.int8[]"
+_TRANSACTION = "pg_catalog.pg_current_xact_id()::pg_catalog.text"
 
 
 class Statements(NamedTuple):
     """The statements about one lease, or about several with a list of names and of tokens.
 
-    `fence` and `set_note` return a row if they succeed.
+    `fence` answers the ID of its transaction. `set_note` returns a row if it succeeds.
     """
 
     take: str
@@ -88,7 +89,7 @@ ONE = Statements(
     wait=f"CALL @.lease_acquire(%(name)s, %(owner)s, {_TTL}, {_WAIT}, NULL)",
     renew=f"SELECT @.lease_renew(%(name)s, %(owner)s, {_TTL}, %(token)s)",
     release=f"SELECT @.lease_release_nowait(%(name)s, %(owner)s, {_KEEP}, %(token)s)",
-    fence="SELECT @.lease_fence(%(name)s, %(token)s)",
+    fence=f"SELECT {_TRANSACTION} FROM @.lease_fence(%(name)s, %(token)s)",
     set_note="SELECT 1 WHERE @.lease_set_note(%(name)s, %(owner)s, %(note)s, %(token)s)",
 )
 # The parser qualifies UNNEST itself.
@@ -99,7 +100,7 @@ SEVERAL = Statements(
     renew=f"SELECT {_NAMES} OPERATOR(pg_catalog.<@) @.lease_renew_all({_NAMES}, %(owner)s, {_TTL})",
     release="SELECT pg_catalog.bool_and("
     f"@.lease_release_nowait(l.name, %(owner)s, {_KEEP}, l.token)) IS NOT FALSE {_EACH}",
-    fence=f"SELECT @.lease_fence(l.name, l.token) {_EACH}",
+    fence=f"SELECT {_TRANSACTION} {_EACH}, @.lease_fence(l.name, l.token)",
     set_note=f"SELECT 1 {_EACH} HAVING pg_catalog.bool_and("
     "@.lease_set_note(l.name, %(owner)s, %(note)s, l.token)) IS NOT FALSE",
 )
@@ -127,6 +128,12 @@ OTHER_ROLES = (
     " WHERE l.state = 'held' AND l.role IS NOT NULL AND pg_catalog.pg_has_role("
     "pg_catalog.to_regrole(pg_catalog.quote_ident(l.role)), 'USAGE') IS NOT TRUE"
 ).replace(" = ", " OPERATOR(pg_catalog.=) ")
+# Returns a row if that transaction is open. After a crash, its ID can lie in the future.
+IS_OPEN = (
+    "SELECT 1 FROM CAST(%(id)s AS pg_catalog.xid8) AS id"
+    " WHERE CASE WHEN pg_catalog.age(id::pg_catalog.xid) OPERATOR(pg_catalog.>) 0"
+    " THEN pg_catalog.pg_xact_status(id) OPERATOR(pg_catalog.=) 'in progress' END"
+)
 RELEASE_ALL = "SELECT pg_catalog.array_to_json(@.lease_release_all(%(owner)s))::pg_catalog.text"
 
 # These two return a row for true.
@@ -141,7 +148,15 @@ RUN_CHECK = (
 RUN_START_PER = (
     f"SELECT @.lease_run_start_per(%(name)s, %(owner)s, {_PERIOD}, %(attempts)s, %(key)s)"
 )
-RUN_FINISH = "SELECT @.lease_run_finish(%(name)s, %(token)s, %(succeeded)s, %(detail)s)"
+_FINISH = "@.lease_run_finish(%(name)s, %(token)s, %(succeeded)s, %(detail)s)"
+RUN_FINISH = f"SELECT {_FINISH}"
+RUN_FINISH_BY_WORK = f"SELECT {_TRANSACTION} FROM {_FINISH}"
+# Returns a row if a transaction has locked the run. lease_run_finish writes through this view.
+_HELD_RUN = (
+    "SELECT 1 FROM @.dist_lock_held_run AS r"
+    " WHERE r.name = %(name)s AND r.token = %(token)s AND r.succeeded IS NULL"
+).replace(" = ", " OPERATOR(pg_catalog.=) ")
+RUN_IS_LOCKED = f"{_HELD_RUN} AND NOT EXISTS ({_HELD_RUN} FOR NO KEY UPDATE SKIP LOCKED)"
 RUN_STATE = (
     "SELECT r.state FROM @.lease_runs AS r"
     " WHERE r.name = %(name)s AND r.key = %(key)s AND r.token = %(token)s"

@@ -10,7 +10,7 @@ import random
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 from uuid import UUID
@@ -19,6 +19,7 @@ from ._calls import Call
 from ._clock import Clock, Job, Latch
 from ._errors import ONE_ROLE, Error, one_line
 from ._events import Events, History, Kind
+from ._fence import FencedTransaction
 from ._log import Log
 from ._runs import Run
 from ._statements import ONE, SEVERAL, elements
@@ -79,7 +80,7 @@ class Tenure:
         self.schema = ""
         self.taker: object = None  # the thread or task that has asked for the lease
         self.threads = {threading.get_ident()}  # that have used the lease
-        self.is_in_transaction: Callable[[], bool] = bool  # the last one that it has fenced
+        self.fenced: FencedTransaction | None = None  # the last one
         self.trouble: BaseException | None = None  # of the last try or renewal
 
         self.may_hold = False  # for all that the server has answered
@@ -128,6 +129,9 @@ class Tenure:
     @property
     def is_handing_over(self) -> bool:
         return self._handing_over.locked()
+
+    def may_have_open_fence(self) -> bool:
+        return self.fenced is not None and self.fenced.seems_open()
 
     def report(self, kind: Kind, since: float) -> None:
         if events := self._process.events:

@@ -19,10 +19,12 @@ from ._clock import Job, Latch, after_round
 from ._errors import Error, Lost, NotAcquired
 from ._events import Event
 from ._fence import (
+    first_value,
     is_async,
     is_in_transaction,
     is_of_django,
     require_autocommit,
+    require_transaction,
     unsuitable,
 )
 from ._lease import BaseLease
@@ -39,7 +41,7 @@ from ._leases import (
 )
 from ._releases import Releases
 from ._runs import Run
-from ._statements import HAND_OVER, IS_HELD, RUN_FINISH, numbered, qualified
+from ._statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_WORK, numbered, qualified
 from ._tenure import Names, Tenure
 from ._times import Seconds, Times
 
@@ -162,16 +164,17 @@ class Lease(BaseLease):
         if bridge := _bridge(db):
             await bridge(self._fence)
         else:
-            self._begin_fence(db, is_in_transaction(db), "fence")
-            await self._ask_driver(db, self._tenure.statements.fence)
+            require_transaction(is_in_transaction(db), "fence")
+            self._note_fence(db, await self._ask_driver(db, self._tenure.statements.fence))
 
     async def finish(self, db: Any, detail: str | None = None) -> None:
         """Records the success of the run in the transaction, as `pg_lease.Lease.finish`."""
         if bridge := _bridge(db):
             await bridge(self._finish, detail)
         else:
-            self._begin_finish(db, is_in_transaction(db))
-            await self._ask_driver(db, RUN_FINISH, succeeded=True, detail=detail)
+            self._begin_finish(is_in_transaction(db))
+            answer = await self._ask_driver(db, RUN_FINISH_BY_WORK, succeeded=True, detail=detail)
+            self._note_fence(db, answer)
 
     async def set_note(self, db: Any, note: str | None) -> None:
         """Sets a note, as `pg_lease.Lease.set_note`."""
@@ -221,15 +224,17 @@ class Lease(BaseLease):
                 self._task = None  # gets an error, so a cancel would only disturb its cleanup
         return super()._loss()
 
-    async def _ask_driver(self, db: Any, statement: str, **arguments: object) -> bool:
-        """Returns whether the answer has a row."""
+    async def _ask_driver(self, db: Any, statement: str, **arguments: object) -> str | None:
+        """Returns the first value of the answer, or None if it has no row."""
         arguments |= self._tenure.parameters
         with self._asking():
-            if hasattr(db, "fetchrow"):  # asyncpg
+            if hasattr(db, "fetch"):  # asyncpg
                 text, names = numbered(statement, self._tenure.schema)
-                return await db.fetchrow(text, *(arguments[name] for name in names)) is not None
+                # fetchrow() would stop the statement after the first of several leases.
+                rows = await db.fetch(text, *(arguments[name] for name in names))
+                return str(rows[0][0]) if rows else None
             cursor = await db.execute(qualified(statement, self._tenure.schema), arguments)
-            return await cursor.fetchone() is not None
+            return first_value(cursor, await cursor.fetchone())
 
 
 class Acquiring(Coroutine[Any, Any, Lease]):
