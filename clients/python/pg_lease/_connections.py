@@ -144,10 +144,8 @@ class Connections:
         return len(self._waiting)
 
     def most_waits(self) -> float:
-        """Waits that borrow leave one connection of the pool to calls, and one to the work."""
-        if self._scarcity.is_scarce:
-            return max(self._source.capacity() - 2, 0)
-        return math.inf if self._source.connects else max(self._source.pool_size - 2, 0)
+        """Waits that the pool cannot serve log in, as far as the CONNECTION LIMIT has room."""
+        return self._scarcity.loans_for_waits() + self._scarcity.room()
 
     def patience(self, timeout: int) -> float:
         return self._source.patience(timeout)
@@ -187,13 +185,16 @@ class Connections:
 
     def _lend(self, purpose: Purpose) -> Session | None:
         """Takes an idle connection that no more urgent user needs. The caller has the lock."""
+        needs_login = self._needs_login(purpose)
         if purpose == Purpose.RENEWAL:
             spare: float = 0
         elif clock() < self._shortage_until or (self.is_retired and purpose == Purpose.CALL):
             spare = 0 if purpose == Purpose.CALL else math.inf
+        elif needs_login and self._scarcity.is_scarce:  # releases have a place in the pool
+            spare = self._reserved()
         else:  # many waits can fill the server, so all but the first leave one for releases
             spare = self._reserved() or (purpose == Purpose.WAIT and bool(self._waiting))
-        if len(self._idle) <= spare:
+        if len(self._idle) <= spare or (needs_login and self._idle[-1].is_borrowed):
             return None
         session = self._idle.pop()
         if purpose == Purpose.RENEWAL:
@@ -201,6 +202,12 @@ class Connections:
         elif purpose == Purpose.WAIT:
             self._waiting[session] = None
         return session
+
+    def _needs_login(self, purpose: Purpose) -> bool:
+        """Returns true for a wait that the pool must not serve. The caller has the lock."""
+        if purpose != Purpose.WAIT or not self._scarcity.has_choice:
+            return False
+        return sum(each.is_borrowed for each in self._waiting) >= self._scarcity.loans_for_waits()
 
     def _distribute(self) -> None:
         """Passes idle connections to the requests. The caller has the lock."""
@@ -239,7 +246,11 @@ class Connections:
         replaces_silent = is_renewal and bool(self._renewing)
         if self.is_retired and self._open and not replaces_silent:
             return []
-        own, scarcity = self._count_own(), self._scarcity
+        scarcity = self._scarcity
+        with self._lock:
+            own, needs_login = self._count_own(), self._needs_login(request.purpose)
+        if needs_login:
+            return [Way.CONNECT] if own < scarcity.room() else []
         first = scarcity.first_way(own, waited)
         other = Way.BORROW if first == Way.CONNECT else Way.CONNECT
         if not request.errors and waited < (2 * _MOMENT if is_renewal else SLOW_TIME):
@@ -255,8 +266,8 @@ class Connections:
         return not self._source.connects or self._source.is_full()
 
     def _count_own(self) -> int:
-        with self._lock:
-            return sum(not session.is_borrowed for session in self._open)
+        """The caller has the lock."""
+        return sum(not session.is_borrowed for session in self._open)
 
     def _share(self, request: _Request) -> bool:
         """Returns whether the request has got the renewer's connection. Else ends a wait."""
@@ -284,6 +295,9 @@ class Connections:
         with self._lock:
             recent = sum(began > now - request.timeout for began in attempts)
             if recent >= len(self._requests) or now < request.not_before[way]:
+                return
+            is_optional = way == Way.CONNECT and self._needs_login(request.purpose)
+            if is_optional and self._count_own() + recent >= self._scarcity.room():
                 return
             attempts.append(now)
         self._threads.submit(work)
@@ -316,7 +330,9 @@ class Connections:
             if self.is_retired or not (kept.is_borrowed or self._scarcity.is_scarce):
                 return
             self._timer.set(self._watch_pool, clock() + _MOMENT)
-            way = self._scarcity.better_way(kept.is_borrowed, self._count_own())
+            with self._lock:
+                own = self._count_own()
+            way = self._scarcity.better_way(kept.is_borrowed, own)
             if way and clock() >= self._next_replacement:
                 self._next_replacement = math.inf
                 self._threads.submit(partial(self._replace, kept, way))

@@ -101,6 +101,23 @@ class Scarcity:
         can_log_in = self.first_way(own) == Way.CONNECT
         return Way.CONNECT if can_log_in and is_borrowed and self._source.is_full() else None
 
+    def loans_for_waits(self) -> float:
+        """Waits that borrow leave one connection of the pool to calls, and one to the work."""
+        return max(self._source.capacity() - 2, 0) if self._source.lends else 0
+
+    def room(self) -> float:
+        """Returns how many connections of its own the library may have beside the whole pool."""
+        if not self._source.connects:
+            return 0
+        if not self.has_choice or self._source.capacity() < 2:
+            return math.inf
+        if self._limit is None or self._has_login_trouble():
+            return 0
+        if self._limit == math.inf:
+            return math.inf
+        is_refused = clock() < self._failed_at + _REFUSAL_TIME  # other processes share the limit
+        return 0 if is_refused else max(self._limit - self._source.capacity(), 0)
+
     def _has_login_trouble(self) -> bool:
         return clock() < self._served_at + _SCARCE_TIME
 

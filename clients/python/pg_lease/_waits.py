@@ -21,6 +21,17 @@ from ._workers import Workers
 
 _LEAST = 4
 
+_POLLED = (
+    "more than {limit:.0f} names are awaited, so the others are polled, without a place in the"
+    " server's queue"
+)
+_BY_DEFAULT = f"{_POLLED}: the option waits sets this limit"
+_BY_SCARCITY = f"{_POLLED}: the pool can lend no more, and there is no room for a login beside it"
+_BY_GREENLETS = (
+    "psycopg2 blocks all greenlets of gevent or eventlet, so leases are polled instead of awaited:"
+    " use psycogreen or psycopg 3"
+)
+
 
 class Waits:
     def __init__(
@@ -35,12 +46,12 @@ class Waits:
         self._threads = threads
         self._log = log
         has_pool = 0 < pool_size < math.inf
-        usual = (int(pool_size) - 1) // 2 if has_pool else _LEAST
-        self._limit = usual if limit is None else limit
+        self._option = limit
+        self._share_of_pool = (int(pool_size) - 1) // 2 if has_pool else None
         self._adapts = limit is None and not has_pool
-        self._may_grow = self._adapts  # as far as the server has answered
-        self._is_explained = limit is not None  # the user knows that names are polled
-        self._has_named_pool = False  # as the reason for a lower limit
+        self._adapted = _LEAST  # the limit, if it follows the room in the server
+        self._is_server_full = False
+        self._has_warned = False
         self._lock = threading.Lock()
         self._queues: dict[tuple[str, ...], dict[Tenure, Latch]] = {}
 
@@ -67,37 +78,35 @@ class Waits:
                 next(iter(queue.values())).set()
             else:
                 del self._queues[tenure.names]
-            if self._adapts and len(self._queues) < self._limit:  # the room may be gone later
-                self._limit, self._may_grow = max(len(self._queues) + 1, _LEAST), True
+            if self._adapts and len(self._queues) < self._adapted:  # the room may be gone later
+                self._adapted, self._is_server_full = max(len(self._queues) + 1, _LEAST), False
 
     def first(self, tenure: Tenure) -> Tenure:
         with self._lock:
             return next(iter(self._queues.get(tenure.names) or [tenure]))
 
     def may_use_server(self, tenure: Tenure) -> bool:
-        if self._limit and self._connections.logins.blocks_process:
-            self._limit, self._adapts, self._is_explained = 0, False, True
-            self._log.write(
-                "psycopg2 blocks all greenlets of gevent or eventlet, so leases are polled"
-                " instead of awaited: use psycogreen or psycopg 3"
-            )
-        limit = min(self._limit, self._connections.most_waits())
+        limit, warning = self._limit()
         with self._lock:
             if len(self._queues) <= limit or tenure.names in islice(self._queues, int(limit)):
                 return True
-            if limit < self._limit and not self._has_named_pool:
-                self._has_named_pool = True
-                self._log.write(
-                    f"the pool can lend only {limit:.0f} connections to waits, so other names are"
-                    " polled, without a place in the server's queue, whatever the option waits says"
-                )
-            elif limit == self._limit and not self._is_explained and not self._may_grow:
-                self._is_explained = True
-                self._log.write(
-                    f"more than {limit:.0f} names are awaited, so the others are polled, without a"
-                    " place in the server's queue: the option waits sets this limit"
-                )
+            if warning and not self._has_warned:
+                self._has_warned = True
+                self._log.write(warning.format(limit=limit))
         return False
+
+    def _limit(self) -> tuple[float, str]:
+        """Returns how many names may wait on the server, and the warning about further ones."""
+        if self._option is not None:
+            wanted, warning = self._option, ""
+        elif self._share_of_pool is not None:
+            wanted, warning = self._share_of_pool, _BY_DEFAULT
+        else:
+            wanted, warning = self._adapted, _BY_DEFAULT if self._is_server_full else ""
+        if wanted and self._connections.logins.blocks_process:
+            return 0, _BY_GREENLETS
+        most = self._connections.most_waits()
+        return (most, _BY_SCARCITY) if most < wanted else (wanted, warning)
 
     def send(self, call: Call, may_block: bool) -> None:
         """Starts a call that waits on the server. A signal could not end psycopg2's wait here."""
@@ -129,5 +138,5 @@ class Waits:
             return
         has_room = session.has_room(clock() + call.times.answer)
         with self._lock:
-            self._limit = max(self._limit, count + 1) if has_room else max(count - 1, _LEAST)
-            self._may_grow = has_room
+            self._adapted = max(self._adapted, count + 1) if has_room else max(count - 1, _LEAST)
+            self._is_server_full = not has_room
