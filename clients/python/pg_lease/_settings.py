@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 try:
     driver = importlib.import_module("psycopg")
@@ -31,6 +31,7 @@ _DEFAULTS = {
     "tcp_user_timeout": 60000,
     "fallback_application_name": "pg_lease",
 }
+_PATHS = ("host", "passfile", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir")
 _URL_WITH_DRIVER = re.compile(r"postgres(?:ql)?\+\w+://(?:([^:/]*):([^@]*)@)?")
 _URL = re.compile(r"postgres(?:ql)?://")
 # libpq keeps a plus, but SQLAlchemy writes one for a space. In these options it can only be that.
@@ -41,27 +42,38 @@ def text_of(url: Any) -> str:
     """Renders a URL object of SQLAlchemy, so that `parse` knows its origin."""
     if url.get_backend_name() != "postgresql":
         raise TypeError(f"Leases needs a URL of PostgreSQL, not of {url.get_backend_name()}")
-    return str(url.set(drivername="postgresql+psycopg").render_as_string(hide_password=False))
+    start = url.set(drivername="postgresql+psycopg", query={}).render_as_string(hide_password=False)
+    return f"{start}?{urlencode(url.query, doseq=True, quote_via=quote)}"
 
 
 def parse(dsn: str) -> dict[str, Any]:
     """Reads a connection string of libpq, or a URL of SQLAlchemy. Raises the driver's error."""
     if url := _URL_WITH_DRIVER.match(dsn):
         login = "" if url[1] is None else f"{quote(url[1], safe='%')}:{quote(url[2], safe='%')}@"
-        path, _, query = dsn[url.end() :].partition("?")
-        rest = f"{path}?{query.replace('+', ' ')}".replace(" ", "%20")
+        rest = dsn[url.end() :].replace(" ", "%20")
         rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", rest)  # of asyncpg
         rest = re.sub(r"(?<=[?&])(prepared_)?statement_cache_size=\d+&?", "", rest)
         dsn = f"postgresql://{login}{rest.rstrip('?&')}"
-    elif _URL.match(dsn):
+    is_url = _URL.match(dsn)
+    if is_url:
         dsn = _OPTIONS_WITH_PLUS.sub(lambda options: options[0].replace("+", "%20"), dsn)
     try:
-        return dict(_parse(dsn))
+        settings = dict(_parse(dsn))
+        return _with_spaces_in_paths(settings) if is_url else settings
     except driver.ProgrammingError as error:
         message = str(error).strip()
     if re.search("password|://", dsn) and "invalid URI query parameter" not in message:
         message = re.sub(r'(?s)"(?!=").*"', '"..."', message.replace('"="', "="))
     raise driver.ProgrammingError(message)
+
+
+def _with_spaces_in_paths(settings: dict[str, Any]) -> dict[str, Any]:
+    """Reads a plus as SQLAlchemy's space if only that gives the path of a file."""
+    for key in settings.keys() & _PATHS:
+        spaced = settings[key].replace("+", " ")
+        if spaced != settings[key] and os.path.exists(spaced) and not os.path.exists(settings[key]):
+            settings[key] = spaced
+    return settings
 
 
 def defaults(given: Mapping[str, Any], timeout: int) -> dict[str, Any]:
