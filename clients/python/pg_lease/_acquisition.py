@@ -211,7 +211,7 @@ class Acquisition:
             arguments = tenure.parameters | {"wait": interval(max(0, self._until - clock()))}
             return session.ask(tenure.statements.wait, arguments, self._until + _SLACK)
 
-        call = Call(self._waits.send, ask, tenure.times, None, self._patience())
+        call = Call(self._waits.send, ask, tenure.times, patience=self._patience())
         try:
             return (yield from self._claim(self._next(call)))
         except Exception as error:
@@ -290,8 +290,15 @@ class Acquisition:
         change: Change | None = None,
         is_holding: bool = False,
     ) -> Call:
-        times, patience = self.tenure.times, self._patience() if self.tenure.trouble else math.inf
-        call = Call(self._batches.send, job, times, change, patience, is_holding, is_holding)
+        call = Call(
+            self._batches.send,
+            job,
+            self.tenure.times,
+            change=change,
+            patience=self._patience() if self.tenure.trouble else math.inf,
+            is_urgent=is_holding,
+            is_holding=is_holding,
+        )
         return self._next(call)
 
     def _pause(self, until: float, event: Latch | None = None) -> Pause:

@@ -33,6 +33,7 @@ class Call(Step):
         send: "Callable[[Call, bool], object]",
         job: Callable[[Session], str | None],
         times: Times,
+        *,
         change: Change | None = None,
         patience: float = math.inf,
         is_urgent: bool = False,

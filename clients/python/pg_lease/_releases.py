@@ -196,7 +196,8 @@ class _Release:
         def ask(session: Session) -> str | None:
             return changes_of_role(session, [tenure]).get(tenure)
 
-        call = Call(self._releases.batches.send, ask, tenure.times, None, 1, True, True)
+        send = self._releases.batches.send
+        call = Call(send, ask, tenure.times, patience=1, is_urgent=True, is_holding=True)
         yield call
         return call.answer
 
@@ -226,8 +227,15 @@ class _Release:
                 raise
 
         while True:
-            left, is_urgent = limit() - clock(), not pause  # many at a lock must not stall others
-            call = Call(releases.batches.send, job, tenure.times, change, left, is_urgent, True)
+            call = Call(
+                releases.batches.send,
+                job,
+                tenure.times,
+                change=change,
+                patience=limit() - clock(),
+                is_urgent=not pause,  # many at a lock must not stall others
+                is_holding=True,
+            )
             yield call
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:
