@@ -228,21 +228,21 @@ class Acquisition:
     def _claim(self, call: Call) -> Steps[float | None]:
         """Returns when a call that has got the lease was sent, or else None."""
         tenure = self.tenure
-        was_in_doubt, tenure.may_hold = tenure.may_hold, True
-        tenure.parameters["token"] = None
-        tenure.unanswered.append(call)
+        was_in_doubt = tenure.may_hold
+        tenure.begin_claim(call)
         yield call
         error = call.error
         if not isinstance(error, Unanswered):
             tenure.unanswered.remove(call)
             # A hand-over can have reached a wait that is cancelled.
             if error and (not call.sent or is_of_database(error) and sqlstate(error) != CANCELED):
-                tenure.may_hold = was_in_doubt
+                if not was_in_doubt:
+                    tenure.note_not_held()
         if error:
             raise error
         tenure.trouble, self._is_repeating = None, False
         if call.answer is None:
-            tenure.may_hold = False
+            tenure.note_not_held()
             return None
         tenure.note_grant(call.answer, call.schema)
         return call.sent
@@ -256,7 +256,7 @@ class Acquisition:
             # The grant came at an unknown time since then. A renewal has a better one.
             renewal = self._call(self._renew, is_holding=True)
             if not (yield from renewal) or not renewal.sent:
-                tenure.may_hold = False
+                tenure.note_not_held()
                 return False
             sent = renewal.sent
         with self._lock:
@@ -265,7 +265,7 @@ class Acquisition:
             tenure.report("grant", self._began)
             tenure.count_from(sent)
             self._renewer.add(tenure)
-            tenure.is_held = True
+            tenure.hold()
         return True
 
     def _start_run(self, session: Session) -> str | None:

@@ -46,7 +46,7 @@ class BaseLease:
         self._tenure = tenure
         self._releases = releases
         self._is_entered = False
-        tenure.has_work = True
+        tenure.begin_work()
 
     def __del__(self) -> None:
         tenure = getattr(self, "_tenure", None)  # a signal handler can prevent __init__
@@ -218,7 +218,7 @@ class BaseLease:
     def _note_hand_over(self, answer: str | None) -> None:
         """Ends the renewals without a release, unless the lease was lost before."""
         if answer and not self._tenure.why:
-            self._tenure.is_handed_over = True
+            self._tenure.note_hand_over()
             self._releases.start(self._tenure)
 
     @contextmanager

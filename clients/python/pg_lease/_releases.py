@@ -60,7 +60,7 @@ class Releases:
                 _Release(tenure, self).start(may_block)
             else:
                 tenure.end()
-            tenure.is_releasing = True
+            tenure.note_releasing()
 
     def start_soon(self, tenure: Tenure) -> None:
         """Does the same in another thread, so it takes no lock."""
@@ -77,7 +77,7 @@ class _Release:
         usual = RELEASE_TIME if tenure.is_held else CANCEL_TIME
         self._patience = _TIME_AFTER_LOSS if tenure.why else usual  # of the caller
         self._may_be_free = False  # although the lease was held until the work ended
-        tenure.releases += 1
+        tenure.begin_release()
 
     def start(self, may_block: bool) -> None:
         tenure = self._tenure

@@ -88,7 +88,7 @@ class Renewer:
             self._next = math.inf
             now = clock()
             for tenure in [each for each in self._due if each.expiry <= now]:
-                tenure.may_hold = False
+                tenure.note_not_held()
                 self._forget(tenure)
             due = self._due.copy()
         not_before = now + _PAUSE
@@ -175,7 +175,7 @@ class Renewer:
         self._reserve()
         # Of several leases, the others are kept until the work ends.
         if answers == {"f"}:
-            tenure.may_hold = False
+            tenure.note_not_held()
             self._forget(tenure)
         elif None in answers:
             self._locked.add(tenure)

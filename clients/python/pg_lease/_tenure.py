@@ -2,6 +2,7 @@
 
 Invariant: `is_lost` is true before the lease expires, on clocks that run at the same rate. The time
 counts from when the last renewal that succeeded was sent. A lease that is lost stays lost.
+Only the methods of a tenure change its state.
 """
 
 import math
@@ -12,7 +13,7 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Literal
 from uuid import UUID
 
 from ._calls import Call
@@ -27,6 +28,12 @@ from ._times import Times, clock, interval
 from ._workers import Workers
 
 Names = str | Iterable[str]
+
+# A tenure is "wanted" until its grant, "held" until the caller has the lease, and then "working".
+# It stops from each of these into a state of its own, or by a hand-over. A loss is no state,
+# because the work goes on until it notices.
+_State = Literal["wanted", "held", "working", "given up", "unused", "done", "handed over"]
+_AFTER_STOP: dict[_State, _State] = {"wanted": "given up", "held": "unused", "working": "done"}
 
 
 def checked_names(name: Names) -> tuple[str, ...]:
@@ -83,14 +90,11 @@ class Tenure:
         self.fenced: FencedTransaction | None = None  # the last one
         self.trouble: BaseException | None = None  # of the last try or renewal
 
+        self._state: _State = "wanted"
         self.may_hold = False  # for all that the server has answered
         self.unanswered: list[Call] = []  # tries that may still get the lease
-        self.is_held = False  # or was, until the work ended
-        self.has_work = False  # the caller has got the lease
-        self.is_handed_over = False
-        self.is_stopped = False  # the work has ended
-        self.is_releasing = False
-        self.releases = 0  # more than one after a signal
+        self.releases = 0  # that have begun; more than one after a signal
+        self.is_releasing = False  # one of them goes on without its caller
         self.why = ""  # the lease was lost
         self.renewed = math.inf  # when the last renewal that succeeded was sent
         self.stop_work_at = math.inf
@@ -127,6 +131,24 @@ class Tenure:
         return self._process.pid == os.getpid()
 
     @property
+    def is_held(self) -> bool:
+        """Stays true after the stop."""
+        return self._state not in {"wanted", "given up"}
+
+    @property
+    def has_work(self) -> bool:
+        """The caller has got the lease. Stays true after the stop."""
+        return self._state in {"working", "done", "handed over"}
+
+    @property
+    def is_stopped(self) -> bool:
+        return self._state not in _AFTER_STOP
+
+    @property
+    def is_handed_over(self) -> bool:
+        return self._state == "handed over"
+
+    @property
     def is_handing_over(self) -> bool:
         return self._handing_over.locked()
 
@@ -150,6 +172,16 @@ class Tenure:
             self.lose(one_line(trouble) if trouble else "it was not renewed in time", True)
         return bool(self.why)
 
+    def begin_claim(self, call: Call) -> None:
+        """Precedes a call that can get the lease."""
+        self.may_hold = True
+        self.parameters["token"] = None
+        self.unanswered.append(call)
+
+    def note_not_held(self) -> None:
+        """Notes that the server has no lease of this owner, as far as it has answered."""
+        self.may_hold = False
+
     def note_grant(self, answer: str, schema: str) -> None:
         self.schema = schema
         self.parameters["token"] = (
@@ -163,6 +195,18 @@ class Tenure:
             self.stop_work_at = sent + self.times.useful
             self._process.clock.set(self.is_lost, self.stop_work_at)
 
+    def hold(self) -> None:
+        """Follows the start of the renewals. The caller may just have given up."""
+        self._state = "held" if self._state == "wanted" else "unused"
+
+    def begin_work(self) -> None:
+        """The program's exit may just have stopped the tenure."""
+        self._state = "working" if self._state == "held" else "done"
+
+    def note_hand_over(self) -> None:
+        self._state = "handed over"
+        self.lost = Latch()
+
     def fail(self, error: BaseException) -> None:
         """Notes why the work has not ended normally, for the record of its run."""
         if self.run and not self.is_stopped:
@@ -174,9 +218,16 @@ class Tenure:
             if self.is_lost():
                 self.lost.set()  # the thread that has noticed the loss may not be that far
             self.lost = Latch()  # a loss that the release finds calls no function of the work
-            self.is_stopped = True
+            if self._state in _AFTER_STOP:  # unless another thread was faster
+                self._state = _AFTER_STOP[self._state]
         self.stop_work_at = math.inf
         self._process.clock.clear(self.is_lost)
+
+    def begin_release(self) -> None:
+        self.releases += 1
+
+    def note_releasing(self) -> None:
+        self.is_releasing = True
 
     def end(self) -> None:
         """Follows the last statement. May be repeated."""
