@@ -45,6 +45,31 @@ async function isInTransaction(client) {
   }
 }
 
+/** @type {WeakMap<Client, {isCompleted: () => boolean}>} the current transaction of each client, from its first fence */
+const transactions = new WeakMap();
+
+/**
+ * Returns an object for the current transaction of a client of pg, which has none itself. The client's status alone
+ * could be that of a later transaction, which another user of the pool has begun.
+ *
+ * @param {any} client
+ */
+function transactionOf(client) {
+  const known = transactions.get(client);
+  if (known) return known;
+  /** @type {{isCompleted: () => boolean}} */
+  const current = { isCompleted: () => transactions.get(client) !== current || client.getTransactionStatus() !== 'T' };
+  /** @param {{status: string}} message */
+  const onReady = ({ status }) => {
+    if (status !== 'I') return;
+    transactions.delete(client);
+    client.connection.off('readyForQuery', onReady);
+  };
+  transactions.set(client, current);
+  client.connection?.on('readyForQuery', onReady); // pg-native has no connection
+  return current;
+}
+
 /**
  * Returns the object that shows whether a transaction is open. Prisma has none, and neither has pg before 8.21.
  *
@@ -52,17 +77,16 @@ async function isInTransaction(client) {
  * @param {Client} client
  */
 const witnessOf = (transaction, client) =>
-  client.getTransactionStatus ? client : (transaction.queryRunner ?? transaction);
+  client.getTransactionStatus ? transactionOf(client) : (transaction.queryRunner ?? transaction);
 
 /**
- * @param {any} witness a client of pg, a QueryRunner of TypeORM or a transaction of Knex
+ * @param {any} witness a QueryRunner of TypeORM, or a transaction of pg or Knex
  * @returns {boolean}
  */
-const isOpen = (witness) =>
-  witness.getTransactionStatus?.() === 'T' || witness.isTransactionActive === true || witness.isCompleted?.() === false;
+const isOpen = (witness) => witness.isTransactionActive === true || witness.isCompleted?.() === false;
 
 /**
- * Returns whether the driver shows that a transaction of fence() or finish() is open. It may be a later one of that client.
+ * Returns whether the driver shows that a transaction of fence() or finish() is open.
  *
  * @param {import('./tenure.js').Tenure} tenure
  */

@@ -1,0 +1,74 @@
+// A release waits for the transaction that has passed the fence, not for its client.
+import assert from 'node:assert/strict';
+import { Socket } from 'node:net';
+import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+
+import { database, leases, open, pool, sql, state } from './server.mjs';
+
+const FENCE_TIME = 190; // for which a release awaits the fence of another session
+
+/** Returns a client of the pool in a transaction. */
+async function begin(t) {
+  const client = await pool.connect();
+  t.after(() => client.release(true));
+  await client.query('BEGIN');
+  return client;
+}
+
+/** Ends the transaction, and begins another one, as the next user of the pool would. */
+async function reuse(client, end) {
+  await client.query(end);
+  await client.query('BEGIN');
+}
+
+test('a failed run can be repeated at once, although the client of finish() has a new transaction', async (t) => {
+  const client = await begin(t);
+  const options = { once: 'key', attempts: 2 };
+  const failed = leases.run('retried', options, async (lease) => {
+    await lease.finish(client);
+    await reuse(client, 'ROLLBACK');
+    throw new RangeError();
+  });
+  await assert.rejects(failed, RangeError);
+  assert.equal(await sql("SELECT state FROM lease_runs WHERE name = 'retried'"), 'failed');
+  assert.equal(await leases.run('retried', options, () => {}), true);
+});
+
+test('a later transaction of the client does not keep a release from awaiting another fence', async (t) => {
+  const [client, other] = [await begin(t), await begin(t)];
+  const lease = await leases.acquire('fenced twice');
+  await lease.fence(client);
+  await reuse(client, 'COMMIT');
+  await other.query('SELECT lease_fence($1, $2)', [lease.name, lease.token]);
+  const began = performance.now();
+  await lease.release();
+  assert.ok(performance.now() - began > FENCE_TIME);
+  await other.query('COMMIT');
+});
+
+test('a later transaction of the client does not keep a release from awaiting a slow answer', async (t) => {
+  const client = await begin(t);
+  let socket;
+  const [own] = open(t, { database, stream: () => (socket = new Socket()) });
+  const lease = await own.acquire('slow', { ttl: 600_000 });
+  await lease.fence(client);
+  await reuse(client, 'COMMIT');
+  socket.pause();
+  const released = lease.release();
+  const first = await Promise.race([released, setTimeout(2 * FENCE_TIME, 'the pause')]);
+  socket.resume();
+  await released;
+  assert.equal(first, 'the pause');
+  assert.equal(await state('slow'), 'free, released');
+});
+
+test('many fences in one transaction add one listener to the client, until it ends', async (t) => {
+  const client = await begin(t);
+  const listeners = () => client.connection.listenerCount('readyForQuery');
+  const before = listeners();
+  for (const name of ['first', 'second']) await leases.run(name, (lease) => lease.fence(client));
+  assert.equal(listeners(), before + 1);
+  await client.query('COMMIT');
+  assert.equal(listeners(), before);
+});
