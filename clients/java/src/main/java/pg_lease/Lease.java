@@ -137,7 +137,7 @@ public final class Lease implements AutoCloseable {
       throw new IllegalStateException("finish() needs the option once or oncePer");
     }
     run.isFinishedByWork = true; // also if the call fails, and the work goes on after its rollback
-    passFence("finish()", db, Statements.RUN_FINISH, name(), token(), true, null);
+    passFence("finish()", db, Statements.RUN_FINISH_BY_WORK, name(), token(), true, null);
   }
 
   private void passFence(String call, Connection db, String statement, Object... values)
@@ -147,9 +147,8 @@ public final class Lease implements AutoCloseable {
       throw new SQLException(
           call + " needs a transaction, but the connection is in autocommit mode", "25P01");
     }
-    tenure.fenced = Session.driverOf(db);
     try {
-      ask(db, statement, values);
+      tenure.fenced = new Tenure.Fenced(Session.driverOf(db), (String) ask(db, statement, values));
     } catch (SQLException error) {
       throw unlessLost(error);
     }

@@ -72,7 +72,8 @@ final class Releases {
     private final boolean hasWorked;
     private final long expiry;
     private final Runnable then;
-    private final boolean isInOwnFence; // the transaction of its work is still open
+    private final Tenure.Fenced fenced;
+    private volatile boolean isInOwnFence; // the transaction of its work seems to be open
     private List<String> left; // to release; only a release in its own fence can be partial
     private boolean hasMissed; // a lease that had already ended
     private boolean isUnsure; // an earlier statement may have succeeded
@@ -85,7 +86,8 @@ final class Releases {
       this.hasWorked = hasWorked;
       this.expiry = Math.min(expiry, began + tenure.times.ttl);
       this.then = then;
-      isInOwnFence = tenure.fenced != null && Internals.showsTransaction(tenure.fenced);
+      fenced = tenure.fenced;
+      isInOwnFence = fenced != null && Internals.showsTransaction(fenced.connection());
       fencePause = isInOwnFence ? FIRST_OWN_PAUSE : FIRST_PAUSE;
       left = tenure.names;
     }
@@ -142,6 +144,18 @@ final class Releases {
     }
 
     private Answer sendAlone(Session session, long until, String keep) throws SQLException {
+      try {
+        return sendStatement(session, until, keep);
+      } catch (SQLException error) {
+        // The driver may show a later transaction, of another user of the pool.
+        if (isInOwnFence && Errors.has(error, Errors.LOCKED)) {
+          isInOwnFence = session.confirms(until, Statements.IS_OPEN, fenced.transactionId());
+        }
+        throw error;
+      }
+    }
+
+    private Answer sendStatement(Session session, long until, String keep) throws SQLException {
       if (isInOwnFence && session.has(until, Statements.Feature.BATCHES)) {
         try {
           return sendQuietly(session, until, keep);

@@ -24,6 +24,8 @@ import java.util.stream.Stream;
 final class Statements {
   static final int BATCH = 250; // leases in one statement
 
+  private static final String TRANSACTION = "pg_catalog.pg_current_xact_id()::text";
+
   // Finds the extension or the hosted script. Its schema is followed by the functions of later
   // versions that the role may call.
   static final String FIND = """
@@ -77,8 +79,14 @@ final class Statements {
   static final String RELEASE_SEVERAL = "WITH c AS (SELECT unnest(?::text[]) AS name)"
       + " SELECT pg_catalog.bool_and(@.lease_release_nowait(name, ?, ?::interval)) FROM c";
   static final String RELEASE_ALL = "SELECT @.lease_release_all(?)";
-  static final String FENCE = "SELECT @.lease_fence(name, token)"
-      + " FROM ROWS FROM (unnest(?::text[]), unnest(?::int8[])) AS c (name, token)";
+  // Answers the ID of the transaction. It has one row, because a fetch size would stop it early.
+  static final String FENCE = "SELECT pg_catalog.min(" + TRANSACTION + ")"
+      + " FROM ROWS FROM (unnest(?::text[]), unnest(?::int8[])) AS c (name, token),"
+      + " @.lease_fence(name, token)";
+  // Returns a row if that transaction is open. After a crash, its ID can lie in the future.
+  static final String IS_OPEN = "SELECT 1 FROM CAST(?::pg_catalog.text AS pg_catalog.xid8) AS id"
+      + " WHERE CASE WHEN pg_catalog.age(id::pg_catalog.xid) OPERATOR(pg_catalog.>) 0"
+      + " THEN pg_catalog.pg_xact_status(id) OPERATOR(pg_catalog.=) 'in progress' END";
   static final String SET_NOTE =
       "SELECT name FROM unnest(?::text[]) AS name WHERE NOT @.lease_set_note(name, ?, ?)";
   static final String HAND_OVER =
@@ -100,6 +108,8 @@ final class Statements {
   static final String RUN_DUE = "SELECT @.lease_run_due(?, ?, ?)";
   static final String RUN_START = "SELECT @.lease_run_start(?, ?, ?, ?)";
   static final String RUN_FINISH = "SELECT @.lease_run_finish(?, ?, ?, ?)";
+  static final String RUN_FINISH_BY_WORK =
+      "SELECT " + TRANSACTION + " FROM @.lease_run_finish(?, ?, ?, ?)";
   static final String RUN_STATE =
       "SELECT state FROM @.lease_runs WHERE name = ? AND key = ? AND token = ?"
       .replace(" = ", " OPERATOR(pg_catalog.=) ");

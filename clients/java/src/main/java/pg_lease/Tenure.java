@@ -36,7 +36,7 @@ final class Tenure {
   volatile Times times;
   volatile Duration keep;
   volatile Statements statements;
-  volatile PGConnection fenced; // the connection of the last fence, or null
+  volatile Fenced fenced; // the transaction of the last fence, or null
   volatile Map<String, Long> tokens = Map.of();
   volatile long expiry = Times.NEVER;
   volatile long stopWorkAt = Times.NEVER;
@@ -247,5 +247,9 @@ final class Tenure {
     } catch (UnknownHostException error) {
       return "localhost";
     }
+  }
+
+  /** A transaction of the application that has passed a fence. */
+  record Fenced(PGConnection connection, String transactionId) {
   }
 }

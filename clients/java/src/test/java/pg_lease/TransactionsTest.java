@@ -1,0 +1,52 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.sql.Connection;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+/** A fence belongs to its transaction, not to the connection, which a pool lends to others. */
+final class TransactionsTest extends Fixture {
+  private static final long TIME_AT_FENCE = 190 * Times.MILLISECOND;
+
+  @Test
+  void failedRunCanBeRepeatedAtOnceAfterTheRollbackOfFinish() throws Exception {
+    Connection db = transaction(URL);
+    Leases.Options twice = OPTIONS.once("key").attempts(2);
+    assertThrows(ArithmeticException.class, () -> leases.run("retried", twice, lease -> {
+      lease.finish(db);
+      db.createStatement().execute("ROLLBACK AND CHAIN");
+      throw new ArithmeticException();
+    }));
+    assertTrue(leases.run("retried", twice, Lease::check));
+  }
+
+  @Test
+  void laterTransactionOfTheConnectionDoesNotShortenRelease() throws Exception {
+    Connection db = transaction(URL);
+    Connection other = transaction(URL);
+    Lease lease = leases.acquire("fenced twice", TTL);
+    lease.fence(db);
+    db.createStatement().execute("COMMIT AND CHAIN");
+    other.createStatement().execute("SELECT lease_fence('fenced twice', " + lease.token() + ")");
+    long began = Clock.now();
+    lease.close();
+    assertTrue(Clock.now() - began > TIME_AT_FENCE);
+    other.commit();
+    awaitState("free", "fenced twice");
+  }
+
+  @Test
+  void fenceCoversEachNameWhateverTheFetchSize() throws Exception {
+    Connection db = transaction(URL + "&defaultRowFetchSize=1");
+    try (Lease lease = leases.acquire(List.of("a", "b", "c"), OPTIONS)) {
+      lease.fence(db);
+      assertEquals("55P03",
+          sqlState(() -> sql("SELECT lease_release_nowait('c', '" + lease.owner() + "')")));
+      db.commit();
+    }
+  }
+}
