@@ -34,7 +34,7 @@ int poll_with_signals(pollfd *fds, nfds_t count, int timeout) noexcept {
     const auto is_pipe = [](const pollfd &each) {
         return each.fd >= 0 && each.fd == signal_pipe[0];
     };
-    if (std::none_of(fds, fds + count, is_pipe))
+    if (std::count_if(fds, fds + count, is_pipe) == 0)
         return poll(fds, count, timeout);
     sigset_t before;
     pthread_sigmask(SIG_UNBLOCK, &handled, &before);
