@@ -14,9 +14,9 @@ INSERT INTO names (name, why) VALUES
     ('0', 'zero'), ('00', 'two zeros'), ('-', 'minus'), ('--', 'comment'), ('/*', 'comment'),
     (repeat('x', 254), '254 bytes'), (repeat('x', 255), '255 bytes'), (repeat('x', 254) || 'y', '255 other bytes'),
     (repeat(E'\xc3\xa9', 127) || 'x', '255 bytes in 128 characters'),
-    ('job', 'job'), ('btkVlgA&z0iF', 'the hash of job');
+    ('job', 'job'), ('btkVlgA&z0iF', 'the hash of job, little-endian'), ('YkRilpyQNaH1', 'the hash of job, big-endian');
 SELECT count(*) = count(DISTINCT name) AS distinct FROM names;
-SELECT hashtextextended('btkVlgA&z0iF', 0) = hashtextextended('job', 0) AS same_hash;
+SELECT count(*) = 1 AS same_hash FROM names WHERE name <> 'job' AND hashtextextended(name, 0) = hashtextextended('job', 0);
 
 -- As a name.
 SELECT count(*) FILTER (WHERE lease_try(name, 'me', '1 h')) = count(*) AS all_taken FROM names;
