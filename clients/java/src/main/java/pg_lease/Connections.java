@@ -4,7 +4,9 @@ import java.sql.SQLException;
 import java.util.ArrayDeque;
 import java.util.Arrays;
 import java.util.Deque;
+import java.util.HashSet;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
@@ -45,6 +47,8 @@ final class Connections {
   // Guarded by this object
   private final Deque<Request> requests = new ArrayDeque<>(); // that wait for a session
   private final Deque<Long> openings = new ArrayDeque<>(); // since when the source is being asked
+  private final Set<Request> loggingIn = new HashSet<>(); // waits that take no other session
+  private final Set<Session> waiting = new HashSet<>(); // lent to waits
   private final int[] lent = new int[Purpose.values().length];
   private Session kept;
   private int tenures; // from their call to their release
@@ -105,13 +109,15 @@ final class Connections {
   }
 
   private Session take(Request request, long until) throws Unconnected, InterruptedException {
+    boolean logsIn = request.purpose == Purpose.WAIT && startLoginIfPreferred(request);
+    long limit = logsIn ? Clock.now() + connectTime : until;
     try {
       for (offer(request, true); !request.result.isDone(); offer(request, false)) {
         long now = Clock.now();
-        if (now >= until) {
+        if (now >= limit) {
           fail(request, shortage());
         }
-        Background.await(request.result, Math.min(until, now + AT_ONCE));
+        Background.await(request.result, Math.min(limit, now + AT_ONCE));
       }
       return request.result.get();
     } catch (ExecutionException failure) {
@@ -123,6 +129,37 @@ final class Connections {
     }
   }
 
+  /** Returns whether the wait gets a login, because its loan would be in the application's way. */
+  private synchronized boolean startLoginIfPreferred(Request wait) {
+    int borrowed = (int) waiting.stream().filter(session -> session.isBorrowed).count();
+    int queued = (int) requests.stream().filter(each -> each.purpose == Purpose.WAIT).count();
+    int ownKept = kept != null && !kept.isBorrowed ? 1 : 0;
+    int own = waiting.size() - borrowed + loggingIn.size() + ownKept;
+    if (isOutdated() || !source.prefersLoginForWait(borrowed + queued, own)) {
+      return false;
+    }
+    loggingIn.add(wait);
+    Background.start(() -> source.connectBesidePool(wait.seconds))
+        .whenComplete((session, error) -> {
+          if (error != null) {
+            fail(wait, Errors.unconnected(error));
+          } else if (lendIfAwaited(wait, session)) {
+            dropKept(false);
+          } else {
+            giveBack(session, null);
+          }
+        });
+    return true;
+  }
+
+  private synchronized boolean lendIfAwaited(Request wait, Session session) {
+    boolean isAwaited = loggingIn.remove(wait);
+    if (isAwaited) {
+      lend(wait, session);
+    }
+    return isAwaited;
+  }
+
   /** Returns the error for a call that has waited for a session in vain. */
   Crowded shortage() {
     return new Crowded("no connection became available in time: " + source.shortage(), null);
@@ -130,7 +167,7 @@ final class Connections {
 
   /** Serves a request if a session is free. Otherwise the request waits in the queue. */
   private synchronized void offer(Request request, boolean isNew) {
-    if (request.result.isDone()) {
+    if (request.result.isDone() || loggingIn.contains(request)) {
       return;
     }
     boolean mayTakeKept = request.purpose == Purpose.RENEWAL || !isKeptNeeded();
@@ -179,6 +216,9 @@ final class Connections {
     session.mustNotWait = request.purpose == Purpose.RUN && kept == null && isKeptNeeded()
         && hasNoOtherSession(Purpose.RUN);
     lent[request.purpose.ordinal()]++;
+    if (request.purpose == Purpose.WAIT) {
+      waiting.add(session);
+    }
     request.result.complete(session);
   }
 
@@ -187,7 +227,7 @@ final class Connections {
   }
 
   private synchronized void fail(Request request, Unconnected error) {
-    if (requests.remove(request)) {
+    if (requests.remove(request) || loggingIn.remove(request)) {
       request.result.completeExceptionally(request.refusal == null ? error : request.refusal);
     }
   }
@@ -264,6 +304,7 @@ final class Connections {
   private synchronized Session place(Session session, Purpose purpose) {
     if (purpose != null) {
       lent[purpose.ordinal()]--;
+      waiting.remove(session);
     }
     if (session.isSpoiled()) {
       if (isOutdated) { // its requests have waited for this session

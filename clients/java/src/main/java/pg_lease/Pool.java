@@ -18,7 +18,8 @@ import org.postgresql.ds.PGSimpleDataSource;
  * nothing. Other data sources lend connections.
  *
  * <p>Invariant: where connections are scarce, the library logs in beside HikariCP only if the pool
- * is full or slow. So it takes no connection that the pool is about to open.
+ * is full or slow, or for a wait if the CONNECTION LIMIT has room beside the whole pool. So it
+ * takes no connection that the pool is about to open.
  */
 final class Pool extends Source {
   // Another proxy may choose the database or the password itself.
@@ -41,9 +42,26 @@ final class Pool extends Source {
 
   @Override
   Session connect(int seconds) throws SQLException {
+    return open(seconds, false);
+  }
+
+  @Override
+  Session connectBesidePool(int seconds) throws SQLException {
+    return open(seconds, true);
+  }
+
+  /** Waits that borrow leave one connection of the pool to calls, and one to the work. */
+  @Override
+  boolean prefersLoginForWait(int loans, int own) {
+    Hikari pool = target.hikari;
+    return isScarce() && pool != null && loans >= pool.size() - 2
+        && scarcity.hasLimitAbove(pool.size() + own);
+  }
+
+  private Session open(int seconds, boolean hasRoom) throws SQLException {
     target = Target.of(source); // a proxy may have a new one
     Hikari pool = target.hikari;
-    Session session = pool == null ? null : borrowOrLogIn(pool, seconds);
+    Session session = pool == null ? null : borrowOrLogIn(pool, seconds, hasRoom);
     if (session == null) {
       isBorrowing = !(source instanceof PGSimpleDataSource);
       return adopt(source.getConnection());
@@ -53,10 +71,10 @@ final class Pool extends Source {
   }
 
   /** Returns null if the library has to wait for the pool. */
-  private Session borrowOrLogIn(Hikari pool, int seconds) throws SQLException {
+  private Session borrowOrLogIn(Hikari pool, int seconds, boolean hasRoom) throws SQLException {
     CompletableFuture<Session> login = null;
     while (login == null) {
-      if (Clock.now() < scarcity.nextLogin || isScarce() && !pool.isFull()) {
+      if (Clock.now() < scarcity.nextLogin || !hasRoom && isScarce() && !pool.isFull()) {
         isBorrowing = true;
         Session loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + SLOW), null);
         if (loan != null) {
@@ -65,12 +83,12 @@ final class Pool extends Source {
       }
       login = scarcity.startInTurn(() -> logIn(pool, seconds));
     }
-    return awaitOrBorrow(pool, login, seconds);
+    return awaitOrBorrow(pool, login, seconds, hasRoom);
   }
 
-  /** Prefers a loan if the login is slow, fails, or finds a limit while the pool has room. */
-  private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> login, int seconds)
-      throws SQLException {
+  /** Prefers a loan if the login is slow, fails, or may have taken a place of the pool. */
+  private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> login, int seconds,
+      boolean hasRoom) throws SQLException {
     boolean isSlow = !Background.endsBy(login, Clock.now() + SLOW);
     if ((isSlow || login.isCompletedExceptionally()) && !pool.isEmpty()) {
       Session loan = borrow(pool, Clock.now() + (isSlow ? seconds * Times.SECOND : SLOW), login);
@@ -81,7 +99,8 @@ final class Pool extends Source {
       }
     }
     Session own = await(login);
-    if (own == null || !scarcity.isLimited || !isScarce() || pool.hasAllConnections()) {
+    if (own == null || hasRoom || !scarcity.isLimited() || !isScarce()
+        || pool.hasAllConnections()) {
       return own;
     }
     own.disconnect(); // first, because the pool may need its place to lend a connection
@@ -97,7 +116,7 @@ final class Pool extends Source {
       if (session != null) {
         // Also shows whether a pooler that has accepted the login has a session for it.
         long until = Clock.now() + seconds * Times.SECOND;
-        scarcity.noteLogin(session.confirms(until, Statements.IS_LIMITED));
+        scarcity.noteLogin((Integer) session.lookUp(until, Statements.CONNECTION_LIMIT));
       }
       return session;
     } catch (SQLException error) {

@@ -20,9 +20,9 @@ final class Scarcity {
 
   volatile long nextLogin = Long.MIN_VALUE;
   volatile String refusal; // of the last login, or null
-  volatile boolean isLimited; // by a CONNECTION LIMIT of the role or the database
 
   private final Log.Topic refusals = new Log.Topic();
+  private volatile Integer limit; // the CONNECTION LIMIT of the role or the database, or null
   private volatile boolean isKnown; // a login has succeeded
   private volatile long scarceUntil = Long.MIN_VALUE;
   private volatile long refusedUntil = Long.MIN_VALUE;
@@ -38,8 +38,18 @@ final class Scarcity {
     return BY_POOL.computeIfAbsent(pool, key -> new Scarcity());
   }
 
+  boolean isLimited() {
+    return limit != null;
+  }
+
   boolean isScarce() {
-    return isLimited || Clock.now() < scarceUntil;
+    return isLimited() || Clock.now() < scarceUntil;
+  }
+
+  /** Returns whether there is a limit above that number, and logins have had no trouble. */
+  boolean hasLimitAbove(int connections) {
+    Integer known = limit;
+    return known != null && known > connections && Clock.now() >= scarceUntil;
   }
 
   /** Returns whether a login is worth trying although the library has a connection. */
@@ -69,8 +79,8 @@ final class Scarcity {
     return null;
   }
 
-  void noteLogin(boolean hasLimit) {
-    isLimited = hasLimit;
+  void noteLogin(Integer connectionLimit) {
+    limit = connectionLimit;
     isKnown = true;
     refusal = null;
   }

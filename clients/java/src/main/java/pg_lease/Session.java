@@ -116,11 +116,16 @@ final class Session {
 
   /** Returns whether a query of the catalogs has a row that the role may read. Throws as ask(). */
   boolean confirms(long until, String query, Object... values) throws SQLException {
+    return lookUp(until, query, values) != null;
+  }
+
+  /** Returns the first value of such a query, or null without a row or the right to read it. */
+  Object lookUp(long until, String query, Object... values) throws SQLException {
     try {
-      return within(until, () -> firstValue(db, query, values)) != null;
+      return within(until, () -> firstValue(db, query, values));
     } catch (SQLException error) {
       if (Errors.has(error, "42501")) {
-        return false;
+        return null;
       }
       throw error;
     }

@@ -25,6 +25,16 @@ abstract class Source {
   /** Connects, if possible within that time. */
   abstract Session connect(int seconds) throws SQLException;
 
+  /** Connects as above, but prefers a login to a loan. */
+  Session connectBesidePool(int seconds) throws SQLException {
+    return connect(seconds);
+  }
+
+  /** Returns whether a further wait should log in, beside so many loans and own connections. */
+  boolean prefersLoginForWait(int loans, int own) {
+    return false;
+  }
+
   /** Returns the application's connectTimeout for the driver, in seconds, or 0. */
   int connectTimeout() {
     return 0;

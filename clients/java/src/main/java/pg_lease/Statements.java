@@ -44,13 +44,16 @@ final class Statements {
       .of(Feature.values()).flatMap(each -> each.functions.stream()).collect(joining(",")));
 
   private static final String LIMITS = """
-      SELECT 1 FROM pg_catalog.pg_roles, pg_catalog.pg_database
+      FROM pg_catalog.pg_roles, pg_catalog.pg_database
       WHERE rolname = SESSION_USER AND datname = pg_catalog.current_database()
         AND GREATEST(rolconnlimit, datconnlimit)
       """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
-  static final String IS_LIMITED = LIMITS + "OPERATOR(pg_catalog.>=) 0";
+  // Gives the lower CONNECTION LIMIT of role and database, or no row if both are -1.
+  static final String CONNECTION_LIMIT = "SELECT (SELECT pg_catalog.min(n)"
+      + " FROM (VALUES (rolconnlimit), (datconnlimit)) AS c (n) WHERE n OPERATOR(pg_catalog.>=) 0) "
+      + LIMITS + "OPERATOR(pg_catalog.>=) 0";
   // A pooler has a limit that the server does not know. It announces a process ID of its own.
-  static final String HAS_ROOM = LIMITS + "OPERATOR(pg_catalog.<) 0"
+  static final String HAS_ROOM = "SELECT 1 " + LIMITS + "OPERATOR(pg_catalog.<) 0"
       + " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ?"
       + " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
       + " FROM pg_catalog.pg_stat_database)"

@@ -9,11 +9,14 @@ import com.zaxxer.hikari.util.Credentials;
 import example.LeaseBeans;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.locks.Lock;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.postgresql.ds.PGSimpleDataSource;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
@@ -97,6 +100,28 @@ final class HikariTest extends Fixture {
     String message = assertThrows(SQLException.class,
         () -> others.acquire("refused", SHORT_TTL, Duration.ofMillis(1))).getMessage();
     assertTrue(message.matches(".*pool has none free.*too many connections.*"), message);
+  }
+
+  @ParameterizedTest
+  @CsvSource({"2, 50", "2, 6", "4, 6"})
+  void waitsBeyondSmallPoolLogInWhereTheLimitHasRoom(int size, int limit) throws Exception {
+    String role = "waiter_" + size + "_" + limit;
+    sql("CREATE ROLE " + role + " LOGIN CONNECTION LIMIT " + limit);
+    pool.setJdbcUrl(url("jobs", role));
+    pool.setMaximumPoolSize(size);
+    Leases others = closing(new Leases(pool, new LeaseSettings().waits(4)));
+    List<String> names = List.of("a", "b", "c", "d");
+    final Lease held = leases.acquire(names, OPTIONS);
+    final List<CompletableFuture<Boolean>> runs = names.stream().map(name ->
+        Background.start(() -> others.run(name, OPTIONS.waitFor(TTL), Lease::check))).toList();
+    awaitWaiters(4);
+    closing(pool.getConnection());
+    closing(pool.getConnection());
+    awaitWaiters(4);
+    held.close();
+    for (CompletableFuture<Boolean> run : runs) {
+      assertTrue(run.get());
+    }
   }
 
   @Test
