@@ -164,9 +164,14 @@ final class Acquisition {
   /** Two holders that wait for each other both renew, so their waits would last in silence. */
   private void warnOfDeadlock() {
     Tenure held = tenures.otherOfTaker(tenure);
+    Tenure kept = tenures.keptByFence();
     if (held != null) {
       Log.warn("this thread holds " + held.title() + ", and has waited 10 s for " + tenure.title()
           + ": if two holders wait for each other, take the leases as one list of names", null);
+    } else if (kept != null) {
+      Log.warn("this thread keeps " + kept.title() + " by the fence of its open transaction, and"
+          + " has waited 10 s for " + tenure.title() + ": if this is a deadlock, take all leases of"
+          + " the transaction once, as one list of names", null);
     }
   }
 

@@ -119,6 +119,7 @@ final class Releases {
       } catch (SQLException error) {
         isUnsure = isUnsure || error instanceof Unanswered;
         isFenced = Errors.has(error, Errors.LOCKED);
+        tenure.isKeptByFence = isFenced && isInOwnFence;
         if (isFenced || error instanceof Crowded) {
           BLOCKED.waitFor(done);
         }

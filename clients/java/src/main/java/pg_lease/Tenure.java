@@ -44,6 +44,7 @@ final class Tenure {
   volatile String trouble; // of the last renewal
   volatile boolean isStopped; // the work has ended
   volatile boolean isHandedOver;
+  volatile boolean isKeptByFence; // of its own work, at the last attempt to release it
 
   private final Events events;
 

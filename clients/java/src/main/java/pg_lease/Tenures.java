@@ -41,6 +41,13 @@ final class Tenures {
         && Collections.disjoint(other.names, tenure.names)).findAny().orElse(null);
   }
 
+  /** Returns a tenure that this thread has released inside its open fence, or null. */
+  Tenure keptByFence() {
+    Thread thread = Thread.currentThread();
+    return all.stream().filter(each -> each.taker == thread && each.isKeptByFence)
+        .findAny().orElse(null);
+  }
+
   /** Ends the renewals and releases the lease. */
   void release(Tenure tenure, boolean hasWorked) {
     forget(tenure);

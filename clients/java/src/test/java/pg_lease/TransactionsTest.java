@@ -1,10 +1,12 @@
 package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.sql.Connection;
+import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
@@ -37,6 +39,29 @@ final class TransactionsTest extends Fixture {
     assertTrue(Clock.now() - began > TIME_AT_FENCE);
     other.commit();
     awaitState("free", "fenced twice");
+  }
+
+  @Test
+  void longWaitIsLoggedOnlyInsideTheTransactionThatKeepsReleasedLease() throws Exception {
+    sql("SELECT lease_try('busy', 'elsewhere', '10 min')");
+    Leases.Options longWait = OPTIONS.waitFor(Duration.ofSeconds(11));
+    List<String> names = List.of("other", "twice", "committed");
+    inThreads(names.size(), thread -> {
+      String name = names.get(thread);
+      try (Connection db = connect()) {
+        db.setAutoCommit(false);
+        leases.run(name, OPTIONS, lease -> lease.fence(db));
+        if (name.equals("committed")) {
+          db.createStatement().execute("COMMIT AND CHAIN");
+        }
+        assertFalse(leases.run(name.equals("twice") ? name : "busy", longWait, NEVER));
+      }
+    });
+    String warning = "keeps lease \"%s\" by the fence of its open transaction,"
+        + " and has waited 10 s for lease \"%s\"";
+    assertEquals(1, logged(warning.formatted("other", "busy")));
+    assertEquals(1, logged(warning.formatted("twice", "twice")));
+    assertEquals(2, logged("list of names"));
   }
 
   @Test
