@@ -3,6 +3,8 @@
 Invariant: this only warns, because another thread can release what the waiting one has taken.
 """
 
+from collections.abc import Iterator
+
 from ._clock import Clock
 from ._log import Log
 from ._tenure import Tenure
@@ -48,10 +50,7 @@ class Deadlocks:
             for tenure in long:
                 is_waiting = self._waiting.pop(tenure, None) and not tenure.is_stopped
                 if is_waiting and (held := holders.get(tenure.taker)):
-                    self._log.write(
-                        f"a thread or task holds {held.title}, and has waited {_LONG_WAIT} s for"
-                        f" {tenure.title}: if this is a deadlock, take both with a list of names"
-                    )
+                    self._log.write(_warning(held, tenure))
         if later := [at for at in waiting.values() if at > now]:
             self._timer.set(self._look, max(min(later), now + _PAUSE))
 
@@ -60,6 +59,37 @@ def _works(tenure: Tenure) -> bool:
     return tenure.is_here and not tenure.is_stopped
 
 
+def _warning(held: Tenure, awaited: Tenure) -> str:
+    wait = f"has waited {_LONG_WAIT} s for {awaited.title}: if this is a deadlock"
+    if held.is_stopped:
+        return (
+            f"a thread or task keeps {held.title} by the fence of its open transaction, and {wait},"
+            " take all leases of the transaction once, with a list of names"
+        )
+    return f"a thread or task holds {held.title}, and {wait}, take both with a list of names"
+
+
 def _by_taker() -> dict[object, Tenure]:
-    """Returns the last lease that each thread or task has taken, and still holds."""
-    return {held.taker: held for held, _ in _held.copy().values() if _works(held)}
+    """Returns the last lease that each thread or task still holds, or keeps by its fence.
+
+    Only a long wait may rely on a fence, which the server has confirmed by then.
+    """
+    return {
+        taker: held
+        for held, _ in _held.copy().values()
+        if _works(held) or (held.is_here and held.may_have_open_fence())
+        for taker in _with_delegates(held.taker)
+    }
+
+
+def _with_delegates(taker: object) -> Iterator[object]:
+    """Adds the task that it awaits in `asyncio.wait_for`, which makes one in Python 3.11.
+
+    A context variable would also reach the unrelated tasks of a server that a holder has started.
+    """
+    yield taker
+    step = taker.get_coro() if hasattr(taker, "get_coro") else None
+    while step and (frame := getattr(step, "cr_frame", None)):
+        if (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("asyncio.tasks", "wait_for"):
+            yield from _with_delegates(frame.f_locals.get("fut"))
+        step = step.cr_await
