@@ -27,6 +27,8 @@ from ._times import CANCEL_TIME, RELEASE_TIME, clock, interval
 _TIME_AFTER_LOSS = 1
 _TIME_AT_FENCE = 0.2  # until the caller returns
 _FIRST_PAUSE = 0.02  # at a lock
+_LONGEST_PAUSE = 0.5
+_COMMIT_POLL_TIME = 0.01  # asks only the driver
 _LONGEST_RECORD = 3600
 _RECORD_AFTER_CLOSE = 2  # leaves close() the time for the release
 
@@ -244,7 +246,7 @@ class _Release:
                 raise error
             if isinstance(error, Unanswered):
                 self._may_be_free, patience = True, 2 * patience
-            pause_at_lock = min(max(2 * pause, _FIRST_PAUSE), 0.5)
+            pause_at_lock = min(max(2 * pause, _FIRST_PAUSE), _LONGEST_PAUSE)
             is_locked = sqlstate(error) == LOCKED or (at_lock and sqlstate(error) == CANCELED)
             if is_locked and clock() + pause_at_lock < limit():
                 if at_lock and not pause:
@@ -258,7 +260,14 @@ class _Release:
             if is_final(error) or again >= limit() or is_unwanted:
                 return call
             change = None
-            yield Pause(self._timer, again)
+            if is_locked and tenure.may_have_open_fence():
+                yield from self._await_commit(again)
+            else:
+                yield Pause(self._timer, again)
+
+    def _await_commit(self, until: float) -> Steps[None]:
+        while self._tenure.may_have_open_fence() and clock() < until:
+            yield Pause(self._timer, clock() + _COMMIT_POLL_TIME)
 
     def _note_lock(self, again: float) -> None:
         """Lets the caller go, unless it awaits the record of its success. close() waits on."""

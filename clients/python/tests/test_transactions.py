@@ -15,7 +15,7 @@ from psycopg.rows import dict_row, scalar_row
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from helpers import DSN, fences, nothing, sql, state, until
-from pg_lease import aio
+from pg_lease import _releases, aio
 
 RUN = {"once": "key", "attempts": 2, "ttl": 600}
 TIME_AT_FENCE = 0.19  # for which a release awaits the fence of another session
@@ -147,6 +147,15 @@ def test_failure_is_recorded_quietly_after_the_open_transaction_of_finish(leases
         execute(pooled, "ROLLBACK AND CHAIN")
         until(lambda: outcome() == ("failed", "free, released"))
     assert not caplog.messages
+
+
+def test_commit_ends_the_pause_of_a_release(leases, pooled, monkeypatch):
+    monkeypatch.setattr(_releases, "_FIRST_PAUSE", 100)
+    monkeypatch.setattr(_releases, "_LONGEST_PAUSE", 100)
+    leases.run("k", lambda lease: lease.fence(pooled), ttl=600)
+    assert state("k") == "held"
+    execute(pooled, "COMMIT")
+    until(lambda: state("k") == "free, released")
 
 
 @pytest.mark.parametrize("names", ["k", ["k", "other"]])
