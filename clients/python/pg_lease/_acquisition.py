@@ -7,6 +7,7 @@ the server has refused. So a caller that fails or gives up leaves no grant behin
 import math
 import threading
 from collections.abc import Callable
+from functools import partial
 from typing import TypeVar
 
 from ._batches import Batches
@@ -161,6 +162,8 @@ class Acquisition:
         while not (sent and (yield from self._confirm(sent))) and clock() < self._until:
             if clock() >= self._poll_until and self._waits.may_use_server(tenure):
                 sent = yield from self._wait()
+            elif self._waits.claim_look():
+                yield from self._call(partial(self._waits.look_for_room, times.answer))
             else:  # all polls of a moment share a statement
                 yield self._pause(min(math.floor(clock() * _POLLS + 1) / _POLLS, self._until))
                 sent = yield from self._try(is_poll=True)

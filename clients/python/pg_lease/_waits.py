@@ -20,10 +20,11 @@ from ._times import clock
 from ._workers import Workers
 
 _LEAST = 4
+_LOOK_TIME = 1  # between two questions whether a full server has room again
 
 _POLLED = (
-    "more than {limit:.0f} names are awaited, so the others are polled, without a place in the"
-    " server's queue"
+    "the server's queue gets at most {limit:.0f} of the awaited names, and the others are polled,"
+    " without a place in it"
 )
 _BY_DEFAULT = f"{_POLLED}: the option waits sets this limit"
 _BY_SCARCITY = f"{_POLLED}: the pool can lend no more, and there is no room for a login beside it"
@@ -51,6 +52,7 @@ class Waits:
         self._adapts = limit is None and not has_pool
         self._adapted = _LEAST  # the limit, if it follows the room in the server
         self._is_server_full = False
+        self._next_look = 0.0
         self._has_warned = False
         self._lock = threading.Lock()
         self._queues: dict[tuple[str, ...], dict[Tenure, Latch]] = {}
@@ -94,6 +96,21 @@ class Waits:
                 self._has_warned = True
                 self._log.write(warning.format(limit=limit))
         return False
+
+    def claim_look(self) -> bool:
+        """Returns true for the one caller that has to send `look_for_room` now."""
+        with self._lock:
+            is_due = self._is_server_full and clock() >= self._next_look
+            if is_due:
+                self._next_look = clock() + _LOOK_TIME
+            return is_due
+
+    def look_for_room(self, answer_time: float, session: Session) -> None:
+        """Lets one more name wait if the server has emptied. Its wait then asks for the next."""
+        if session.has_room(clock() + answer_time):
+            count = self._connections.count_waits()
+            with self._lock:
+                self._adapted, self._is_server_full = max(self._adapted, count + 1), False
 
     def _limit(self) -> tuple[float, str]:
         """Returns how many names may wait on the server, and the warning about further ones."""

@@ -1,13 +1,14 @@
-"""Under a CONNECTION LIMIT, the option waits counts as far as the limit has room."""
+"""Names wait on the server as far as it, or a CONNECTION LIMIT, has room."""
 
 from contextlib import ExitStack, contextmanager
 
+import psycopg
 import psycopg2.pool
 import pytest
 import sqlalchemy
 from psycopg_pool import ConnectionPool
 
-from helpers import nothing, sql, until
+from helpers import DSN, nothing, sql, until
 from pg_lease import Leases
 
 NAMES = ["a", "b", "c", "d"]
@@ -66,7 +67,7 @@ def test_waits_leave_the_pool_its_part_of_the_limit(
     held = [leases.acquire(name) for name in NAMES]
     with limited_pool(kind, size, limit) as (pool, use), Leases(pool, waits=4) as successor:
         runs = [background(successor.run, name, nothing, wait=None) for name in NAMES]
-        until(lambda: f"more than {queues} names are awaited" in caplog.text)
+        until(lambda: f"at most {queues} of the awaited names" in caplog.text)
         await_queues(queues)
         use(1)
         assert sql(f"SELECT count(*) {SESSIONS}") <= limit
@@ -74,3 +75,17 @@ def test_waits_leave_the_pool_its_part_of_the_limit(
             lease.release()
         assert all(run.result() for run in runs)
     assert caplog.text.count("no room for a login") == 1
+
+
+def test_polled_names_queue_when_a_full_server_has_emptied(leases, background, caplog):
+    names = list("abcdefg")
+    with Leases(DSN) as waiter:
+        with leases.acquire(names):
+            with ExitStack() as crowd:
+                for _ in range(int(sql("SHOW max_connections")) // 2):
+                    crowd.enter_context(psycopg.connect(DSN))
+                runs = [background(waiter.run, name, nothing, wait=None) for name in names]
+                until(lambda: "at most 4 of the awaited names" in caplog.text)
+                await_queues(4)
+            await_queues(len(names))
+        assert all(run.result() for run in runs)
