@@ -50,7 +50,8 @@ const transactions = new WeakMap();
 
 /**
  * Returns an object for the current transaction of a client of pg, which has none itself. The client's status alone
- * could be that of a later transaction, which another user of the pool has begun.
+ * could be that of a later transaction, which another user of the pool has begun. A transaction that has failed counts
+ * as open, because an error after a savepoint leaves the fence in place.
  *
  * @param {any} client
  */
@@ -58,7 +59,7 @@ function transactionOf(client) {
   const known = transactions.get(client);
   if (known) return known;
   /** @type {{isCompleted: () => boolean}} */
-  const current = { isCompleted: () => transactions.get(client) !== current || client.getTransactionStatus() !== 'T' };
+  const current = { isCompleted: () => transactions.get(client) !== current || client.getTransactionStatus() === 'I' };
   /** @param {{status: string}} message */
   const onReady = ({ status }) => {
     if (status !== 'I') return;

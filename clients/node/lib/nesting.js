@@ -51,6 +51,23 @@ function watchWait({ names, title, events }) {
   return alarm;
 }
 
+/**
+ * Warns of a released lease that the fence of its work keeps for long, and returns whether it has. The work has ended,
+ * so no context shows what its caller waits for.
+ *
+ * @param {Tenure} tenure
+ * @param {number} releasedAt
+ */
+function warnOfOldFence({ title, events }, releasedAt) {
+  if (now() < releasedAt + SUSPICIOUS_TIME) return false;
+  const line =
+    `an open transaction still keeps ${title} by its fence, 10 s after the release. ` +
+    'If it waits for a lease, this can be a deadlock. Take all leases of a transaction once, as a list of names';
+  events.logFirst('old fence', line);
+  return true;
+}
+
 exports.begin = begin;
 exports.enclosing = enclosing;
+exports.warnOfOldFence = warnOfOldFence;
 exports.watchWait = watchWait;

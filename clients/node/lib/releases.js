@@ -5,6 +5,7 @@ const { Call, answersOf } = require('./batches.js');
 const { Alarm, doze, now, sleep } = require('./clock.js');
 const { Outage, isFinal, isRolledBack } = require('./errors.js');
 const { hasOpenFence } = require('./fence.js');
+const { warnOfOldFence } = require('./nesting.js');
 const { interval } = require('./statements.js');
 const { RELEASE_TIME } = require('./times.js');
 
@@ -63,6 +64,7 @@ class Releases {
     this.count++;
     const call = new Call(tenure, keep, letReturn);
     let pause = FENCE_PAUSES.first;
+    let hasWarned = false;
     let outage;
     for (let time = began; time < expiry; time = now()) {
       try {
@@ -73,9 +75,10 @@ class Releases {
         break;
       } catch (/** @type {any} */ error) {
         if (error?.code === '55P03' && !this.isClosed && now() + pause < expiry) {
-          if (hasOpenFence(tenure))
+          if (hasOpenFence(tenure)) {
             leave(); // the caller cannot commit before it has returned
-          else alarm.set(began + FENCE_TIME);
+            hasWarned ||= warnOfOldFence(tenure, began);
+          } else alarm.set(began + FENCE_TIME);
           await sleepBehindFence(tenure, now() + pause);
           pause = Math.min(2 * pause, FENCE_PAUSES.longest);
           continue;

@@ -1,10 +1,11 @@
 // A release waits for the transaction that has passed the fence, not for its client.
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 
-import { database, leases, open, pool, sql, state } from './server.mjs';
+import { database, leases, open, pool, sql, state, until } from './server.mjs';
 
 const FENCE_TIME = 190; // for which a release awaits the fence of another session
 
@@ -71,4 +72,36 @@ test('many fences in one transaction add one listener to the client, until it en
   assert.equal(listeners(), before + 1);
   await client.query('COMMIT');
   assert.equal(listeners(), before);
+});
+
+test('an error after a savepoint keeps the fence, and the release behind it logs no error on the server', async (t) => {
+  const client = await begin(t);
+  const serverLog = () => readFileSync(process.env.LEASE_LOG, 'utf8');
+  const lease = await leases.acquire('aborted');
+  await lease.fence(client);
+  await client.query('SAVEPOINT work');
+  await assert.rejects(client.query('SELECT 1 / 0'));
+  const before = serverLog().length;
+  await lease.release();
+  assert.equal(await sql("SELECT state FROM leases WHERE name = 'aborted'"), 'held');
+  await client.query('ROLLBACK');
+  await until("SELECT state = 'free' FROM leases WHERE name = 'aborted'");
+  assert.doesNotMatch(serverLog().slice(before), /ERROR:/);
+});
+
+test('only a transaction that still keeps a released lease after 10 s gets a warning', async (t) => {
+  const [stuck, committed] = [await begin(t), await begin(t)];
+  const [own, lines] = open(t, { database });
+  await own.run('committed', (lease) => lease.fence(committed));
+  await reuse(committed, 'COMMIT');
+  const began = performance.now();
+  await own.run('kept', (lease) => lease.fence(stuck));
+  const again = own.run('kept', { wait: Infinity }, () => {});
+  const signal = AbortSignal.timeout(60_000);
+  while (lines.length === 0) await setTimeout(10, undefined, { signal });
+  assert.ok(performance.now() - began > 9900);
+  await stuck.query('COMMIT');
+  assert.equal(await again, true);
+  assert.equal(lines.length, 1);
+  assert.match(lines[0], /keeps lease "kept" by its fence.*list of names/);
 });
