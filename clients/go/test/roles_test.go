@@ -47,6 +47,7 @@ func TestPoolThatChangesItsRoleKeepsAConnectionForTheWork(t *testing.T) {
 		pool := s.useRotatingPool(3)
 		var jobs []job
 		for _, role := range []string{"app", other, "postgres"} {
+			s.is(pool.Ping(), nil) // so the rotation closes a connection
 			pool.rotate(role)
 			jobs = append(jobs, s.hold("job of "+role, time.Hour))
 		}
