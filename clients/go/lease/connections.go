@@ -213,8 +213,10 @@ func (c *connections) awaitTurn(ctx context.Context, d demand, shortage error) (
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	c.withdraw(turn, d.purpose)
-	close(turn)
+	c.endTurn(turn)
+	if d.purpose != forCheck {
+		c.reclaimFromWaits()
+	}
 	if got, isServed := <-turn; isServed || left > roundLimit && ctx.Err() == nil {
 		return got.value, got.err
 	}

@@ -38,7 +38,35 @@ func (c *connections) open(ctx context.Context, d demand) (*session, error) {
 			}
 		}
 	}
+	if d.purpose == forRenewal {
+		return c.logInOrTakeTurn(ctx, d)
+	}
 	return c.logIn(ctx, d)
+}
+
+// logInOrTakeTurn returns a new session, or one that comes back before. A login can take longer than a lease has left,
+// while calls have all sessions only for a moment.
+func (c *connections) logInOrTakeTurn(ctx context.Context, d demand) (*session, error) {
+	loggingIn, cancel := context.WithCancel(ctx)
+	defer cancel()
+	turn, returned := c.queueForRenewal(), make(chan *session)
+	go func() {
+		got := <-turn
+		if got.value != nil {
+			cancel()
+		}
+		returned <- got.value
+	}()
+	made, err := c.logIn(loggingIn, d)
+	c.endTurn(turn)
+	s := <-returned
+	if s == nil {
+		return made, err
+	}
+	if err == nil {
+		c.put(made)
+	}
+	return s, nil
 }
 
 // limitHasRoom returns whether so many waits can have logins of their own, and the pool can still open all its

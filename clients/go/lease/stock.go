@@ -156,12 +156,33 @@ func (k *stock) queue(p purpose) (t turn, hasAny bool) {
 	return t, k.count > 0
 }
 
-// withdraw ends a turn. If waits have all sessions, it asks one of them to give way.
-func (k *stock) withdraw(t turn, p purpose) {
+// queueForRenewal returns the first turn. It passes over doubted sessions, which the renewal's login is to replace.
+func (k *stock) queueForRenewal() turn {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	t := make(turn, 1)
+	if last := len(k.idle) - 1; last >= 0 && !k.isDoubted(k.idle[last]) {
+		t <- result[*session]{value: k.idle[last]}
+		k.idle = k.idle[:last]
+	} else {
+		k.turns = append([]turn{t}, k.turns...)
+	}
+	return t
+}
+
+// endTurn closes a turn, which may have been served.
+func (k *stock) endTurn(t turn) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	k.turns = without(k.turns, t)
-	if p != forCheck && k.count == len(k.waits) {
+	close(t)
+}
+
+// reclaimFromWaits asks a wait to give way if waits have all sessions.
+func (k *stock) reclaimFromWaits() {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	if k.count == len(k.waits) {
 		for s := range k.waits {
 			s.reclaim()
 			break

@@ -1,0 +1,50 @@
+package test
+
+import (
+	"context"
+	"database/sql/driver"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lease"
+)
+
+// The logins of a stallingConnector do not end while isStalled is set.
+type stallingConnector struct {
+	stage                 *stage
+	isStalled, hasStalled atomic.Bool
+}
+
+func (c *stallingConnector) Driver() driver.Driver { return c.stage.db.Driver() }
+
+func (c *stallingConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	if c.isStalled.Load() {
+		c.hasStalled.Store(true)
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return c.Driver().Open(c.stage.dsn)
+}
+
+func TestRenewalInASlowLoginTakesASessionThatComesBack(t *testing.T) {
+	test(t, func(s *stage) {
+		connector := &stallingConnector{stage: s}
+		s.use(lease.OpenConnector(connector, lease.Log(s.note)))
+		s.exec("SELECT lease_try('fenced', 'dead', '10 min')")
+		fence := s.begin()
+		must(fence.Exec("SELECT lease_fence('fenced', lease_token('fenced', 'dead'))"))
+		leader := s.hold("leader", 12*time.Second)
+		connector.isStalled.Store(true)
+		released := start(func() error { // waits for the fence on the only session
+			_, err := s.leases.ReleaseAll(background, "dead")
+			return err
+		})
+		s.until(connector.hasStalled.Load)
+		s.is(fence.Rollback(), nil)
+		s.is(<-released, nil)
+		s.awaitRenewal("leader")
+		s.is(leader.Err(), nil)
+		s.is(leader.end(nil), nil)
+	}, "pgx/v5")
+}
