@@ -80,9 +80,7 @@ func (a *acquisition) prepare() error {
 func (a *acquisition) takeInTurn() error {
 	if a.options.wait > 0 {
 		a.warnIfNested()
-		if a.outer != nil {
-			defer time.AfterFunc(nestedLimit, a.Lease.warnOfDeadlock).Stop()
-		}
+		defer time.AfterFunc(nestedLimit, a.Lease.warnOfDeadlock).Stop()
 		leave, err := a.leases.waits.awaitTurn(a)
 		defer leave()
 		if err != nil {
@@ -114,7 +112,23 @@ func (l *Lease) warnOfDeadlock() {
 	if held != nil {
 		l.leases.log.say(fmt.Sprintf("the holder of lease %s has waited 10 s for lease %s, which can be a deadlock: "+
 			"take them together as a list of names, with lease.Also", title(held), title(l.Names)))
+	} else {
+		l.warnOfOpenFence()
 	}
+}
+
+// warnOfOpenFence looks for a released lease that its fence has kept during the whole wait. No context tells whether
+// that transaction is the waiter's.
+func (l *Lease) warnOfOpenFence() {
+	l.leases.behindFence.Range(func(key, since any) bool {
+		kept := key.(*Lease)
+		if now()-since.(instant) < nestedLimit || !kept.hasOpenFence() {
+			return true
+		}
+		l.leases.log.sayRarely("fence", fmt.Errorf("an open fenced transaction keeps lease %s, and a call has waited 10 s for lease %s. "+
+			"Inside that transaction, this can be a deadlock: take them once, as a list of names, with lease.Also", title(kept.Names), title(l.Names)))
+		return false
+	})
 }
 
 // repeat makes a step again during an outage, until the end of the wait.

@@ -29,6 +29,8 @@ type Leases struct {
 	waits      *waits
 	background tasks // that Close waits for
 
+	behindFence sync.Map // for each lease whose release awaits its fenced transaction, the instant of that release
+
 	busy     sync.WaitGroup // tenures, and releases in the background
 	mutex    sync.Mutex     // for a change of isClosed
 	isClosed atomic.Bool

@@ -121,6 +121,7 @@ func (r *release) run() verdict {
 	r.patience = min(r.limit, releaseLimit/2)
 	if l.hasOpenFence() {
 		r.quietUntil = never
+		l.leases.behindFence.Store(l, began)
 	} else if (lateBatch == nil || isClosed(lateBatch)) && r.repeat(began, min(began+r.limit, r.expiry), began+fenceLimit) {
 		if r.answer != no {
 			r.report(r.sent)
@@ -137,6 +138,7 @@ func (r *release) run() verdict {
 func (r *release) goOn(lateBatch <-chan struct{}) {
 	l := r.lease
 	defer l.leases.leave(l)
+	defer l.leases.behindFence.Delete(l)
 	if lateBatch != nil { // whose grant could come after the release
 		<-lateBatch
 	}

@@ -42,3 +42,17 @@ func TestTransactionOfPgxHasEndedThoughItsConnectionIsInAnother(t *testing.T) {
 		})
 	}, "pgx/v5")
 }
+
+func TestWaitInsideTheFenceOfAReleasedLeaseGetsAWarning(t *testing.T) {
+	test(t, func(s *stage) {
+		s.exec("SELECT lease_try('second', 'other', '10 min')")
+		first, tx := s.hold("first", time.Hour), s.begin()
+		s.is(first.Fence(background, tx), nil)
+		s.is(first.end(nil), nil)
+		result := start(func() error { return s.run("second", forever) })
+		s.awaitLog(`keeps lease "first", and a call has waited 10 s for lease "second"`)
+		s.is(tx.Commit(), nil)
+		s.exec("SELECT lease_release('second', 'other')")
+		s.is(<-result, nil)
+	}, "pgx/v5")
+}
