@@ -107,6 +107,9 @@ missing_for_systems() {
     for system in $SYSTEMS; do
         case $system in
             i386) programs i686-linux-gnu-g++:g++-i686-linux-gnu ;;
+            arm64) programs aarch64-linux-gnu-g++:g++-aarch64-linux-gnu qemu-aarch64:qemu-user ;;
+            clang) programs clang++:clang ;;
+            macos) python3 -m pip --version >/dev/null 2>&1 || echo python3-pip ;;
         esac
     done
 }
