@@ -1519,80 +1519,6 @@ private:
 
 } // namespace pg_lease::detail
 
-// src/nesting.hpp
-// Warns of a thread that holds a lease and waits for a lease, which can last for ever.
-// Invariant: a call that does not wait costs nothing here.
-
-namespace pg_lease::detail {
-
-class Nesting {
-public:
-    Nesting(Clock &clock, Events &events) : clock_(clock), events_(events) {}
-
-    struct Wait {
-        std::string title;
-        std::shared_ptr<Log> log;
-        Tenures held;
-    };
-
-    // Call it when this thread begins to wait, and keep the result until the wait ends.
-    std::shared_ptr<Wait> watch(const Claim &claim) {
-        Tenures held;
-        for (const auto &tenure : clock_.tenures())
-            if (tenure->taken_by == this_thread_number() && !tenure->is_over)
-                held.push_back(tenure);
-        if (held.empty() || warns_of_own_lease(claim, held))
-            return nullptr;
-        auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
-        const std::lock_guard guard(mutex_);
-        waits_.emplace(claim.began + 10s, wait);
-        timer_.plan(waits_.begin()->first);
-        return wait;
-    }
-
-private:
-    bool warns_of_own_lease(const Claim &claim, const Tenures &held) {
-        for (const auto &tenure : held)
-            for (const std::string &name : tenure->claim.names)
-                if (claim.names.count(name) > 0) {
-                    const std::string line =
-                        "this thread waits for " + title_of({name}) +
-                        ", which it has taken itself: leases are not reentrant";
-                    events_.note(claim.log, line, line);
-                    return true;
-                }
-        return false;
-    }
-
-    Instant warn_of_long_waits() {
-        const std::lock_guard guard(mutex_);
-        for (; !waits_.empty() && waits_.begin()->first <= now(); waits_.erase(waits_.begin()))
-            if (const auto wait = waits_.begin()->second.lock())
-                warn(*wait);
-        return waits_.empty() ? never : waits_.begin()->first;
-    }
-
-    // Another thread may have released some of the leases meanwhile.
-    void warn(const Wait &wait) {
-        for (const auto &tenure : wait.held)
-            if (!tenure->is_released && !tenure->is_over) {
-                const std::string line = "a thread holds " + tenure->claim.title +
-                                         ", and has waited 10 s for " + wait.title +
-                                         ". If another holder waits in the opposite order, both "
-                                         "wait for ever. Take them together, as a list of names.";
-                return events_.note(wait.log, line, line);
-            }
-    }
-
-    Clock &clock_;
-    Events &events_;
-    std::mutex mutex_;
-    std::multimap<Instant, std::weak_ptr<Wait>> waits_; // by the time of the warning
-    Timer timer_{[this] { return warn_of_long_waits(); }};
-};
-
-} // namespace pg_lease::detail
-
 // src/cancel.hpp
 // Asks the server to cancel a statement.
 // Invariant: a request stays open until the server closes it, and exit() waits a second for that.
@@ -2284,6 +2210,7 @@ struct Release {
     Instant expiry;
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
+    std::uint64_t taken_by = 0;    // the number of a thread
     bool is_behind_caller = false; // that transaction was open at the last try
     bool may_be_done = false;      // by a request whose answer was lost
     bool is_awaited = false;       // by drain(), because the server is there
@@ -2334,6 +2261,16 @@ public:
         });
         for (auto &[time, release] : pending_)
             give_up(release, "its Leases object was closed");
+    }
+
+    // Returns the title of a lease that the thread has taken, and whose release waits for its
+    // fence.
+    std::optional<std::string> kept_by_fence(std::uint64_t thread) {
+        const std::lock_guard guard(mutex_);
+        for (const auto &[time, release] : pending_)
+            if (release.taken_by == thread && release.fenced_transaction != 0 && release.is_awaited)
+                return release.claim.title;
+        return std::nullopt;
     }
 
 private:
@@ -2438,6 +2375,95 @@ private:
     Instant resume_at_ = 0s;
     Signal interrupt_;
     Timer timer_{[this] { return repeat(); }};
+};
+
+} // namespace pg_lease::detail
+
+// src/nesting.hpp
+// Warns of a thread that holds a lease and waits for a lease, which can last for ever.
+// Invariant: a call that does not wait costs nothing here.
+
+namespace pg_lease::detail {
+
+class Nesting {
+public:
+    Nesting(Clock &clock, Releases &releases, Events &events)
+        : clock_(clock), releases_(releases), events_(events) {}
+
+    struct Wait {
+        std::string title;
+        std::shared_ptr<Log> log;
+        Tenures held;
+        std::uint64_t thread = this_thread_number();
+    };
+
+    // Call it when this thread begins to wait, and keep the result until the wait ends.
+    std::shared_ptr<Wait> watch(const Claim &claim) {
+        Tenures held;
+        for (const auto &tenure : clock_.tenures())
+            if (tenure->taken_by == this_thread_number() && !tenure->is_over)
+                held.push_back(tenure);
+        const bool holds_any = !held.empty() || releases_.kept_by_fence(this_thread_number());
+        if (!holds_any || warns_of_own_lease(claim, held))
+            return nullptr;
+        auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
+        const std::lock_guard guard(mutex_);
+        waits_.emplace(claim.began + 10s, wait);
+        timer_.plan(waits_.begin()->first);
+        return wait;
+    }
+
+private:
+    bool warns_of_own_lease(const Claim &claim, const Tenures &held) {
+        for (const auto &tenure : held)
+            for (const std::string &name : tenure->claim.names)
+                if (claim.names.count(name) > 0) {
+                    const std::string line =
+                        "this thread waits for " + title_of({name}) +
+                        ", which it has taken itself: leases are not reentrant";
+                    events_.note(claim.log, line, line);
+                    return true;
+                }
+        return false;
+    }
+
+    Instant warn_of_long_waits() {
+        const std::lock_guard guard(mutex_);
+        for (; !waits_.empty() && waits_.begin()->first <= now(); waits_.erase(waits_.begin()))
+            if (const auto wait = waits_.begin()->second.lock())
+                warn(*wait);
+        return waits_.empty() ? never : waits_.begin()->first;
+    }
+
+    void warn(const Wait &wait) {
+        const std::optional<std::string> held = still_held(wait);
+        if (!held)
+            return;
+        const std::string line = "a thread holds " + *held + ", and has waited 10 s for " +
+                                 wait.title +
+                                 ". If another holder waits in the opposite order, both wait for "
+                                 "ever. Take them together, as a list of names.";
+        events_.note(wait.log, line, line);
+    }
+
+    // Another thread may have released some of the leases meanwhile. A released lease stays held
+    // until the end of its fenced transaction.
+    std::optional<std::string> still_held(const Wait &wait) {
+        for (const auto &tenure : wait.held)
+            if (!tenure->is_released && !tenure->is_over)
+                return tenure->claim.title;
+        const std::optional<std::string> kept = releases_.kept_by_fence(wait.thread);
+        if (!kept)
+            return std::nullopt;
+        return *kept + " by the fence of an open transaction";
+    }
+
+    Clock &clock_;
+    Releases &releases_;
+    Events &events_;
+    std::mutex mutex_;
+    std::multimap<Instant, std::weak_ptr<Wait>> waits_; // by the time of the warning
+    Timer timer_{[this] { return warn_of_long_waits(); }};
 };
 
 } // namespace pg_lease::detail
@@ -2724,9 +2750,9 @@ public:
     Queue records; // admits the statements of runs that may wait for a lock
     Signal closing;
     Clock clock;
-    Nesting nesting{clock, events};
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
+    Nesting nesting{clock, releases, events};
 
     void begin(const std::shared_ptr<Tenure> &tenure) {
         const Uninterrupted or_a_part_would_miss_it;
@@ -2751,7 +2777,8 @@ public:
         events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction};
+        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
+                           tenure->taken_by};
         if (!keeps)
             release.claim.keep.reset();
         if (!tenure->is_over && (is_held || now() < until))

@@ -3,17 +3,20 @@
 #pragma once
 
 #include "clock.hpp"
+#include "releases.hpp"
 
 namespace pg_lease::detail {
 
 class Nesting {
 public:
-    Nesting(Clock &clock, Events &events) : clock_(clock), events_(events) {}
+    Nesting(Clock &clock, Releases &releases, Events &events)
+        : clock_(clock), releases_(releases), events_(events) {}
 
     struct Wait {
         std::string title;
         std::shared_ptr<Log> log;
         Tenures held;
+        std::uint64_t thread = this_thread_number();
     };
 
     // Call it when this thread begins to wait, and keep the result until the wait ends.
@@ -22,7 +25,8 @@ public:
         for (const auto &tenure : clock_.tenures())
             if (tenure->taken_by == this_thread_number() && !tenure->is_over)
                 held.push_back(tenure);
-        if (held.empty() || warns_of_own_lease(claim, held))
+        const bool holds_any = !held.empty() || releases_.kept_by_fence(this_thread_number());
+        if (!holds_any || warns_of_own_lease(claim, held))
             return nullptr;
         auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
         const std::lock_guard guard(mutex_);
@@ -53,19 +57,31 @@ private:
         return waits_.empty() ? never : waits_.begin()->first;
     }
 
-    // Another thread may have released some of the leases meanwhile.
     void warn(const Wait &wait) {
+        const std::optional<std::string> held = still_held(wait);
+        if (!held)
+            return;
+        const std::string line = "a thread holds " + *held + ", and has waited 10 s for " +
+                                 wait.title +
+                                 ". If another holder waits in the opposite order, both wait for "
+                                 "ever. Take them together, as a list of names.";
+        events_.note(wait.log, line, line);
+    }
+
+    // Another thread may have released some of the leases meanwhile. A released lease stays held
+    // until the end of its fenced transaction.
+    std::optional<std::string> still_held(const Wait &wait) {
         for (const auto &tenure : wait.held)
-            if (!tenure->is_released && !tenure->is_over) {
-                const std::string line = "a thread holds " + tenure->claim.title +
-                                         ", and has waited 10 s for " + wait.title +
-                                         ". If another holder waits in the opposite order, both "
-                                         "wait for ever. Take them together, as a list of names.";
-                return events_.note(wait.log, line, line);
-            }
+            if (!tenure->is_released && !tenure->is_over)
+                return tenure->claim.title;
+        const std::optional<std::string> kept = releases_.kept_by_fence(wait.thread);
+        if (!kept)
+            return std::nullopt;
+        return *kept + " by the fence of an open transaction";
     }
 
     Clock &clock_;
+    Releases &releases_;
     Events &events_;
     std::mutex mutex_;
     std::multimap<Instant, std::weak_ptr<Wait>> waits_; // by the time of the warning

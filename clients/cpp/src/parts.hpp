@@ -3,7 +3,6 @@
 #pragma once
 
 #include "nesting.hpp"
-#include "releases.hpp"
 #include "renewer.hpp"
 #include "waits.hpp"
 
@@ -23,9 +22,9 @@ public:
     Queue records; // admits the statements of runs that may wait for a lock
     Signal closing;
     Clock clock;
-    Nesting nesting{clock, events};
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
+    Nesting nesting{clock, releases, events};
 
     void begin(const std::shared_ptr<Tenure> &tenure) {
         const Uninterrupted or_a_part_would_miss_it;
@@ -50,7 +49,8 @@ public:
         events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction};
+        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
+                           tenure->taken_by};
         if (!keeps)
             release.claim.keep.reset();
         if (!tenure->is_over && (is_held || now() < until))

@@ -13,6 +13,7 @@ struct Release {
     Instant expiry;
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
+    std::uint64_t taken_by = 0;    // the number of a thread
     bool is_behind_caller = false; // that transaction was open at the last try
     bool may_be_done = false;      // by a request whose answer was lost
     bool is_awaited = false;       // by drain(), because the server is there
@@ -63,6 +64,16 @@ public:
         });
         for (auto &[time, release] : pending_)
             give_up(release, "its Leases object was closed");
+    }
+
+    // Returns the title of a lease that the thread has taken, and whose release waits for its
+    // fence.
+    std::optional<std::string> kept_by_fence(std::uint64_t thread) {
+        const std::lock_guard guard(mutex_);
+        for (const auto &[time, release] : pending_)
+            if (release.taken_by == thread && release.fenced_transaction != 0 && release.is_awaited)
+                return release.claim.title;
+        return std::nullopt;
     }
 
 private:

@@ -48,6 +48,16 @@ pg_lease::Options once(pg_lease::Duration ttl) {
     return options;
 }
 
+// Returns options whose log sets the flag at a line with these words.
+pg_lease::Options noting(const std::string &words, std::atomic<bool> &has_seen) {
+    pg_lease::Options options(600s);
+    options.log = [words, &has_seen](const std::string &line) {
+        if (line.find(words) != std::string::npos)
+            has_seen = true;
+    };
+    return options;
+}
+
 } // namespace
 
 BOOST_AUTO_TEST_CASE(each_name_has_a_grant_and_then_a_release_or_a_loss) {
@@ -123,6 +133,22 @@ BOOST_AUTO_TEST_CASE(the_losses_of_an_outage_share_their_lines) {
     BOOST_TEST_INFO_SCOPE(log);
     BOOST_CHECK_LE(std::count(log.begin(), log.end(), '\n'), 6);
     BOOST_CHECK(log.find("more like it") != std::string::npos);
+}
+
+BOOST_AUTO_TEST_CASE(a_wait_inside_the_fence_of_a_released_lease_gets_a_warning) {
+    std::atomic<bool> is_warned{false};
+    const Leases leases;
+    const Database db;
+    db.sql("SELECT lease_try('second', 'other', '10 min')");
+    auto other = std::async(std::launch::async, [&] {
+        eventually([&] { return is_warned.load(); });
+        return Database().sql("SELECT lease_release('second', 'other')");
+    });
+    db.sql("BEGIN");
+    leases.acquire("first", 600s).fence(db.get());
+    const Lease second = leases.acquire("second", noting("\"first\" by the fence", is_warned));
+    db.sql("COMMIT");
+    BOOST_CHECK_EQUAL(other.get(), "t");
 }
 
 BOOST_AUTO_TEST_CASE(connect_timeout_gives_a_login_more_than_ten_seconds) {
