@@ -2677,18 +2677,12 @@ public:
         bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
 
         // The name that has got the last connection asks whether the next one can have one, too.
-        // Returns a failure only if the session cannot go on.
         Answer make_room(Session &session, Instant until, const Signal *interrupt) {
             if (!waits_.adapts_ || !turn_.has_last_place() || has_asked_)
                 return {};
-            Answer answer = session.ask(has_room_statement, {std::to_string(session.process())},
-                                        until, interrupt);
-            if (!session.is_open() || session.is_busy())
-                return answer;
-            has_asked_ = true;
-            waits_.is_full_ = !answer.is_true();
-            waits_.places_.resize(least, answer.is_true() ? 1 : -1);
-            return {};
+            Answer answer = waits_.ask_for_room(session, until, interrupt);
+            has_asked_ = answer.is_result();
+            return answer;
         }
 
     private:
@@ -2696,6 +2690,26 @@ public:
         Queue::Turn turn_;
         bool has_asked_ = false;
     };
+
+    // Admits one more name if the server has room.
+    // Returns a failure only if the session cannot go on.
+    Answer ask_for_room(Session &session, Instant until, const Signal *interrupt) {
+        Answer answer =
+            session.ask(has_room_statement, {std::to_string(session.process())}, until, interrupt);
+        if (!session.is_open() || session.is_busy())
+            return answer;
+        full_until_ = now() + full_time;
+        is_full_ = !answer.is_true();
+        places_.resize(least, answer.is_true() ? 1 : -1);
+        return {};
+    }
+
+    // Returns true to one of the polled names when the last answer "no room" is old.
+    bool should_ask_again() {
+        Instant due = full_until_;
+        return is_full_ && now() >= due &&
+               full_until_.compare_exchange_strong(due, now() + full_time);
+    }
 
     // Call it for a name that got no connection. Returns true once, if the default is the reason.
     bool is_polling_news() { return is_full_ && !has_told_.exchange(true); }
@@ -2714,6 +2728,7 @@ public:
 
 private:
     static constexpr int least = 4;
+    static constexpr Duration full_time = 3s;
 
     struct Line {
         Queue queue{1};
@@ -2723,6 +2738,7 @@ private:
     const bool adapts_;
     Queue places_;
     std::atomic<bool> is_full_{false};
+    std::atomic<Instant> full_until_{0s};
     std::atomic<bool> has_told_{false};
     std::mutex mutex_;
     std::map<std::set<std::string>, Line> queues_;
@@ -3253,12 +3269,8 @@ private:
         const Instant tick = now() / 100ms * 100ms + 100ms;
         const bool queues =
             place_ && now() < until_ && place_->comes(std::min(until_, tick), &stop_);
-        if (place_ && !queues && now() < until_ && parts_.waits.is_polling_news())
-            parts_.events.note(
-                claim_.log, "polls",
-                claim_.title +
-                    " and further names are tried every 0.1 s without a place in the server's "
-                    "queue, because connections are scarce: set Limits::waits to allow more");
+        if (place_ && !queues && now() < until_)
+            note_poll();
         Demand wanted = demand();
         wanted.use = queues ? Demand::Use::wait : Demand::Use::call;
         const auto alone = [&](Session &session) {
@@ -3277,6 +3289,22 @@ private:
         may_be_held_ =
             answer.is_result() ? !answer.value.empty() : was_in_doubt || answer.is_in_doubt();
         return answer;
+    }
+
+    // Tells the log of the polls, and looks whether the server has room again. It ignores a
+    // failure, which the next try meets, too.
+    void note_poll() {
+        if (parts_.waits.is_polling_news())
+            parts_.events.note(
+                claim_.log, "polls",
+                claim_.title +
+                    " and further names are tried every 0.1 s without a place in the server's "
+                    "queue, because connections are scarce: set Limits::waits to allow more");
+        if (parts_.waits.should_ask_again())
+            parts_.connections.with(demand(), [this](Session &session) {
+                return parts_.waits.ask_for_room(session, now() + claim_.times.call_limit(),
+                                                 &stop_);
+            });
     }
 
     Answer try_over(Session &session) const {

@@ -105,12 +105,8 @@ private:
         const Instant tick = now() / 100ms * 100ms + 100ms;
         const bool queues =
             place_ && now() < until_ && place_->comes(std::min(until_, tick), &stop_);
-        if (place_ && !queues && now() < until_ && parts_.waits.is_polling_news())
-            parts_.events.note(
-                claim_.log, "polls",
-                claim_.title +
-                    " and further names are tried every 0.1 s without a place in the server's "
-                    "queue, because connections are scarce: set Limits::waits to allow more");
+        if (place_ && !queues && now() < until_)
+            note_poll();
         Demand wanted = demand();
         wanted.use = queues ? Demand::Use::wait : Demand::Use::call;
         const auto alone = [&](Session &session) {
@@ -129,6 +125,22 @@ private:
         may_be_held_ =
             answer.is_result() ? !answer.value.empty() : was_in_doubt || answer.is_in_doubt();
         return answer;
+    }
+
+    // Tells the log of the polls, and looks whether the server has room again. It ignores a
+    // failure, which the next try meets, too.
+    void note_poll() {
+        if (parts_.waits.is_polling_news())
+            parts_.events.note(
+                claim_.log, "polls",
+                claim_.title +
+                    " and further names are tried every 0.1 s without a place in the server's "
+                    "queue, because connections are scarce: set Limits::waits to allow more");
+        if (parts_.waits.should_ask_again())
+            parts_.connections.with(demand(), [this](Session &session) {
+                return parts_.waits.ask_for_room(session, now() + claim_.times.call_limit(),
+                                                 &stop_);
+            });
     }
 
     Answer try_over(Session &session) const {

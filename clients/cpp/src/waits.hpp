@@ -27,18 +27,12 @@ public:
         bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
 
         // The name that has got the last connection asks whether the next one can have one, too.
-        // Returns a failure only if the session cannot go on.
         Answer make_room(Session &session, Instant until, const Signal *interrupt) {
             if (!waits_.adapts_ || !turn_.has_last_place() || has_asked_)
                 return {};
-            Answer answer = session.ask(has_room_statement, {std::to_string(session.process())},
-                                        until, interrupt);
-            if (!session.is_open() || session.is_busy())
-                return answer;
-            has_asked_ = true;
-            waits_.is_full_ = !answer.is_true();
-            waits_.places_.resize(least, answer.is_true() ? 1 : -1);
-            return {};
+            Answer answer = waits_.ask_for_room(session, until, interrupt);
+            has_asked_ = answer.is_result();
+            return answer;
         }
 
     private:
@@ -46,6 +40,26 @@ public:
         Queue::Turn turn_;
         bool has_asked_ = false;
     };
+
+    // Admits one more name if the server has room.
+    // Returns a failure only if the session cannot go on.
+    Answer ask_for_room(Session &session, Instant until, const Signal *interrupt) {
+        Answer answer =
+            session.ask(has_room_statement, {std::to_string(session.process())}, until, interrupt);
+        if (!session.is_open() || session.is_busy())
+            return answer;
+        full_until_ = now() + full_time;
+        is_full_ = !answer.is_true();
+        places_.resize(least, answer.is_true() ? 1 : -1);
+        return {};
+    }
+
+    // Returns true to one of the polled names when the last answer "no room" is old.
+    bool should_ask_again() {
+        Instant due = full_until_;
+        return is_full_ && now() >= due &&
+               full_until_.compare_exchange_strong(due, now() + full_time);
+    }
 
     // Call it for a name that got no connection. Returns true once, if the default is the reason.
     bool is_polling_news() { return is_full_ && !has_told_.exchange(true); }
@@ -64,6 +78,7 @@ public:
 
 private:
     static constexpr int least = 4;
+    static constexpr Duration full_time = 3s;
 
     struct Line {
         Queue queue{1};
@@ -73,6 +88,7 @@ private:
     const bool adapts_;
     Queue places_;
     std::atomic<bool> is_full_{false};
+    std::atomic<Instant> full_until_{0s};
     std::atomic<bool> has_told_{false};
     std::mutex mutex_;
     std::map<std::set<std::string>, Line> queues_;

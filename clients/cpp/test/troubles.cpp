@@ -151,6 +151,25 @@ BOOST_AUTO_TEST_CASE(a_wait_inside_the_fence_of_a_released_lease_gets_a_warning)
     BOOST_CHECK_EQUAL(other.get(), "t");
 }
 
+BOOST_AUTO_TEST_CASE(polled_names_join_the_queue_when_the_server_has_room_again) {
+    std::atomic<bool> is_polling{false};
+    const Leases leases;
+    const Database db;
+    const std::string alter = "ALTER DATABASE " + db.sql("SELECT current_database()");
+    db.sql(alter + " CONNECTION LIMIT 100");
+    std::vector<std::future<void>> waits;
+    for (const std::string &name : numbers(6)) {
+        db.sql("SELECT lease_try('" + name + "', 'other', '10 min')");
+        waits.push_back(std::async(std::launch::async, [&, name] {
+            const Lease lease = leases.acquire(name, noting("every 0.1 s", is_polling));
+        }));
+    }
+    eventually([&] { return is_polling.load(); });
+    db.sql(alter + " CONNECTION LIMIT -1");
+    until("SELECT FROM lease_waiters HAVING count(*) = 6");
+    BOOST_CHECK_EQUAL(db.sql("SELECT cardinality(lease_release_all('other'))"), "6");
+}
+
 BOOST_AUTO_TEST_CASE(connect_timeout_gives_a_login_more_than_ten_seconds) {
     const Leases leases("connect_timeout=60 options='-c post_auth_delay=11'");
     BOOST_CHECK(leases.run("job", 6s, nothing));
