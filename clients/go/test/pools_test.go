@@ -60,7 +60,7 @@ func TestFallbackLendsIfTheServerRefusesAConnection(t *testing.T) {
 		held := s.hold("job", 6*time.Second, forever)
 		s.awaitRenewal("job")
 		s.is(held.end(s.run("inner")), nil)
-		s.equal(pool.Stats().InUse, "0")
+		s.until(func() bool { return pool.Stats().InUse == 0 }) // the background may have it for a moment
 	})
 }
 
