@@ -7,26 +7,6 @@
 
 #include <sys/wait.h>
 
-void end_during_renewal(const std::string &name, const std::string &action) {
-    const std::string renewal = " FROM pg_stat_activity WHERE datname = current_database() AND "
-                                "wait_event_type = 'Lock' AND query ~ 'lease_renew_each[(]'";
-    const Database db;
-    const Lease lease = Leases().acquire({"broken", name}, 9s);
-    db.sql("SELECT lease_break('broken')");
-    BOOST_REQUIRE(throws<Lost>("", [&] { lease.set_note(db.get(), ""); }));
-    db.sql("BEGIN; LOCK dist_lock");
-    until("SELECT" + renewal);
-    db.sql("SELECT " + action + renewal + "; COMMIT");
-    BOOST_REQUIRE(throws<Lost>("", [&] { lease.release(); }));
-    until("SELECT FROM leases WHERE name = '" + name + "' AND state <> 'held'");
-    BOOST_REQUIRE(column("last_end", name) == "released");
-}
-
-BOOST_AUTO_TEST_CASE(other_leases_are_released_if_the_work_ends_during_a_renewal) {
-    end_during_renewal("answered", "pid");
-    end_during_renewal("cut", "pg_terminate_backend(pid)");
-}
-
 BOOST_AUTO_TEST_CASE(a_call_after_stop_takes_no_lease) {
     const Leases leases;
     leases.acquire("connected").release();
@@ -44,31 +24,17 @@ BOOST_AUTO_TEST_CASE(a_try_waits_longer_than_a_renewal_for_a_slow_server) {
     unlock.join();
 }
 
-// Delays the answer until a renewal has found the tenure ended. libpq calls this for a notice.
-void wait_for_renewal(void *, const char *) {
-    until("SELECT FROM pg_stat_activity WHERE application_name = 'racing' AND state = 'idle'"
-          " AND query ~ 'lease_renew_each[(]'");
-    std::this_thread::sleep_for(100ms);
-}
-
-void hand_over_without_loss(const std::string &name, const Database &db) {
-    pg_lease::Options options(9s);
+BOOST_AUTO_TEST_CASE(a_hand_over_to_a_named_successor_is_no_loss) {
+    const Database db;
+    pg_lease::Options options;
     options.log = [](const std::string &) { std::abort(); };
-    BOOST_REQUIRE(Leases("application_name=" + name).run(name, options, [&](Lease &lease) {
+    BOOST_REQUIRE(Leases().run("job", options, [&](Lease &lease) {
         lease.on_lost([] { std::abort(); });
         BOOST_REQUIRE(lease.hand_over(db.get(), "next"));
         BOOST_REQUIRE(throws<Lost>("it was handed over", [&] { lease.check(); }));
         BOOST_REQUIRE(throws<Lost>("it was handed over", [&] { lease.hand_over(db.get()); }));
     }));
-    BOOST_REQUIRE(column("owner", name) == "next");
-}
-
-BOOST_AUTO_TEST_CASE(a_hand_over_is_no_loss_also_beside_a_renewal) {
-    const Database db;
-    hand_over_without_loss("named", db);
-    db.sql("SET log_statement = 'all'; SET client_min_messages = log");
-    PQsetNoticeProcessor(db.get(), wait_for_renewal, nullptr);
-    hand_over_without_loss("racing", db);
+    BOOST_REQUIRE(column("owner", "job") == "next");
 }
 
 BOOST_AUTO_TEST_CASE(a_refused_hand_over_keeps_the_lease) {
@@ -96,7 +62,7 @@ BOOST_AUTO_TEST_CASE(a_hand_over_is_a_loss_after_the_tenure_and_without_an_answe
     BOOST_REQUIRE(throws<Lost>("may have been", [&] { unknown.release(); }));
 }
 
-BOOST_AUTO_TEST_CASE(release_all_returns_the_names_or_fails_in_time) {
+BOOST_AUTO_TEST_CASE(release_all_returns_the_names_also_after_stop) {
     const Database db;
     const Leases leases;
     const std::set<std::string> names = {" ", "NULL", "a\"\\ {,}'\n", "plain", "z", "€"};
@@ -107,19 +73,6 @@ BOOST_AUTO_TEST_CASE(release_all_returns_the_names_or_fails_in_time) {
     BOOST_REQUIRE(std::set<std::string>(released.begin(), released.end()) == names);
     BOOST_REQUIRE(leases.release_all("dead").empty());
     BOOST_REQUIRE(throws("owner", [&] { leases.release_all(""); }));
-    db.sql("SELECT lease_try('fenced', 'dead', '10 min')");
-    db.sql("BEGIN; SELECT lease_fence('fenced', lease_token('fenced', 'dead'))");
-    BOOST_REQUIRE(throws("in time", [&] { leases.release_all("dead"); }));
-}
-
-BOOST_AUTO_TEST_CASE(the_functions_are_found_again_after_a_move_to_another_schema) {
-    const Leases leases;
-    BOOST_CHECK(leases.run("moved", 30s, nothing));
-    Database().sql("DROP SCHEMA IF EXISTS public, lease_internal CASCADE; CREATE SCHEMA public; "
-                   "CREATE SCHEMA other; CREATE EXTENSION lease SCHEMA other");
-    BOOST_CHECK_EXCEPTION(leases.run("moved", 30s, nothing), pg_lease::Error,
-                          [](const auto &error) { return error.sqlstate() == "42883"; });
-    BOOST_CHECK(leases.run("moved", 30s, nothing));
 }
 
 BOOST_AUTO_TEST_CASE(the_longest_duration_waits_without_limit) {

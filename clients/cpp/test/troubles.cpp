@@ -60,39 +60,19 @@ pg_lease::Options noting(const std::string &words, std::atomic<bool> &has_seen) 
 
 } // namespace
 
-BOOST_AUTO_TEST_CASE(each_name_has_a_grant_and_then_a_release_or_a_loss) {
+BOOST_AUTO_TEST_CASE(the_destructors_report_a_loss_and_a_fenced_release) {
     const Database db;
     std::map<std::string, std::string> kinds;
-    std::map<std::string, Leases::Event> last;
     {
-        const Leases leases("", {}, [&](const Leases::Event &event) {
-            if (last[event.name].kind != event.kind)
-                kinds[event.name] += event.kind + " ";
-            last[event.name] = last[event.kind + " " + event.name] = event;
-        });
-        db.sql("SELECT lease_try('a', 'other', '1 min')");
-        BOOST_CHECK(!leases.run("a", 30s, nothing));
-        auto late = std::async(std::launch::async, [&] { return leases.acquire({"a", "b"}, 6s); });
-        until("SELECT FROM lease_waiters WHERE kind = 'acquire'");
-        db.sql("SELECT pg_sleep(0.2), lease_release('a', 'other')");
-        const Lease both = late.get();
-        until("SELECT FROM leases WHERE name = 'b' AND renewed_at > acquired_at + '3 s'");
-        both.release();
-        BOOST_CHECK(leases.acquire("handed").hand_over(db.get(), "next"));
+        const Leases leases("", {},
+                            [&](const auto &event) { kinds[event.name] += event.kind + " "; });
         pg_lease::testing::lose(leases.acquire("lost"));
         db.sql("BEGIN");
         leases.acquire("fenced").fence(db.get());
         db.sql("COMMIT");
     }
-    const decltype(kinds) expected = {{"a", "grant renewal release "},
-                                      {"b", "grant renewal release "},
-                                      {"fenced", "grant release "},
-                                      {"handed", "grant release "},
-                                      {"lost", "grant loss "}};
-    BOOST_CHECK(kinds == expected);
-    BOOST_CHECK_EQUAL(std::to_string(last["b"].token),
-                      db.sql("SELECT token FROM dist_lock WHERE name = 'b'"));
-    BOOST_CHECK(last["grant a"].latency >= 200ms && last["renewal a"].latency > 0s);
+    BOOST_CHECK_EQUAL(kinds["lost"], "grant loss ");
+    BOOST_CHECK_EQUAL(kinds["fenced"], "grant release ");
 }
 
 BOOST_AUTO_TEST_CASE(an_on_event_that_blocks_or_throws_delays_nothing_and_floods_no_log) {
@@ -116,23 +96,6 @@ BOOST_AUTO_TEST_CASE(an_on_event_that_blocks_or_throws_delays_nothing_and_floods
     BOOST_CHECK(log.find("dropped an event") != std::string::npos);
     BOOST_CHECK(log.find("on_event failed: broken") != std::string::npos);
     BOOST_CHECK_LE(std::count(log.begin(), log.end(), '\n'), 10);
-}
-
-BOOST_AUTO_TEST_CASE(the_losses_of_an_outage_share_their_lines) {
-    const Database db;
-    const std::string log = default_log_of([&] {
-        const Leases leases;
-        std::atomic<int> told{0};
-        std::list<Lease> held;
-        for (const std::string &name : numbers(300))
-            held.emplace_back(leases.acquire(name, 6s)).on_lost([&] { told++; });
-        db.sql("BEGIN; LOCK dist_lock");
-        eventually([&] { return told == 300; });
-        db.sql("COMMIT");
-    });
-    BOOST_TEST_INFO_SCOPE(log);
-    BOOST_CHECK_LE(std::count(log.begin(), log.end(), '\n'), 6);
-    BOOST_CHECK(log.find("more like it") != std::string::npos);
 }
 
 BOOST_AUTO_TEST_CASE(a_wait_inside_the_fence_of_a_released_lease_gets_a_warning) {
@@ -288,13 +251,6 @@ BOOST_AUTO_TEST_CASE(a_release_that_gives_up_costs_no_other_release_its_answer) 
     BOOST_CHECK(first.get());
     db.sql("COMMIT");
     BOOST_CHECK(second.get());
-}
-
-BOOST_AUTO_TEST_CASE(an_idle_object_keeps_no_connection) {
-    const Leases leases("application_name=idle");
-    BOOST_CHECK(leases.run("job", 30s, nothing));
-    until("SELECT FROM pg_stat_activity WHERE application_name = 'idle' HAVING count(*) = 0");
-    BOOST_CHECK(leases.run("job", 30s, nothing));
 }
 
 BOOST_AUTO_TEST_CASE(a_service_wins_over_the_defaults_of_the_library) {

@@ -43,17 +43,6 @@ func TestRefusedLoginEndsOnlyTheFirstWait(t *testing.T) {
 	})
 }
 
-func TestSingleLeaseNeedsASingleConnection(t *testing.T) {
-	test(t, func(s *stage) {
-		s.leases = s.open("user=" + s.role("CONNECTION LIMIT 1"))
-		s.exec("SELECT lease_try('job', 'other', '0.5 s')")
-		held := s.hold("job", 6*time.Second, forever)
-		s.awaitRenewal("job")
-		s.is(held.end(nil), nil)
-		s.equal(s.state("job")+s.log(), "free")
-	})
-}
-
 func TestConnectorIsAskedForEachPassword(t *testing.T) {
 	test(t, func(s *stage) {
 		passwords := make(chan string, 1)
@@ -230,14 +219,6 @@ func TestRecordOfARunNeedsNoSetConfig(t *testing.T) {
 		s.equal(s.query(`SELECT array_agg(query ~ 'set_config') FROM pg_stat_statements JOIN pg_database ON oid = dbid
 			WHERE datname = current_database() AND query ~ 'lease_run_finish\('`), "{f}")
 	})
-}
-
-func TestLeasesWithoutATenureKeepNoConnection(t *testing.T) {
-	test(t, func(s *stage) {
-		s.is(s.run("job"), nil)
-		s.equal(s.query("SELECT count(*)"+itsSessions), "1")
-		s.await("SELECT count(*) = 0" + itsSessions)
-	}, "pgx/v5")
 }
 
 // A slowCancel delays the answer to a cancel request, and counts the open ones.

@@ -3,7 +3,6 @@ package test
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -11,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/lib/pq"
 
 	"lease"
@@ -82,35 +79,6 @@ func (d disturbedDialer) Dial(network, address string) (net.Conn, error) {
 func (d disturbedDialer) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
 	conn, err := net.DialTimeout(network, address, timeout)
 	return disturbedConn{conn, d}, err
-}
-
-// handOverDisturbed returns whether the lease was handed over, whether it was lost, and whether Run failed.
-func (s *stage) handOverDisturbed(name string, ttl time.Duration, disturb disturbedDialer) string {
-	config := must(pgx.ParseConfig(s.dsn))
-	config.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
-		return disturb.Dial(network, address)
-	}
-	held := s.hold(name, ttl)
-	isOver, err := held.HandOver(background, stdlib.OpenDB(*config), "next")
-	return fmt.Sprint(isOver, errors.Is(err, lease.ErrLost), held.end(nil) != nil)
-}
-
-func TestHandOverThatIsAnsweredAfterARenewalIsNoLoss(t *testing.T) {
-	test(t, func(s *stage) {
-		s.equal(s.handOverDisturbed("late", 9*time.Second, func() error {
-			s.await("SELECT count(*) > 0" + itsSessions + " AND query ~ 'lease_renew' AND state = 'idle'")
-			time.Sleep(100 * time.Millisecond) // for the library to read the answer to the renewal
-			return nil
-		}), "true false false")
-		s.equal(s.log(), "")
-	}, "pgx/v5")
-}
-
-func TestHandOverWithoutAnAnswerIsALoss(t *testing.T) {
-	test(t, func(s *stage) {
-		s.equal(s.handOverDisturbed("cut", time.Minute, func() error { return net.ErrClosed }), "false true true")
-		s.equal(s.handOverDisturbed("silent", 3*time.Second, func() error { select {} }), "false true true")
-	}, "pgx/v5")
 }
 
 // After the commit, the connection ends. New sessions are read-only, like those of a standby.

@@ -61,44 +61,6 @@ func TestEachAlsoAddsItsNames(t *testing.T) {
 	})
 }
 
-func TestSeveralLeasesAreLostTogetherAndTheRestStaysRenewed(t *testing.T) {
-	test(t, func(s *stage) {
-		held, tx := s.hold("b", time.Minute, lease.Also("a")), s.begin()
-		s.exec("SELECT lease_break('a')")
-		s.is(held.Fence(held.ctx, tx), lease.ErrLost)
-		tx.Rollback()
-		s.is(held.end(nil), lease.ErrLost)
-
-		held = s.hold("b", 6*time.Second, lease.Also("a"), forever)
-		s.exec("SELECT lease_break('a')")
-		<-held.ctx.Done()
-		s.equal(held.Err(), `lost lease "a", "b": it has expired or was broken`)
-		s.awaitRenewal("b")
-		s.is(held.end(nil), lease.ErrLost)
-		s.equal(s.query("SELECT count(*) FROM leases WHERE state <> 'free'"), "0")
-	})
-}
-
-func TestRestOfLostLeasesIsReleasedDuringARenewalAndAfterADisconnect(t *testing.T) {
-	test(t, func(s *stage) {
-		delayRenewal := func() {
-			tx := s.begin()
-			must(tx.Exec("LOCK dist_lock"))
-			s.await("SELECT count(*) > 0" + itsSessions + " AND wait_event_type = 'Lock'")
-			time.AfterFunc(100*time.Millisecond, func() { tx.Rollback() })
-		}
-		for _, disturb := range []func(){delayRenewal, s.disconnect} {
-			held := s.hold("left", 9*time.Second, lease.Also("broken"))
-			s.exec("SELECT lease_break('broken')")
-			err := held.SetNote(held.ctx, s.db, "notices the loss")
-			disturb()
-			s.is(held.end(err), lease.ErrLost)
-			s.leases.Close()
-			s.equal(s.state("left"), "free")
-		}
-	})
-}
-
 func TestNoteKeepsEachCharacterAndNoticesALoss(t *testing.T) {
 	test(t, func(s *stage) {
 		held := s.hold("note", time.Minute)
@@ -143,23 +105,6 @@ func TestEarlyReleaseEndsTheContextAndIsNoLoss(t *testing.T) {
 		s.equal(s.query("SELECT lease_break('job')"), "true")
 		s.is(next.Release(), lease.ErrLost)
 		s.is(next.end(nil), lease.ErrLost)
-	})
-}
-
-func (s *stage) runInsideItsTransaction() {
-	held, tx := s.hold("inside", time.Hour), s.begin()
-	s.is(held.Fence(held.ctx, tx), nil)
-	s.is(held.end(nil), nil)
-	s.equal(s.state("inside"), "held")
-	s.is(tx.Commit(), nil)
-	s.leases.Close()
-	s.equal(s.state("inside"), "free")
-}
-
-func TestRunInsideItsFencedTransactionReleasesAfterTheCommit(t *testing.T) {
-	test(t, func(s *stage) {
-		s.runInsideItsTransaction()
-		s.equal(s.log(), "")
 	})
 }
 

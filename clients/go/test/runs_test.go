@@ -29,19 +29,6 @@ func TestRunIsRepeatedAfterFailuresUntilItSucceeds(t *testing.T) {
 	}, allDrivers...)
 }
 
-func TestWaiterDoesNotRepeatARunThatSucceedsMeanwhile(t *testing.T) {
-	test(t, func(s *stage) {
-		held := s.hold("job", time.Minute, lease.Once("key"))
-		waiter := start(func() error {
-			return s.run("job", lease.Once("key"), lease.Attempts(2), lease.Keep(time.Hour), forever)
-		})
-		s.awaitWaiters(1)
-		s.is(held.end(nil), nil)
-		s.is(<-waiter, lease.ErrNotAcquired)
-		s.equal(s.state("job"), "free")
-	})
-}
-
 func TestFinishCountsOnlyWithItsCommit(t *testing.T) {
 	test(t, func(s *stage) {
 		held, tx := s.hold("job", time.Minute, lease.Once("key")), s.begin()
@@ -101,17 +88,5 @@ func TestFailureAfterFinishLeavesTheRunToItsOpenTransaction(t *testing.T) {
 		s.is(tx.Commit(), nil)
 		s.until(func() bool { return s.state("job") == "free" })
 		s.equal(s.query("SELECT state FROM lease_runs")+s.log(), "succeeded")
-	})
-}
-
-func TestSuccessThatIsNotOnRecordIsAnError(t *testing.T) {
-	test(t, func(s *stage) {
-		held := s.hold("job", time.Minute, lease.Once("failed"))
-		s.exec("SELECT lease_run_finish('job', $1, false)", held.Token)
-		s.equal(sqlstate(held.end(nil)), "55000")
-
-		held = s.hold("job", time.Minute, lease.Once("succeeded"))
-		s.exec("SELECT lease_run_finish('job', $1, true)", held.Token)
-		s.is(held.end(nil), nil)
 	})
 }

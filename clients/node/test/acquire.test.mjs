@@ -6,19 +6,7 @@ import { test } from 'node:test';
 import { Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
 
-import {
-  breakLease,
-  database,
-  holdElsewhere,
-  leases,
-  open,
-  pool,
-  queued,
-  renewed,
-  sql,
-  state,
-  until,
-} from './server.mjs';
+import { breakLease, database, holdElsewhere, leases, open, queued, renewed, sql, state, until } from './server.mjs';
 
 test('acquire() waits without limit, and holds the lease until release()', async () => {
   await holdElsewhere('spanning');
@@ -59,31 +47,6 @@ test('close() takes no lease from a holder that does not release it, and says so
   assert.equal(await sql("SELECT state FROM leases WHERE name = 'unreleased'"), 'held');
   await assert.rejects(lease.release(), Lost);
   assert.equal(await state('unreleased'), 'free, released');
-});
-
-test('onEvent gets a grant, the renewals, and a release or a loss for each name', async (t) => {
-  const events = [];
-  const kinds = new EventEmitter();
-  const [own] = open(t, { database }, { onEvent: (event) => events.push(event) && kinds.emit(event.kind) });
-  await holdElsewhere('a');
-  const waiting = own.acquire(['a', 'b'], { ttl: 3000 });
-  const called = performance.now();
-  await queued('a');
-  const waited = performance.now() - called;
-  await breakLease('a');
-  const lease = await waiting;
-  await once(kinds, 'renewal');
-  await lease.release();
-  await assert.rejects(own.run('broken', () => breakLease('broken')));
-  await own.run('passed on', (lease) => lease.handOver(pool, 'next'));
-  assert.equal(await own.run('passed on', () => {}), false);
-  await own.end();
-  const story = events.map(({ kind, name }) => `${kind} ${name}`).join();
-  assert.match(story, /^grant a,grant b,(renewal a,renewal b,)+release a,release b,grant broken,loss broken,/);
-  assert.match(story, /,grant passed on,release passed on$/);
-  assert.equal(events[1].token, lease.tokens.get('b'));
-  assert.ok(events[0].latency >= waited);
-  assert.ok(events.every(({ latency }) => latency > 0 && latency < 60_000));
 });
 
 test('an onEvent that blocks and fails costs no lease, and has one line in the log', async (t) => {

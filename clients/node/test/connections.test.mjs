@@ -12,20 +12,7 @@ import pg from 'pg';
 
 import { Leases } from 'pg-lease';
 
-import {
-  breakLease,
-  database,
-  db,
-  fail,
-  holdElsewhere,
-  open,
-  pool,
-  queued,
-  renewed,
-  sql,
-  state,
-  until,
-} from './server.mjs';
+import { breakLease, database, db, fail, holdElsewhere, open, pool, queued, sql, state, until } from './server.mjs';
 
 const roleOf = (name) => sql('SELECT role::text FROM leases WHERE name = $1', name);
 const sessionsOf = (name) => `(SELECT count(*)::int FROM pg_stat_activity WHERE application_name = '${name}')`;
@@ -103,30 +90,6 @@ test('the cancel request follows the option stream', async (t) => {
   stop.abort();
   await assert.rejects(waiting, { name: 'AbortError' });
   assert.match(answers, /C57014/);
-});
-
-test('a single lease is awaited, renewed and released over one connection', async (t) => {
-  let logins = 0;
-  const [own] = open(t, () => new pg.Client({ database, application_name: `login ${++logins}` }));
-  await holdElsewhere('single');
-  const run = own.run('single', { ttl: 9000, wait: Infinity }, () => renewed('single'));
-  await queued('single');
-  await breakLease('single');
-  assert.equal(await run, true);
-  assert.equal(logins, 1);
-});
-
-test('a renewal that hangs for a long ttl does not cost a later lease with a short one', async (t) => {
-  const sockets = [];
-  const stream = () => sockets[sockets.push(new Socket()) - 1];
-  const [own, lines] = open(t, { database, stream });
-  const ran = await own.run('long ttl', { ttl: 18_000 }, async () => {
-    sockets[0].pause();
-    await renewed('long ttl');
-    await own.run('short ttl', { ttl: 3000, grace: 100 }, () => renewed('short ttl'));
-  });
-  assert.equal(ran, true);
-  assert.match(lines[0], /^could not renew .*: no answer in time$/);
 });
 
 test('a renewal without an answer gets more time at each try, although logins are quick', async (t) => {
@@ -223,22 +186,6 @@ for (const waits of [0, 1, Infinity])
     await until("NOT EXISTS (SELECT FROM leases WHERE name ~ '^random' AND state = 'held')");
   });
 
-for (const [call, names] of Object.entries({ lease_try: 'untried', lease_try_all: ['untried', 'untried too'] })) {
-  test(`a wait needs no right to ${call}`, async (t) => {
-    await sql(`REVOKE EXECUTE ON FUNCTION ${call} FROM PUBLIC`);
-    t.after(() => sql(`GRANT EXECUTE ON FUNCTION ${call} TO PUBLIC`));
-    const [limited] = open(t, { database, user: 'app' });
-    const wait = () => limited.run(names, { wait: 60_000 }, () => {});
-    await assert.rejects(limited.run(names, fail), { code: '42501' });
-    assert.equal(await wait(), true);
-    await holdElsewhere('untried');
-    const waiter = wait();
-    await queued('untried');
-    await sql("SELECT lease_release('untried', 'elsewhere')");
-    assert.equal(await waiter, true);
-  });
-}
-
 test('a Leases object for each request does not fill the server, and lasting ones keep their connections', async (t) => {
   const requests = new pg.Pool({ database, application_name: 'request' });
   for (let i = 0; i < 120; i++) assert.equal(await open(t, requests)[0].run('request', () => {}), true);
@@ -252,11 +199,6 @@ test('a Leases object for each request does not fill the server, and lasting one
   };
   for (let round = 0; round < 3; round++) await useAll();
   assert.equal(logins, 0);
-});
-
-test('an object that is idle closes its last connection', { skip: !process.env.LONG }, async (t) => {
-  await open(t, { database, application_name: 'idle' })[0].run('idle', () => {});
-  await until(`${sessionsOf('idle')} = 0`);
 });
 
 test('no error shows the password of a URL', async () => {

@@ -7,19 +7,14 @@ import pg from 'pg';
 
 import { Leases, Lost } from 'pg-lease';
 
-import { breakLease, database, db, fail, leases, needsExtension, pool, sql, state, until } from './server.mjs';
+import { breakLease, database, db, fail, leases, pool, sql, until } from './server.mjs';
 
-test('releaseAll() returns the names, or fails in time', async () => {
+test('releaseAll() returns the names', async () => {
   const names = [' ', '$1"\\ {,}\'\n', 'NULL', 'plain', '€'];
   await sql("SELECT lease_try_all($1, 'dead', '10 min')", names);
   assert.deepEqual((await leases.releaseAll('dead')).sort(), names);
   assert.deepEqual(await leases.releaseAll('dead'), []);
   await assert.rejects(leases.releaseAll(''), { code: '22023' });
-  await sql("SELECT lease_try('fenced', 'dead', '10 min')");
-  await db.query("BEGIN; SELECT lease_fence('fenced', lease_token('fenced', 'dead'))");
-  await assert.rejects(leases.releaseAll('dead'), /in time/);
-  await until('NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted)'); // it is cancelled
-  await db.query('COMMIT');
 });
 
 test('times are checked', async () => {
@@ -80,34 +75,6 @@ test('several leases: all or none', async () => {
     assert.equal(await sql("SELECT string_agg(state, ' ') FROM leases WHERE name ~ '^several'"), 'free free');
   }
   await assert.rejects(leases.run([], {}, fail), RangeError);
-});
-
-test('after the loss of one lease, the others are renewed until the work ends', async () => {
-  const run = leases.run(['left', 'broken'], { ttl: 6000 }, async (lease) => {
-    await Promise.all([once(lease.signal, 'abort'), breakLease('broken')]);
-    const lost = await sql('SELECT now()::text');
-    await until(`EXISTS (SELECT FROM leases WHERE name = 'left' AND renewed_at > '${lost}')`);
-  });
-  await assert.rejects(run, Lost);
-  assert.equal(await state('left'), 'free, released');
-});
-
-test('after the loss of one lease, the others are released if the work ends during a renewal', async () => {
-  const renewal = "FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'lease_renew'";
-  for (const [name, action] of Object.entries({ answered: 'pid', cut: 'pg_terminate_backend(pid)' })) {
-    let unlocked;
-    const run = leases.run(['broken', name], { ttl: 9000 }, async (lease) => {
-      await breakLease('broken');
-      await assert.rejects(lease.setNote(db, null), Lost);
-      await db.query('BEGIN; LOCK TABLE dist_lock');
-      await until(`EXISTS (SELECT ${renewal})`);
-      unlocked = db.query(`SELECT ${action} ${renewal}; COMMIT`);
-    });
-    await assert.rejects(run, Lost);
-    await unlocked;
-    await until(`SELECT state <> 'held' FROM leases WHERE name = '${name}'`);
-    assert.equal(await state(name), 'free, released');
-  }
 });
 
 test('notes', async () => {
@@ -216,16 +183,4 @@ test('thirty leases at once, with thirty timers each', async () => {
   assert.ok((await Promise.all(names.map((name) => leases.run(name, { ttl: 6000, signal }, work)))).every(Boolean));
   assert.deepEqual(warnings, []);
   assert.equal(await sql("SELECT count(*)::int FROM leases WHERE name LIKE 'many%' AND last_end = 'released'"), 30);
-});
-
-test('the extension moves to another schema', needsExtension, async () => {
-  const run = () => leases.run('moved', {}, () => {});
-  await run();
-  for (const statement of ['DROP EXTENSION lease', 'CREATE SCHEMA other', 'CREATE EXTENSION lease SCHEMA other'])
-    await sql(statement);
-  await assert.rejects(run, { code: '42883' });
-  assert.equal(await run(), true);
-  for (const statement of ['DROP SCHEMA other CASCADE', 'CREATE EXTENSION lease SCHEMA public']) await sql(statement);
-  await assert.rejects(run, { code: '3F000' });
-  assert.equal(await run(), true);
 });

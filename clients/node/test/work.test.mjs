@@ -72,15 +72,6 @@ test('work that returns a generator has failed', async () => {
   assert.equal(await sql("SELECT count(*) FROM lease_runs WHERE name = 'generator' AND state = 'failed'"), '4');
 });
 
-test('a run that the server has finished already is a success only if the record says so', async () => {
-  const attempt = (hasSucceeded) =>
-    leases.run('finished', { once: 'key', attempts: 2 }, ({ name, token }) =>
-      sql('SELECT lease_run_finish($1, $2, $3)', name, token, hasSucceeded),
-    );
-  await assert.rejects(attempt(false), { code: '55000' });
-  assert.equal(await attempt(true), true);
-});
-
 test('work that blocks the event loop in steps of 0.3 ttl keeps its lease', async (t) => {
   const [own, lines] = open(t, { database });
   const ran = await own.run('blocking', { ttl: 5000, grace: 600 }, async (lease) => {

@@ -19,7 +19,7 @@ from psycopg2.extras import RealDictCursor
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 from sqlalchemy.ext.asyncio import create_async_engine
 
-from helpers import DSN, OURS, TESTED, database, nothing, sql, state, until
+from helpers import DSN, OURS, TESTED, nothing, sql, state, until
 from pg_lease import Error, Leases, Lost, aio
 
 RENEWED = "SELECT FROM leases WHERE renewed_at > acquired_at"
@@ -252,21 +252,6 @@ def test_unusable_source_or_limit_is_refused_at_once(db):
     pytest.raises(ValueError, Leases, waits=-1)
 
 
-def test_leader_needs_one_connection_for_wait_renewals_and_release(background):
-    def connect():
-        connections.append(psycopg.connect())
-        return connections[-1]
-
-    connections = []
-    with Leases(connect) as leases:
-        with Leases(DSN).acquire("k"):
-            leader = background(leases.acquire, "k", 6)
-            until("SELECT FROM lease_waiters")
-        with leader.result():
-            until(RENEWED)
-    assert len(connections) == 1
-
-
 @pytest.mark.parametrize("end", ["close", "drop"])
 def test_no_thread_and_no_connection_outlasts_the_object_and_its_last_lease(end):
     before = set(threading.enumerate())
@@ -307,22 +292,6 @@ def test_tasks_that_are_cancelled_at_random_never_overlap_and_leave_no_grant(wai
     assert sql("SELECT count(*) FROM leases WHERE state = 'held'") == 0
 
 
-@pytest.mark.parametrize("version, driver", [("1.0", psycopg), ("1.1", psycopg2)])
-def test_old_server_renews_beside_a_locked_row_and_releases_after_a_fence(version, driver):
-    with (
-        database(f"CREATE EXTENSION lease VERSION '{version}'") as db,
-        Leases(lambda: driver.connect("dbname=other")) as leases,
-    ):
-        with pytest.raises(Error, match="version 1.2"):
-            leases.run("k", pytest.fail, once="key")
-        with db.transaction(), leases.acquire("locked", 6) as lease, leases.acquire("k", 6):
-            lease.fence(db)
-            db.execute("SELECT FROM dist_lock WHERE name = 'locked' FOR UPDATE")
-            until(lambda: db.execute(f"{RENEWED} AND name = 'k'").rowcount)
-        assert leases.run("locked", nothing, wait=None)
-        assert db.execute("SELECT sum(takeovers) FROM leases").fetchone() == (0,)
-
-
 def test_hand_over_without_an_answer_ends_as_a_loss(leases, db):
     with closing(psycopg2.connect(DSN)) as other, pytest.raises(Lost, match="no answer in time"):
         other.autocommit = True
@@ -353,19 +322,3 @@ def test_hand_over_needs_only_the_members_of_connection(leases, driver):
         db.autocommit = True
         wrapper = SimpleNamespace(autocommit=True, info=db.info, cursor=db.cursor)
         assert lease.hand_over(wrapper, "next")
-
-
-@pytest.mark.parametrize(("names", "function"), [("a", "lease_try"), (["a", "b"], "lease_try_all")])
-def test_a_wait_needs_no_right_to_try(names, function, leases, background):
-    sql(f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
-    try:
-        with Leases(f"{DSN} user=app") as limited:
-            with pytest.raises(psycopg.errors.InsufficientPrivilege):
-                limited.run(names, nothing)
-            assert limited.run(names, nothing, wait=60)
-            with leases.acquire("a"):
-                waiter = background(limited.run, names, nothing, wait=60)
-                until("SELECT FROM lease_waiters WHERE name = 'a'")
-            assert waiter.result()
-    finally:
-        sql(f"GRANT EXECUTE ON FUNCTION {function} TO PUBLIC")

@@ -6,27 +6,8 @@ import metrics
 import pytest
 from prometheus_client import REGISTRY
 
-from helpers import DSN, nothing, sql, until
-from pg_lease import Leases, Lost, _events, aio
-
-
-def test_each_lease_reports_its_grant_renewals_and_end(background):
-    events = []
-    with Leases(DSN, on_event=events.append) as leases:
-        with Leases(DSN).acquire("a"):
-            waiter = background(leases.acquire, ["a", "b"], 3)
-            until("SELECT FROM lease_waiters")
-            sql("SELECT pg_sleep(0.2)")
-        with waiter.result() as lease:
-            until(lambda: len(events) >= 4)
-        with pytest.raises(Lost), leases.acquire("c") as broken:
-            sql("SELECT lease_break('c')")
-    tokens = lease.tokens | broken.tokens
-    assert all(event.token == tokens[event.name] and event.latency > 0 for event in events)
-    assert events[0].latency > 0.2
-    for name, kinds in {"a": "renewal release", "b": "renewal release", "c": "loss"}.items():
-        seen = dict.fromkeys(event.kind for event in events if event.name == name)
-        assert " ".join(seen) == f"grant {kinds}"
+from helpers import DSN, nothing, until
+from pg_lease import Leases, _events, aio
 
 
 def test_function_that_hangs_or_fails_costs_no_lease_and_few_lines(caplog, monkeypatch):

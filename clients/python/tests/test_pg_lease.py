@@ -11,7 +11,6 @@ import sys
 import threading
 import time
 import unittest
-from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
 from unittest import mock
@@ -22,9 +21,7 @@ from psycopg.rows import dict_row
 
 import recipes
 from helpers import DSN, FOLDER, fences, python, sql, state, until
-from pg_lease import Error, Lease, Leases, Lost, NotAcquired, aio
-
-BLOCKED_RENEWAL = "FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'lease_renew'"
+from pg_lease import Error, Leases, Lost, NotAcquired, aio
 
 
 class Examples(unittest.TestCase):
@@ -145,18 +142,6 @@ class Calls(unittest.TestCase):
                 self.assertIsNone(sql(note, "too"))
             self.assertRaises(Lost, lease.set_note, db, "late")
 
-    def test_other_leases_are_released_if_the_work_ends_during_a_renewal(self) -> None:
-        for name, action in (("answered", "pid"), ("cut", "pg_terminate_backend(pid)")):
-            with psycopg.connect(DSN, autocommit=True) as db, self.assertRaises(Lost):
-                with Leases(DSN).acquire(["broken", name], ttl=9) as lease:
-                    sql("SELECT lease_break('broken')")
-                    self.assertRaises(Lost, lease.set_note, db, None)
-                    db.execute("BEGIN; LOCK TABLE dist_lock")
-                    until(f"SELECT {BLOCKED_RENEWAL}")
-                    db.execute(f"SELECT {action} {BLOCKED_RENEWAL}; COMMIT")
-            until(f"SELECT FROM leases WHERE name = '{name}' AND state <> 'held'")
-            self.assertEqual(state(name), "free, released")
-
     def test_release_all(self) -> None:
         leases = Leases(DSN)
         names = [" ", "NULL", "%s\"\\ {,}'\n", "plain", "€"]
@@ -165,26 +150,6 @@ class Calls(unittest.TestCase):
         self.assertEqual(leases.release_all("dead"), [])
         self.assertRaises(psycopg.DataError, leases.release_all, "")
         self.assertRaisesRegex(Error, "no leases", Leases("dbname=template1").release_all, "dead")
-        sql("SELECT lease_try('fenced', 'dead', '10 min')")
-        with psycopg.connect(DSN) as db:
-            db.execute("SELECT lease_fence('fenced', lease_token('fenced', 'dead'))")
-            self.assertRaisesRegex(Error, "in time", leases.release_all, "dead")
-            until("SELECT FROM pg_locks WHERE NOT granted HAVING count(*) = 0")  # it is cancelled
-
-    def test_extension_moves(self) -> None:
-        def run() -> bool:
-            return leases.run("moved", lambda lease: None)
-
-        sql("CREATE DATABASE moving")
-        self.addCleanup(sql, "DROP DATABASE moving WITH (FORCE)")
-        leases = Leases("dbname=moving")
-        with psycopg.connect("dbname=moving", autocommit=True) as db:
-            db.execute("CREATE EXTENSION lease")
-            self.assertTrue(run())
-            db.execute("DROP EXTENSION lease; CREATE SCHEMA other")
-            db.execute("CREATE EXTENSION lease SCHEMA other")
-            self.assertRaises(psycopg.errors.UndefinedFunction, run)
-            self.assertTrue(run())
 
     def test_released_lease_is_lost(self) -> None:
         with Leases(DSN).acquire("released") as lease:
@@ -203,54 +168,20 @@ class Calls(unittest.TestCase):
         subprocess.run([sys.executable, "-c", program], cwd=FOLDER, check=True)
         self.assertEqual(state("exit"), "free, released")
 
-    def test_many_leases(self) -> None:
-        def work(lease: Lease) -> None:
-            lease.sleep(6.5)
-            lease.check()
-
-        leases = Leases(DSN)
-        names = [f"many {i}" for i in range(30)]
-        threads = [threading.Thread(target=leases.run, args=(name, work, 6)) for name in names]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        released = "SELECT count(*) FROM leases WHERE name LIKE 'many%%' AND last_end = 'released'"
-        self.assertEqual(sql(released), 30)
-
 
 class HandOver(unittest.TestCase):
     def setUp(self) -> None:
         self.db = self.enterContext(psycopg.connect(DSN, autocommit=True, row_factory=dict_row))
 
-    def before_answer(self, action: Callable[[], object]) -> None:
-        """Runs the action after the server has committed a hand-over."""
-
-        class Cursor(psycopg.Cursor[Any]):
-            def execute(self, query: Any, *arguments: Any, **options: Any) -> Any:
-                super().execute(query, *arguments, **options)
-                if "lease_hand_over" in query:
-                    action()
-                return self
-
-        self.db.cursor_factory = Cursor
-
-    def test_hand_over_beside_a_renewal_is_no_loss(self) -> None:
-        def wait_for_renewal() -> None:
-            renewed = "application_name = 'racing' AND state = 'idle' AND query ~ 'lease_renew'"
-            until(f"SELECT FROM pg_stat_activity WHERE {renewed}")
-            time.sleep(0.1)
-
-        self.before_answer(wait_for_renewal)
+    def test_hand_over_to_a_named_successor_is_no_loss(self) -> None:
         on_lost = mock.Mock()
-        leases = Leases(f"{DSN} application_name=racing")
-        with self.assertNoLogs("pg_lease"), leases.acquire("racing", ttl=9) as lease:
+        with self.assertNoLogs("pg_lease"), Leases(DSN).acquire("named") as lease:
             lease.on_lost(on_lost)
             self.assertTrue(lease.hand_over(self.db, "next"))
             self.assertRaisesRegex(Lost, "it was handed over", lease.check)
             self.assertRaisesRegex(Lost, "it was handed over", lease.hand_over, self.db)
         on_lost.assert_not_called()
-        self.assertEqual(sql("SELECT owner FROM leases WHERE name = 'racing'"), "next")
+        self.assertEqual(sql("SELECT owner FROM leases WHERE name = 'named'"), "next")
 
     def test_refused_hand_over_keeps_the_lease(self) -> None:
         with Leases(DSN).acquire(["one", "two"]) as lease:
@@ -273,23 +204,6 @@ class HandOver(unittest.TestCase):
                 self.assertRaisesRegex(Error, "autocommit", lease.hand_over, db, "next")
             self.assertFalse(lease.hand_over(db))
             self.assertTrue(lease.hand_over(db, "next"))
-
-    def test_hand_over_after_the_tenure_is_a_loss(self) -> None:
-        with self.assertRaises(Lost), Leases(DSN).acquire("ended") as lease:
-            sql("SELECT lease_break('ended')")
-            self.assertRaises(Lost, lease.hand_over, self.db)
-
-    def test_hand_over_without_an_answer_is_a_loss(self) -> None:
-        self.before_answer(mock.Mock(side_effect=psycopg.OperationalError("connection lost")))
-        with self.assertRaises(Lost), Leases(DSN).acquire("unknown") as lease:
-            self.assertRaisesRegex(Lost, "may have been", lease.hand_over, self.db, "next")
-
-    def test_hand_over_with_a_late_answer_is_a_loss(self) -> None:
-        told = threading.Event()
-        self.before_answer(lambda: told.wait(60))
-        with self.assertRaises(Lost), Leases(DSN).acquire("late", ttl=6, grace=3) as lease:
-            lease.on_lost(told.set)
-            self.assertRaises(Lost, lease.hand_over, self.db, "next")
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):

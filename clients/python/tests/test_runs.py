@@ -8,7 +8,7 @@ import asyncpg
 import psycopg
 import pytest
 
-from helpers import database, nothing, python, sql, state, until
+from helpers import database, nothing, python, sql, state
 from pg_lease import Error, Lease, Leases, Lost, aio
 from pg_lease.testing import lose
 
@@ -103,17 +103,6 @@ def test_work_that_returns_a_generator_is_no_success(leases):
     pytest.raises(TypeError, asyncio.run, aio.Leases().run("k", returns_pages, **options))
     assert all(run.startswith("failed: the work has returned a generator") for run in runs())
     assert list(leases.exclusive("k")(lambda: (page for page in "ab"))()) == ["a", "b"]
-
-
-def test_waiter_does_not_repeat_the_run_that_it_has_waited_for(leases, background):
-    def work(lease):
-        waiters.append(background(leases.run, "k", fail, wait=None, keep=60, once="key"))
-        until("SELECT FROM lease_waiters")
-
-    waiters = []
-    assert leases.run("k", work, once="key")
-    assert waiters[0].result() is False
-    assert state("k") == "free, released"
 
 
 @pytest.mark.parametrize("rollback, outcome", [(False, "succeeded: 3 pages"), (True, "lost")])

@@ -177,7 +177,8 @@ sub waiting
 }
 
 sub all_waiting { my ($self) = @_; return $self->sql(q{SELECT count(*) FROM lease_waiters WHERE kind = 'acquire'}) }
-sub waiting_for_tables { my ($self) = @_; return $self->sql("SELECT count(*) $of_probes AND wait_event = 'relation'") }
+sub sessions { my ($self, $condition) = @_; return $self->sql("SELECT count(*) $of_probes AND $condition") }
+sub waiting_for_tables { my ($self) = @_; return $self->sessions(q{wait_event = 'relation'}) }
 
 # Notes the expiry and the last renewal of each lease that is held. Jobs do not tick, so with them it counts connections.
 sub sample
@@ -273,6 +274,7 @@ sub await_renewal
 
 sub expiries { my ($self) = @_; return { split /[|\n]/, $self->sql('SELECT name, extract(epoch FROM expiry) FROM dist_lock WHERE expiry IS NOT NULL') } }
 sub run_states { my ($self) = @_; return $self->sql(q{SELECT string_agg(state, ' ' ORDER BY token) FROM lease_runs}) }
+sub last_end { my ($self, $name) = @_; return $self->sql("SELECT last_end FROM leases WHERE name = '$name'") }
 sub held { my ($self) = @_; return $self->sql(q{SELECT count(*) FROM leases WHERE state = 'held'}) }
 sub grants { my ($self, $name) = @_; return $self->sql(sprintf "SELECT grants FROM leases WHERE name = '%s'", $name // 'job') }
 

@@ -321,22 +321,7 @@ public:
                 throw OwnError();
             if (word == "check" && !lease.lost())
                 print("passed " + id);
-            if (word == "release")
-                lease.release();
-            if (word == "hand_over")
-                lease.hand_over(Database().get());
-            if (word == "nest")
-                wait_for(lease.name(), 1s);
-            if (word == "await")
-                wait_for("inner", 60s);
-            if (word == "fence")
-                fence(lease);
-            if (word == "finish") {
-                const Database database;
-                database.run("BEGIN; INSERT INTO written VALUES (" + tokens_of(lease) + ")");
-                lease.finish(database.get());
-                database.run("COMMIT");
-            }
+            call(word, lease);
         }
     }
 
@@ -346,6 +331,30 @@ public:
     }
 
 private:
+    void call(const std::string &word, Lease &lease) {
+        if (word == "release")
+            lease.release();
+        if (word == "hand_over")
+            lease.hand_over(Database().get());
+        if (word == "note")
+            outcome_of([&] {
+                lease.set_note(Database().get(), "note");
+                return true;
+            });
+        if (word == "nest")
+            wait_for(lease.name(), 1s);
+        if (word == "await")
+            wait_for("inner", 60s);
+        if (word == "fence")
+            fence(lease);
+        if (word == "finish") {
+            const Database database;
+            database.run("BEGIN; INSERT INTO written VALUES (" + tokens_of(lease) + ")");
+            lease.finish(database.get());
+            database.run("COMMIT");
+        }
+    }
+
     static void wait_for(const std::string &name, pg_lease::Duration wait) {
         pg_lease::Options options;
         options.wait = wait;
@@ -399,12 +408,17 @@ pg_lease::Options read_options(std::istream &words) {
 // The library of version 1.2 has no events.
 template <class Object> Object with_events(const pg_lease::Limits &limits) {
     const auto on_event = [](const auto &event) {
-        tell("event " + event.kind + " " + event.name + " " + std::to_string(event.token));
+        tell("event " + event.kind + " " + event.name + " " + std::to_string(event.token) + " " +
+             std::to_string(std::chrono::duration<double>(event.latency).count()));
     };
     if constexpr (std::is_constructible_v<Object, std::string, pg_lease::Limits,
                                           decltype(on_event)>)
         return Object("", limits, on_event);
     throw std::runtime_error("the library has no events");
+}
+
+void start(const std::string &id, const std::function<bool()> &call) {
+    std::thread([id, call] { print("end " + id + " " + outcome_of(call)); }).detach();
 }
 
 [[noreturn]] void run_many() {
@@ -431,7 +445,12 @@ template <class Object> Object with_events(const pg_lease::Limits &limits) {
                                 [&](Lease &lease) { job.obey(id, lease); });
         };
         if (order == "run")
-            std::thread([id, run] { print("end " + id + " " + outcome_of(run)); }).detach();
+            start(id, run);
+        else if (order == "release_all")
+            start(id, [id] {
+                leases().release_all(id);
+                return true;
+            });
         else if (order == "commit")
             job.commit();
         else if (order == "close")

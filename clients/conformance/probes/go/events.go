@@ -12,6 +12,6 @@ func eventSettings() []lease.Setting {
 		return nil
 	}
 	return []lease.Setting{lease.OnEvent(func(event lease.Event) {
-		fmt.Fprintln(os.Stderr, "event", event.Kind, event.Name, event.Token)
+		fmt.Fprintln(os.Stderr, "event", event.Kind, event.Name, event.Token, event.Latency.Seconds())
 	})}
 }

@@ -42,6 +42,8 @@ func many() {
 		case "borrow":
 			jobs[words[1]] = make(chan string, 1)
 			go keepConnection(words[1], borrow, jobs[words[1]])
+		case "release_all":
+			go releaseAll(words[1])
 		case "cancel":
 			cancels[words[1]]()
 		case "commit":
@@ -65,6 +67,11 @@ func keepConnection(id string, borrow func() (func(), error), orders <-chan stri
 		giveBack()
 	}
 	tell("end " + id + " " + outcome(err))
+}
+
+func releaseAll(owner string) {
+	_, err := leases.ReleaseAll(context.Background(), owner)
+	tell("end " + owner + " " + outcome(err))
 }
 
 func shutDown() {
@@ -143,6 +150,8 @@ func obey(ctx context.Context, id string, l *lease.Lease, order string) (err err
 		err = leases.Run(ctx, "inner", ttl, func(context.Context, *lease.Lease) error { return nil }, lease.Wait(time.Minute))
 	case "hand_over":
 		_, err = l.HandOver(ctx, db, "")
+	case "note":
+		outcome(l.SetNote(ctx, db, "note"))
 	case "nest":
 		err = leases.Run(ctx, l.Name, ttl, func(context.Context, *lease.Lease) error { return errOwn }, lease.Wait(time.Second))
 		if errors.Is(err, lease.ErrNotAcquired) {

@@ -33,14 +33,14 @@ final class Jobs {
   Jobs(Duration ttl) {
     this.ttl = ttl;
     LeaseSettings settings = new LeaseSettings();
+    if (System.getenv("PROBE_EVENTS") != null) {
+      settings = withEvents(settings);
+    }
     if (System.getenv("PROBE_CONNECTIONS") != null) {
       settings = settings.connections(Integer.parseInt(System.getenv("PROBE_CONNECTIONS")));
     }
     if (System.getenv("PROBE_WAITS") != null) {
       settings = settings.waits(Integer.parseInt(System.getenv("PROBE_WAITS")));
-    }
-    if (System.getenv("PROBE_EVENTS") != null) {
-      settings = withEvents(settings);
     }
     if (System.getenv("PROBE_POOL") == null) {
       leases = new Leases(Probe.url(), null, null, settings);
@@ -56,7 +56,7 @@ final class Jobs {
   private static LeaseSettings withEvents(LeaseSettings settings) {
     Consumer<Object> print = event -> System.err.print(
         "event " + call(event, "kind") + " " + call(event, "name") + " " + call(event, "token")
-            + "\n");
+            + " " + ((Duration) call(event, "latency")).toNanos() / 1e9 + "\n");
     return (LeaseSettings) call(settings, "onEvent", print);
   }
 
@@ -95,6 +95,10 @@ final class Jobs {
       case "run" -> start(words[1], () -> leases.run(
           List.of(words[2].split(",")), options(words), lease -> work(words[1], lease)));
       case "borrow" -> start(words[1], () -> borrow(words[1]));
+      case "release_all" -> start(words[1], () -> {
+        leases.releaseAll(words[1]);
+        return true;
+      });
       case "cancel" -> {
         cancelled.add(words[1]);
         threads.get(words[1]).interrupt();
@@ -193,6 +197,7 @@ final class Jobs {
       case "await" -> leases.run("inner",
           new Leases.Options(ttl).waitFor(Duration.ofSeconds(60)), inner -> { });
       case "hand_over" -> handOver(lease);
+      case "note" -> note(lease);
       case "nest" -> leases.run(lease.name(),
           new Leases.Options(ttl).waitFor(Duration.ofSeconds(1)), Lease::check);
       default -> throw new IllegalArgumentException(order);
@@ -234,6 +239,14 @@ final class Jobs {
       db.commit();
     } catch (SQLException error) {
       error.printStackTrace();
+    }
+  }
+
+  private static void note(Lease lease) throws SQLException {
+    try (Connection db = Probe.connect()) {
+      lease.setNote(db, "note");
+    } catch (Lost error) {
+      System.err.println(error.getMessage());
     }
   }
 

@@ -13,13 +13,17 @@ const pool = PROBE_POOL && new pg.Pool({ max: Number(PROBE_POOL) });
 if (pool) pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {}));
 const leases = new Leases(pool || {}, {
   log,
-  onEvent: PROBE_EVENTS && (({ kind, name, token }) => writeSync(2, `event ${kind} ${name} ${token}\n`)),
+  onEvent: PROBE_EVENTS && printEvent,
   connections: PROBE_CONNECTIONS && Number(PROBE_CONNECTIONS),
   waits: PROBE_WAITS && Number(PROBE_WAITS),
 });
 const ordersById = new EventEmitter().setMaxListeners(0);
 const calls = new Map(); // an AbortController for each ID
 const transactions = new Map(); // the client of the order `fence`, by ID
+
+function printEvent({ kind, name, token, latency }) {
+  writeSync(2, `event ${kind} ${name} ${token} ${latency / 1000}\n`);
+}
 
 async function connected(action) {
   const db = await connect();
@@ -52,6 +56,7 @@ const steps = {
   },
   await: () => leases.run('inner', { wait: 60_000 }, () => {}),
   hand_over: (lease) => connected((db) => lease.handOver(db)),
+  note: (lease) => connected((db) => lease.setNote(db, 'note').catch(outcomeOf)),
   nest: (lease) => leases.run(lease.names, { wait: 1000 }, () => {}),
 };
 
@@ -92,6 +97,10 @@ async function borrow(id) {
   tell('end', id, await result.then(() => 'done', outcomeOf));
 }
 
+async function releaseAll(owner) {
+  tell('end', owner, await leases.releaseAll(owner).then(() => 'done', outcomeOf));
+}
+
 export async function obeyOrders(ttl) {
   const lines = createInterface({ input: process.stdin });
   tell('ready');
@@ -99,6 +108,7 @@ export async function obeyOrders(ttl) {
     const [order, id, names, ...options] = line.split(' ');
     if (order === 'run') void run(id, names.split(','), { ttl, ...Object.fromEntries(options.map(optionOf)) });
     else if (order === 'borrow') void borrow(id);
+    else if (order === 'release_all') void releaseAll(id);
     else if (order === 'cancel') calls.get(id).abort();
     else if (order === 'commit') void commit(transactions.get(id));
     else if (order === 'close') void leases.close().then(() => tell('closed'));

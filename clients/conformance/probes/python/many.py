@@ -28,8 +28,12 @@ def settings() -> dict[str, Any]:
     values = {key: os.environ.get(f"PROBE_{key.upper()}") for key in ("connections", "waits")}
     options: dict[str, Any] = {key: int(value) for key, value in values.items() if value}
     if os.environ.get("PROBE_EVENTS"):
-        options["on_event"] = lambda event: complain("event", event.kind, event.name, event.token)
+        options["on_event"] = tell_of_event
     return options
+
+
+def tell_of_event(event: Any) -> None:
+    complain("event", event.kind, event.name, event.token, event.latency)
 
 
 def tell_of_job(job: str, lease: Any) -> None:
@@ -72,7 +76,7 @@ class Jobs:
 
     def read(self) -> None:
         for order, *words in map(str.split, sys.stdin):
-            if order in ("run", "borrow"):
+            if order in ("run", "borrow", "release_all"):
                 self.start(words[0], partial(getattr(self, order), *words))
             elif order == "cancel":
                 self.cancelled.add(words[0])
@@ -135,6 +139,10 @@ class Jobs:
                 if order == "hand_over":
                     db.autocommit = True
                     lease.hand_over(db)
+                elif order == "note":
+                    with suppress(Lost):
+                        lease.set_note(db, "note")
+                    db.commit()
                 else:
                     db.cursor().execute("INSERT INTO written VALUES (%s)", (lease.token,))
                     lease.finish(db)
@@ -150,6 +158,10 @@ class Jobs:
         tell("held", job)
         self.orders[job].get()
         self.pool.putconn(db)
+        return True
+
+    def release_all(self, owner: str) -> bool:
+        self.leases.release_all(owner)
         return True
 
     def close(self) -> None:

@@ -14,6 +14,7 @@ import psycopg
 
 from common import OwnError, names_in, outcome, tell, ttl
 from many import POOL_SIZE, check, options_in, settings, tell_of_job
+from pg_lease import Lost
 from pg_lease.aio import Lease, Leases
 
 
@@ -31,7 +32,7 @@ class Jobs:
         os._exit(0)
 
     def dispatch(self, order: str, job: str = "", *words: str) -> None:
-        if order in ("run", "borrow"):
+        if order in ("run", "borrow", "release_all"):
             self.start(job, partial(getattr(self, order), job, *words))
         elif order == "cancel":
             self.tasks[job].cancel()
@@ -80,9 +81,16 @@ class Jobs:
             async with await psycopg.AsyncConnection.connect(autocommit=order != "finish") as db:
                 if order == "hand_over":
                     await lease.hand_over(db)
+                elif order == "note":
+                    with suppress(Lost):
+                        await lease.set_note(db, "note")
                 else:
                     await db.execute("INSERT INTO written VALUES (%s)", (lease.token,))
                     await lease.finish(db)
+
+    async def release_all(self, owner: str) -> bool:
+        await self.leases.release_all(owner)
+        return True
 
     async def commit(self, job: str) -> None:
         async with self.transactions.pop(job) as db:

@@ -45,6 +45,7 @@ sub new
 #   stall             the same for the present connections, while new ones get through
 #   slow SECONDS      each answer takes that long
 #   thaw              ends these three
+#   delayed           returns how many connections have an answer that waits in the relay
 #   break             all connections break
 #   cut               the same, and new ones are refused
 #   refuse            new connections are refused, while the present ones go on
@@ -140,6 +141,7 @@ sub _obey
 		stall => sub { $_->{is_stalled} = 1 for _links($self) },
 		slow => sub { $self->{delay} = $argument },
 		thaw => sub { $_ = 0 for @$self{qw(is_frozen delay)}; $_->{is_stalled} = 0 for _links($self) },
+		delayed => sub { scalar grep { @{ $_->{answers} } } _links($self) },
 		break => sub { _end($self, $_) for _links($self) },
 		cut => sub { delete $self->{listener}; _end($self, $_) for _links($self) },
 		refuse => sub { delete $self->{listener} },
@@ -148,7 +150,7 @@ sub _obey
 		linger => sub { $self->{cancels} = [] },
 		cancels => sub { join ' ', map { $_->{is_over} ? 'closed' : 'open' } @{ $self->{cancels} } });
 	my $answer = $carry_out{$order}->();
-	return syswrite $self->{control}, $order eq 'cancels' ? "$answer\n" : "\n";
+	return syswrite $self->{control}, $order =~ /^(?:cancels|delayed)$/ ? "$answer\n" : "\n";
 }
 
 sub _relay

@@ -1,4 +1,4 @@
-# Scenarios about what a library needs from its connections and its server.
+# Scenarios about what a library needs from its connections.
 package Conformance::Scenarios::Connections;
 
 use strict;
@@ -97,28 +97,10 @@ my %scenarios = (
 		$s->configure(default_transaction_read_only => 'off');
 		$jobs->runs('done', 'job');
 	} ],
-	60 => [ 'servers of version 1.0 and 1.1 renew beside a locked row, and refuse runs', 16, sub {
-		my ($s) = @_;
-		for my $version ('1.0', '1.1')
-		{
-			$s->sql("DROP EXTENSION lease CASCADE; CREATE EXTENSION lease VERSION '$version'");
-			my $jobs = $s->jobs;
-			$jobs->runs('error.*', 'run', once => 'key');
-			$jobs->hold('fenced', keep => 1);
-			$jobs->hold($_, ttl => 15) for qw(locked job);
-			my $lock = $s->begin(q{SELECT FROM dist_lock WHERE name = 'locked' FOR UPDATE; SELECT lease_fence(name, token) FROM leases WHERE name = 'fenced'});
-			$s->await_renewal('job');
-			$jobs->finish('fenced');
-			$lock->must('COMMIT');
-			$jobs->finish(qw(locked job));
-			$s->wait_until(sub { $s->held == 0 }, 'all are released');
-			$s->kill_probes;
-		}
-	}, load => 0.25, needs_extension => 1 ],
 	61 => [ 'steady use needs no login, no set_config and no search_path', 6, sub {
 		my ($s) = @_;
 		$s->configure(search_path => 'elsewhere');
-		my $jobs = $s->jobs(PROBE_CONNECTIONS => 1, PROBE_WAITS => 0);
+		my $jobs = $s->jobs(PGUSER => 'visitor', PROBE_CONNECTIONS => 1, PROBE_WAITS => 0);
 		$jobs->hold('job', ttl => 15);
 		$s->await_renewal('job');
 		$jobs->hold('second');    # the renewer may have kept the first connection
@@ -131,6 +113,14 @@ my %scenarios = (
 		$s->used_connections(2);
 		$s->expect_is($s->logged('connection authorized'), $logins, 'logins');
 		$s->expect_is($s->calls('(?:set_config|lease_acquire)'), 0, 'calls of set_config and lease_acquire');
+
+		$jobs->hold('fenced');
+		$jobs->hold('run', once => 'key');
+		$jobs->order(fence => qw(fenced run));
+		$jobs->latest(did => qw(fenced run));
+		$jobs->order(commit => qw(fenced run));
+		$jobs->finish(qw(fenced run));
+		$s->wait_until(sub { $s->run_states eq 'succeeded' }, 'the success is on record');
 	}, load => 0.5, since => 1.2 ],
 	62 => [ 'a wait needs no right to try', 4, sub {
 		my ($s) = @_;
@@ -148,6 +138,7 @@ my %scenarios = (
 				my $calls = $s->calls('lease_acquire\w*');
 				$jobs->run("held-$names", name => $names, wait => 150);
 				$s->wait_until(sub { $s->calls('lease_acquire\w*') > $calls + 1 }, 'it asks again');
+				$s->wait_until(sub { $s->waiting }, 'it queues') if $waits;
 				$s->release;
 				$jobs->finish("held-$names");
 			}
@@ -182,6 +173,29 @@ my %scenarios = (
 			$s->kill_probes;
 		}
 	} ],
+	96 => [ 'one connection serves a wait, its renewals and its release, and closes when it is idle', 66, sub {
+		my ($s) = @_;
+		my @roles = ($s->role('plain'), $s->role('single', 'CONNECTION LIMIT 1'));
+		my %jobs = map { $_ => $s->jobs(PGUSER => $_) } @roles;
+		for my $role (@roles)
+		{
+			my $jobs = $jobs{$role};
+			$s->hold($role);
+			$jobs->run($role, ttl => 12, wait => 150);
+			$s->wait_until(sub { $s->waiting($role) }, 'it queues');
+			$s->release($role);
+			$jobs->latest(held => $role);
+			$s->await_renewal($role);
+			$s->pause(1);    # for the library to read the answer, which frees the connection
+			$jobs->finish($role);
+			$s->expect_is($s->last_end($role), 'released', 'the end of the lease');
+			$s->expect_is($s->logged("connection authorized: user=$role "), 1, 'logins');
+			$s->expect_is($s->sessions("usename = '$role'"), 1, 'idle connections');
+			$s->expect_is($jobs->messages, '', 'the log');
+		}
+		$s->wait_until(sub { !$s->connections }, 'the idle connections are closed', 90);
+		$jobs{$_}->runs('done', "later_$_") for @roles;
+	}, load => 0.1, libraries => 1.4 ],
 );
 
 sub scenarios { return %scenarios }

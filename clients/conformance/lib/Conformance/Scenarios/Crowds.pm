@@ -55,7 +55,9 @@ sub one_is_broken
 	$s->terminate_sessions;
 	$s->pause($long_ttl + 2);
 	$s->expect_is($s->sql(qq{SELECT count(*) FROM leases WHERE state = 'held' AND expiry - renewed_at = '$long_ttl s'}), 499, 'leases with the first ttl');
-	return others_are_held($s, $jobs, 500);
+	others_are_held($s, $jobs, 500);
+	$jobs->finish(1 .. 30);
+	return $s->wait_until(sub { $s->sql(q{SELECT count(*) FROM leases WHERE last_end = 'released'}) == 30 }, 'the leases of 30 works are released');
 }
 
 sub one_is_locked

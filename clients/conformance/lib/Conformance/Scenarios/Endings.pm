@@ -1,4 +1,4 @@
-# Scenarios about releases, hand-overs and close().
+# Scenarios about releases and close().
 package Conformance::Scenarios::Endings;
 
 use strict;
@@ -6,6 +6,22 @@ use warnings;
 
 use List::Util qw(min);
 use Time::HiRes qw(time);
+
+# Starts a job with two leases, and breaks one. The lease with the name of the job is left.
+sub break_one_of_two
+{
+	my ($s, $jobs, $id) = @_;
+	$jobs->hold($id, name => "broken_$id,$id", ttl => 12);
+	return $s->break_it("broken_$id");
+}
+
+sub rest_is_released
+{
+	my ($s, $jobs, $id) = @_;
+	$jobs->ends('lost', $id);
+	$s->wait_until(sub { $s->held == 0 }, 'the other lease has ended');
+	return $s->expect_is($s->last_end($id), 'released', "the end of $id");
+}
 
 my %scenarios = (
 	40 => [ '16 releases that wait for a fence delay no other call', 9, sub {
@@ -70,29 +86,6 @@ my %scenarios = (
 		$jobs->order($_ => 'job') for qw(release return);
 		$jobs->ends('lost', 'job');
 	} ],
-	58 => [ 'a hand-over is a loss if its answer is lost, or takes 10 s', 14, sub {
-		my ($s) = @_;
-		$s->relay;
-		my $jobs = $s->jobs;
-		$jobs->hold($_) for qw(job late);
-		$jobs->run('next', name => 'job', wait => 150);
-		$s->wait_until(sub { $s->waiting }, 'the successor queues');
-		$jobs->order(hand_over => 'job');
-		$jobs->finish('job');
-		$jobs->latest(held => 'next');
-
-		$s->lose_answer('lease_hand_over');
-		$jobs->order(hand_over => 'next');
-		$jobs->ends('lost', 'next');
-
-		my $lock = $s->begin('LOCK TABLE dist_lock');
-		my $began = $jobs->order(hand_over => 'late');
-		my $waited = $jobs->latest(told => 'late') - $began;
-		$s->expect($waited > 9.9, "it waits for 10 s, not $waited");
-		$s->within(3, $waited - 10, 'then it gives up');
-		$lock->must('COMMIT');
-		$jobs->ends('lost', 'late');
-	}, load => 0.25 ],
 	63 => [ 'a release that gets no turn among other calls goes on in the background', 7, sub {
 		my ($s) = @_;
 		my $jobs = $s->jobs(PROBE_CONNECTIONS => 1);
@@ -126,6 +119,7 @@ my %scenarios = (
 		$s->wait_until(sub { $s->held == 1 }, 'they are free long before the expiry');
 		$s->expect_is($s->run_states, 'succeeded', 'the record');
 		$s->expect_is($s->logged('ERROR: '), 0, 'errors in the log of the server');
+		$s->expect_is($jobs->messages, '', 'the log');
 
 		$jobs->hold('job');
 		my $fence = $s->begin(q{SELECT lease_fence(name, token) FROM leases WHERE name = 'job'});
@@ -140,6 +134,50 @@ my %scenarios = (
 		$s->kill_probes;
 		$s->expect_is($s->held, 0, 'leases that are held after close()');
 	}, load => 0.5, needs => 'sees_transactions', since => 1.3, libraries => 1.4 ],
+	94 => [ 'after the loss of one lease, the other is renewed until the work ends, and then released', 19, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		break_one_of_two($s, $jobs, 'renewed');
+		$jobs->latest(told => 'renewed');
+		$s->await_renewal('renewed');
+		$jobs->order(return => 'renewed');
+		rest_is_released($s, $jobs, 'renewed');
+		my $cause = qr/it has expired or was broken|the server says that it is over/;
+		$s->expect(scalar $jobs->messages_like(qq{lost leases? "broken_renewed", "renewed": $cause}), 'the error names both leases and the cause');
+
+		# A note finds the loss, so that the renewer does not know which lease is left.
+		break_one_of_two($s, $jobs, 'disconnected');
+		$jobs->order(note => 'disconnected');
+		$jobs->latest(did => 'disconnected');
+		$s->terminate_sessions;
+		$jobs->order(return => 'disconnected');
+		rest_is_released($s, $jobs, 'disconnected');
+
+		# The work ends during a renewal.
+		my %fates = (answered => 'pid', cut => 'pg_terminate_backend(pid)');
+		for my $id (sort keys %fates)
+		{
+			break_one_of_two($s, $jobs, $id);
+			$jobs->order(note => $id);
+			$jobs->latest($_ => $id) for qw(did told);
+			my $lock = $s->begin('LOCK TABLE dist_lock');
+			$s->wait_until(sub { $s->waiting_for_tables }, 'a renewal waits');
+			$jobs->order(return => $id);
+			$lock->must(qq{SELECT pg_sleep(0.05); SELECT $fates{$id} FROM pg_stat_activity
+				WHERE datname = current_database() AND wait_event = 'relation' AND query ~ 'lease_renew'; COMMIT});
+			rest_is_released($s, $jobs, $id);
+		}
+	}, load => 0.25, since => 1.1, libraries => 1.4 ],
+	95 => [ 'release_all() behind a fence fails in time, and leaves no statement waiting', 10, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		$s->hold;
+		my $fence = $s->begin('SELECT lease_fence(name, token) FROM leases');
+		$jobs->order(release_all => 'harness');
+		$jobs->ends('error.*', 'harness');
+		$s->expect(scalar $jobs->messages_like('in time'), 'the error says that the time is up');
+		$s->wait_until(sub { !$s->sessions(q{state = 'active'}) }, 'the statement is cancelled');
+	}, load => 0.1, since => 1.1, libraries => 1.4 ],
 );
 
 sub scenarios { return %scenarios }

@@ -231,6 +231,19 @@ my %scenarios = (
 		$s->within(2.4, $jobs->latest(held => 'job') - $woken, 'it takes the lease');
 		$jobs->finish('job');
 	}, load => 0.1, libraries => 1.4 ],
+	102 => [ 'a renewal that hangs for a long ttl does not cost a later lease with a short one', 26, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		$jobs->hold('long', ttl => 60);
+		$relay->order('slow 60');
+		$s->wait_until(sub { $relay->order('delayed') }, 'the answer to a renewal hangs', 60);    # it has 10 s
+		$relay->order('slow 0');
+		$jobs->hold('short', ttl => 9);
+		$s->await_renewal('short');
+		$jobs->finish(qw(short long));
+		$s->wait_until(sub { $jobs->messages_like('could not renew .*: .*answer') }, 'the log tells of the renewal');
+	}, load => 0.1, libraries => 1.4 ],
 );
 
 sub scenarios { return %scenarios }

@@ -124,6 +124,53 @@ my %scenarios = (
 			$s->expect(scalar(grep { /$name/ && /$old|$new/ } $jobs->messages_like('ALTER ROLE .*SET role')), "the error of $name has the role and the cure");
 		}
 	}, load => 0.25 ],
+	100 => [ 'each name of a tenure has its events, with token and latency', 5, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs(PROBE_EVENTS => 1, PROBE_WAITS => 1);
+		$s->hold('a');
+		$jobs->runs('busy', 'refused', name => 'a');
+		$jobs->run('list', name => 'a,b', ttl => $ttl, wait => 150);
+		$s->wait_until(sub { $s->waiting('a') }, 'it queues');
+		$s->pause(0.2);
+		$s->release('a');
+		$s->wait_until(sub { $jobs->messages_like('^event renewal b ') }, 'a renewal');
+		$jobs->finish('list');
+		$s->wait_until(sub { $jobs->messages_like('^event release b ') }, 'the release');
+		$jobs->hold('broken');
+		$s->pause(0.2);
+		$s->break_it('broken');
+		$jobs->order(return => 'broken');
+		$jobs->ends('lost', 'broken');
+		$jobs->close_leases;
+
+		my %tokens;
+		@tokens{qw(a b broken)} = map { split /,/, $jobs->value(held => $_) } qw(list broken);
+		my @events = map { [ (split)[ 1 .. 4 ] ] } $jobs->messages_like('^event ');
+		my $story = join ', ', map { "@$_[0, 1]" } @events;
+		$s->expect_is($story =~ s/(renewal a, renewal b, )+/$1/r,
+			'grant a, grant b, renewal a, renewal b, release a, release b, grant broken, loss broken', 'the events');
+		for my $event (@events)
+		{
+			my ($kind, $name, $token, $latency) = @$event;
+			my $least = "$kind $name" =~ /^(?:grant [ab]|loss broken)$/ ? 0.2 : 0;
+			$s->expect_is($token, $tokens{$name}, "the token in the $kind of $name");
+			$s->expect($latency > $least && $latency < 60, "the $kind of $name has a latency between $least and 60 s, not $latency");
+		}
+	}, load => 0.25, since => 1.1 ],
+	101 => [ 'the losses of an outage share a few lines, which count them', 8, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		$jobs->run($_, ttl => $ttl) for 1 .. 100;
+		$jobs->latest(held => 1 .. 100);
+		my $lock = $s->begin('LOCK TABLE dist_lock');
+		$jobs->latest(told => 1 .. 100);
+		$s->wait_until(sub { $jobs->messages_like('lost lease') }, 'a line during the outage');
+		$lock->must('COMMIT');
+		my $count = qr/more like|such lines/;
+		$s->wait_until(sub { grep { /$count/ } $jobs->messages_like('lost lease') }, 'a line counts the losses');
+		$s->expect((grep { !/$count/ } $jobs->messages_like('lost lease')) <= 1, 'at most one loss has its own line');
+		$s->expect($jobs->messages_like('.') <= 6, 'at most six lines');
+	}, load => 0.25 ],
 );
 
 push @$_, libraries => 1.4 for values %scenarios;

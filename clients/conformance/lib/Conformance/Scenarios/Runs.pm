@@ -47,6 +47,13 @@ my %scenarios = (
 		$jobs->runs('busy', 5, %how);
 		$jobs->runs('busy', 6, name => 'job', once => 'single', wait => 60);
 		$s->expect_is($s->grants, $grants, 'tenures after calls for keys that are over');
+
+		$jobs->hold('first', name => 'kept', once => 'key');
+		$jobs->run('second', name => 'kept', once => 'key', attempts => 2, keep => 600, wait => 60);
+		$s->wait_until(sub { $s->waiting('kept') }, 'the second one queues');
+		$jobs->finish('first');
+		$jobs->ends('busy', 'second');
+		$s->wait_until(sub { $s->is_free('kept') }, 'a waiter that does not run applies no keep');
 	} ],
 	51 => [ 'the key of a period follows zone and start, and is fixed before the wait', 5, sub {
 		my ($s) = @_;
@@ -158,6 +165,19 @@ my %scenarios = (
 		$jobs->runs('busy', 'other', once => 'key');
 		$jobs->logs_once($session->must(q{SELECT warning FROM lease_run_check('other', NULL, key => 'key')}));
 	}, since => 1.3 ],
+	99 => [ 'a run that was finished in SQL is a success only if the record says so', 2, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		my %outcomes = (false => $s->{language}{record_is_lost} ? 'lost' : 'error 55000', true => 'done');
+		for my $success (sort keys %outcomes)
+		{
+			$jobs->hold($success, name => 'job', once => 'key', attempts => 2, wait => 60);
+			$s->sql("SELECT lease_run_finish(name, token, $success) FROM leases");
+			$jobs->order(return => $success);
+			$jobs->ends($outcomes{$success}, $success);
+		}
+		$s->expect_is($s->run_states, 'failed succeeded', 'the record');
+	}, load => 0.5, libraries => 1.4 ],
 );
 
 $_ = [ @$_[ 0 .. 2 ], since => 1.2, @$_[ 3 .. $#$_ ] ] for values %scenarios;

@@ -8,38 +8,11 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.DisabledIfEnvironmentVariable;
-import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Other schemas, versions and rights on the server. */
 final class InstallationsTest extends Fixture {
-  @Test
-  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")
-  void extensionMayMoveToAnotherSchema() throws Throwable {
-    String moving = database("moving");
-    sql(moving, "CREATE EXTENSION lease");
-    Leases others = closing(new Leases(moving, null, null));
-    Executable run = () -> assertTrue(others.run("moved", TTL, lease -> { }));
-    run.execute();
-    sql(moving, "DROP EXTENSION lease; CREATE SCHEMA other; CREATE EXTENSION lease SCHEMA other");
-    assertEquals("42883", sqlState(run));
-    run.execute();
-    sql(moving, "DROP SCHEMA other CASCADE; CREATE EXTENSION lease SCHEMA public");
-    assertEquals("3F000", sqlState(run));
-    run.execute();
-  }
-
-  @Test
-  void functionsAreFoundOutsideOfTheSearchPath() throws Exception {
-    String path = "&options=-c%20search_path=nowhere";
-    Connection db = transaction(URL + path);
-    assertTrue(named("path" + path).run("path", OPTIONS.once("key"), lease -> {
-      lease.fence(db);
-      db.commit();
-    }));
-  }
-
   @ParameterizedTest
   @ValueSource(strings = {"1.0", "1.1"})
   @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")

@@ -8,10 +8,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.Test;
 import org.postgresql.util.PSQLException;
@@ -65,44 +63,6 @@ final class LossTest extends Fixture {
   }
 
   @Test
-  void outageHasOneLineForAllItsLosses() throws Exception {
-    CountDownLatch told = new CountDownLatch(100);
-    for (int i = 0; i < 100; i++) {
-      leases.acquire("outage " + i, Duration.ofSeconds(3)).onLost(told::countDown);
-    }
-    lockTable();
-    told.await();
-    assertEquals(1, logged("lost lease \"outage"));
-  }
-
-  @Test
-  void afterTheLossOfOneLeaseTheOthersAreRenewed() throws Exception {
-    assertThrows(Lost.class, () -> {
-      try (Lease lease = leases.acquire(List.of("left", "broken"), Duration.ofSeconds(6))) {
-        sql("SELECT lease_break('broken')");
-        assertThrows(Lost.class, () -> lease.sleep(TTL));
-        Object lost = sql("SELECT now()::text");
-        await("SELECT renewed_at > '" + lost + "' FROM leases WHERE name = 'left'");
-      }
-    });
-    assertEquals("free", state("left"));
-  }
-
-  @Test
-  void afterTheLossOfOneLeaseTheOthersAreReleasedOverNewConnection() throws Exception {
-    Leases others = named("cut");
-    Lease lease = others.acquire(List.of("cut", "broken"), TTL);
-    sql("SELECT lease_break('broken')");
-    try (Connection db = connect()) {
-      assertThrows(Lost.class, () -> lease.setNote(db, "notices the loss"));
-    }
-    assertEquals(true, sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity"
-        + " WHERE application_name = 'cut'"));
-    assertThrows(Lost.class, lease::close);
-    assertEquals("free", state("cut"));
-  }
-
-  @Test
   void refusedFenceKeepsTheDetailOfTheServer() throws Exception {
     Connection db = transaction(URL);
     Lost lost = assertThrows(Lost.class, () -> leases.run("detail", TTL, lease -> {
@@ -139,6 +99,14 @@ final class LossTest extends Fixture {
     awaitState("free", "demand");
     assertThrows(Lost.class, lease::release);
     assertThrows(IllegalStateException.class, () -> LeaseTesting.lose(leases, "demand"));
+  }
+
+  @Test
+  void lossEndsSleep() throws Exception {
+    Lease lease = leases.acquire("asleep", Duration.ofSeconds(3));
+    sql("SELECT lease_break('asleep')");
+    assertThrows(Lost.class, () -> lease.sleep(TTL));
+    assertThrows(Lost.class, lease::close);
   }
 
   @Test

@@ -13,9 +13,7 @@ import java.time.Duration;
 import java.time.Period;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
-import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 
 /** Work that is done once for a key or period. */
@@ -76,26 +74,6 @@ final class RunsTest extends Fixture {
     assertThrows(Lost.class, () -> leases.run("job", TWICE, lease -> leases.close()));
     assertTrue(runs().toString().startsWith("lost, failed"));
     assertFalse(named("next").run("job", TWICE, NEVER));
-  }
-
-  @Test
-  void runThatIsAlreadyFinishedSucceedsOnlyIfTheRecordSaysSo() throws Exception {
-    String finish = "SELECT lease_run_finish('job', %d, %b)";
-    assertEquals("55000", sqlState(
-        () -> leases.run("job", TWICE, lease -> sql(finish.formatted(lease.token(), false)))));
-    assertTrue(leases.run("job", TWICE, lease -> sql(finish.formatted(lease.token(), true))));
-    assertEquals("failed, succeeded", runs());
-  }
-
-  @Test
-  void waiterDoesNotRepeatKeyThatSucceededMeanwhile() throws Exception {
-    List<Future<Boolean>> waiter = new ArrayList<>();
-    leases.run("job", TWICE, lease -> {
-      waiter.add(Background.start(() -> leases.run("job", TWICE.waitFor(TTL).keep(TTL), NEVER)));
-      awaitWaiters(1);
-    });
-    assertFalse(waiter.get(0).get());
-    assertEquals("free", state("job"));
   }
 
   @Test
