@@ -43,7 +43,9 @@ sub within
 	like(leasectl(qw(run night --once-per 1d --zone Europe/Berlin --within 2h -E 0), @tell), qr/^0\|\|.*from 2041-05-01 00:00:00 to 2041-05-01 02:00:00/,
 		"$database: without --start, the window begins at midnight, and -E does not hide that");
 	leasectl(qw(run night --once 2041-05-01T02:30:00 false));
-	is(leasectl(@night, qw(--attempts 2), @tell), '75||', "$database: after an attempt, a late start is a silent conflict");
+	my ($status, @output) = Lease::Ctl::run($node, '-d', $database, @night, qw(--attempts 2), @tell);
+	is($status, 75, "$database: after an attempt, a late start is a conflict");
+	is(join('', @output), '', "$database: that conflict is silent");
 	like(leasectl(@night, qw(--attempts 2 -v -E 9), @tell), qr/^9\|\|.*too late .* began 2 h 1 min ago/, "$database: -v says that it is too late");
 	$clock->set_to('2041-05-02 02:29:35');
 	is(leasectl(@night, @tell), "0|2041-05-02T02:30:00/1\n|", "$database: a machine whose clock is ahead is in time");
