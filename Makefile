@@ -8,6 +8,9 @@ EXTVERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(TOP)/lease.c
 # prefix=DIR tells only where the files go. PGXS 18 would also look for the server's headers there, so it never sees it.
 INSTALL_PREFIX := $(if $(filter command,$(origin prefix)),$(prefix))
 override prefix :=
+ifneq ($(filter-out /%,$(firstword $(INSTALL_PREFIX))),)
+$(error prefix must be an absolute path, and "$(INSTALL_PREFIX)" is not)
+endif
 
 # leasectl has a makefile of its own.
 BY_LEASECTL = leasectl install-leasectl uninstall-leasectl
@@ -86,7 +89,7 @@ OWN_FOLDER = $(if $(findstring postgres,$(INSTALL_PREFIX))$(findstring pgsql,$(I
 datadir = $(INSTALL_PREFIX)/share$(OWN_FOLDER)
 pkglibdir = $(INSTALL_PREFIX)/lib$(OWN_FOLDER)
 else
-$(warning prefix applies only to leasectl, because PostgreSQL $(MAJORVERSION) loads extensions only from its own folders)
+$(warning prefix applies only to leasectl. The extension goes into the folders of PostgreSQL $(MAJORVERSION), which loads it only from there)
 endif
 endif
 

@@ -33,6 +33,7 @@ ok 'make install with a prefix that names PostgreSQL' make install "${as_18[@]}"
 ok 'that prefix gets no further folder of that name' has_files "$dir/pgsql" ''
 ok 'make uninstall prefix=' make uninstall "${as_18[@]}" prefix="$dir/pgsql"
 ok 'no file is left' none < <(find "$dir/pgsql" -type f)
+ok 'a tilde that the shell has left alone is refused' grep 'must be an absolute path' <<<"$(make -n install 'prefix=~/pg' 2>&1)"
 if [ "$major" -ge 18 ]; then
     ok 'the server loads the extension from the prefix' loads_from "$dir/extras/lib/postgresql" \
         -c "extension_control_path='$dir/extras/share/postgresql:\$system'" \
