@@ -175,7 +175,7 @@ my %scenarios = (
 		my $fence = $s->begin('SELECT lease_fence(name, token) FROM leases');
 		$jobs->order(release_all => 'harness');
 		$jobs->ends('error.*', 'harness');
-		$s->expect(scalar $jobs->messages_like('in time'), 'the error says that the time is up');
+		$s->expect(scalar $jobs->messages_like('in time|no answer for \d+ ms'), 'the error says that the time is up');
 		$s->wait_until(sub { !$s->sessions(q{state = 'active'}) }, 'the statement is cancelled');
 	}, load => 0.1, since => 1.1, libraries => 1.4 ],
 );
