@@ -170,10 +170,10 @@ class Parts:
                 if clock() >= min(until, tenure.awaited_until):
                     break
                 tenure.ended.wait(min(until, clock() + 0.05))
-        self._log.flush(clock() + _STOP_TIME)
         finish_cancel_requests(clock() + _STOP_TIME)
         if self._events:
             self._events.flush(clock() + _STOP_TIME)
+        self._log.flush(clock() + _STOP_TIME)  # last, because a failure of `on_event` is logged
 
     def _forget(self, tenure: Tenure) -> None:
         self._deadlocks.forget(tenure)
