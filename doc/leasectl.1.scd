@@ -262,7 +262,7 @@ waited longest gets the lease at once.
 	Run it each minute for names that are used once, such as one for each order. This needs version 1.4 in the database.
 
 *doctor*
-	Checks these points. *settings*, *waiters*, *rights*, *clock* and *purge* appear only with a warning or a hint.
+	Checks these points. *settings*, *waiters*, *rights*, *clock* and *purge* appear only with a warning or a hint, and *runs* only if there are runs.
 
 	- *settings*: the settings of *lease* are valid. With a preloaded library, this check needs a superuser.
 	- *durability*: *fsync* and *full_page_writes* are on.
