@@ -1,0 +1,169 @@
+// The mode `many` of the probe, whose jobs obey the lines of the input.
+#pragma once
+
+#include "common.hpp"
+
+namespace probe {
+
+// A job of the mode `many`
+class Job {
+public:
+    void order(const std::string &word) {
+        const std::lock_guard guard(mutex_);
+        orders_.push_back(word);
+        changed_.notify_one();
+    }
+
+    void obey(const std::string &id, Lease &lease) {
+        lease.on_lost([id] { print("told " + id); });
+        const std::string run = " " + lease.run_key() + " " + std::to_string(lease.run_attempt());
+        print("held " + id + " " + tokens_of(lease) + (lease.run_attempt() > 0 ? run : ""));
+        for (std::string word; (word = next()) != "return"; print("did " + id)) {
+            if (word == "fail")
+                throw OwnError();
+            if (word == "check" && !lease.lost())
+                print("passed " + id);
+            call(word, lease);
+        }
+    }
+
+    void commit() {
+        const std::lock_guard guard(mutex_);
+        fenced_->run("COMMIT");
+    }
+
+private:
+    void call(const std::string &word, Lease &lease) {
+        if (word == "release")
+            lease.release();
+        if (word == "hand_over")
+            lease.hand_over(Database().get());
+        if (word == "note")
+            outcome_of([&] {
+                lease.set_note(Database().get(), "note");
+                return true;
+            });
+        if (word == "nest")
+            wait_for(lease.name(), 1s);
+        if (word == "await")
+            wait_for("inner", 60s);
+        if (word == "fence")
+            fence(lease);
+        if (word == "finish") {
+            const Database database;
+            database.run("BEGIN; INSERT INTO written VALUES (" + tokens_of(lease) + ")");
+            lease.finish(database.get());
+            database.run("COMMIT");
+        }
+    }
+
+    static void wait_for(const std::string &name, pg_lease::Duration wait) {
+        pg_lease::Options options;
+        options.wait = wait;
+        leases().run(name, options, [](Lease &) {});
+    }
+
+    void fence(const Lease &lease) {
+        const std::lock_guard guard(mutex_);
+        fenced_ = std::make_unique<Database>();
+        fenced_->run("BEGIN");
+        if (lease.run_attempt() > 0)
+            lease.finish(fenced_->get());
+        else
+            lease.fence(fenced_->get());
+    }
+
+    std::string next() {
+        std::unique_lock lock(mutex_);
+        changed_.wait(lock, [this] { return obeyed_ < orders_.size(); });
+        return orders_[obeyed_++];
+    }
+
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::vector<std::string> orders_;
+    std::size_t obeyed_ = 0;
+    std::unique_ptr<Database> fenced_;
+};
+
+inline pg_lease::Options read_options(std::istream &words) {
+    pg_lease::Options options(ttl);
+    const std::map<std::string, pg_lease::OptionalDuration *> times = {
+        {"wait", &options.wait},
+        {"keep", &options.keep},
+        {"once_per", &options.once_per},
+        {"start", &options.start}};
+    for (std::string option, value; std::getline(words >> std::ws, option, '=') >> value;)
+        if (option == "ttl")
+            options.ttl = seconds(value.c_str());
+        else if (option == "zone")
+            options.zone = value;
+        else if (option == "once")
+            options.once = value;
+        else if (option == "attempts")
+            options.attempts = std::stoi(value);
+        else
+            *times.at(option) = seconds(value.c_str());
+    return options;
+}
+
+// The library of version 1.2 has no events.
+template <class Object> Object with_events(const pg_lease::Limits &limits) {
+    const auto on_event = [](const auto &event) {
+        tell("event " + event.kind + " " + event.name + " " + std::to_string(event.token) + " " +
+             std::to_string(std::chrono::duration<double>(event.latency).count()));
+    };
+    if constexpr (std::is_constructible_v<Object, std::string, pg_lease::Limits,
+                                          decltype(on_event)>)
+        return Object("", limits, on_event);
+    throw std::runtime_error("the library has no events");
+}
+
+inline void start(const std::string &id, const std::function<bool()> &call) {
+    std::thread([id, call] { print("end " + id + " " + outcome_of(call)); }).detach();
+}
+
+[[noreturn]] inline void run_many() {
+    pg_lease::Limits limits;
+    // NOLINTBEGIN(concurrency-mt-unsafe): there is no other thread yet
+    if (const char *const connections = std::getenv("PROBE_CONNECTIONS"))
+        limits.connections = std::stoi(connections);
+    if (const char *const waits = std::getenv("PROBE_WAITS"))
+        limits.waits = std::stoi(waits);
+    const bool has_events = std::getenv("PROBE_EVENTS") != nullptr;
+    // NOLINTEND(concurrency-mt-unsafe)
+    leases() = has_events ? with_events<Leases>(limits) : Leases("", limits);
+    print("ready");
+    std::map<std::string, Job> jobs;
+    for (std::string line; std::getline(std::cin, line);) {
+        std::istringstream words(line);
+        std::string order;
+        std::string id;
+        std::string names;
+        words >> order >> id >> names;
+        Job &job = jobs[id];
+        const auto run = [&job, id, names, options = read_options(words)] {
+            return leases().run(names_in(names), options,
+                                [&](Lease &lease) { job.obey(id, lease); });
+        };
+        if (order == "run")
+            start(id, run);
+        else if (order == "release_all")
+            start(id, [id] {
+                leases().release_all(id);
+                return true;
+            });
+        else if (order == "commit")
+            job.commit();
+        else if (order == "close")
+            std::thread([] {
+                leases().close();
+                print("closed");
+            }).detach();
+        else
+            job.order(order);
+    }
+    std::_Exit(0);
+}
+
+} // namespace probe
