@@ -693,6 +693,8 @@ BEGIN
         CALL lease_purge_batches(older_than, leases);
     END IF;
     WHILE after IS NOT NULL LOOP
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- at a stricter level, a change of an old run would end the purge
         SET LOCAL search_path = pg_catalog, pg_temp;
         PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
            FROM pg_extension WHERE extname = 'lease';
@@ -700,8 +702,8 @@ BEGIN
         after := batch.after;
         runs := runs + batch.deleted;
         was_refused := was_refused OR batch.refused;
-        COMMIT;
     END LOOP;
+    COMMIT;
     IF was_refused THEN
         RAISE WARNING 'old runs of other roles were not purged' USING
             HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';

@@ -2489,10 +2489,14 @@ BEGIN
     CALL lease_internal.may_commit(commits);
     deleted := 0;
     WHILE last_name IS NOT NULL LOOP
+        IF commits THEN
+            COMMIT;
+            SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- at a stricter level, a try of an old name would end the purge
+        END IF;
         SELECT * INTO last_name, in_batch FROM lease_internal.purge_round(idle, commits, last_name);
         deleted := deleted OPERATOR(pg_catalog.+) in_batch;
-        COMMIT;
     END LOOP;
+    COMMIT;
 END $$;
 
 -- The functions for attached leases, which need code in the server.
@@ -3224,14 +3228,16 @@ BEGIN
         CALL lease_purge_batches(older_than, leases);
     END IF;
     WHILE after IS NOT NULL LOOP
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- at a stricter level, a change of an old run would end the purge
         SET LOCAL search_path = pg_catalog, pg_temp;
         PERFORM set_config('search_path', schema::regnamespace::text || ', pg_temp', true) FROM lease_internal.home();
         batch := dist_lock_purge_runs(older_than, name, keep_last, after);
         after := batch.after;
         runs := runs + batch.deleted;
         was_refused := was_refused OR batch.refused;
-        COMMIT;
     END LOOP;
+    COMMIT;
     IF was_refused THEN
         RAISE WARNING 'old runs of other roles were not purged' USING
             HINT = 'A role with DELETE on "dist_lock_run" may purge all runs.';

@@ -100,16 +100,33 @@ is($taker->must(q{SELECT pg_advisory_unlock(2), lease_try('order-0700', 'a', '1 
 is($purger->got, '1000|0', 'the purge completes');
 $blocker->got;
 
-# This trigger stops the purge after it has read the names.
-add_leases(q{'late-' || i}, 2);
-sql(q{CREATE TRIGGER pause_first BEFORE DELETE ON dist_lock EXECUTE FUNCTION pause()});
-$blocker->must('SELECT pg_advisory_lock(1)');
+# These triggers stop a purge after it has read the names.
+sql(qq{CREATE TRIGGER pause_first BEFORE DELETE ON $_
+	WHEN (current_setting('default_transaction_isolation') = 'repeatable read') EXECUTE FUNCTION pause()}) for qw(dist_lock dist_lock_run);
 $purger->must(q{SET default_transaction_isolation = 'repeatable read'});
-$purger->send(q{CALL lease_purge_prefix('10 min', 'late-')});
-$node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM pg_locks WHERE NOT granted});
-my $is_taken = $taker->must(q{SELECT lease_try('late-2', 'a', '1 h')}) eq 't';    # the extension has locked the row by now
-$blocker->must('SELECT pg_advisory_unlock(1)');
-is($purger->got, $is_taken ? '1|0' : '2|0', 'a try does not end the purge of a session whose default is REPEATABLE READ');
+
+# Returns the answer to the purge, and whether the call has succeeded meanwhile.
+sub purge_beside
+{
+	my ($purge, $call) = @_;
+	$blocker->must('SELECT pg_advisory_lock(1)');
+	$purger->send("CALL $purge");
+	$node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM pg_locks WHERE NOT granted});
+	my $has_succeeded = $taker->must("SELECT $call") eq 't';
+	$blocker->must('SELECT pg_advisory_unlock(1)');
+	return ($purger->got, $has_succeeded);
+}
+
+for my $purge (q{lease_purge_prefix('10 min', 'late-')}, q{lease_purge_all('10 min')})
+{
+	sql('TRUNCATE dist_lock, dist_lock_run');
+	add_leases(q{'late-' || i}, 2);
+	my ($deleted, $is_taken) = purge_beside($purge, q{lease_try('late-2', 'a', '1 h')});    # the extension has locked the row by now
+	is($deleted, $is_taken ? '1|0' : '2|0', "a try does not end $purge in a session whose default is REPEATABLE READ");
+}
+add_runs(q{'late'}, 2);
+my ($deleted) = purge_beside(q{lease_purge_all('10 min', 'late', false)}, q{lease_run_forget('late', '1')});
+is($deleted, '0|1', 'nor does a call that forgets one of its keys');
 $_->quit for $blocker, $purger, $taker;
 
 # Full pages and sorted names make a million rows cheap. Two percent of them share only the prefix "shop:".
