@@ -69,7 +69,7 @@ class Acquisition:
     def give_up(self) -> None:
         """Ends the loop early, unless it has got the lease."""
         with self._lock:
-            self.is_given_up = self.is_given_up or not self.tenure.is_held
+            self.is_given_up = self.is_given_up or not self.tenure.state.is_held
         self._abort()
 
     def abandon(self, error: BaseException) -> None:
@@ -126,7 +126,7 @@ class Acquisition:
         tenure = self.tenure
         if tenure.times.wait:
             self._waits.leave(tenure)
-        if tenure.is_held and not self.error and not self.is_given_up:
+        if tenure.state.is_held and not self.error and not self.is_given_up:
             self.done.set()
             return
         if self.error:

@@ -185,21 +185,22 @@ class Connections:
 
     def _lend(self, purpose: Purpose) -> Session | None:
         """Takes an idle connection that no more urgent user needs. The caller has the lock."""
-        needs_login = self._needs_login(purpose)
-        if purpose == Purpose.RENEWAL:
+        is_renewal, is_wait = purpose is Purpose.RENEWAL, purpose is Purpose.WAIT
+        needs_login = is_wait and self._needs_login(purpose)
+        if is_renewal:
             spare: float = 0
-        elif clock() < self._shortage_until or (self.is_retired and purpose == Purpose.CALL):
-            spare = 0 if purpose == Purpose.CALL else math.inf
+        elif clock() < self._shortage_until or (self.is_retired and not is_wait):
+            spare = math.inf if is_wait else 0
         elif needs_login and self._scarcity.is_scarce:  # releases have a place in the pool
             spare = self._reserved()
         else:  # many waits can fill the server, so all but the first leave one for releases
-            spare = self._reserved() or (purpose == Purpose.WAIT and bool(self._waiting))
+            spare = self._reserved() or (is_wait and bool(self._waiting))
         if len(self._idle) <= spare or (needs_login and self._idle[-1].is_borrowed):
             return None
         session = self._idle.pop()
-        if purpose == Purpose.RENEWAL:
+        if is_renewal:
             self._renewing.add(session)
-        elif purpose == Purpose.WAIT:
+        elif is_wait:
             self._waiting[session] = None
         return session
 

@@ -48,7 +48,7 @@ class Deadlocks:
         if long := [tenure for tenure, at in waiting.items() if at <= now]:
             holders = _by_taker()
             for tenure in long:
-                is_waiting = self._waiting.pop(tenure, None) and not tenure.is_stopped
+                is_waiting = self._waiting.pop(tenure, None) and not tenure.state.is_stopped
                 if is_waiting and (held := holders.get(tenure.taker)):
                     self._log.write(_warning(held, tenure))
         if later := [at for at in waiting.values() if at > now]:
@@ -56,12 +56,12 @@ class Deadlocks:
 
 
 def _works(tenure: Tenure) -> bool:
-    return tenure.is_here and not tenure.is_stopped
+    return tenure.is_here and not tenure.state.is_stopped
 
 
 def _warning(held: Tenure, awaited: Tenure) -> str:
     wait = f"has waited {_LONG_WAIT} s for {awaited.title}: if this is a deadlock"
-    if held.is_stopped:
+    if held.state.is_stopped:
         return (
             f"a thread or task keeps {held.title} by the fence of its open transaction, and {wait},"
             " take all leases of the transaction once, with a list of names"

@@ -50,7 +50,7 @@ class BaseLease:
 
     def __del__(self) -> None:
         tenure = getattr(self, "_tenure", None)  # a signal handler can prevent __init__
-        if not tenure or tenure.is_stopped or not tenure.is_here:
+        if not tenure or tenure.state.is_stopped or not tenure.is_here:
             return
         tenure.warn(f'{tenure.title} protects no work, because its object was dropped: use "with"')
         # The garbage collector can run while this thread has a lock that the release needs.
@@ -106,7 +106,7 @@ class BaseLease:
         """Whether the work has to stop. Reads the clock, and does not wait."""
         tenure = self._tenure
         tenure.threads.add(threading.get_ident())
-        return tenure.is_lost() or tenure.is_stopped or not tenure.is_here
+        return tenure.is_lost() or tenure.state.is_stopped or not tenure.is_here
 
     def check(self) -> None:
         """Raises Lost if the work has to stop. Reads the clock, and does not wait."""
@@ -126,7 +126,7 @@ class BaseLease:
 
     def _loss(self) -> Lost:
         tenure = self._tenure
-        ended = "it was handed over" if tenure.is_handed_over else "it was released"
+        ended = "it was handed over" if tenure.state.is_handed_over else "it was released"
         why = tenure.why or (ended if tenure.is_here else "another process holds it")
         return Lost(f"lost {tenure.title}: {why}")
 
@@ -211,9 +211,9 @@ class BaseLease:
             require_autocommit(link.is_in_transaction(), link.of_driver)
             with self._handing_over():
                 self._note_hand_over(self._ask(link, HAND_OVER, successor=successor))
-            if not self._tenure.is_handed_over and not self._ask(link, IS_HELD):
+            if not self._tenure.state.is_handed_over and not self._ask(link, IS_HELD):
                 raise self._loss_of_claim()
-        return self._tenure.is_handed_over
+        return self._tenure.state.is_handed_over
 
     def _note_hand_over(self, answer: str | None) -> None:
         """Ends the renewals without a release, unless the lease was lost before."""

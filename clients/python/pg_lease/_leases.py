@@ -163,14 +163,14 @@ class BaseLeases:
         tenure = acquisition.tenure
         if acquisition.error:
             raise acquisition.error
-        if tenure.is_held:
+        if tenure.state.is_held:
             parts.note_held(tenure)
             if parts.releases.is_closed:
                 tenure.lose(_CLOSED)
         elif acquisition.is_given_up:
             end_dismissed_thread()
             raise Error(_CLOSED)
-        return tenure.is_held
+        return tenure.state.is_held
 
     def _call(self, job: Callable[[Session, float], str | None]) -> str | None:
         try:

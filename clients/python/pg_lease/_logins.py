@@ -8,7 +8,7 @@ from ._clock import Clock
 from ._errors import Unanswered, Unconnected, one_line, sqlstate
 from ._scarcity import Scarcity, Way
 from ._session import Server, Session
-from ._sources import Login, Source
+from ._sources import CONSTANT_LOGIN, Login, Source
 from ._times import LOGIN_TIME, clock
 from ._workers import Workers
 
@@ -59,7 +59,7 @@ class Logins:
     def _log_in(self, way: Way, timeout: int) -> Session:
         began, source = clock(), self._source
         try:
-            login = source.login() if source.connects else Login()
+            login = source.login() if source.connects else CONSTANT_LOGIN
             loan = source.borrow() if way == Way.BORROW else source.connect(timeout)
             session = Session(loan, way == Way.BORROW, self._clock, self._threads)
         except Exception as error:

@@ -58,7 +58,7 @@ class Releases:
             tenure.left.set()
         elif not tenure.is_releasing:
             tenure.stop()
-            if tenure.is_held or tenure.may_hold or tenure.unanswered or tenure.tellers:
+            if tenure.state.is_held or tenure.may_hold or tenure.unanswered or tenure.tellers:
                 _Release(tenure, self).start(may_block)
             else:
                 tenure.end()
@@ -76,7 +76,7 @@ class _Release:
         self._releases = releases
         self._timer = releases.timer
         self._began = self._sent = clock()
-        usual = RELEASE_TIME if tenure.is_held else CANCEL_TIME
+        usual = RELEASE_TIME if tenure.state.is_held else CANCEL_TIME
         self._patience = _TIME_AFTER_LOSS if tenure.why else usual  # of the caller
         self._may_be_free = False  # although the lease was held until the work ended
         tenure.begin_release()
@@ -91,7 +91,7 @@ class _Release:
 
     def _steps(self) -> Steps[None]:
         tenure = self._tenure
-        is_own = tenure.is_held and not tenure.why and not tenure.is_handed_over
+        is_own = tenure.state.is_held and not tenure.why and not tenure.state.is_handed_over
         record = tenure.run if is_own else None
         if record and record.failure is None and not record.is_finished_by_work:
             yield from self._record(record)  # the caller waits, however long that takes
@@ -157,9 +157,9 @@ class _Release:
         for call in tenure.unanswered.copy():
             if call.flight:  # a release before its answer would miss a late grant
                 yield Pause(self._timer, math.inf, call.flight)
-        if not (tenure.may_hold or tenure.unanswered) or tenure.is_handed_over:
+        if not (tenure.may_hold or tenure.unanswered) or tenure.state.is_handed_over:
             return False
-        keep = interval(tenure.times.keep) if tenure.has_work else None
+        keep = interval(tenure.times.keep) if tenure.state.has_work else None
         claim, limit = tenure.parameters, clock() + tenure.times.ttl
 
         def ask(session: Session, until: float) -> str | None:
@@ -173,7 +173,7 @@ class _Release:
         change = Change(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
         call = yield from self._persist("release", ask, lambda: limit, change)
         self._sent = call.sent or self._sent
-        if not call.answer and not call.error and tenure.has_work and not self._may_be_free:
+        if not call.answer and not call.error and tenure.state.has_work and not self._may_be_free:
             if tenure.releases == 1 and clock() < tenure.expiry:
                 tenure.lose((yield from self._change_of_role()) or "it had ended before the work")
         return not call.error

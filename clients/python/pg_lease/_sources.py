@@ -28,6 +28,9 @@ class Login(NamedTuple):
     user: str | None = None  # of the newest connection that was seen in the pool
 
 
+CONSTANT_LOGIN = Login()  # of a source that shows no change
+
+
 class Source:
     connects = True  # it opens connections for the library alone
     lends = False  # it has connections that the application uses, too
@@ -69,7 +72,7 @@ class Source:
         return False
 
     def login(self) -> Login:
-        return Login()
+        return CONSTANT_LOGIN
 
     def connect(self, timeout: int) -> Loan:
         db = self._connect(timeout)

@@ -13,7 +13,8 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Literal
+from dataclasses import dataclass, replace
+from typing import Any
 from uuid import UUID
 
 from ._calls import Call
@@ -29,11 +30,22 @@ from ._workers import Workers
 
 Names = str | Iterable[str]
 
-# A tenure is "wanted" until its grant, "held" until the caller has the lease, and then "working".
-# It stops from each of these into a state of its own, or by a hand-over. A loss is no state,
-# because the work goes on until it notices.
-_State = Literal["wanted", "held", "working", "given up", "unused", "done", "handed over"]
-_AFTER_STOP: dict[_State, _State] = {"wanted": "given up", "held": "unused", "working": "done"}
+
+@dataclass(frozen=True, slots=True, eq=False)
+class State:
+    """How far a tenure has come. A loss is no state, because the work goes on until it notices."""
+
+    is_held: bool = False  # stays true after the stop
+    has_work: bool = False  # the caller has got the lease; stays true, too
+    is_stopped: bool = False
+    is_handed_over: bool = False
+
+
+_WANTED = State()
+_HELD = State(is_held=True)
+_WORKING = State(is_held=True, has_work=True)
+_HANDED_OVER = State(is_held=True, has_work=True, is_stopped=True, is_handed_over=True)
+_AFTER_STOP = {state: replace(state, is_stopped=True) for state in (_WANTED, _HELD, _WORKING)}
 
 
 def checked_names(name: Names) -> tuple[str, ...]:
@@ -90,7 +102,7 @@ class Tenure:
         self.fenced: FencedTransaction | None = None  # the last one
         self.trouble: BaseException | None = None  # of the last try or renewal
 
-        self._state: _State = "wanted"
+        self.state = _WANTED
         self.may_hold = False  # for all that the server has answered
         self.unanswered: list[Call] = []  # tries that may still get the lease
         self.releases = 0  # that have begun; more than one after a signal
@@ -129,24 +141,6 @@ class Tenure:
     def is_here(self) -> bool:
         """False in a child of fork(), which has a copy of the lease but no renewer."""
         return self._process.pid == os.getpid()
-
-    @property
-    def is_held(self) -> bool:
-        """Stays true after the stop."""
-        return self._state not in {"wanted", "given up"}
-
-    @property
-    def has_work(self) -> bool:
-        """The caller has got the lease. Stays true after the stop."""
-        return self._state in {"working", "done", "handed over"}
-
-    @property
-    def is_stopped(self) -> bool:
-        return self._state not in _AFTER_STOP
-
-    @property
-    def is_handed_over(self) -> bool:
-        return self._state == "handed over"
 
     @property
     def is_handing_over(self) -> bool:
@@ -190,36 +184,36 @@ class Tenure:
 
     def count_from(self, sent: float) -> None:
         self.renewed = sent
-        if not self.is_lost() and not self.is_stopped:
+        if not self.is_lost() and not self.state.is_stopped:
             self.trouble = None
             self.stop_work_at = sent + self.times.useful
             self._process.clock.set(self.is_lost, self.stop_work_at)
 
     def hold(self) -> None:
         """Follows the start of the renewals. The caller may just have given up."""
-        self._state = "held" if self._state == "wanted" else "unused"
+        self.state = _HELD if self.state is _WANTED else _AFTER_STOP[_HELD]
 
     def begin_work(self) -> None:
         """The program's exit may just have stopped the tenure."""
-        self._state = "working" if self._state == "held" else "done"
+        self.state = _WORKING if self.state is _HELD else _AFTER_STOP[_WORKING]
 
     def note_hand_over(self) -> None:
-        self._state = "handed over"
+        self.state = _HANDED_OVER
         self.lost = Latch()
 
     def fail(self, error: BaseException) -> None:
         """Notes why the work has not ended normally, for the record of its run."""
-        if self.run and not self.is_stopped:
+        if self.run and not self.state.is_stopped:
             self.run.fail(error)
 
     def stop(self) -> None:
         """Notes the end of the work. Takes no lock, and may be repeated."""
-        if not self.is_stopped:
+        if not self.state.is_stopped:
             if self.is_lost():
                 self.lost.set()  # the thread that has noticed the loss may not be that far
             self.lost = Latch()  # a loss that the release finds calls no function of the work
-            if self._state in _AFTER_STOP:  # unless another thread was faster
-                self._state = _AFTER_STOP[self._state]
+            if self.state in _AFTER_STOP:  # unless another thread was faster
+                self.state = _AFTER_STOP[self.state]
         self.stop_work_at = math.inf
         self._process.clock.clear(self.is_lost)
 
@@ -239,7 +233,7 @@ class Tenure:
 
     def lose(self, why: str, is_by_outage: bool = False) -> None:
         """Tells the work. Takes no lock, starts no thread, and does not wait for the log."""
-        if self.is_handed_over or not self.is_here:
+        if self.state.is_handed_over or not self.is_here:
             return
         self.why = self.why or why
         if self._once.pop("lose", False):
@@ -252,7 +246,7 @@ class Tenure:
             self.lost.set()
 
     def on_lost(self, call: Job) -> None:
-        if not self.is_stopped:
+        if not self.state.is_stopped:
             self.lost.then(lambda: self._tell(call))
 
     def _tell(self, call: Job) -> None:
@@ -274,7 +268,7 @@ class Tenure:
     def note_refusal(self, why: str) -> None:
         """During a hand-over or a run's record, only its answer tells whether this is a loss."""
         self._refusal = why
-        if not self.is_handing_over and not self.is_stopped:
+        if not self.is_handing_over and not self.state.is_stopped:
             self.lose(why)
 
     def begin_hand_over(self) -> None:

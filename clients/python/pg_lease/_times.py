@@ -3,9 +3,9 @@
 import math
 import sys
 import time
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import lru_cache, partial
+from typing import Final
 
 Seconds = float | timedelta
 
@@ -30,12 +30,33 @@ def interval(value: float | None) -> str | None:
     return None if value is None or value == math.inf else f"{value:.6f} s"
 
 
-@dataclass(frozen=True, slots=True)
 class Times:
-    ttl: float
-    grace: float  # from the signal to the last moment at which the work should end
-    keep: float | None  # no other owner gets the lease until that time after the grant
-    wait: float  # infinite: without limit
+    """All calls with the same options share one object, so it never changes."""
+
+    def __init__(self, ttl: float, grace: float, keep: float | None, wait: float) -> None:
+        self.ttl: Final = ttl
+        # From the signal to the last moment at which the work should end
+        self.grace: Final = grace
+        # No other owner gets the lease until that time after the grant.
+        self.keep: Final = keep
+        # Infinite for a wait without limit
+        self.wait: Final = wait
+        # For a scheduler that is late, and for clocks that run at different rates
+        self.margin: Final = min(max(ttl / 50, 0.02), 0.5)
+        # From a renewal until the work is told to stop, if no other renewal succeeds
+        self.useful: Final = ttl - self.margin - grace
+        # From one renewal to the next
+        self.renewal: Final = ttl / 3
+        # Without an answer to a renewal for so long, another connection takes over.
+        self.silence: Final = ttl / 6
+        # For so long, a statement may keep the renewer from its connection.
+        self.stall: Final = min(ttl / 6, 1)
+        # Limit for a connection for a lease that is held, in whole seconds
+        self.connect: Final = math.ceil(min(max(ttl / 6, 2), 10))
+        # Limit for the answer to a try or a hand-over
+        self.answer: Final = min(ttl, 10)
+        # To learn whether a try got the lease, after its answer was lost
+        self.doubt: Final = min(ttl, 5)
 
     @classmethod
     @lru_cache(64)
@@ -54,43 +75,3 @@ class Times:
             raise ValueError("wait must not be negative")
         patience = math.inf if patience > _LONGEST_WAIT else patience
         return cls(limit, early, None if keep is None else seconds(keep), patience)
-
-    @property
-    def margin(self) -> float:
-        """For a scheduler that is late, and for clocks that run at different rates."""
-        return min(max(self.ttl / 50, 0.02), 0.5)
-
-    @property
-    def useful(self) -> float:
-        """From a renewal until the work is told to stop, if no other renewal succeeds."""
-        return self.ttl - self.margin - self.grace
-
-    @property
-    def renewal(self) -> float:
-        """From one renewal to the next."""
-        return self.ttl / 3
-
-    @property
-    def silence(self) -> float:
-        """Without an answer to a renewal for so long, another connection takes over."""
-        return self.ttl / 6
-
-    @property
-    def stall(self) -> float:
-        """For so long, a statement may keep the renewer from its connection."""
-        return min(self.ttl / 6, 1)
-
-    @property
-    def connect(self) -> int:
-        """Limit for a connection for a lease that is held, in whole seconds."""
-        return math.ceil(min(max(self.ttl / 6, 2), 10))
-
-    @property
-    def answer(self) -> float:
-        """Limit for the answer to a try or a hand-over."""
-        return min(self.ttl, 10)
-
-    @property
-    def doubt(self) -> float:
-        """To learn whether a try got the lease, after its answer was lost."""
-        return min(self.ttl, 5)

@@ -199,9 +199,9 @@ class Lease(BaseLease):
         with self._time_limit(db):
             with self._handing_over():
                 self._note_hand_over(await self._ask_driver(db, HAND_OVER, successor=successor))
-            if not self._tenure.is_handed_over and not await self._ask_driver(db, IS_HELD):
+            if not self._tenure.state.is_handed_over and not await self._ask_driver(db, IS_HELD):
                 raise self._loss_of_claim()
-        return self._tenure.is_handed_over
+        return self._tenure.state.is_handed_over
 
     async def _leave(self, error: BaseException | None) -> None:
         self._stop(error, may_block=False)
