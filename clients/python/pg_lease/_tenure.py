@@ -2,7 +2,8 @@
 
 Invariant: `is_lost` is true before the lease expires, on clocks that run at the same rate. The time
 counts from when the last renewal that succeeded was sent. A lease that is lost stays lost.
-Only the methods of a tenure change its state.
+Only the methods of a tenure change its state. They take no lock, because a signal handler may stop
+the tenure. They call nothing between reading and writing the state, so no other thread runs there.
 """
 
 import math
