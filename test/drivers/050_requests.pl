@@ -25,7 +25,13 @@ my $node = Lease::Node::make('requests', max_connections => 100);
 $node->safe_psql('postgres', 'CREATE ROLE shop LOGIN; GRANT CREATE ON SCHEMA public TO shop; SET ROLE shop;' . examples('requests/tables.sql'));
 local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'shop', 'postgres');
 sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text, extra_params => [ '-U', scalar getpwuid $> ]) }
-sub payments { return sql('SELECT count(*), count(DISTINCT order_id) FROM payments') }
+sub paid_once
+{
+	my ($language, $count) = @_;
+	is(sql('SELECT count(DISTINCT order_id) FROM payments'), $count, "$language: each order is paid");
+	is(sql('SELECT order_id FROM payments GROUP BY 1 HAVING count(*) > 1'), '', "$language: no order is paid twice");
+	return;
+}
 
 my @services;
 END { local $? = $?; $_->{run}->kill_kill for @services }
@@ -95,7 +101,7 @@ sub takes_orders
 		sleep 0.05;
 	}
 	ok($has_restarted, "$language: the server has restarted between the orders");
-	is(payments(), "$orders|$orders", "$language: each order is paid once");
+	paid_once($language, $orders);
 	is("@refusals", '', "$language: another client can always log in");
 	return diag("$language: $orders orders, at most $most_connections connections") if $ENV{LONG};
 	return;
@@ -155,8 +161,9 @@ for my $language (clients(qw(php ruby)))
 	sql('TRUNCATE payments, dist_lock');
 	my @programs = map { start_program($_, 120) } @{ $eight_at_once{$language} };
 	is_deeply([ map { ends($_) . $_->{err} } @programs ], [ (0) x @programs ], "$language: eight callers pay the same orders");
-	is(payments(), '5|5', "$language: each order is paid once");
-	is(sql(q{SELECT DISTINCT state, grants FROM leases}), 'free|8', "$language: each caller had its own tenure, and released it");
+	paid_once($language, 5);
+	is(sql('SELECT DISTINCT grants FROM leases'), 8, "$language: each caller had its own tenure");
+	is(sql('SELECT DISTINCT state FROM leases'), 'free', "$language: each caller has released its lease");
 }
 
 $_->{run}->kill_kill for splice @services;

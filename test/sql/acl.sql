@@ -110,7 +110,7 @@ CREATE EXTENSION lease VERSION '1.0';
 ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO regress_lease_nobody;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON SEQUENCES TO regress_lease_nobody;
 ALTER EXTENSION lease UPDATE;
-SELECT DISTINCT relname FROM pg_class, aclexplode(relacl) WHERE grantee = 'regress_lease_nobody'::regrole;
+SELECT DISTINCT relname FROM pg_class, aclexplode(relacl) WHERE grantee = 'regress_lease_nobody'::regrole ORDER BY 1;
 DROP OWNED BY regress_lease_nobody;
 DROP EXTENSION lease;
 DROP ROLE regress_lease_nobody;

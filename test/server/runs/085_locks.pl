@@ -16,7 +16,13 @@ my $holder = Lease::Session->connect($node, lock_timeout => '1s');
 $holder->must(q{SELECT lease_try('held', 'a', '1 h')});
 my @relations = split /\n/, $holder->must(q{SELECT oid::regclass FROM pg_class WHERE relkind IN ('r', 'v')
 	AND relnamespace IN ('public'::regnamespace, to_regnamespace('lease_internal'))});
-my $work = q{SELECT lease_renew('held', 'a', '1 h'), lease_run_finish('job', lease_try_once('job', 'a', '1 h', 'key')), lease_run_forget('job', 'key')};
+
+# Starts, finishes and forgets a run. Returns 't', or the SQLSTATE.
+sub run_as
+{
+	my ($session, $name) = @_;
+	return $session->query("SELECT lease_run_forget('$name', 'key') FROM lease_run_finish('$name', lease_try_once('$name', 'a', '1 h', 'key'))");
+}
 
 for my $role (qw(guest app))
 {
@@ -31,7 +37,8 @@ for my $role (qw(guest app))
 	{
 		$session->must("DO \$\$ BEGIN LOCK $_ IN $mode MODE; EXCEPTION WHEN insufficient_privilege THEN END \$\$") for @relations;
 	}
-	is($holder->query($work), 't||t', "the weaker locks of $role stop no renewal and no run");
+	is($holder->query(q{SELECT lease_renew('held', 'a', '1 h')}), 't', "the weaker locks of $role stop no renewal");
+	is(run_as($holder, 'job'), 't', 'and no run');
 	$session->must('ROLLBACK');
 }
 
@@ -42,7 +49,7 @@ is($guest->query("SELECT; LOCK $_"), '42501', "a refused lock on $_ does not wai
 $holder->must('COMMIT');
 
 $holder->must('REVOKE SELECT ON pg_cursors FROM PUBLIC; REVOKE SELECT ON dist_lock_guard FROM PUBLIC');
-is($guest->query($work =~ s/'job'/'other'/gr), 'f||t', 'a run needs no right on the view that refuses the locks, or on what that reads');
+is(run_as($guest, 'other'), 't', 'a run needs no right on the view that refuses the locks, or on what that reads');
 is($guest->query('SELECT; LOCK dist_lock_own_run'), '42501', 'and the lock is still refused');
 
 Lease::Node::unhurt($node);
