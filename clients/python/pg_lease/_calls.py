@@ -48,7 +48,8 @@ class Call(Step):
         self.change = change
         self.patience = patience
         self.is_urgent = is_urgent
-        self.is_holding = is_holding
+        # The driver's limit for a login. libpq can end up to a second early.
+        self.login_time = times.connect if is_holding else LOGIN_TIME + 1
         self.since = clock()
         self.sent: float | None = None
         self.schema = ""
@@ -66,11 +67,6 @@ class Call(Step):
         if self.error:
             raise self.error
         return self.answer
-
-    @property
-    def login_time(self) -> int:
-        """The driver's limit for a login. libpq can end up to a second early."""
-        return self.times.connect if self.is_holding else LOGIN_TIME + 1
 
     def start(self, may_block: bool) -> None:
         self._send(self, may_block)

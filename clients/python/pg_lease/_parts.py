@@ -27,7 +27,7 @@ from ._renewer import Renewer
 from ._runs import Run
 from ._session import Session, finish_cancel_requests
 from ._sources import Source
-from ._tenure import Names, Process, Tenure
+from ._tenure import Names, Process, Tenure, checked_names
 from ._times import CANCEL_TIME, RELEASE_TIME, Times, clock
 from ._waits import Waits
 from ._workers import Workers
@@ -101,8 +101,7 @@ class Parts:
         return connections.is_retired
 
     def prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Acquisition:
-        tenure = Tenure(name, times, run, self._process)
-        tenure.taker = taker
+        tenure = Tenure(checked_names(name), times, run, taker, self._process)
         if not tenure.names:
             tenure.warn("the list of names is empty, so the work runs without a lease")
         parts = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)

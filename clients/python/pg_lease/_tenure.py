@@ -14,7 +14,7 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 from uuid import UUID
 
@@ -25,7 +25,7 @@ from ._events import Events, History, Kind
 from ._fence import FencedTransaction
 from ._log import Log
 from ._runs import Run
-from ._statements import ONE, SEVERAL, elements
+from ._statements import ONE, SEVERAL, Statements, elements
 from ._times import Times, clock, interval
 from ._workers import Workers
 
@@ -81,48 +81,56 @@ class Process:
         return f"{self._name}:{self._random.getrandbits(64) ^ time.time_ns():016x}"
 
 
+# Without slots, so many attributes make each access slow.
+@dataclass(slots=True, eq=False, repr=False)
 class Tenure:
-    def __init__(self, name: Names, times: Times, run: Run | None, process: Process) -> None:
-        self.names = checked_names(name)
+    names: tuple[str, ...]
+    times: Times
+    run: Run | None
+    taker: object  # the thread or task that has asked for the lease
+    _process: Process
+    is_single: bool = field(init=False)
+    statements: Statements = field(init=False)
+    owner: str = field(init=False)
+    parameters: dict[str, Any] = field(init=False)  # that the statements have in common
+    threads: set[int] = field(init=False)  # that have used the lease
+    schema: str = ""
+    fenced: FencedTransaction | None = None  # the last one
+    trouble: BaseException | None = None  # of the last try or renewal
+
+    state: State = _WANTED
+    may_hold: bool = False  # for all that the server has answered
+    unanswered: list[Call] = field(default_factory=list)  # tries that may still get the lease
+    releases: int = 0  # that have begun; more than one after a signal
+    is_releasing: bool = False  # one of them goes on without its caller
+    why: str = ""  # the lease was lost
+    renewed: float = math.inf  # when the last renewal that succeeded was sent
+    stop_work_at: float = math.inf
+    awaited_until: float = math.inf  # the release, by close() and at the exit
+
+    lost: Latch = field(default_factory=Latch)
+    tellers: list[Latch] = field(default_factory=list)  # the ends of messages and of `on_lost`
+    left: Latch = field(default_factory=Latch)  # the caller need not wait for the release
+    ended: Latch = field(default_factory=Latch)  # the library sends no more statements
+    on_end: Job | None = None
+    _history: History | None = None
+    _once: dict[str, bool] = field(default_factory={"lose": True}.copy)  # pop() is atomic
+    _handing_over: threading.Lock = field(default_factory=threading.Lock)  # until its outcome
+    _refusal: str = ""  # why a renewal has returned false
+
+    def __post_init__(self) -> None:
         self.is_single = len(self.names) == 1
-        if run and not self.is_single:
+        if self.run and not self.is_single:
             raise ValueError("once and once_per need a single lease")
-        self.times = times
-        self.run = run
         self.statements = ONE if self.is_single else SEVERAL
-        self.owner = process.new_owner()
-        self.parameters: dict[str, Any] = {  # that the statements have in common
+        self.owner = self._process.new_owner()
+        self.parameters = {
             "name": self.names[0] if self.is_single else list(self.names),
             "owner": self.owner,
-            "ttl": interval(times.ttl),
+            "ttl": interval(self.times.ttl),
             "token": None,  # or a list of tokens
         }
-        self.schema = ""
-        self.taker: object = None  # the thread or task that has asked for the lease
-        self.threads = {threading.get_ident()}  # that have used the lease
-        self.fenced: FencedTransaction | None = None  # the last one
-        self.trouble: BaseException | None = None  # of the last try or renewal
-
-        self.state = _WANTED
-        self.may_hold = False  # for all that the server has answered
-        self.unanswered: list[Call] = []  # tries that may still get the lease
-        self.releases = 0  # that have begun; more than one after a signal
-        self.is_releasing = False  # one of them goes on without its caller
-        self.why = ""  # the lease was lost
-        self.renewed = math.inf  # when the last renewal that succeeded was sent
-        self.stop_work_at = math.inf
-        self.awaited_until = math.inf  # the release, by close() and at the exit
-
-        self.lost = Latch()
-        self.tellers: list[Latch] = []  # the ends of its messages, and of the calls of `on_lost`
-        self.left = Latch()  # the caller need not wait any longer for the release
-        self.ended = Latch()  # the library sends no more statements
-        self.on_end: Job | None = None
-        self._process = process
-        self._history: History | None = None
-        self._once = {"lose": True}  # pop() is atomic
-        self._handing_over = threading.Lock()  # locked until the outcome is known
-        self._refusal = ""  # why a renewal has returned false
+        self.threads = {threading.get_ident()}
 
     @property
     def title(self) -> str:
