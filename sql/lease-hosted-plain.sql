@@ -2489,14 +2489,15 @@ BEGIN
     CALL lease_internal.may_commit(commits);
     deleted := 0;
     WHILE last_name IS NOT NULL LOOP
-        IF commits THEN
+        -- At a stricter level, a try of an old name would end the purge.
+        IF commits AND pg_catalog.current_setting('transaction_isolation') OPERATOR(pg_catalog.<>) 'read committed' THEN
             COMMIT;
-            SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- at a stricter level, a try of an old name would end the purge
+            SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         END IF;
         SELECT * INTO last_name, in_batch FROM lease_internal.purge_round(idle, commits, last_name);
         deleted := deleted OPERATOR(pg_catalog.+) in_batch;
+        COMMIT;
     END LOOP;
-    COMMIT;
 END $$;
 
 -- The functions for attached leases, which need code in the server.

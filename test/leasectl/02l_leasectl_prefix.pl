@@ -127,6 +127,9 @@ for my $purge (q{lease_purge_prefix('10 min', 'late-')}, q{lease_purge_all('10 m
 add_runs(q{'late'}, 2);
 my ($deleted) = purge_beside(q{lease_purge_all('10 min', 'late', false)}, q{lease_run_forget('late', '1')});
 is($deleted, '0|1', 'nor does a call that forgets one of its keys');
+
+is($taker->query(q{DO $$ DECLARE n bigint; BEGIN CREATE TABLE half_done (); CALL lease_purge_batches('-1 s', n); END $$}), '22023', 'a negative age is refused');
+is(sql(q{SELECT to_regclass('half_done')}), '', "and that call has not committed its caller's work");
 $_->quit for $blocker, $purger, $taker;
 
 # Full pages and sorted names make a million rows cheap. Two percent of them share only the prefix "shop:".
