@@ -50,6 +50,7 @@ $holder->must('COMMIT');
 
 $holder->must('REVOKE SELECT ON pg_cursors FROM PUBLIC; REVOKE SELECT ON dist_lock_guard FROM PUBLIC');
 is(run_as($guest, 'other'), 't', 'a run needs no right on the view that refuses the locks, or on what that reads');
+is($guest->query(q{SELECT lease_renew('held', 'a', '1 h')}), 'f', 'nor does a renewal, which is refused for the lease of another role');
 is($guest->query('SELECT; LOCK dist_lock_own_run'), '42501', 'and the lock is still refused');
 
 Lease::Node::unhurt($node);
