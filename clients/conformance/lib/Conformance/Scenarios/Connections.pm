@@ -153,15 +153,15 @@ my %scenarios = (
 			my @probes = map { $s->jobs(PROBE_POOL => 4) } 1, 2;
 			my $name = substr $level, 0, 4;
 
-			# The row changes after the snapshot of the try.
+			# The row changes after the snapshot of the try. A grant would do that too, but a commit may free its gate after the table.
 			$probes[0]->runs('done', 'before', name => $name);
 			$s->wait_until(sub { $s->held == 0 }, 'it is released');
 			my $lock = $s->begin('LOCK TABLE dist_lock');
 			$probes[0]->run('late', name => $name);
 			$s->wait_until(sub { $s->waiting_for_tables }, 'the try waits');
-			$lock->must("SELECT lease_try('$name', 'harness', '1 min'); SELECT lease_release('$name', 'harness'); COMMIT");
+			$lock->must("UPDATE dist_lock SET owner = owner WHERE name = '$name'; COMMIT");
 			$probes[0]->order(return => 'late');
-			$probes[0]->ends('done|busy', 'late');
+			$probes[0]->ends('done', 'late');
 
 			for my $id (1 .. 40)
 			{

@@ -122,8 +122,9 @@ final class BorrowingTest extends Fixture {
     Connection db = lockTable();
     final Future<Lease> late = Background.start(() -> pooled.tryAcquire("serial", TTL));
     awaitBlocked(1);
-    db.createStatement().execute("SELECT lease_try('serial', 'other', '1 min');"
-        + " SELECT lease_release('serial', 'other')");
+    // A grant would change the row too, but a commit may free its gate after the table.
+    assertEquals(1, db.createStatement()
+        .executeUpdate("UPDATE dist_lock SET owner = owner WHERE name = 'serial'"));
     db.commit();
     late.get().release();
   }
