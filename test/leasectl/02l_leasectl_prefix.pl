@@ -17,6 +17,14 @@ sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
 # Returns status, output and messages in one text.
 sub leasectl { my @args = @_; return join '|', Lease::Ctl::run($node, @args) }
 
+# Names the columns of a purge's answer. An error has only the first.
+sub counts
+{
+	my ($answer) = @_;
+	my ($leases, $runs) = split /\|/, $answer;
+	return { leases => $leases, runs => $runs };
+}
+
 sub add_leases
 {
 	my ($name, $count) = @_;
@@ -80,7 +88,7 @@ for my $statistics ('no', 'outdated', 'current')
 	add_runs(q{'order-' || i}, 20);
 	sql('VACUUM ANALYZE') if $statistics eq 'current';
 	my ($deleted, $read) = rows_read();
-	is($deleted, '20|20', "with $statistics statistics, the purge deletes its rows");
+	is_deeply(counts($deleted), { leases => 20, runs => 20 }, "with $statistics statistics, the purge deletes its rows");
 	ok($read >= 40 && $read < 1000, "and reads none of the 40,000 others ($read)");
 }
 
@@ -93,11 +101,12 @@ $blocker->must('SELECT pg_advisory_lock(1)');
 $purger->send(q{CALL lease_purge_prefix('10 min', 'order-')});
 $node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM pg_locks WHERE NOT granted});
 is(sql(q{SELECT count(*) FROM leases WHERE name LIKE 'order-%'}), 500, 'the first batch has committed');
-is($taker->must(q{SELECT lease_try('order-0001', 'a', '1 h'), lease_try('order-new', 'a', '1 h')}), 't|t', 'purged and new names are available meanwhile');
+is($taker->must(q{SELECT lease_try('order-0001', 'a', '1 h')}), 't', 'a purged name is available meanwhile');
+is($taker->must(q{SELECT lease_try('order-new', 'a', '1 h')}), 't', 'so is a new name');
 $taker->must('SELECT pg_advisory_lock(2)');
 $blocker->send("DO 'BEGIN PERFORM pg_advisory_lock(2), pg_sleep(0.05), pg_advisory_unlock(1); END'");
 is($taker->must(q{SELECT pg_advisory_unlock(2), lease_try('order-0700', 'a', '1 h')}), 't|t', 'a try of a locked row waits for the batch, and succeeds');
-is($purger->got, '1000|0', 'the purge completes');
+is_deeply(counts($purger->got), { leases => 1000, runs => 0 }, 'the purge completes');
 $blocker->got;
 
 # These triggers stop a purge after it has read the names.
@@ -122,11 +131,11 @@ for my $purge (q{lease_purge_prefix('10 min', 'late-')}, q{lease_purge_all('10 m
 	sql('TRUNCATE dist_lock, dist_lock_run');
 	add_leases(q{'late-' || i}, 2);
 	my ($deleted, $is_taken) = purge_beside($purge, q{lease_try('late-2', 'a', '1 h')});    # the extension has locked the row by now
-	is($deleted, $is_taken ? '1|0' : '2|0', "a try does not end $purge in a session whose default is REPEATABLE READ");
+	is_deeply(counts($deleted), { leases => $is_taken ? 1 : 2, runs => 0 }, "a try does not end $purge in a session whose default is REPEATABLE READ");
 }
 add_runs(q{'late'}, 2);
 my ($deleted) = purge_beside(q{lease_purge_all('10 min', 'late', false)}, q{lease_run_forget('late', '1')});
-is($deleted, '0|1', 'nor does a call that forgets one of its keys');
+is_deeply(counts($deleted), { leases => 0, runs => 1 }, 'nor does a call that forgets one of its keys');
 
 is($taker->query(q{DO $$ DECLARE n bigint; BEGIN CREATE TABLE half_done (); CALL lease_purge_batches('-1 s', n); END $$}), '22023', 'a negative age is refused');
 is(sql(q{SELECT to_regclass('half_done')}), '', "and that call has not committed its caller's work");
