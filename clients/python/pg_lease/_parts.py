@@ -141,11 +141,7 @@ class Parts:
             self._end_if_closed()
 
     def working(self) -> list[Tenure]:
-        return [
-            each
-            for each in self._tenures.copy()
-            if each.state.is_held and not each.state.is_stopped
-        ]
+        return [each for each in self._tenures.copy() if each.state.is_in_use]
 
     def close(self, why: str) -> None:
         """Ends the waits, and tells all work to stop. The parts end with the last release.
@@ -169,7 +165,7 @@ class Parts:
 
     def _wait_for_releases(self, until: float) -> None:
         for tenure in self._tenures.copy():
-            while not tenure.ended.is_set and (tenure.state.is_stopped or not tenure.state.is_held):
+            while not tenure.ended.is_set and not tenure.state.is_in_use:
                 if clock() >= min(until, tenure.awaited_until):
                     break
                 tenure.ended.wait(min(until, clock() + 0.05))

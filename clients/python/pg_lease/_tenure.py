@@ -41,6 +41,10 @@ class State:
     is_stopped: bool = False
     is_handed_over: bool = False
 
+    @property
+    def is_in_use(self) -> bool:
+        return self.is_held and not self.is_stopped
+
 
 _WANTED = State()
 _HELD = State(is_held=True)
