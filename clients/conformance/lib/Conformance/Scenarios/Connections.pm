@@ -159,7 +159,8 @@ my %scenarios = (
 			my $lock = $s->begin('LOCK TABLE dist_lock');
 			$probes[0]->run('late', name => $name);
 			$s->wait_until(sub { $s->waiting_for_tables }, 'the try waits');
-			$lock->must("UPDATE dist_lock SET owner = owner WHERE name = '$name'; COMMIT");
+			$s->expect_is($lock->must("UPDATE dist_lock SET owner = owner WHERE name = '$name' RETURNING name"), $name, 'the changed row');
+			$lock->must('COMMIT');
 			$probes[0]->order(return => 'late');
 			$probes[0]->ends('done', 'late');
 
