@@ -1,68 +1,12 @@
 // The checker finds what it is there for, and nothing else: small histories made by hand.
 // Times are in milliseconds.
-#include "checker.hpp"
+#include "story.hpp"
 
 #include <boost/test/unit_test.hpp>
 
 #include <utility>
 
 using namespace chaos;
-
-namespace {
-
-// Contenders 1 and 2 and one lease. Every call that is not told otherwise takes a millisecond.
-struct Story {
-    History history;
-    std::int64_t last_id = 0;
-    std::int64_t block = 0; // that the calls are in
-
-    Story() { history.leases = 1; }
-
-    Operation &add(int contender, Kind kind, Usec at, Outcome outcome, Token token,
-                   Usec length = -1) {
-        Operation operation;
-        operation.kind = kind;
-        operation.outcome = outcome;
-        operation.contender = contender;
-        operation.id = ++last_id;
-        operation.transaction = block;
-        operation.token = token;
-        operation.length = length < 0 ? -1 : length * millisecond;
-        operation.asked = at * millisecond;
-        operation.answered = outcome == Outcome::unknown ? never : (at + 1) * millisecond;
-        return history.operations.emplace_back(operation);
-    }
-    Operation &yes(int contender, Kind kind, Usec at, Token token, Usec length = -1) {
-        return add(contender, kind, at, Outcome::yes, token, length);
-    }
-    void commit(int contender, Usec at, Outcome outcome = Outcome::yes) {
-        history.transactions.push_back(
-            {contender, block, outcome, at * millisecond,
-             outcome == Outcome::unknown ? never : (at + 1) * millisecond});
-        block = 0;
-    }
-    // The server's clock reads `offset` more from then on.
-    void shift(Usec at, Usec offset) {
-        history.shifts.push_back({at * millisecond, at * millisecond, offset * millisecond});
-    }
-    void expect(const std::map<Promise, int> &counts) const {
-        std::map<Promise, int> found = count_by_promise(check(history));
-        for (const auto &[promise, count] : counts)
-            BOOST_TEST(found[promise] == count, name_of(promise) << ": " << found[promise]);
-        for (const auto &[promise, count] : found)
-            BOOST_TEST((counts.count(promise) == 1 || count == 0), "also: " << name_of(promise));
-    }
-};
-
-// Contender 1 from 100 on for 100 ms, contender 2 from 300 on.
-Story two_tenures() {
-    Story story;
-    story.yes(1, Kind::tried, 100, 10, 100);
-    story.yes(2, Kind::acquired, 300, 20, 100);
-    return story;
-}
-
-} // namespace
 
 BOOST_AUTO_TEST_SUITE(checker)
 
@@ -371,68 +315,6 @@ BOOST_AUTO_TEST_CASE(finds_a_fence_that_did_not_hold) {
     again.expect({});
     again.yes(2, Kind::acquired, 305, 30, 100);
     again.expect({{Promise::fence_holds, 1}, {Promise::one_holder, 1}});
-}
-
-// Two tenures, two writes each.
-static Story writes() {
-    Story story = two_tenures();
-    for (const auto &[contender, token] : {std::pair(1, 10), std::pair(2, 20)})
-        for (int i = 0; i < 2; i++) {
-            story.block = 10 * contender + i;
-            const Usec at = contender == 1 ? 150 : 350;
-            const Operation &write = story.yes(contender, Kind::wrote, at, token);
-            const auto number = static_cast<std::int64_t>(story.history.writes.size()) + 1;
-            story.history.writes.push_back({0, number, token, contender, write.id, number - 1});
-            story.commit(contender, at + 1);
-        }
-    return story;
-}
-
-BOOST_AUTO_TEST_CASE(finds_a_write_after_the_first_one_of_a_later_tenure) {
-    Story story = writes();
-    story.expect({});
-    std::swap(story.history.writes[1].number, story.history.writes[2].number);
-    std::swap(story.history.writes[1].before, story.history.writes[2].before);
-    story.expect({{Promise::writes_in_order, 1}});
-}
-
-BOOST_AUTO_TEST_CASE(finds_a_lost_update) {
-    Story story = writes();
-    story.history.writes[3].before = 2; // of its own tenure: two sessions may be at it
-    story.expect({});
-    story.history.writes[3].before = 1;
-    story.expect({{Promise::no_lost_update, 1}});
-}
-
-BOOST_AUTO_TEST_CASE(finds_a_token_of_somebody_else) {
-    Story story = writes();
-    story.history.writes[3].token = 30;
-    story.expect({{Promise::own_token, 1}});
-}
-
-BOOST_AUTO_TEST_CASE(accepts_the_token_of_a_grant_whose_answer_was_lost) {
-    Story story;
-    story.history.writes.push_back({0, 1, 10, 1, 3, 0});
-    story.add(1, Kind::tried, 100, Outcome::unknown, 0, 100);
-    story.expect({{Promise::own_token, 1}}); // the contender cannot know the token yet
-    story.yes(1, Kind::looked, 110, 10);
-    story.expect({});
-    story.history.operations[0].outcome = Outcome::no;
-    story.expect({{Promise::own_token, 1}, {Promise::all_or_none, 1}});
-}
-
-BOOST_AUTO_TEST_CASE(finds_writes_that_are_lost_or_there_twice_or_were_rolled_back) {
-    Story story = writes();
-    story.history.writes.pop_back();
-    story.expect({{Promise::nothing_lost, 1}});
-    story.history.transactions.back() = {2, 21, Outcome::unknown, 351 * millisecond, never};
-    story.expect({});
-    story = writes();
-    story.history.transactions.back().outcome = Outcome::no;
-    story.expect({{Promise::nothing_lost, 1}});
-    story = writes();
-    story.history.writes.push_back(story.history.writes.back());
-    story.expect({{Promise::nothing_lost, 2}}); // in the wrong place, too
 }
 
 BOOST_AUTO_TEST_CASE(finds_a_lease_that_nobody_gets_any_more) {
