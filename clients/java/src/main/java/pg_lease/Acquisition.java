@@ -295,13 +295,15 @@ final class Acquisition {
     answer.whenComplete((value, error) -> place.wake());
     boolean isAnswered = false;
     boolean isPoolShort;
+    boolean prefersLoan;
     try {
       do {
         isAnswered = await(answer::isDone,
             Clock.now() + (session.isBorrowed ? Connections.AT_ONCE : Times.SECOND));
         isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort()
             && !session.isPortClosed();
-      } while (!isAnswered && !isPoolShort && !connections.isOutdated());
+        prefersLoan = !isAnswered && connections.source.prefersLoanTo(session);
+      } while (!isAnswered && !isPoolShort && !prefersLoan && !connections.isOutdated());
     } finally {
       if (!isAnswered) {
         mayHold = true;
@@ -310,6 +312,8 @@ final class Acquisition {
     }
     if (isPoolShort) {
       waits.unseat(place);
+    } else if (prefersLoan) {
+      session.spoil();
     }
     try {
       return answer.isDone() ? answer.get() : null;

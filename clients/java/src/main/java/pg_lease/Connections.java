@@ -28,6 +28,7 @@ final class Connections {
   private static final int LOGIN_SECONDS = 10; // unless the driver's connectTimeout is longer
   private static final long RUN_TIME = Times.SECOND; // until a run takes the last session
   private static final long POOL_TIME = 30 * Times.SECOND; // after which a pool is asked again
+  private static final long RECOUNT_TIME = 10 * Times.SECOND; // under a CONNECTION LIMIT
   private static final long SHORTEST_IDLE_TIME = 2 * Times.SECOND;
   private static final long LONGEST_IDLE_TIME = 60 * Times.SECOND;
 
@@ -55,6 +56,7 @@ final class Connections {
   private long refusedUntil = Long.MIN_VALUE;
   private long nextLook = Long.MIN_VALUE;
   private boolean isWatchingLoan;
+  private boolean isRecountPlanned;
 
   Connections(Source source, int connections) {
     this.source = source;
@@ -216,6 +218,7 @@ final class Connections {
     session.mustNotWait = request.purpose == Purpose.RUN && kept == null && isKeptNeeded()
         && hasNoOtherSession(Purpose.RUN);
     lent[request.purpose.ordinal()]++;
+    planRecount();
     if (request.purpose == Purpose.WAIT) {
       waiting.add(session);
     }
@@ -237,7 +240,8 @@ final class Connections {
     if (isOutdated && (kept != null || Arrays.stream(lent).sum() > 0)) {
       return;
     }
-    long since = Clock.now() - (source.isBorrowing ? POOL_TIME : request.seconds * Times.SECOND);
+    boolean awaitsPool = source.isBorrowing && request.purpose != Purpose.RENEWAL;
+    long since = Clock.now() - (awaitsPool ? POOL_TIME : request.seconds * Times.SECOND);
     if (openings.stream().filter(began -> began > since).count()
         < requests.stream().filter(each -> each.refusal == null).count()) {
       open(request);
@@ -248,7 +252,9 @@ final class Connections {
   private void open(Request request) {
     Long began = Clock.now();
     openings.addLast(began);
-    Background.start(() -> source.connect(request.seconds)).whenComplete((session, error) -> {
+    CompletableFuture<Session> opening = Background.start(() -> request.purpose == Purpose.RENEWAL
+        ? source.connectForRenewal(request.seconds) : source.connect(request.seconds));
+    opening.whenComplete((session, error) -> {
       synchronized (this) {
         openings.remove(began);
         refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Times.SECOND;
@@ -320,22 +326,23 @@ final class Connections {
         return null;
       }
     }
-    boolean replacesLoan = kept != null && kept.isBorrowed && !session.isBorrowed && !isOutdated;
-    if (!replacesLoan && (kept != null || tenures <= lent(Purpose.WAIT))) {
+    boolean replacesKept = kept != null && !isOutdated
+        && (session.isBorrowed ? source.prefersLoanTo(kept) : kept.isBorrowed);
+    if (!replacesKept && (kept != null || tenures <= lent(Purpose.WAIT))) {
       return session;
     }
-    final Session loan = takeKept();
+    final Session replaced = takeKept();
     kept = session;
     if (purpose == null) { // a request may have opened it
       openForNext();
     }
     watchLoan();
-    return loan;
+    return replaced;
   }
 
   /** Logs in to replace a kept session as soon as the application needs its whole pool. */
   private void watchLoan() {
-    if (isWatchingLoan || kept == null || !kept.isBorrowed || !source.isScarce()) {
+    if (isWatchingLoan || kept == null || !kept.isBorrowed || !source.mayBeScarce()) {
       return;
     }
     isWatchingLoan = true;
@@ -357,6 +364,52 @@ final class Connections {
       nobody.result.cancel(false);
       open(nobody);
     }
+  }
+
+  /** Other processes can fill a CONNECTION LIMIT at any time, or stop filling it. */
+  private synchronized void planRecount() {
+    if (!isRecountPlanned && source.hasLimit()) {
+      isRecountPlanned = true;
+      Alarm.at(Clock.now() + RECOUNT_TIME, () -> Background.run(this::recount));
+    }
+  }
+
+  /** Counts the server's connections. Under a tight limit, gives up those that it can spare. */
+  private void recount() {
+    Session free;
+    boolean isInUse;
+    synchronized (this) {
+      isRecountPlanned = false;
+      isInUse = tenures > 0;
+      if (isOutdated() || !isInUse && mostIdle == 0) {
+        return;
+      }
+      free = Idle.take(key);
+      free = free == null ? takeKept() : free;
+      lent[Purpose.CALL.ordinal()] += free == null ? 0 : 1;
+      if (isInUse || free != null) {
+        planRecount();
+      }
+    }
+    if (free != null) {
+      long idleSince = free.lastUse;
+      source.recount(free);
+      free.lastUse = idleSince; // the counts must not keep an idle connection open
+      giveBack(free, Purpose.CALL);
+    } else if (isInUse || source.isScarce()) {
+      source.recount(null);
+    }
+    if (source.isScarce()) {
+      Idle.close(key);
+      Session loan = prefersLoanToKept() ? source.borrowIfFree() : null;
+      if (loan != null) {
+        giveBack(loan, null);
+      }
+    }
+  }
+
+  private synchronized boolean prefersLoanToKept() {
+    return kept != null && source.prefersLoanTo(kept);
   }
 
   /** Counts tenures that begin or end. No session is kept after the last of them. */
@@ -387,7 +440,7 @@ final class Connections {
    * the library ends up with one connection of a pool that has no other, and calls can use it.
    */
   synchronized boolean isPoolShort() {
-    boolean isScarce = source.isScarce();
+    boolean isScarce = source.mayBeScarce();
     if (Clock.now() < nextLook || !source.isBorrowing && !isScarce) {
       return false;
     }

@@ -34,8 +34,9 @@ final class Hikari {
     return count("getActiveConnections") >= size();
   }
 
-  boolean hasAllConnections() {
-    return count("getTotalConnections") >= size();
+  /** Returns how many more connections the pool may open. */
+  int unopened() {
+    return Math.max(size() - count("getTotalConnections"), 0);
   }
 
   boolean isEmpty() {

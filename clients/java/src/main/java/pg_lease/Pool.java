@@ -19,7 +19,7 @@ import org.postgresql.ds.PGSimpleDataSource;
  *
  * <p>Invariant: where connections are scarce, the library logs in beside HikariCP only if the pool
  * is full or slow, or for a wait if the CONNECTION LIMIT has room beside the whole pool. So it
- * takes no connection that the pool is about to open.
+ * takes no connection that the pool is about to open. {@link Scarcity} says when they are scarce.
  */
 final class Pool extends Source {
   // Another proxy may choose the database or the password itself.
@@ -28,10 +28,12 @@ final class Pool extends Source {
       "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
   private static final String SPRING =
       "org.springframework.transaction.support.TransactionSynchronizationManager";
+  private static final long HEAD_START = 100 * Times.MILLISECOND; // of a loan for a renewal
 
   private final DataSource source;
   private final Scarcity scarcity;
   private volatile Target target; // as of the last connection
+  private volatile long checksLoansUntil = Long.MIN_VALUE;
 
   Pool(DataSource source) {
     super(source, false);
@@ -42,12 +44,32 @@ final class Pool extends Source {
 
   @Override
   Session connect(int seconds) throws SQLException {
-    return open(seconds, false);
+    return open(pool -> borrowOrLogIn(pool, seconds, false));
   }
 
   @Override
   Session connectBesidePool(int seconds) throws SQLException {
-    return open(seconds, true);
+    return open(pool -> borrowOrLogIn(pool, seconds, true));
+  }
+
+  /**
+   * After a failover, all connections of the pool may hang while new ones work. The renewal gets
+   * whichever connection is opened first, also for another call, so all loans are checked for now.
+   */
+  @Override
+  Session connectForRenewal(int seconds) throws SQLException {
+    checksLoansUntil = Clock.now() + seconds * Times.SECOND;
+    return open(pool -> {
+      boolean prefersLoan = prefersLoan(pool, false);
+      Session session = prefersLoan ? borrow(pool, Clock.now() + HEAD_START, null) : null;
+      if (session == null) {
+        session = awaitOrBorrow(pool, Background.start(() -> logIn(pool, seconds)), seconds, true);
+      }
+      if (session != null && prefersLoan) {
+        session.yieldsToLoan = !session.isBorrowed;
+      }
+      return session;
+    });
   }
 
   /** Waits that borrow leave one connection of the pool to calls, and one to the work. */
@@ -58,13 +80,14 @@ final class Pool extends Source {
         && scarcity.hasLimitAbove(pool.size() + own);
   }
 
-  private Session open(int seconds, boolean hasRoom) throws SQLException {
+  private Session open(Opening opening) throws SQLException {
     target = Target.of(source); // a proxy may have a new one
     Hikari pool = target.hikari;
-    Session session = pool == null ? null : borrowOrLogIn(pool, seconds, hasRoom);
+    Session session = pool == null ? null : opening.beside(pool);
     if (session == null) {
       isBorrowing = !(source instanceof PGSimpleDataSource);
-      return adopt(source.getConnection());
+      session = adopt(source.getConnection());
+      return pool == null ? session : checkIfInDoubt(session);
     }
     isBorrowing = session.isBorrowed;
     return session;
@@ -74,7 +97,7 @@ final class Pool extends Source {
   private Session borrowOrLogIn(Hikari pool, int seconds, boolean hasRoom) throws SQLException {
     CompletableFuture<Session> login = null;
     while (login == null) {
-      if (Clock.now() < scarcity.nextLogin || !hasRoom && isScarce() && !pool.isFull()) {
+      if (prefersLoan(pool, hasRoom)) {
         isBorrowing = true;
         Session loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + SLOW), null);
         if (loan != null) {
@@ -84,6 +107,10 @@ final class Pool extends Source {
       login = scarcity.startInTurn(() -> logIn(pool, seconds));
     }
     return awaitOrBorrow(pool, login, seconds, hasRoom);
+  }
+
+  private boolean prefersLoan(Hikari pool, boolean hasRoom) {
+    return Clock.now() < scarcity.nextLogin || !hasRoom && isScarce() && !pool.isFull();
   }
 
   /** Prefers a loan if the login is slow, fails, or may have taken a place of the pool. */
@@ -99,8 +126,7 @@ final class Pool extends Source {
       }
     }
     Session own = await(login);
-    if (own == null || hasRoom || !scarcity.isLimited() || !isScarce()
-        || pool.hasAllConnections()) {
+    if (own == null || hasRoom || !scarcity.isLimitTight() || !isScarce() || pool.unopened() == 0) {
       return own;
     }
     own.disconnect(); // first, because the pool may need its place to lend a connection
@@ -115,8 +141,9 @@ final class Pool extends Source {
       session = pool.logIn(seconds);
       if (session != null) {
         // Also shows whether a pooler that has accepted the login has a session for it.
-        long until = Clock.now() + seconds * Times.SECOND;
-        scarcity.noteLogin((Integer) session.lookUp(until, Statements.CONNECTION_LIMIT));
+        scarcity.count(session, pool, Clock.now() + seconds * Times.SECOND);
+        scarcity.noteLogin();
+        session.yieldsToLoan = scarcity.hasLimit() && !scarcity.isLimitTight();
       }
       return session;
     } catch (SQLException error) {
@@ -151,8 +178,9 @@ final class Pool extends Source {
    *
    * @param login ends the wait if it succeeds; may be null
    */
-  private static Session borrow(Hikari pool, long until, CompletableFuture<Session> login) {
-    CompletableFuture<Session> loan = Background.start(() -> Session.of(pool.lend(until), true));
+  private Session borrow(Hikari pool, long until, CompletableFuture<Session> login) {
+    CompletableFuture<Session> loan =
+        Background.start(() -> checkIfInDoubt(Session.of(pool.lend(until), true)));
     CompletableFuture<Void> decided = new CompletableFuture<>();
     loan.whenComplete((session, error) -> decided.complete(null));
     if (login != null) {
@@ -164,6 +192,22 @@ final class Pool extends Source {
       discard(loan);
     }
     return session;
+  }
+
+  /** HikariCP does not check a connection that was in use a moment ago. */
+  private Session checkIfInDoubt(Session loan) throws SQLException {
+    return Clock.now() < checksLoansUntil ? check(loan) : loan;
+  }
+
+  /** Returns the session once it has responded. Ends it after an error. */
+  private static Session check(Session loan) throws SQLException {
+    try {
+      loan.lookUp(Clock.now() + Calls.USUAL.answer(), Statements.BACKEND);
+      return loan;
+    } catch (SQLException error) {
+      loan.disconnect();
+      throw error;
+    }
   }
 
   private static void discard(CompletableFuture<Session> opening) {
@@ -193,6 +237,46 @@ final class Pool extends Source {
   }
 
   @Override
+  boolean hasLimit() {
+    Hikari pool = target.hikari;
+    return scarcity.hasLimit() && pool != null && pool.size() > 1;
+  }
+
+  @Override
+  void recount(Session free) {
+    Hikari pool = target.hikari;
+    Session session = free == null ? borrowIfFree() : free;
+    try {
+      if (session != null && pool != null) {
+        scarcity.count(session, pool, Clock.now() + Calls.USUAL.answer());
+      }
+    } catch (SQLException expected) {
+      // The calls report an outage, and the next count follows soon.
+    }
+    if (free == null && session != null) {
+      session.disconnect();
+    }
+  }
+
+  @Override
+  boolean prefersLoanTo(Session own) {
+    Hikari pool = target.hikari;
+    return own.yieldsToLoan && scarcity.isLimitTight() && pool != null && isScarce()
+        && !pool.isFull();
+  }
+
+  @Override
+  Session borrowIfFree() {
+    Hikari pool = target.hikari;
+    Session loan = pool == null || pool.isFull() ? null : borrow(pool, Clock.now() + SLOW, null);
+    try {
+      return loan == null ? null : check(loan);
+    } catch (SQLException unresponsive) {
+      return null;
+    }
+  }
+
+  @Override
   boolean isAwaited() {
     Hikari pool = target.hikari;
     return pool != null && pool.isAwaited();
@@ -201,7 +285,7 @@ final class Pool extends Source {
   @Override
   boolean wantsLoanBack() {
     Hikari pool = target.hikari;
-    return pool != null && isScarce() && scarcity.mayHaveRoom()
+    return pool != null && mayBeScarce() && scarcity.mayHaveRoom()
         && pool.isAwaited() && pool.isFull();
   }
 
@@ -235,6 +319,11 @@ final class Pool extends Source {
     } catch (ReflectiveOperationException absent) {
       return false;
     }
+  }
+
+  /** A way to get a connection for HikariCP. Gives null if the library has to wait for the pool. */
+  private interface Opening {
+    Session beside(Hikari pool) throws SQLException;
   }
 
   /**

@@ -10,6 +10,9 @@ import javax.sql.DataSource;
 /**
  * What the library's own logins have shown about the room beside a pool. All Leases objects of the
  * pool share it, so that an object for each request does not repeat a refused login.
+ *
+ * <p>Connections are scarce for a minute after a failed or slow login, and under a tight CONNECTION
+ * LIMIT: one of which less than half would be free with this pool fully connected.
  */
 final class Scarcity {
   static final long SLOW = Times.SECOND; // for a login or a loan; then the other is tried
@@ -23,6 +26,7 @@ final class Scarcity {
 
   private final Log.Topic refusals = new Log.Topic();
   private volatile Integer limit; // the CONNECTION LIMIT of the role or the database, or null
+  private volatile boolean isLimitTight; // at the last count
   private volatile boolean isKnown; // a login has succeeded
   private volatile long scarceUntil = Long.MIN_VALUE;
   private volatile long refusedUntil = Long.MIN_VALUE;
@@ -38,12 +42,16 @@ final class Scarcity {
     return BY_POOL.computeIfAbsent(pool, key -> new Scarcity());
   }
 
-  boolean isLimited() {
+  boolean hasLimit() {
     return limit != null;
   }
 
+  boolean isLimitTight() {
+    return isLimitTight;
+  }
+
   boolean isScarce() {
-    return isLimited() || Clock.now() < scarceUntil;
+    return isLimitTight || Clock.now() < scarceUntil;
   }
 
   /** Returns whether there is a limit above that number, and logins have had no trouble. */
@@ -68,7 +76,7 @@ final class Scarcity {
     synchronized (this) {
       other = turn;
       until = turnEnds;
-      if (isKnown && !isScarce() || other.isDone() || Clock.now() >= until) {
+      if (isKnown && !hasLimit() && !isScarce() || other.isDone() || Clock.now() >= until) {
         CompletableFuture<Session> login = Background.start(logIn);
         turn = login.handle((session, error) -> null);
         turnEnds = Clock.now() + SLOW;
@@ -79,8 +87,15 @@ final class Scarcity {
     return null;
   }
 
-  void noteLogin(Integer connectionLimit) {
-    limit = connectionLimit;
+  /** Reads the CONNECTION LIMIT, and counts the open connections of all processes against it. */
+  void count(Session session, Hikari pool, long until) throws SQLException {
+    Integer found = (Integer) session.lookUp(until, Statements.CONNECTION_LIMIT);
+    isLimitTight =
+        found != null && !session.confirms(until, Statements.IS_LIMIT_GENEROUS, pool.unopened());
+    limit = found;
+  }
+
+  void noteLogin() {
     isKnown = true;
     refusal = null;
   }

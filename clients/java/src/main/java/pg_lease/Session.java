@@ -35,6 +35,7 @@ final class Session {
   long closeAt; // if it stays idle
   long retireAt = Times.NEVER;
   long lastUse = Clock.now();
+  boolean yieldsToLoan; // under a tight CONNECTION LIMIT
   boolean mustNotWait; // for a lock, until the session is given back
 
   private final Connection db;

@@ -30,6 +30,11 @@ abstract class Source {
     return connect(seconds);
   }
 
+  /** Connects as above, but does not lose the renewal's time to a pool whose connections hang. */
+  Session connectForRenewal(int seconds) throws SQLException {
+    return connect(seconds);
+  }
+
   /** Returns whether a further wait should log in, beside so many loans and own connections. */
   boolean prefersLoginForWait(int loans, int own) {
     return false;
@@ -43,6 +48,34 @@ abstract class Source {
   /** Returns whether a connection of the library's own could take the place of the pool's. */
   boolean isScarce() {
     return false;
+  }
+
+  /** Returns whether a CONNECTION LIMIT decides between logins and loans. */
+  boolean hasLimit() {
+    return false;
+  }
+
+  /** Returns whether connections are scarce, or may have been when a connection was borrowed. */
+  final boolean mayBeScarce() {
+    return isScarce() || hasLimit();
+  }
+
+  /**
+   * Finds out whether the CONNECTION LIMIT is tight by now. After an error, the last result stays.
+   *
+   * @param free null: a connection is borrowed for the count
+   */
+  void recount(Session free) {
+  }
+
+  /** Returns whether a connection of the library's own should now make way for a loan. */
+  boolean prefersLoanTo(Session own) {
+    return false;
+  }
+
+  /** Returns a borrowed connection that has just responded, or null if the pool has none free. */
+  Session borrowIfFree() {
+    return null;
   }
 
   /** Returns whether threads are known to wait for the application's pool. */

@@ -52,6 +52,18 @@ final class Statements {
   static final String CONNECTION_LIMIT = "SELECT (SELECT pg_catalog.min(n)"
       + " FROM (VALUES (rolconnlimit), (datconnlimit)) AS c (n) WHERE n OPERATOR(pg_catalog.>=) 0) "
       + LIMITS + "OPERATOR(pg_catalog.>=) 0";
+  // Gives a row if half of each limit would be free with that many more connections. Parallel
+  // workers and autovacuum count towards no limit.
+  static final String IS_LIMIT_GENEROUS = """
+      SELECT 1 FROM pg_catalog.pg_roles, pg_catalog.pg_database, CAST(? AS pg_catalog.int4) AS more,
+        (SELECT pg_catalog.count(*) FILTER (WHERE usename = SESSION_USER),
+            pg_catalog.count(*) FILTER (WHERE datname = pg_catalog.current_database())
+          FROM pg_catalog.pg_stat_activity
+          WHERE usesysid IS NOT NULL AND leader_pid IS NULL) AS used (by_role, in_database)
+      WHERE rolname = SESSION_USER AND datname = pg_catalog.current_database()
+        AND (rolconnlimit < 0 OR (by_role + more) <= (rolconnlimit / 2))
+        AND (datconnlimit < 0 OR (in_database + more) <= (datconnlimit / 2))
+      """.replaceAll(" (<=|[=<+/]) ", " OPERATOR(pg_catalog.$1) ").replace('\n', ' ');
   // A pooler has a limit that the server does not know. It announces a process ID of its own.
   static final String HAS_ROOM = "SELECT 1 " + LIMITS + "OPERATOR(pg_catalog.<) 0"
       + " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ?"
