@@ -14,7 +14,8 @@ import pg_lease.Session.Answer;
 /**
  * Takes a lease in the caller's thread: tries, waits, and asks again after an error.
  *
- * <p>Invariant: an acquisition that fails releases what the server may have granted.
+ * <p>Invariant: an acquisition that fails releases what the server may have granted. An interrupt
+ * ends it within about two seconds, and the release then goes on in the background.
  */
 final class Acquisition {
   private static final long DOUBT_TIME = 5 * Times.SECOND; // to learn whether a try got the lease
@@ -22,6 +23,7 @@ final class Acquisition {
   private static final long LONG_WAIT = 10 * Times.SECOND; // for a thread that holds a lease
   private static final long POLL_PAUSE = 100 * Times.MILLISECOND;
   private static final long BORROW_TIME = 500 * Times.MILLISECOND; // for a wait, which can poll
+  private static final long CLEANUP_WAIT = 500 * Times.MILLISECOND; // after an interrupt
 
   private final Logins logins;
   private final Waits waits;
@@ -39,6 +41,7 @@ final class Acquisition {
   private long warnAt = began + LONG_WAIT;
   private long doubtUntil;
   private boolean hasMetDroppedRole;
+  private long cleanupWait = CLEANUP_WAIT;
 
   /** A request, unlike a leader, may have a connection of the pool while it waits. */
   Acquisition(Logins logins, Waits waits, Tenures tenures, Tenure tenure, boolean isRequest) {
@@ -58,6 +61,7 @@ final class Acquisition {
    */
   boolean take(Runs run) throws SQLException, InterruptedException {
     boolean isHeld = false;
+    boolean isInterrupted = false;
     tenures.add(tenure, logins.current());
     connections = tenure.login.connections;
     try {
@@ -75,10 +79,12 @@ final class Acquisition {
       waits.checkOpen();
       isHeld = isGranted;
       return isHeld;
+    } catch (InterruptedException error) {
+      isInterrupted = true;
+      throw error;
     } finally {
       if (!isHeld && mayHold) {
-        tenure.stop();
-        tenures.release(tenure, false);
+        releasePossibleGrant(isInterrupted);
       } else if (!isHeld) {
         tenures.remove(tenure);
       }
@@ -88,11 +94,22 @@ final class Acquisition {
     }
   }
 
+  private void releasePossibleGrant(boolean isInterrupted) {
+    tenure.stop();
+    if (isInterrupted) {
+      tenures.releaseAfter(CompletableFuture.completedFuture(null), tenure, false);
+      Background.endsBy(tenure.gone, Clock.now() + cleanupWait);
+    } else {
+      tenures.release(tenure, false);
+    }
+  }
+
   /** Sends statements that change nothing. They outlast the same errors as the wait does. */
   private <T> T ask(Purpose purpose, Question<T> question)
       throws SQLException, InterruptedException {
     Connections.Use<T> use = session -> {
       try {
+        session.isInterruptible = true;
         return question.on(session, answerBy(Clock.now()));
       } catch (SQLException error) {
         if (session.mustNotWait && Errors.has(error, Errors.LOCKED)) {
@@ -223,7 +240,8 @@ final class Acquisition {
   }
 
   private Answer tryOnce(Kind kind) throws SQLException, InterruptedException {
-    Batches.Call call = new Batches.Call(kind, tenure, tenure.ttl(), connectBy(), this::answerBy);
+    Batches.Call call = new Batches.Call(kind, tenure, tenure.names.get(0), tenure.ttl(),
+        connectBy(), this::answerBy);
     try {
       return tenure.login.batches.ask(call, this::askToTry);
     } catch (Unanswered error) {
@@ -240,17 +258,30 @@ final class Acquisition {
     String subject = tenure.subject();
     String owner = tenure.owner;
     long limit = answerBy(Clock.now());
+    session.isInterruptible = true;
     try {
       return tenure.isSingle()
           ? session.ask(limit, Statements.TRY, subject, owner, subject, owner, tenure.ttl())
           : session.ask(limit, Statements.TRY_ALL, subject, owner, tenure.ttl());
     } catch (SQLException error) {
+      if (error instanceof Unanswered && Thread.currentThread().isInterrupted()) {
+        releaseAgainAt(limit);
+      }
       if (times.patience == 0 || !Errors.has(error, "42501")) {
         throw error;
       }
       // A role may have the right to wait, but not to try.
       return askToWait(session, limit, Duration.ZERO);
     }
+  }
+
+  /** A try that an interrupt has cut short may reach the server after the first release. */
+  private void releaseAgainAt(long time) {
+    Alarm.at(time, () -> Background.run(() -> {
+      if (!waits.isClosed()) {
+        tenures.releaseLateGrant(tenure);
+      }
+    }));
   }
 
   private Answer askToWait(Session session, long limit, Duration wait) throws SQLException {
@@ -285,6 +316,7 @@ final class Acquisition {
   /** Another thread sends the statement, because the driver does not react to an interrupt. */
   private Answer waitOn(Session session) throws SQLException, InterruptedException {
     session.keepAlive();
+    session.isInterruptible = true;
     if (waits.needsRoom()) {
       waits.noteRoom(session.hasRoom(answerBy(Clock.now())));
     }
@@ -308,6 +340,7 @@ final class Acquisition {
       if (!isAnswered) {
         mayHold = true;
         session.cancel(answer); // a release before its answer would miss a late grant
+        cleanupWait = answer.isDone() ? CLEANUP_WAIT : 0; // the cancel has used up the time
       }
     }
     if (isPoolShort) {
@@ -331,22 +364,29 @@ final class Acquisition {
     boolean isGranted = answer.value() != null;
     mayHold = mayHold || isGranted;
     long sent = answer.sent();
-    Calls calls = tenure.login.calls;
     if (isGranted && Clock.now() - sent > times.renewal()) {
       // The grant came at an unknown time since then. A renewal has a better one.
       sent = Clock.now();
-      isGranted = (Boolean) calls.ask(sent + times.ttl / 2, times, Statements.RENEW,
+      isGranted = (Boolean) askOnce(sent + times.ttl / 2, Statements.RENEW,
           tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
     }
     if (isGranted) {
       tenure.grant(answer.value(), answer.statements(), began);
       tenures.hold(tenure, sent);
     } else if (mayHold && !tenure.isSingle()) { // some may be left
-      calls.ask(answerBy(Clock.now()), times,
+      askOnce(answerBy(Clock.now()),
           Statements.RELEASE_SEVERAL, tenure.array(), tenure.owner, null);
     }
     mayHold = isGranted;
     return isGranted;
+  }
+
+  private Object askOnce(long limit, String statement, Object... values)
+      throws SQLException, InterruptedException {
+    return tenure.login.calls.use(Purpose.CALL, limit, times.connect(), session -> {
+      session.isInterruptible = true;
+      return session.ask(limit, statement, values).value();
+    });
   }
 
   /** Statements whose answers must come by a time. */

@@ -62,6 +62,20 @@ final class Batches {
     return answer != null ? answer : sendAlone(call, single);
   }
 
+  /** Queues calls whose caller does not wait. It has to read each call when all are answered. */
+  synchronized CompletableFuture<Void> submit(List<Call> queued) {
+    unsent.addAll(queued);
+    provideSender();
+    return CompletableFuture.allOf(
+        queued.stream().map(call -> call.answer).toArray(CompletableFuture<?>[]::new));
+  }
+
+  /** Returns whether the database is known to have the functions for batches. */
+  boolean isSupported() {
+    Statements statements = connections.statements.get();
+    return statements != null && statements.has(Statements.Feature.BATCHES);
+  }
+
   private Answer sendAlone(Call call, Connections.Use<Answer> single)
       throws SQLException, InterruptedException {
     int seconds =
@@ -70,11 +84,9 @@ final class Batches {
   }
 
   private synchronized boolean join(Call call) {
-    Statements statements = connections.statements.get();
     // The way through another thread pays only for a call that would wait, or go that way anyway.
     boolean pays = senders > 0 || alone >= turns || Interruption.closesSockets();
-    if (!call.tenure.isSingle() || call.kind != Kind.POLL
-        && !(pays && statements != null && statements.has(Statements.Feature.BATCHES))) {
+    if (!call.tenure.isSingle() || call.kind != Kind.POLL && !(pays && isSupported())) {
       alone++;
       return false;
     }
@@ -206,7 +218,7 @@ final class Batches {
 
   private static void addArrays(List<Object> values, List<Call> part) {
     if (!part.isEmpty()) {
-      values.add(Statements.array(part, call -> call.tenure.subject()));
+      values.add(Statements.array(part, call -> call.name));
       values.add(Statements.array(part, call -> call.tenure.owner));
       values.add(Statements.array(part, call -> call.time));
     }
@@ -220,6 +232,7 @@ final class Batches {
       call.asleep = asleep;
       call.doubt = doubt;
       Long number = answer == null ? null : (Long) ((Object[]) answer.value())[i];
+      call.isLocked = answer != null && number == null;
       call.answer.complete(number == null ? null
           : new Answer(call.valueOf(number), answer.sent(), answer.statements()));
     }
@@ -233,9 +246,12 @@ final class Batches {
     TRY, POLL, RELEASE
   }
 
-  /** A try or release of one tenure. */
+  /** A try or release of one name of a tenure. */
   static final class Call {
+    final String name;
+    volatile long sent = Times.NEVER;
     boolean isAbandoned; // by its caller, although it was sent
+    boolean isLocked; // its batch has skipped it, because it would have had to wait
 
     private final CompletableFuture<Answer> answer = new CompletableFuture<>();
     private final Kind kind;
@@ -243,7 +259,6 @@ final class Batches {
     private final String time;
     private final long connectBy;
     private final LongUnaryOperator answerBy;
-    private volatile long sent = Times.NEVER;
     private AtomicInteger asleep; // callers of its batch
     private SQLException doubt;
 
@@ -253,9 +268,11 @@ final class Batches {
      * @param time the ttl or keep, as an interval
      * @param answerBy gives the time limit of a statement that is sent at a time
      */
-    Call(Kind kind, Tenure tenure, String time, long connectBy, LongUnaryOperator answerBy) {
+    Call(Kind kind, Tenure tenure, String name, String time, long connectBy,
+        LongUnaryOperator answerBy) {
       this.kind = kind;
       this.tenure = tenure;
+      this.name = name;
       this.time = time;
       this.connectBy = Math.min(connectBy, Clock.now() + tenure.login.connections.connectTime);
       this.answerBy = answerBy;
@@ -277,7 +294,8 @@ final class Batches {
       return number == 0 ? null : number;
     }
 
-    private Answer read() throws Unanswered {
+    /** Returns the answer of the batch, or null if the call has to go alone. */
+    Answer read() throws Unanswered {
       asleep.decrementAndGet();
       if (doubt != null) {
         throw new Unanswered(new SQLException(doubt.getMessage(), doubt.getSQLState(), doubt));

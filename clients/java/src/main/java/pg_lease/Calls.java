@@ -41,7 +41,7 @@ final class Calls {
   }
 
   /** Sends a statement once. The connection and the answer must come by that time. */
-  Object ask(long until, Times times, String statement, Object... values)
+  private Object ask(long until, Times times, String statement, Object... values)
       throws SQLException, InterruptedException {
     return use(Purpose.CALL, until, times.connect(),
         session -> session.ask(until, statement, values)).value();

@@ -104,6 +104,7 @@ final class Connections {
         throw error;
       } finally {
         session.mustNotWait = false;
+        session.isInterruptible = false;
         lastUse = Clock.now();
         giveBack(session, purpose);
       }

@@ -2,6 +2,7 @@ package pg_lease;
 
 import java.nio.channels.ClosedByInterruptException;
 import java.sql.SQLException;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 
 /**
@@ -71,13 +72,68 @@ final class Interruption {
 
   /** Makes a call of the driver so that no interrupt ends it. An interrupt stays pending. */
   static <T> T shield(DriverCall<T> call) throws SQLException {
+    return closesSockets() ? join(Background.start(call::run)) : call.run();
+  }
+
+  /** Makes a call like the method above, and runs an action soon after an interrupt. */
+  static <T> T shield(DriverCall<T> call, Runnable onInterrupt) throws SQLException {
+    if (!closesSockets()) {
+      Watch watch = new Watch(onInterrupt);
+      watch.lookLater();
+      try {
+        return call.run();
+      } finally {
+        watch.end();
+      }
+    }
+    CompletableFuture<T> result = Background.start(call::run);
     try {
-      return closesSockets() ? Background.start(call::run).join() : call.run();
+      Background.await(result, Times.NEVER);
+    } catch (InterruptedException error) {
+      Thread.currentThread().interrupt();
+      onInterrupt.run();
+    }
+    return join(result);
+  }
+
+  private static <T> T join(CompletableFuture<T> result) throws SQLException {
+    try {
+      return result.join();
     } catch (CompletionException failure) {
       if (failure.getCause() instanceof SQLException error) {
         throw error;
       }
       throw failure;
+    }
+  }
+
+  /** Polls the interrupt flag of a thread, which cannot notice it while it reads from a socket. */
+  private static final class Watch {
+    private static final long PAUSE = 250 * Times.MILLISECOND;
+
+    private final Thread watched = Thread.currentThread();
+    private final Runnable onInterrupt;
+    private Alarm next; // null after the end
+
+    Watch(Runnable onInterrupt) {
+      this.onInterrupt = onInterrupt;
+    }
+
+    synchronized void lookLater() {
+      next = Alarm.at(Clock.now() + PAUSE, this::look);
+    }
+
+    private synchronized void look() {
+      if (next != null && watched.isInterrupted()) {
+        onInterrupt.run();
+      } else if (next != null) {
+        lookLater();
+      }
+    }
+
+    synchronized void end() {
+      Alarm.cancel(next);
+      next = null;
     }
   }
 

@@ -352,7 +352,9 @@ public final class Lease implements AutoCloseable {
     try {
       final long until = Clock.now() + Releases.TIME_AFTER_LOSS;
       List<CompletableFuture<?>> reactions = tenure.stop();
-      if (!tenure.isHandedOver) {
+      if (run != null && !run.failureRecord.isDone()) {
+        tenures.releaseAfter(run.failureRecord, tenure, true);
+      } else if (!tenure.isHandedOver) {
         tenures.release(tenure, run == null || run.attempt > 0);
       }
       // What a reaction uses may be gone afterwards.

@@ -1,11 +1,11 @@
 package pg_lease;
 
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import java.util.function.LongUnaryOperator;
 import java.util.stream.IntStream;
 import pg_lease.Errors.Crowded;
 import pg_lease.Errors.Unanswered;
@@ -15,15 +15,18 @@ import pg_lease.Session.Answer;
  * Releases leases. A release that meets a fence pauses without a connection. It goes on in the
  * background, because the fence may belong to the caller's own transaction. So does a release
  * without an answer, until the lease has expired.
+ *
+ * <p>Releases that have met a fence are repeated in batches, so that they keep up with any number
+ * of transactions. One thread at a time does all other background work.
  */
 final class Releases {
   static final long TIME = 5 * Times.SECOND; // without an answer of the server
   static final long TIME_AFTER_LOSS = Times.SECOND;
+  static final Exit PENDING = new Exit(TIME); // a process may exit right after its commit
   private static final long CALLER_TIME = 200 * Times.MILLISECOND; // at a fence
   private static final long FIRST_PAUSE = 30 * Times.MILLISECOND;
   private static final long FIRST_OWN_PAUSE = 5 * Times.MILLISECOND; // the commit is usually next
   private static final long LONGEST_PAUSE = 500 * Times.MILLISECOND;
-  private static final Exit BLOCKED = new Exit(TIME); // a process may exit right after its commit
 
   private final Batches batches;
   private final Background.Serial background = new Background.Serial(Integer.MAX_VALUE);
@@ -55,7 +58,7 @@ final class Releases {
   /** Releases in the background whatever that owner has got by now. */
   void releaseLater(Tenure tenure) {
     Release release = new Release(tenure, false, Times.NEVER, () -> { });
-    BLOCKED.waitFor(release.done);
+    PENDING.waitFor(release.done);
     release.repeatLater();
   }
 
@@ -101,12 +104,58 @@ final class Releases {
       if (done.isDone()) {
         return;
       }
-      Alarm.at(again, () -> background.run(() -> {
-        if (!attempt(Math.min(Clock.now() + TIME, expiry)) && isClosed && !isFenced) {
-          end();
+      boolean fitsBatch = isFenced && again < expiry && (tenure.isSingle() || isInOwnFence);
+      Alarm.at(again, fitsBatch && batches.isSupported()
+          ? this::repeatInBatch : () -> background.run(this::repeatAndWait));
+    }
+
+    private void repeatAndWait() {
+      if (!attempt(Math.min(Clock.now() + TIME, expiry)) && isClosed && !isFenced) {
+        end();
+      }
+      repeatLater();
+    }
+
+    private void repeatInBatch() {
+      long until = Math.min(Clock.now() + TIME, expiry);
+      List<Batches.Call> calls = left.stream().map(name -> call(name, until)).toList();
+      batches.submit(calls).thenRun(() -> noteBatch(calls));
+    }
+
+    /** Runs in the thread that sends the batches, so it must not wait. */
+    private void noteBatch(List<Batches.Call> calls) {
+      List<String> unreleased = new ArrayList<>();
+      for (Batches.Call call : calls) {
+        try {
+          Answer answer = call.read();
+          hasMissed = hasMissed || answer != null && !(Boolean) answer.value();
+          if (answer == null) {
+            unreleased.add(call.name);
+          }
+        } catch (Unanswered error) {
+          isUnsure = true;
+          unreleased.add(call.name);
         }
+      }
+      left = unreleased;
+      // After a batch that has failed, the release finds out the reason alone.
+      isFenced = calls.stream().anyMatch(call -> call.isLocked);
+      tenure.isKeptByFence = isFenced && isInOwnFence
+          && Internals.showsTransaction(fenced.connection());
+      if (left.isEmpty()) {
+        background.run(() -> {
+          note(true, calls.get(0).sent);
+          end();
+        });
+      } else {
+        pauseAtFence();
         repeatLater();
-      }));
+      }
+    }
+
+    private void pauseAtFence() {
+      again = Clock.now() + fencePause;
+      fencePause = Math.min(2 * fencePause, LONGEST_PAUSE);
     }
 
     /** Asks once. Returns false if the release has to be repeated. */
@@ -114,18 +163,18 @@ final class Releases {
       isFenced = false;
       try {
         if (Clock.now() < expiry) {
-          note(Interruption.defer(() -> send(until)));
+          Answer answer = Interruption.defer(() -> send(until));
+          note((Boolean) answer.value(), answer.sent());
         }
       } catch (SQLException error) {
         isUnsure = isUnsure || error instanceof Unanswered;
         isFenced = Errors.has(error, Errors.LOCKED);
         tenure.isKeptByFence = isFenced && isInOwnFence;
         if (isFenced || error instanceof Crowded) {
-          BLOCKED.waitFor(done);
+          PENDING.waitFor(done);
         }
         if (isFenced) {
-          again = Clock.now() + fencePause;
-          fencePause = Math.min(2 * fencePause, LONGEST_PAUSE);
+          pauseAtFence();
           return false;
         }
         again = outage.next("release " + tenure.title(), error, expiry);
@@ -138,10 +187,21 @@ final class Releases {
     }
 
     private Answer send(long until) throws SQLException, InterruptedException {
-      String keep = Statements.interval(hasWorked ? tenure.keep : null);
-      LongUnaryOperator answerBy = sent -> Math.max(until, sent + TIME_AFTER_LOSS);
-      return batches.ask(new Batches.Call(Batches.Kind.RELEASE, tenure, keep, until, answerBy),
-          session -> sendAlone(session, answerBy.applyAsLong(Clock.now()), keep));
+      return batches.ask(call(left.get(0), until),
+          session -> sendAlone(session, answerBy(until, Clock.now()), keep()));
+    }
+
+    private Batches.Call call(String name, long until) {
+      return new Batches.Call(Batches.Kind.RELEASE, tenure, name, keep(), until,
+          sent -> answerBy(until, sent));
+    }
+
+    private long answerBy(long until, long sent) {
+      return Math.max(until, sent + TIME_AFTER_LOSS);
+    }
+
+    private String keep() {
+      return Statements.interval(hasWorked ? tenure.keep : null);
     }
 
     private Answer sendAlone(Session session, long until, String keep) throws SQLException {
@@ -186,9 +246,9 @@ final class Releases {
       return new Answer(true, answer.sent(), answer.statements());
     }
 
-    private void note(Answer answer) {
-      if ((Boolean) answer.value() && !hasMissed || isUnsure) {
-        tenure.noteRelease(answer.sent());
+    private void note(boolean wasHeld, long sent) {
+      if (wasHeld && !hasMissed || isUnsure) {
+        tenure.noteRelease(sent);
       } else if (hasWorked) {
         tenure.lose(explainRefusal());
       }

@@ -5,16 +5,20 @@ import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.Locale;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executors;
 import java.util.function.LongSupplier;
 
 /** The options that name a piece of work, and the record of an attempt at it. */
 final class Runs {
   private static final long LONGEST_RECORD = 3600 * Times.SECOND;
+  private static final long FAILURE_WAIT = 5 * Times.SECOND; // of the caller, for the record
 
   String key; // fixed before the wait
   int attempt;
   volatile boolean isFinishedByWork;
   boolean hasSucceeded; // as the library has recorded
+  volatile CompletableFuture<?> failureRecord = CompletableFuture.completedFuture(null);
 
   private final Tenure tenure;
   private final Plan plan;
@@ -134,14 +138,19 @@ final class Runs {
     return tenure.tokens.get(tenure.subject());
   }
 
-  /** Records a failure if it can. Otherwise the run counts as lost. */
+  /**
+   * Records a failure if it can. Otherwise the run counts as lost. The caller waits only a few
+   * seconds for {@link #failureRecord}, because it has an exception to throw.
+   */
   void fail(Throwable cause) {
     if (!tenure.isStopped) {
-      fail(cause.toString().replace('\0', ' '));
+      String detail = cause.toString().replace('\0', ' ');
+      failureRecord = Background.start(Executors.callable(() -> recordFailure(detail)));
+      Background.endsBy(failureRecord, Clock.now() + FAILURE_WAIT);
     }
   }
 
-  private void fail(String detail) {
+  private void recordFailure(String detail) {
     long until = Clock.now() + (tenure.isLost() ? Releases.TIME_AFTER_LOSS : tenure.times.answer());
     LongSupplier whileHeld = recordDeadline();
     LongSupplier deadline = () -> tenure.isLost() ? until : whileHeld.getAsLong();
@@ -156,7 +165,7 @@ final class Runs {
       boolean isDecided =
           Errors.has(error, "55000") || isFinishedByWork && Errors.has(error, Errors.LOCKED);
       if (Errors.has(error, "22P05") && !plain.equals(detail)) { // not in the database's encoding
-        fail(plain);
+        recordFailure(plain);
       } else if (!isDecided && !Errors.has(error, "LEASE")) {
         Log.warn("could not record the failed run of " + tenure.title(), error);
       }

@@ -28,6 +28,7 @@ final class Session {
   private static final int BUSY = 50; // after so many statements, it pays to prepare them
   private static final long FRESH = 100 * Times.MILLISECOND; // after the last use
   private static final long CUT_TIME = 50 * Times.MILLISECOND; // for the cancel request before it
+  private static final long TIME_AFTER_INTERRUPT = Times.SECOND; // for the answer
   private static final int KNOCK_MILLISECONDS = 200; // for a port to refuse a connection
 
   final boolean isBorrowed; // from a pool of the application
@@ -37,6 +38,7 @@ final class Session {
   long lastUse = Clock.now();
   boolean yieldsToLoan; // under a tight CONNECTION LIMIT
   boolean mustNotWait; // for a lock, until the session is given back
+  boolean isInterruptible; // an interrupt shortens the time limit, until the session is given back
 
   private final Connection db;
   private final PGConnection driver; // null if a wrapper hides it
@@ -138,9 +140,9 @@ final class Session {
   }
 
   private <T> T within(long until, Interruption.DriverCall<T> call) throws SQLException {
-    return Interruption.shield(() -> {
-      long sent = Clock.now();
-      setLimit(until);
+    long sent = Clock.now();
+    setLimit(until);
+    Interruption.DriverCall<T> limited = () -> {
       try {
         T result = call.run();
         Log.endOutage();
@@ -151,7 +153,10 @@ final class Session {
         endLimit();
         lastUse = Clock.now();
       }
-    });
+    };
+    return isInterruptible
+        ? Interruption.shield(limited, () -> hurry(Clock.now() + TIME_AFTER_INTERRUPT))
+        : Interruption.shield(limited);
   }
 
   private Object send(String statement, Object[] values) throws SQLException {

@@ -3,6 +3,7 @@ package pg_lease;
 import java.util.Collections;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
 /** The tenures of a Leases object, each from its call to the end of its release. */
@@ -54,6 +55,13 @@ final class Tenures {
     tenure.login.releases.release(tenure, hasWorked, () -> leave(tenure));
   }
 
+  /** Releases the lease in the background when a step has ended. Renewals go on until then. */
+  void releaseAfter(CompletableFuture<?> step, Tenure tenure, boolean hasWorked) {
+    forgetNames(tenure);
+    Releases.PENDING.waitFor(tenure.gone);
+    step.whenCompleteAsync((value, error) -> release(tenure, hasWorked), Background::run);
+  }
+
   /** Releases a grant that came after its caller had given up, once the tenure is over. */
   void releaseLateGrant(Tenure tenure) {
     tenure.gone.thenRun(() -> tenure.login.releases.releaseLater(tenure));
@@ -66,8 +74,12 @@ final class Tenures {
   }
 
   private void forget(Tenure tenure) {
-    tenure.names.forEach(name -> held.remove(name, tenure));
+    forgetNames(tenure);
     tenure.login.renewer.remove(tenure);
+  }
+
+  private void forgetNames(Tenure tenure) {
+    tenure.names.forEach(name -> held.remove(name, tenure));
   }
 
   private void leave(Tenure tenure) {

@@ -132,6 +132,10 @@ final class Waits {
     }
   }
 
+  boolean isClosed() {
+    return isClosed;
+  }
+
   /** Ends all waits. */
   synchronized void close() {
     isClosed = true;
