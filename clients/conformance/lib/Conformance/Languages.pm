@@ -25,16 +25,17 @@ my $jars = join ':', "$built/java/probe.jar", map { "/usr/share/java/$_.jar" } q
 # pool: the probe knows PROBE_POOL
 # borrows: the library borrows from a pool that hides its settings, or if the server refuses its own connections
 # cancels: the order `cancel` ends "any" job, or those of the "main" thread
+# cancel_seconds: how long a cancelled acquisition may wait for an unresponsive server
 # logs_apart: the log and on_event have their own threads
 # sees_transactions: the library can tell that the caller's fenced transaction is open
 # combines: calls at the same time share a statement
 # names_locks: on servers before 1.2, the error of a loss says if a locked row has prevented the renewal
 # ends_context: a hand-over gives the work the signal of a loss
 # record_is_lost: a success that cannot be recorded ends with Lost, instead of the driver's error
-my %usual = (logs_apart => 1, sees_transactions => 1, names_locks => 1);
+my %usual = (cancel_seconds => 2, logs_apart => 1, sees_transactions => 1, names_locks => 1);
 my %go = (
 	has => [ 'test', '-x', "$built/go/probe" ], run => ["$built/go/probe"],
-	pool => 1, borrows => 1, cancels => 'any', combines => 1, ends_context => 1);
+	pool => 1, borrows => 1, cancels => 'any', cancel_seconds => 0, combines => 1, ends_context => 1);
 my %python = (
 	has => [ $python, '-c', 'import psycopg, psycopg_pool' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
 	forks => 1, pool => 1, borrows => 1, cancels => 'main', combines => 1, names_locks => 0, record_is_lost => 1);

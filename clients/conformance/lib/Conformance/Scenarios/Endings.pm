@@ -23,6 +23,16 @@ sub rest_is_released
 	return $s->expect_is($s->last_end($id), 'released', "the end of $id");
 }
 
+# Waits until no lease is held. Returns how often none was released for that many seconds.
+sub count_pauses_between_releases
+{
+	my ($s, $seconds) = @_;
+	my %first_seen;    # the time, by the number of leases that are held
+	$s->wait_until(sub { $first_seen{ $s->held } //= time; $first_seen{0} }, 'all are free long before the expiry');
+	my @times = sort { $a <=> $b } values %first_seen;
+	return scalar grep { $times[$_] - $times[ $_ - 1 ] > $seconds } 1 .. $#times;
+}
+
 my %scenarios = (
 	40 => [ '16 releases that wait for a fence delay no other call', 9, sub {
 		my ($s) = @_;
@@ -178,6 +188,27 @@ my %scenarios = (
 		$s->expect(scalar $jobs->messages_like('in time|no answer for \d+ ms'), 'the error says that the time is up');
 		$s->wait_until(sub { !$s->sessions(q{state = 'active'}) }, 'the statement is cancelled');
 	}, load => 0.1, since => 1.1, libraries => 1.4 ],
+	104 => [ 'the releases after 20 fenced transactions do not take a round trip each', 5, sub {
+		my ($s) = @_;
+		my ($round_trip, @ids) = (0.3, 1 .. 20);
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		for my $id (@ids)
+		{
+			$jobs->hold($id);
+			$jobs->order(fence => $id);
+			$jobs->finish($id);
+		}
+
+		# Some probes commit one transaction after the other. With this fence, all leases can be released at the same moment.
+		my $fence = $s->begin('SELECT lease_fence(name, token) FROM leases');
+		$jobs->order(commit => @ids);
+		$s->wait_until(sub { !$s->sessions(q{state = 'idle in transaction'}) }, 'the jobs have committed');
+		$relay->order("slow $round_trip");
+		$fence->must('COMMIT');
+		my $round_trips = count_pauses_between_releases($s, 0.7 * $round_trip);
+		$s->expect($round_trips <= @ids / 2, "at most one round trip for two releases, not $round_trips in all");
+	}, since => 1.3, libraries => 1.5 ],
 );
 
 sub scenarios { return %scenarios }

@@ -46,6 +46,22 @@ sub cancel_stays_open
 	return $s->expect(time > $until, 'the sender of a cancel request does not disconnect');
 }
 
+sub returned_soon_after_cancel
+{
+	my ($s, $seconds, $what) = @_;
+	my $allowed = $s->{language}{cancel_seconds};
+	return $s->within(0.5, $seconds - $allowed, "$allowed s after it was cancelled, $what returns");
+}
+
+sub cancel_on_frozen_network
+{
+	my ($s, $jobs, $id) = @_;
+	my $cancelled = $jobs->order(cancel => $id);
+	$jobs->ends('busy', $id);
+	returned_soon_after_cancel($s, $jobs->latest(end => $id) - $cancelled, "job $id");
+	return $s->relay->order('thaw');
+}
+
 my %scenarios = (
 	10 => [ 'the network freezes', 6, sub { work_on_silent_network($_[0], 'freeze') } ],
 	11 => [ 'the network is cut, and new connections are refused', 5, sub { work_on_silent_network($_[0], 'cut') } ],
@@ -244,6 +260,44 @@ my %scenarios = (
 		$jobs->finish(qw(short long));
 		$s->wait_until(sub { $jobs->messages_like('could not renew .*: .*answer') }, 'the log tells of the renewal');
 	}, load => 0.1, libraries => 1.4 ],
+	105 => [ 'a cancelled call does not wait for a frozen network, and its lease is released later', 8, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		$relay->order('freeze');
+		$jobs->run('main_connecting');
+		$s->pause(0.5);
+		cancel_on_frozen_network($s, $jobs, 'main_connecting');
+
+		my $lock = $s->begin('LOCK TABLE dist_lock');
+		$jobs->run('main_trying');
+		$s->wait_until(sub { $s->waiting_for_tables }, 'the statement has reached the server');
+		$relay->order('freeze');
+		$lock->must('COMMIT');
+		$s->wait_until(sub { $s->grants('main_trying') }, 'the lease is granted');
+		cancel_on_frozen_network($s, $jobs, 'main_trying');
+		$s->wait_until(sub { $s->held == 0 }, 'the lease is free long before the expiry');
+
+		$s->hold;
+		$jobs->run('main_waiting', name => 'job', wait => 150);
+		$s->wait_until(sub { $s->waiting }, 'it queues');
+		$relay->order('freeze');
+		$s->release;
+		$s->wait_until(sub { $s->grants == 2 }, 'the lease is granted to the waiter');
+		cancel_on_frozen_network($s, $jobs, 'main_waiting');
+		$s->wait_until(sub { $s->held == 0 }, 'the lease of the waiter is free long before the expiry');
+	}, load => 0.25, needs => 'cancels', libraries => 1.5 ],
+	106 => [ 'a waiter that is told to stop does not wait for a frozen network', 4, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		$s->hold;
+		my $probe = $s->queued(ttl => 60);
+		$relay->order('freeze');
+		my $stopped = $probe->end_input;
+		$s->wait_until(sub { $probe->outcome }, 'the call returns');
+		$s->expect_is($probe->outcome, 'busy', 'the outcome');
+		returned_soon_after_cancel($s, $probe->ended_at - $stopped, 'the call');
+	}, load => 0.25, libraries => 1.5 ],
 );
 
 sub scenarios { return %scenarios }

@@ -41,7 +41,7 @@ my %scenarios = (
 		$s->expect_is($s->run_states, join(' ', ('succeeded') x 6), 'the record');
 		$s->expect($jobs->messages_like('record') <= 6, 'at most one line for each run');
 		$jobs->finish('leader');
-	}, load => 0.5 ],
+	}, load => 0.5, libraries => 1.4 ],
 	84 => [ 'a success is recorded over the session of the renewer, which waits for no lock', 18, sub {
 		my ($s) = @_;
 		my $role = $s->role('changed');
@@ -62,7 +62,7 @@ my %scenarios = (
 		$lock->must('COMMIT');
 		$jobs->ends('done', 'job');
 		$s->expect_is($s->run_states, 'succeeded succeeded', 'the record');
-	}, load => 0.25 ],
+	}, load => 0.25, libraries => 1.4 ],
 	85 => [ 'the recording ends at an error that would recur, and with close()', 8, sub {
 		my ($s) = @_;
 		my $jobs = $s->jobs(PGUSER => 'visitor');
@@ -79,10 +79,27 @@ my %scenarios = (
 		$jobs->close_leases;
 		$jobs->ends('error.*|lost', 'closed');
 		$s->wait_until(sub { $s->held == 0 }, 'no lease is renewed');
-	}, load => 0.25 ],
+	}, load => 0.25, libraries => 1.4 ],
+	103 => [ 'while the table of runs is locked, a failed job throws, and its failure is recorded later', 10, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		$jobs->hold($_, once => 'key') for qw(failure success);
+		my $lock = lock_runs($s);
+		$jobs->order(return => 'success');
+		my $failed = $jobs->order(fail => 'failure');
+		$jobs->ends('own', 'failure');
+		$s->within(2, $jobs->latest(end => 'failure') - $failed - 5, 'after 5 s, the call throws');
+		$s->pause(2);
+		$s->expect(!$jobs->clock(end => 'success'), 'a success waits for its record');
+		$lock->must('COMMIT');
+		$jobs->ends('done', 'success');
+		$s->wait_until(sub { $s->held == 0 }, 'both are free long before the expiry');
+		$s->expect_is($s->run_states, 'failed succeeded', 'the record');
+		$s->expect_is($s->sql(q{SELECT count(*) FROM lease_runs WHERE detail LIKE '%the work failed%'}), 1, 'runs with the text of the error');
+	}, load => 0.25, libraries => 1.5 ],
 );
 
-push @$_, since => 1.2, libraries => 1.4 for values %scenarios;
+push @$_, since => 1.2 for values %scenarios;
 
 sub scenarios { return %scenarios }
 
