@@ -11,7 +11,7 @@ require (
 	github.com/lib/pq v1.12.3
 	gorm.io/driver/postgres v1.6.3
 	gorm.io/gorm v1.31.2
-	lease v1.4.0
+	lease v0.0.0
 )
 
 require (

@@ -1,13 +1,11 @@
 -- Installs or upgrades lease in PL/pgSQL, for servers that cannot load the extension. The owner of the database runs
 -- this file with psql, in a web console or as a migration. It is one statement, and leaves all settings as they were.
---
--- sql/hosted/generate makes lease-hosted-plain.sql from sql/hosted/all.sql. Edit the parts in that folder.
 
 -- +migrate Up
 -- +migrate StatementBegin
 DO $script$
 DECLARE
-    script_version CONSTANT integer[] := '{1,4}';
+    script_version CONSTANT integer[] := '{@version@}';
     installed integer[];            -- the version before this run, or NULL
     is_current boolean := false;    -- this version is installed, and has all its objects
     target pg_catalog.regnamespace; -- the schema for the names that users call
@@ -26,9 +24,9 @@ IF NOT is_current THEN
 \ir version.sql
 \ir names.sql
 SET LOCAL lock_timeout = '10s'; -- for all rounds together
-\ir ../runs/lock.sql
+\ir lock.sql
 SET LOCAL lock_timeout = '2s';
-\ir ../runs/from-1.2.sql
+\ir from-1.2.sql
 \ir ../runs/table.sql
 \ir tables.sql
 \ir arguments.sql

@@ -42,15 +42,16 @@ DECLARE
     may_delete_all CONSTANT boolean := pg_catalog.has_table_privilege('dist_lock_run', 'DELETE');
 BEGIN
     -- Leaves out the last success of each name. Without `keep_last`, only a name with a younger run keeps it.
+    -- The conditions on started_at select the partial index of names. The planner may drop an IS NOT NULL here.
     SELECT pg_catalog.array_agg(k.name), pg_catalog.array_agg(k.key) INTO names, keys
       FROM (SELECT g.name COLLATE "C", g.key COLLATE "C" FROM unnest(names, keys) AS g (name, key)
             EXCEPT
             SELECT n.name, (SELECT r.key FROM lease_runs AS r
-                             WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at IS NOT NULL AND r.succeeded
+                             WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at >= '-infinity' AND r.succeeded
                              ORDER BY r.name DESC, r.started_at DESC LIMIT 1)
               FROM (SELECT DISTINCT pg_catalog.unnest(names) COLLATE "C") AS n (name)
              WHERE keep_last OR (SELECT r.started_at FROM lease_runs AS r
-                                  WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at IS NOT NULL
+                                  WHERE r.name = ANY (ARRAY[n.name]) AND r.started_at >= '-infinity'
                                   ORDER BY r.name DESC, r.started_at DESC LIMIT 1) > cutoff) AS k;
 
     -- Leaves out each key that has a young or running attempt, or whose period has not ended.

@@ -30,8 +30,7 @@ CXXFLAGS ?= -O2 -g
 FLAGS := $(CXXFLAGS) -std=c++17 -Wall -Wextra -pthread \
 	$(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage -fprofile-update=atomic) \
 	$(LEASECTL_SANITIZE:%=-fno-sanitize-recover=all -fsanitize=% -fno-sanitize=vptr)
-DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) -DLEASE_VERSION='"$(VERSION)"' \
-	$(if $(LEASECTL_PORTABLE),-DLEASECTL_PORTABLE)
+DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) $(if $(LEASECTL_PORTABLE),-DLEASECTL_PORTABLE)
 # leasectl finds the server's libpq by an rpath, as psql does, unless the server was built without one, as in Debian.
 # A server that meson has built tells that only through PGXS, which a machine with only libpq lacks.
 WITHOUT_RPATH := $(or $(findstring --disable-rpath,$(shell $(PG_CONFIG) --configure)),$(shell \
@@ -52,7 +51,9 @@ $(OUT)/leasectl: $(OBJECTS) $(OUT)/.link-flags
 	$(CXX) $(FLAGS) -o $@ $(OBJECTS) $(if $(COVERAGE),$(TOP)/test/coverage/flush.cpp) $(LINK_FLAGS)
 $(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
 	@mkdir -p $(@D)
-	$(CXX) $(FLAGS) $(DEFINES) -MMD -MP -MT '$$(OUT)/$*.o' -c -o $@ $<
+	$(CXX) $(FLAGS) $(DEFINES) $(SAY_VERSION) -MMD -MP -MT '$$(OUT)/$*.o' -c -o $@ $<
+$(OUT)/main.o: SAY_VERSION = -DLEASE_VERSION='"$(VERSION)"'
+$(OUT)/main.o: $(TOP)/lease.control
 # These lists stay usable if ccache rewrites their paths, or if a source has moved.
 -include $(OBJECTS:.o=.d)
 %.cpp: ;
@@ -69,6 +70,8 @@ $(OUT)/.flags: USED = $(CXX) $(FLAGS) $(DEFINES)
 $(OUT)/.link-flags: USED = $(LINK_FLAGS)
 $(OUT)/.flags $(OUT)/.link-flags: FORCE
 	@mkdir -p $(@D)
+	@# The version among the flags of an earlier build is no reason to compile everything again.
+	@! grep -qs LEASE_VERSION $@ || { sed 's/ -DLEASE_VERSION=[^ ]*//' $@ >$@.tmp && touch -r $@ $@.tmp && mv $@.tmp $@; }
 	@echo '$(USED)' | cmp -s - $@ || echo '$(USED)' >$@
 
 install-leasectl: $(FILES)

@@ -75,11 +75,15 @@ for my $file (@ARGV)
 	if ($file =~ /\.sql$/)
 	{
 		$text =~ s/^\\.*$//mg;
-		$text =~ s/^-- Begin of the copy.*^-- End of the copy//ms;    # test/sql/runs_search_path.sql checks the runs
 		$text =~ s/--.*$//mg;
 		$text =~ s/^SET LOCAL search_path = pg_catalog, pg_temp;.*//ms;    # the rest finds nothing of others
-		# An update adds columns to views. The server refuses this for views of others.
-		$text =~ s/\bOR REPLACE VIEW\b/VIEW/g if $file =~ /--.*--/;
+		# An update replaces views and routines, which the server refuses for those of others.
+		# test/sql/runs_search_path.sql checks the routines in PL/pgSQL.
+		if ($file =~ /--.*--/)
+		{
+			$text =~ s/\bOR REPLACE VIEW\b/VIEW/g;
+			$text =~ s/^CREATE (?:OR REPLACE )?(?:FUNCTION|PROCEDURE) [^;]*^LANGUAGE plpgsql .*?^END \$\$;//msg;
+		}
 		check_sql($file, $_, 1) for split /;\s*$/m, $text;
 		$bad++, print "$file: CREATE OR REPLACE or IF NOT EXISTS adopts what others made\n"
 		  if $text =~ /\bOR\s+REPLACE\b|\bIF\s+NOT\s+EXISTS\b/i;

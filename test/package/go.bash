@@ -40,7 +40,7 @@ in_module() (
         GIT_CONFIG_KEY_0=url.file://$dir/lease.insteadOf GIT_CONFIG_VALUE_0=https://lease.invalid/lease
     write_example "$dir/$1" && cd "$dir/$1" && go mod init report &&
         go mod edit -require github.com/lib/pq@v1.10.7 -replace "github.com/lib/pq=$drivers/src/github.com/lib/pq" &&
-        go mod edit -require lease@v1.4.0 -replace "lease=$2" &&
+        go mod edit -require "$(grep -om 1 'lease@v[0-9.]*' "$top/clients/go/README.md")" -replace "lease=$2" &&
         go mod tidy && reports go run . &&
         cmp "$top/LICENSE" "$(go list -m -f '{{.Dir}}' lease)/LICENSE"
 )

@@ -19,9 +19,7 @@ loads_from() {
 
 # has_files PREFIX SUBFOLDER: PREFIX has exactly the files of an installation.
 has_files() {
-    local files=(lease.control sql/lease--*.sql)
-    files=("${files[@]#sql/}")
-    diff <(cd "$1" && find . -type f | sort) <(printf './%s\n' "lib$2/lease.so" "${files[@]/#/share$2/extension/}" \
+    diff <(cd "$1" && find . -type f | sort) <(printf './%s\n' "lib$2/lease.so" "${extension_files[@]/#/share$2/extension/}" \
         bin/leasectl share/man/man1/leasectl.1 share/bash-completion/completions/leasectl | sort)
 }
 

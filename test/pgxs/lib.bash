@@ -23,6 +23,10 @@ does_nothing() {
     log=$(make "$@" 2>&1) && ! grep -e ' -o ' <<<"$log"
 }
 
+version=$(sed -n "s/^default_version = '\(.*\)'/\1/p" lease.control)
+# The files in the server's folder of extensions. The install script is in sql/ only after its release.
+mapfile -t extension_files < <(cd sql && printf '%s\n' lease.control lease--*.sql "lease--$version.sql" | sort -u)
+
 # As in the Makefile.
 completions=$("$PG_CONFIG" --sharedir)/bash-completion/completions
 [[ $("$PG_CONFIG" --bindir) != /usr/* ]] || completions=/usr/share/bash-completion/completions
@@ -37,7 +41,6 @@ installed_in() {
     [ $# -gt 0 ] || set -- "$("$PG_CONFIG" --bindir)/leasectl" \
         "$("$PG_CONFIG" --mandir)/man1/leasectl.1" "$completions/leasectl"
     diff <(cd "$dir" && find . -type f | sort) <(
-        printf '.%s\n' "$lib/lease.so" "$share/extension/lease.control" sql/*--*.sql "$@" |
-            sed "s#^\.sql/#.$share/extension/#" | grep -v '^\.none$' | sort
+        printf '.%s\n' "$lib/lease.so" "${extension_files[@]/#/$share/extension/}" "$@" | grep -v '^\.none$' | sort
     )
 }

@@ -43,6 +43,8 @@ complain("version $meta->{version} is not the one in clients/python/pyproject.to
   unless slurp('clients/python/pyproject.toml') =~ /^version = "\Q$meta->{version}\E"$/m;
 complain("version $meta->{version} is not the one in clients/node/package.json")
   unless decode_json(slurp('clients/node/package.json'))->{version} eq $meta->{version};
+complain("version $meta->{version} is not the one in clients/java/pom.xml")
+  unless slurp('clients/java/pom.xml') =~ m{^  <version>\Q$meta->{version}\E</version>$}m;
 complain("version of the specification is not 1.0.x") unless $meta->{'meta-spec'}{version} =~ /^1\.0\.\d+$/;
 complain("license \"$meta->{license}\" is not the one in LICENSE")
   unless $meta->{license} eq 'postgresql' && slurp('LICENSE') =~ /^PostgreSQL License/i;
@@ -65,7 +67,6 @@ complain('it has to provide lease alone') unless join(' ', keys %{ $meta->{provi
 for my $provided (values %{ $meta->{provides} })
 {
 	complain('another version is provided') unless $provided->{version} eq $meta->{version};
-	complain("no script leads to $control") unless $provided->{file} =~ m{^sql/lease--(?:[\d.]+--)?\Q$control\E\.sql$};
 	-e or complain("there is no $_") for @$provided{qw(file docfile)};
 }
 for my $phase (keys %{ $meta->{prereqs} })

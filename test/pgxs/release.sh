@@ -7,18 +7,41 @@ trap 'rm -rf "$dir"' EXIT
 
 ok 'META.json keeps to the rules' perl test/pgxs/meta.pl
 
-# Changes all scripts in a copy, as if the last version were released or not, and prints those that the checksums accept.
-accepted_after_freeze() (
-    mkdir -p "$dir/freeze/test" && cp -r Makefile META.json lease.control sql "$dir/freeze" && cp -r test/harness "$dir/freeze/test"
-    cd "$dir/freeze" && echo "$1" >CHANGELOG.md
-    echo '-- changed' | tee -a sql/lease--*.sql >/dev/null
-    make -s freeze
-    sha256sum --check sql/released.sha256 2>/dev/null | sed -n 's/: OK$//p'
-)
-version=$(sed -n "s/^default_version = '\(.*\)'/\1/p" lease.control)
-ok 'make freeze renews only the unreleased version' \
-    diff <(accepted_after_freeze '## [Unreleased]') <(printf '%s\n' sql/lease*--"$version".sql)
-ok 'make freeze renews nothing after the release' diff <(accepted_after_freeze "## [$version.0] - 2000-01-01") /dev/null
+# Takes a copy through the life of a version: it opens 9.0, releases it, and opens 9.1.
+mkdir -p "$dir/freeze/test"
+cp -r Makefile META.json lease.control sql "$dir/freeze" && cp -r test/harness test/consistency "$dir/freeze/test"
+pushd "$dir/freeze" >/dev/null || exit
+open_version() { sed -i "s/^default_version = .*/default_version = '$2'/" lease.control && echo "-- $2" >"sql/lease--$1--$2.sql"; }
+accepted() { ! test/consistency/scripts.sh | grep -A 9 '^not ok'; }
+refused() { test/consistency/scripts.sh | grep "^not ok.*$1"; }
+# refused_after_change FILE CHECK
+refused_after_change() {
+    local status=0
+    cp "$1" "$dir/original" && echo '-- changed' >>"$1"
+    refused "$2" || status=1
+    cp "$dir/original" "$1"
+    return "$status"
+}
+installs() { make -n install LEASECTL= | grep -E "install.* $1 "; }
+[ -e "sql/lease--$version.sql" ] || make -s freeze >/dev/null
+open_version "$version" 9.0
+echo '## [Unreleased]' >CHANGELOG.md
+ok 'an open version needs no checksums' accepted
+echo '## [9.0.0] - 2000-01-01' >CHANGELOG.md
+ok 'a release without make freeze is refused' refused 'has a checksum'
+ok 'make freeze' make freeze
+ok 'a frozen release is accepted' accepted
+ok 'make install takes the frozen script' installs '[^ ]*sql/lease--9.0.sql'
+ok 'a second make freeze is refused' grep 'is frozen' <<<"$(make freeze 2>&1)"
+ok 'a change of the sources is refused after the release' refused_after_change sql/runs/start.sql 'give its install script'
+ok 'so is a change of the update script' refused_after_change "sql/lease--$version--9.0.sql" 'as they were released'
+open_version 9.0 9.1
+echo '-- changed' >>sql/runs/start.sql
+ok 'the next version may change the sources' accepted
+ok 'it builds its own install script' installs '[^ ]*build/lease--9.1.sql'
+ok 'it still installs the released one' installs '[^ ]*sql/lease--9.0.sql'
+ok 'a change of the released install script is refused' refused_after_change sql/lease--9.0.sql 'as they were released'
+popd >/dev/null || exit
 
 # Makes the archive in a repository as it would be committed.
 copy_sources "$dir/tree"

@@ -6,7 +6,7 @@ require (
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/redis/go-redis/v9 v9.24.0
-	lease v1.4.0
+	lease v0.0.0
 )
 
 require (

@@ -12,6 +12,8 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $repository = "$FindBin::Bin/../../..";
+my ($current) = slurp_file("$repository/lease.control") =~ /^default_version = '(.*)'$/m;
+my $next = $current =~ s/(\d+)$/$1 + 1/er;
 my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
 plan skip_all => '!!! UPGRADES NEED make test-server, AND A SERVER THAT LOADS AN EXTENSION FROM ELSEWHERE' unless $places;
 
@@ -81,24 +83,24 @@ acquire($waiter, 'held', 'waiter', '1 h');
 asleep($look, $waiter);
 calls_work($old, 'current version');
 
-# The files are those of 1.5, and the database is not updated yet.
+# The files are those of the next version, and the database is not updated yet.
 system_or_bail('cp', "$repository/test/upgrade/answer.cpp", "$tree/src/entry/");
-system_or_bail('cp', "$repository/test/upgrade/lease--1.4--1.5.sql", "$tree/sql/");
-install_version('1.5');
+append_to_file("$tree/sql/$_", slurp_file("$repository/test/upgrade/sample-update.sql")) for 'extension/views.sql', "lease--$current--$next.sql";
+install_version($next);
 my $new = connected();
 calls_work($new, 'new library and old script');
 calls_work($old, 'old library beside a newer one');
-is($new->query('SELECT lease_answer()'), '42883', 'what is new in 1.5 is not there before the update');
+is($new->query('SELECT lease_answer()'), '42883', 'what is new is not there before the update');
 
 # The database is updated.
 my $rows = q{SELECT name, owner, token, expiry > now(), granted_to, acquired_at, session_pid, takeovers, last_owner, last_end FROM dist_lock WHERE name IN ('bound', 'cooling', 'held') ORDER BY name};
 my $before = $look->must($rows);
-is($look->query('ALTER EXTENSION lease UPDATE; SELECT extversion FROM pg_extension WHERE extname = \'lease\''), '1.5', 'ALTER EXTENSION lease UPDATE');
+is($look->query('ALTER EXTENSION lease UPDATE; SELECT extversion FROM pg_extension WHERE extname = \'lease\''), $next, 'ALTER EXTENSION lease UPDATE');
 is($look->must($rows), $before, 'each tenure continues with its token');
 is($old->query('EXECUTE renew'), 't', 'a plan from before');
 calls_work($old, 'old library and new script');
-calls_work($new, '1.5');
-is($new->query('SELECT lease_answer(), (SELECT note FROM lease_notes WHERE name = \'held\')'), '42|none', 'what is new in 1.5 is there');
+calls_work($new, 'next version');
+is($new->query('SELECT lease_answer(), (SELECT note FROM lease_notes WHERE name = \'held\')'), '42|none', 'what is new is there');
 is($old->query('SELECT lease_answer()'), '42883', 'but not in a session that has the old library');
 is($look->must(q{SELECT has_function_privilege('regress_lease_job', 'lease_try(text, text, interval)', 'EXECUTE'), has_function_privilege('regress_lease_operator', 'lease_try(text, text, interval)', 'EXECUTE'),
 		has_function_privilege('regress_lease_operator', 'lease_break(text)', 'EXECUTE'), has_function_privilege('regress_lease_job', 'lease_break(text)', 'EXECUTE')}),
@@ -121,7 +123,7 @@ $node->safe_psql('fresh', 'COMMENT ON COLUMN dist_lock.note IS NULL; GRANT EXECU
 is(scalar(() = differences('postgres', 'fresh') =~ /^column \| .* \| note |^function \| lease_answer/mg), 4, 'a comment or a right that is missing would be seen');
 
 # Another major version.
-append_to_file("$tree/sql/lease--1.5--2.0.sql", "ALTER TABLE dist_lock ADD COLUMN era integer;\n");
+append_to_file("$tree/sql/lease--$next--2.0.sql", "ALTER TABLE dist_lock ADD COLUMN era integer;\n");
 install_version('2.0');
 my $newest = connected();
 my $call = q{SELECT lease_try('major', 'me', '1 h')};
@@ -130,12 +132,12 @@ my $refused = sub {
 	my $answer = $session->send($call)->answer;
 	is("$answer->{state} $answer->{message}", qq{55000 extension "lease" is version $script in this database, but its library is version $library}, $test);
 };
-$refused->($newest, '1.5', '2.0', 'an error reports that the database was not updated');
+$refused->($newest, $next, '2.0', 'an error reports that the database was not updated');
 is($old->query($call), 't', 'sessions from before do not care');
 $look->must('ALTER EXTENSION lease UPDATE');
 is($newest->query($call), 't', 'updated: it works, in the same session');
-$refused->($old, '2.0', '1.4', 'a session that kept the old library is told');
-$refused->($new, '2.0', '1.5', 'one with the version between, too');
+$refused->($old, '2.0', $current, 'a session that kept the old library is told');
+$refused->($new, '2.0', $next, 'one with the version between, too');
 is(connected()->query($call), 't', 'a new session works');
 
 Lease::Node::unhurt($node);

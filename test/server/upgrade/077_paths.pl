@@ -1,5 +1,5 @@
-# A new database and each path of updates end with the same objects and rights. An update keeps the runs of 1.2 and 1.3,
-# opens nothing that was closed, and stops no job.
+# A new database and each path of updates end with the same objects and rights. An update keeps the runs of each
+# version, opens nothing that was closed, and stops no job.
 use strict;
 use warnings;
 use FindBin;
@@ -12,6 +12,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $top = "$FindBin::Bin/../../..";
+my ($current) = slurp_file("$top/lease.control") =~ /^default_version = '(.*)'$/m;
 my $node = Lease::Node::make('paths');
 $node->safe_psql('postgres', 'CREATE ROLE boss LOGIN; CREATE ROLE app; CREATE ROLE guest; CREATE DATABASE db OWNER boss');
 my $admin = Lease::Session->connect($node, database => 'db');
@@ -26,7 +27,9 @@ sub install
 }
 my $update = 'ALTER EXTENSION lease UPDATE';
 
-unlike(slurp_file("$top/sql/lease--1.4.sql"), qr/(?:INSERT INTO|UPDATE|DELETE FROM) (?:pg_catalog\.)?pg_/, 'the script of a new database writes no catalog');
+unlike(join('', map { slurp_file($_) } glob "$top/sql/{extension,runs}/*.sql"), qr/(?:INSERT INTO|UPDATE|DELETE FROM) (?:pg_catalog\.)?pg_/, 'the script of a new database writes no catalog');
+is($admin->must(qq{SELECT source, path LIKE '%--1.3--%' FROM pg_extension_update_paths('lease') WHERE target = '$current' AND source < '1.3' ORDER BY source}),
+	"1.0|f\n1.1|f\n1.2|f", 'no update takes the script from 1.2 to 1.3, which may never get its locks');
 
 my $objects = slurp_file("$top/test/upgrade/objects.sql");
 my %defaults = (
@@ -38,9 +41,9 @@ for my $case (sort keys %defaults)
 	$admin->must("ALTER DEFAULT PRIVILEGES $_") for @{ $defaults{$case} };
 	# A new database records default privileges as initial privileges, as each extension does. The updates remove them.
 	my $lines = sub { [ grep { !@{ $defaults{$case} } || !/^rights at first/ } split /\n/, $node->safe_psql('db', $objects) ] };
-	install('1.4');
+	install($current);
 	my $new = $lines->();
-	for my $path ([ '1.0' ], [ '1.1' ], [ '1.2' ], [ '1.3' ], [ '1.0', map { "$update TO '$_'" } '1.1', '1.2', '1.3' ])
+	for my $path ([ '1.0' ], [ '1.1' ], [ '1.2' ], [ '1.3' ], [ '1.4' ], [ '1.0', map { "$update TO '$_'" } '1.1', '1.2', '1.3', '1.4' ])
 	{
 		install(@$path, $update);
 		is_deeply($lines->(), $new, "$case: @$path, then the update, equals a new database");
@@ -49,7 +52,7 @@ for my $case (sort keys %defaults)
 }
 
 my @dump_by_owner = ('pg_dump', '-U', 'boss', '-f', $dump, $node->connstr('db'));
-for my $version ('1.4', '1.0', '1.2', '1.3')
+for my $version ($current, '1.0', '1.2', '1.3', '1.4')
 {
 	install($version, $update);
 	command_ok(\@dump_by_owner, "$version: the owner of the database dumps it without a grant");
@@ -72,15 +75,19 @@ is($admin->query($run), "\nt", 'its admitted role uses runs');
 install('1.1', @close, "$update TO '1.2'", $update);
 is($admin->must($open_views), '', 'the update closes the views that the update to 1.2 has opened');
 is($admin->query($run), "\nt", 'the admitted role still uses runs');
-install('1.3', @close, 'GRANT SELECT ON lease_runs, dist_lock_held_run, dist_lock_own_run TO app; GRANT UPDATE ON dist_lock_held_run TO app',
-	'GRANT INSERT ON dist_lock_new_run TO app; GRANT DELETE ON dist_lock_own_run TO app', $update);
-is($admin->must("$open_views UNION $open_routines"), '', 'a closed database of 1.3 stays closed');
-is($admin->query("$run; SELECT lease_run_purge('0')"), "\nt\n0", 'its admitted role uses and purges runs');
+for my $version ('1.3', '1.4')
+{
+	install($version, @close, 'GRANT SELECT ON lease_runs, dist_lock_held_run, dist_lock_own_run TO app; GRANT UPDATE ON dist_lock_held_run TO app',
+		'GRANT INSERT ON dist_lock_new_run TO app; GRANT DELETE ON dist_lock_own_run TO app', $update);
+	is($admin->must("$open_views UNION $open_routines"), '', "a closed database of $version stays closed");
+	is($admin->query("$run; SELECT lease_run_purge('0')"), "\nt\n0", 'its admitted role uses and purges runs');
+}
 
-# Each version let a role store values that the next one refuses.
+# Versions 1.2 and 1.3 let a role store values that the next one refuses. For 1.4, these are the largest that it accepts.
 my %odd = (
 	'1.2' => q{succeeded = true, finished_at = 'infinity', detail = repeat('x', 2000)},
-	'1.3' => q{period = '71582788 months -2147483630 days'});
+	'1.3' => q{period = '71582788 months -2147483630 days'},
+	'1.4' => q{succeeded = false, finished_at = clock_timestamp(), detail = repeat('x', 1000), period = '100 years'});
 my ($metrics) = slurp_file("$top/monitoring/queries.yml") =~ /^lease_run:\n  query: \|\n(.*?)^  metrics:/ms;
 for my $version (sort keys %odd)
 {
@@ -114,7 +121,7 @@ for my $version (sort keys %odd)
 }
 
 $admin = Lease::Session->connect($node);
-for my $version ('1.2', '1.3')
+for my $version ('1.2', '1.3', '1.4')
 {
 	install($version);
 	my $load = Lease::Node::pgbench_start($node, '-c 4', slurp_file("$top/test/upgrade/runs.pgbench"));

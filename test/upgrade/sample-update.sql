@@ -1,6 +1,5 @@
--- A version that is never released. It shows what a script to the next version may do. Only
--- test/server/upgrade/065_upgrade.pl installs it.
-\echo Use "ALTER EXTENSION lease UPDATE TO '1.5'" to load this file. \quit
+-- A sample of what an update to the next minor version may do. Only test/server/upgrade/065_upgrade.pl installs it.
+\echo Use "ALTER EXTENSION lease UPDATE" to load this file. \quit
 
 ALTER TABLE dist_lock ADD COLUMN note text COLLATE "C" DEFAULT 'none';
 COMMENT ON COLUMN dist_lock.note IS 'What the last holder wanted it for.';
@@ -19,4 +18,4 @@ COMMENT ON VIEW lease_notes IS 'The notes.';
 COMMENT ON COLUMN lease_notes.name IS 'Name of the lease.';
 COMMENT ON COLUMN lease_notes.note IS 'Its note.';
 
-COMMENT ON FUNCTION lease_token(text, text) IS 'As in 1.5.';
+COMMENT ON FUNCTION lease_token(text, text) IS 'As in the next version.';

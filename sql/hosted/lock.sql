@@ -11,7 +11,8 @@ DECLARE
     round_time CONSTANT interval := LEAST(current_setting('deadlock_timeout')::interval, interval '1 s') * float8 '0.8';
     pause interval := interval '0';
     round_ends_at timestamptz;
-    names text[] := '{@locked@}';
+    names text[] := '{lease_runs, lease_recovery, leases, lease_waiters, dist_lock_new_run, dist_lock_held_run,
+                      dist_lock_own_run, dist_lock_run, lease_internal.timeline}';
     relation record;
 BEGIN
     LOOP
