@@ -10,7 +10,7 @@ use List::Util qw(any max uniq);
 use POSIX ();
 use Pools::Cell;
 use Pools::Surroundings qw(%surroundings);
-use Pools::Table qw(@columns @rows %reasons);
+use Pools::Table qw(@parts %reasons);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -40,17 +40,11 @@ sub chosen
 
 sub chosen_cells
 {
-	my %pools = chosen(POOLS => map { $_->[1] } @rows);
-	my %columns = chosen(SURROUNDINGS => @columns);
-	my @cells;
-	for my $row (grep { $pools{ $_->[1] } } @rows)
-	{
-		my ($language, $pool, @marks) = @$row;
-		next if ($ENV{LANGS} // 'all') !~ /\b(?:all|$language)/;
-		push @cells, map { { language => $language, pool => $pool, column => $columns[$_], mark => $marks[$_] } }
-		  grep { $columns{ $columns[$_] } && ($ENV{LONG} || $marks[$_] =~ /\*/) } 0 .. $#columns;
-	}
-	return @cells;
+	my @cells = map { @{ $_->{cells} } } @parts;
+	my %pools = chosen(POOLS => uniq map { $_->{pool} } @cells);
+	my %columns = chosen(SURROUNDINGS => uniq map { $_->{column} } @cells);
+	return grep { $pools{ $_->{pool} } && $columns{ $_->{column} } && ($ENV{LONG} || $_->{mark} =~ /\*/) }
+	  grep { ($ENV{LANGS} // 'all') =~ /\b(?:all|$_->{language})/ } @cells;
 }
 
 # Plays a cell in this process, which then ends. A failure leaves its story in a file.
@@ -59,13 +53,13 @@ sub play
 	my ($node, $job) = @_;
 	my $cell;
 	my $passes = eval {
-		$cell = Pools::Cell->new($node, { run => command(@$job{qw(language pool)}) }, $job->{id});
+		$cell = Pools::Cell->new($node, { run => command(@$job{qw(language pool)}), pool => $job->{pool} }, $job->{id});
 		$surroundings{ $job->{column} }[1]->($cell);
 		$cell->await_releases;
 		1;
 	};
 	my $failure = $@;
-	append_to_file($job->{story}, $failure . ($cell && $cell->{application} ? substr $cell->{application}->messages, 0, 3000 : '')) if !$passes;
+	append_to_file($job->{story}, join '', $failure, map { substr $_->messages, 0, 3000 } $cell ? $cell->processes : ()) if !$passes;
 	eval { $cell->clean_up };
 	POSIX::_exit($passes ? 0 : 1);
 }
@@ -79,20 +73,28 @@ sub judge
 	my $has_to_pass = $release ? index($job->{mark}, substr $release, -1) >= 0 : !$reason;
 
 	return ok($job->{passes}, $title) || diag($story) if $has_to_pass;
-	return fail("$title: it passes, so its letter in the table is wrong") if $reason && $job->{passes};
+	return fail("$title: it passes, so its letter in the table is wrong") if $reason && $job->{passes} && $job->{mark} !~ /\?/;
 	return diag("$job->{pool} $job->{column}: " . ($job->{passes} ? 'passes this time' : 'fails as the table says: ' . $story =~ s/\n.*//sr));
+}
+
+sub print_part
+{
+	my ($part, $results) = @_;
+	my @pools = uniq map { $_->{pool} } grep { $results->{"$_->{pool} $_->{column}"} } @{ $part->{cells} } or return;
+	my $format = '%-20s' . join '', map { ' %-' . max(5, length) . 's' } @{ $part->{headings} };
+	diag(sprintf "\n$format", $release // 'today', @{ $part->{headings} });
+	for my $pool (@pools)
+	{
+		diag(sprintf $format, $pool, map { $results->{"$pool $_"} // '.' } @{ $part->{columns} });
+	}
+	return;
 }
 
 sub print_results
 {
 	my (@jobs) = @_;
 	my %results = map { ("$_->{pool} $_->{column}" => $_->{passes} ? 'ok' : $_->{mark} =~ /([A-Z])/ ? "($1)" : 'FAILS') } @jobs;
-	my $format = '%-20s' . join '', map { ' %-' . max(5, length) . 's' } @columns;
-	diag(sprintf $format, $release // 'today', @columns);
-	for my $pool (uniq map { $_->{pool} } @jobs)
-	{
-		diag(sprintf $format, $pool, map { $results{"$pool $_"} // '.' } @columns);
-	}
+	print_part($_, \%results) for @parts;
 	for my $letter (sort keys %reasons)
 	{
 		diag("($letter) $reasons{$letter}") if any { $_ eq "($letter)" } values %results;
@@ -108,7 +110,8 @@ for my $language (grep { !-d "$built/$_" } uniq map { $_->{language} } @jobs)
 	@jobs = grep { $_->{language} ne $language } @jobs;
 }
 
-my $node = Lease::Node::make('pools', listen_addresses => '127.0.0.1', max_connections => 300, wal_level => 'replica', log_line_prefix => '%m [%p] %d ');
+my $node = Lease::Node::make('pools', listen_addresses => '127.0.0.1', max_connections => 300, wal_level => 'replica',
+	log_connections => 'on', log_line_prefix => '%m [%p] %d ');
 Lease::Node::install($node, 'template1');
 
 my @waiting = @jobs;

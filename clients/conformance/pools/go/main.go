@@ -59,6 +59,10 @@ func (app *application) perform(ctx context.Context, steps []string, held *lease
 	case "login":
 		user.Store(step[1])
 		app.evict()
+	case "tenant":
+		ctx = context.WithValue(ctx, tenantKey{}, step[1])
+	case "close":
+		app.close()
 	default:
 		panic(step[0])
 	}

@@ -17,11 +17,10 @@ import (
 	"lease"
 )
 
-const query = "SELECT pg_sleep(0.02)"
-
 var (
-	size = must(strconv.Atoi(os.Getenv("POOL_SIZE")))
-	user atomic.Value
+	size  = must(strconv.Atoi(os.Getenv("POOL_SIZE")))
+	query = os.Getenv("POOL_QUERY")
+	user  atomic.Value
 
 	pgx5Driver = connector{stdlib.GetDefaultDriver(), "default_query_exec_mode=exec"}
 	pgx4Driver = connector{stdlib4.GetDefaultDriver(), "statement_cache_mode=describe"}
@@ -30,9 +29,10 @@ var (
 
 // The pools of the library's page
 var pools = map[string]func() pool{
-	"pgxpool_example":  func() pool { return ofPgxpool(openAsExample) },
-	"pgxpool_settings": func() pool { return ofPgxpool(openWithSettings) },
-	"pgxpool_lending":  func() pool { return ofPgxpool(openWithPoolConnector) },
+	"pgxpool_example":  func() pool { return ofPgxpool(openAsExample, requireTenant) },
+	"pgxpool_veto":     func() pool { return ofPgxpool(openAsExample, hasTenant) },
+	"pgxpool_settings": func() pool { return ofPgxpool(openWithSettings, requireTenant) },
+	"pgxpool_lending":  func() pool { return ofPgxpool(openWithPoolConnector, requireTenant) },
 	"sql_fallback":     func() pool { return ofDB(pgx5Driver, openWithFallback) },
 	"sql_pgx":          func() pool { return ofDB(pgx5Driver, openDB) },
 	"sql_pgx4":         func() pool { return ofDB(pgx4Driver, openDB) },
@@ -49,6 +49,16 @@ func openWithPoolConnector(pool *pgxpool.Pool) (*lease.Leases, error) {
 
 func openDB(db *sql.DB, _ driver.Connector) (*lease.Leases, error) { return lease.OpenDB(db) }
 
+type tenantKey struct{}
+
+// requireTenant is a BeforeAcquire hook that panics outside of a request.
+func requireTenant(ctx context.Context, _ *pgx.Conn) bool {
+	return ctx.Value(tenantKey{}).(string) != ""
+}
+
+// hasTenant is a BeforeAcquire hook that makes the pool discard the connection outside of a request.
+func hasTenant(ctx context.Context, _ *pgx.Conn) bool { return ctx.Value(tenantKey{}) != nil }
+
 // A fencer fences the transaction that it belongs to.
 type fencer func(*lease.Lease) error
 
@@ -56,14 +66,18 @@ type pool struct {
 	leases      *lease.Leases
 	transaction func(context.Context, func(fencer) error) error
 	evict       func() // closes the connections of an earlier login
+	close       func()
 }
 
-func ofPgxpool(open func(*pgxpool.Pool) (*lease.Leases, error)) pool {
+func ofPgxpool(open func(*pgxpool.Pool) (*lease.Leases, error), hook func(context.Context, *pgx.Conn) bool) pool {
 	config := must(pgxpool.ParseConfig(pgx5Driver.dsn()))
 	config.MaxConns = int32(size)
 	config.BeforeConnect = func(_ context.Context, settings *pgx.ConnConfig) error {
 		settings.User = user.Load().(string)
 		return nil
+	}
+	if os.Getenv("POOL_HOOK") != "" {
+		config.BeforeAcquire = hook
 	}
 	db := must(pgxpool.NewWithConfig(context.Background(), config))
 	transaction := func(ctx context.Context, work func(fencer) error) error {
@@ -74,7 +88,7 @@ func ofPgxpool(open func(*pgxpool.Pool) (*lease.Leases, error)) pool {
 			return work(func(held *lease.Lease) error { return lease.FencePgx(ctx, held, tx) })
 		})
 	}
-	return pool{must(open(db)), transaction, db.Reset}
+	return pool{must(open(db)), transaction, db.Reset, db.Close}
 }
 
 func ofDB(source connector, open func(*sql.DB, driver.Connector) (*lease.Leases, error)) pool {
@@ -99,7 +113,7 @@ func ofDB(source connector, open func(*sql.DB, driver.Connector) (*lease.Leases,
 		db.SetMaxIdleConns(0)
 		db.SetMaxIdleConns(size)
 	}
-	return pool{must(open(db, source)), transaction, evict}
+	return pool{must(open(db, source)), transaction, evict, func() { db.Close() }}
 }
 
 // A connector logs in as the current user.

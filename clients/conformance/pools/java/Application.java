@@ -12,6 +12,7 @@ import java.time.Duration;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import javax.sql.DataSource;
@@ -27,6 +28,8 @@ public final class Application {
   private static final String URL = "jdbc:postgresql://%s:%s/%s%s".formatted(
       System.getenv("PGHOST"), System.getenv("PGPORT"), System.getenv("PGDATABASE"),
       System.getenv("POOL_UNPREPARED") == null ? "" : "?prepareThreshold=0");
+  private static final boolean HAS_HOOK = System.getenv("POOL_HOOK") != null;
+  private static final ThreadLocal<String> TENANT = new ThreadLocal<>();
 
   private interface Login {
     void changeTo(String user) throws SQLException;
@@ -34,8 +37,17 @@ public final class Application {
 
   private record Pool(DataSource source, Login login) {}
 
+  /** HikariCP has no checkout hook, so applications override this method. */
+  public static final class TenantDataSource extends HikariDataSource {
+    @Override
+    public Connection getConnection() throws SQLException {
+      Objects.requireNonNull(TENANT.get(), "this thread has no tenant");
+      return super.getConnection();
+    }
+  }
+
   private static Pool hikari() {
-    HikariDataSource pool = new HikariDataSource();
+    HikariDataSource pool = HAS_HOOK ? new TenantDataSource() : new HikariDataSource();
     pool.setJdbcUrl(URL);
     pool.setUsername(System.getenv("PGUSER"));
     pool.setMinimumIdle(1);
@@ -111,7 +123,7 @@ public final class Application {
           try (Connection begun = pool.source().getConnection();
               Statement sql = begun.createStatement()) {
             begun.setAutoCommit(false);
-            sql.execute("SELECT pg_sleep(0.02)");
+            sql.execute(System.getenv("POOL_QUERY"));
             perform(steps, lease, begun);
             begun.commit();
           }
@@ -123,6 +135,8 @@ public final class Application {
         }
         case "resume" -> gate(step[1]).countDown();
         case "login" -> pool.login().changeTo(step[1]);
+        case "tenant" -> TENANT.set(step[1]);
+        case "close" -> ((AutoCloseable) pool.source()).close();
         default -> throw new IllegalArgumentException(step[0]);
       }
     }

@@ -1,4 +1,5 @@
 // The application of ../README.md, with a pg.Pool.
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
 import { Leases } from 'pg-lease';
@@ -6,6 +7,13 @@ import { Leases } from 'pg-lease';
 const pool = new pg.Pool({ user: process.env.PGUSER, max: Number(process.env.POOL_SIZE), idleTimeoutMillis: 0 });
 const leases = new Leases(pool);
 const gates = new Map();
+const tenant = new AsyncLocalStorage();
+
+if (process.env.POOL_HOOK) {
+  pool.on('acquire', () => {
+    if (!tenant.getStore()) throw new Error('this context has no tenant');
+  });
+}
 
 /** @param {string[]} words */
 const tell = (...words) => console.log(Date.now() / 1000, ...words);
@@ -26,7 +34,7 @@ async function borrow() {
 async function transaction(work) {
   const db = await borrow();
   try {
-    await db.query('BEGIN; SELECT pg_sleep(0.02)');
+    await db.query(`BEGIN; ${process.env.POOL_QUERY}`);
     await work(db);
     await db.query('COMMIT');
   } catch (error) {
@@ -63,6 +71,11 @@ async function perform([step, ...rest], lease, db) {
       break;
     case 'login':
       pool.options.user = name;
+      break;
+    case 'tenant':
+      return tenant.run(name, () => perform(rest, lease, db));
+    case 'close':
+      await pool.end();
       break;
     default:
       throw new Error(step);

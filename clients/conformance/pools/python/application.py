@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from pools import POOLS, login
+from pools import POOLS, login, tenant
 
 from pg_lease import Leases
 
@@ -59,6 +59,10 @@ class Application:
                 case ["login", user]:
                     login["user"] = user
                     self.pool.evict()
+                case ["tenant", name]:
+                    tenant.set(name)
+                case ["close"]:
+                    self.pool.close()
                 case _:
                     raise ValueError(step)
 

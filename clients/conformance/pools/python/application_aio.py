@@ -7,13 +7,23 @@ from collections.abc import Iterator
 from typing import Any
 
 from application import reported, tell
-from pools import PATIENCE, QUERY, SIZE, login, unprepared
+from pools import HAS_HOOK, PATIENCE, QUERY, SIZE, login, tenant, unprepared
 from psycopg_pool import AsyncConnectionPool
 
 from pg_lease import aio
 
+
+async def require_tenant(_: object) -> None:
+    tenant.get()
+
+
 pool = AsyncConnectionPool(
-    kwargs=lambda: login | unprepared, min_size=1, max_size=SIZE, timeout=PATIENCE, open=False
+    kwargs=lambda: login | unprepared,
+    check=require_tenant if HAS_HOOK else None,
+    min_size=1,
+    max_size=SIZE,
+    timeout=PATIENCE,
+    open=False,
 )
 leases = aio.Leases(pool)
 gates: dict[str, asyncio.Event] = defaultdict(asyncio.Event)
@@ -41,6 +51,10 @@ async def perform(steps: Iterator[str], lease: Any, db: Any) -> None:
             case ["login", user]:
                 login["user"] = user
                 await pool.drain()
+            case ["tenant", name]:
+                tenant.set(name)
+            case ["close"]:
+                await pool.close()
             case _:
                 raise ValueError(step)
 

@@ -4,14 +4,17 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 SIZE = int(os.environ["POOL_SIZE"])
 PATIENCE = 30  # seconds for which a request waits for a connection
-QUERY = "SELECT pg_sleep(0.02)"
+QUERY = os.environ["POOL_QUERY"]
+HAS_HOOK = "POOL_HOOK" in os.environ
 
+tenant: ContextVar[str] = ContextVar("tenant")
 login = {"user": os.environ["PGUSER"]}
 unprepared: dict[str, Any] = {"prepare_threshold": None} if os.getenv("POOL_UNPREPARED") else {}
 
@@ -21,6 +24,11 @@ class Pool:
     origin: Any  # for Leases()
     transaction: Callable[[], AbstractContextManager[Any]]  # runs QUERY; its value is for fence()
     evict: Callable[[], object]  # closes the connections of an earlier login
+    close: Callable[[], object]
+
+
+def require_tenant(*_: object) -> None:
+    tenant.get()
 
 
 def psycopg_pool(is_subclass: bool = False) -> Pool:
@@ -30,7 +38,12 @@ def psycopg_pool(is_subclass: bool = False) -> Pool:
         pass
 
     pool = (Subclass if is_subclass else ConnectionPool)(
-        kwargs=lambda: login | unprepared, min_size=1, max_size=SIZE, timeout=PATIENCE, open=True
+        kwargs=lambda: login | unprepared,
+        check=require_tenant if HAS_HOOK else None,
+        min_size=1,
+        max_size=SIZE,
+        timeout=PATIENCE,
+        open=True,
     )
 
     @contextmanager
@@ -39,7 +52,7 @@ def psycopg_pool(is_subclass: bool = False) -> Pool:
             db.execute(QUERY)
             yield db
 
-    return Pool(pool, transaction, pool.drain)
+    return Pool(pool, transaction, pool.drain, pool.close)
 
 
 def psycopg2_pool() -> Pool:
@@ -73,7 +86,7 @@ def psycopg2_pool() -> Pool:
         finally:
             pool.putconn(db)
 
-    return Pool(pool, transaction, lambda: pool.putconn(borrow()))
+    return Pool(pool, transaction, lambda: pool.putconn(borrow()), pool.closeall)
 
 
 def sqlalchemy(driver: str, options: dict[str, Any]) -> Pool:
@@ -88,6 +101,8 @@ def sqlalchemy(driver: str, options: dict[str, Any]) -> Pool:
         pool_timeout=PATIENCE,
     )
     event.listen(engine, "do_connect", lambda _, __, ___, settings: settings.update(login))
+    if HAS_HOOK:
+        event.listen(engine, "checkout", require_tenant)
 
     @contextmanager
     def transaction() -> Iterator[Any]:
@@ -95,7 +110,8 @@ def sqlalchemy(driver: str, options: dict[str, Any]) -> Pool:
             session.execute(text(QUERY))
             yield session
 
-    return Pool(engine, transaction, engine.dispose)
+    # The library would run the listener outside of any request, so its page says to pass the URL.
+    return Pool(engine.url if HAS_HOOK else engine, transaction, engine.dispose, engine.dispose)
 
 
 def django() -> Pool:
@@ -124,7 +140,7 @@ def django() -> Pool:
         connection.settings_dict["USER"] = login["user"]
         connection.close_pool()
 
-    return Pool(connection, transaction, evict)
+    return Pool(connection, transaction, evict, lambda: connection.close_pool())
 
 
 POOLS: dict[str, Callable[[], Pool]] = {

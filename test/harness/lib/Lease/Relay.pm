@@ -35,7 +35,7 @@ sub new
 	# It has no part in the test's own end.
 	$SIG{__DIE__} = sub { POSIX::_exit(1) };
 	close $orders;
-	my $self = { path => $node->host . '/.s.PGSQL.' . $node->port, listener => $listener, control => $control, links => {}, delay => 0 };
+	my $self = { path => $node->host . '/.s.PGSQL.' . $node->port, listener => $listener, control => $control, links => {}, delay => 0, rejects_until => 0 };
 	undef $listener;
 	_relay($self);
 }
@@ -49,6 +49,7 @@ sub new
 #   break             all connections break
 #   cut               the same, and new ones are refused
 #   refuse            new connections are refused, while the present ones go on
+#   reject SECONDS    for so long, new connections are closed immediately, as by a proxy that has no server
 #   slow_logins SECONDS   the first answer on a new connection takes that long
 #   swallow PATTERN   the next statement like that reaches the server, but its answer is lost, and the
 #                     connection breaks
@@ -79,6 +80,7 @@ sub _accept
 {
 	my ($self) = @_;
 	my $client = $self->{listener}->accept or return;
+	return if time < $self->{rejects_until};
 	my $server = IO::Socket::UNIX->new($self->{path}) or return;
 	$self->{links}{$client} = { client => $client, server => $server, answers => [], first_delay => $self->{login_delay} };
 	return;
@@ -145,6 +147,7 @@ sub _obey
 		break => sub { _end($self, $_) for _links($self) },
 		cut => sub { delete $self->{listener}; _end($self, $_) for _links($self) },
 		refuse => sub { delete $self->{listener} },
+		reject => sub { $self->{rejects_until} = time + $argument },
 		slow_logins => sub { $self->{login_delay} = $argument },
 		swallow => sub { $self->{pattern} = $argument },
 		linger => sub { $self->{cancels} = [] },

@@ -15,42 +15,87 @@ my $patience = 90;    # seconds; the libraries and the pools give up earlier
 
 sub size { return $size }
 
-# Starts the application. The options: login => the options of its role, relay => 1, pooler => [mode, server connections]
+# Starts the application. The options:
+#   limit => N                        the CONNECTION LIMIT of its role
+#   processes => N                    so many processes share that role, each with its own pool
+#   relay => 1                        it connects through a relay
+#   pooler => [MODE, CONNECTIONS]     it connects through pgbouncer
+#   env => {..}                       further variables of ../../README.md
 sub start
 {
 	my ($self, %how) = @_;
-	$self->{user} = $self->role('first', $how{login});
+	$self->{user} = $self->role('first', 'CONNECTION LIMIT ' . ($how{limit} // -1));
 	my %env = (PGHOST => '127.0.0.1', PGPORT => $how{relay} ? $self->relay->{port} : $self->{node}->port,
-		PGUSER => $self->{user}, PGDATABASE => $self->{database}, POOL_SIZE => $size);
+		PGUSER => $self->{user}, PGDATABASE => $self->{database},
+		POOL_SIZE => $size, POOL_QUERY => 'SELECT pg_sleep(0.02)', %{ $how{env} // {} });
 	if (my ($mode, $connections) = @{ $how{pooler} // [] })
 	{
 		$self->{pooler} = Lease::Pooler->start($self->{node}, $mode => $connections, %$self{qw(database user)});
 		%env = (%env, PGPORT => $self->{pooler}->port, PGDATABASE => $mode, $mode eq 'transaction' ? (POOL_UNPREPARED => 1) : ());
 	}
-	$self->{application} = Conformance::Probe->start($self->{language}, $self->{base}, \%env);
-	return push @{ $self->{probes} }, $self->{application};
+	$self->{probes} = [ map { Conformance::Probe->start($self->{language}, $self->{base}, \%env) } 1 .. $how{processes} // 1 ];
+	return;
 }
 
-# Starts a request for each list of steps, and returns their IDs. An ID shows its steps, for the report of a failure.
+sub processes { my ($self) = @_; return @{ $self->{probes} } }
+
+# Starts a request for each list of steps in each process, and returns their IDs. An ID shows its steps, for the report of a failure.
+# The second and later processes add their number to the names of leases.
 sub request
 {
 	my ($self, @requests) = @_;
-	my @ids = map { join ',', ++$self->{requests}, split } @requests;
-	$self->{application}->say_line($ids[$_], $requests[$_]) for 0 .. $#ids;
+	my ($number, @ids);
+	for my $process ($self->processes)
+	{
+		my $suffix = $number++ ? "_$number" : '';
+		for my $steps (map { s/lease:\w+\K/$suffix/gr } @requests)
+		{
+			push @ids, join ',', ++$self->{requests}, split ' ', $steps;
+			$process->say_line($ids[-1], split ' ', $steps);
+		}
+	}
 	return @ids;
 }
 
-sub values_of { my ($self, $word) = @_; return map { $_->[2] } $self->{application}->lines_with($word) }
+sub values_of { my ($self, $word) = @_; return map { $_->[2] } map { $_->lines_with($word) } $self->processes }
+
+# Returns how many connections the pools and the library have opened so far, including those that the limit refused.
+sub opened { my ($self) = @_; return $self->logged("connection authorized: user=$self->{user} ") }
+
+# Fills each pool, and returns a function that ends these requests. The steps come before each request's transaction.
+# A pool keeps its connections, so the library has caused each connection that is opened from now on.
+sub fill_pool
+{
+	my ($self, @steps) = @_;
+	my $give_back = $self->pause_in(("@steps begin pause") x $size);
+	$self->{opened_before} = $self->opened;
+	return $give_back;
+}
+
+# Expects that the library has opened at most so many connections in each process since fill_pool().
+sub library_opened_at_most
+{
+	my ($self, $each) = @_;
+	my ($opened, $most) = ($self->opened - $self->{opened_before}, $each * $self->processes);
+	return $self->expect($opened <= $most, "the library opens at most $most connections, not $opened");
+}
+
+sub few_were_refused
+{
+	my ($self) = @_;
+	my $refused = $self->logged('too many connections');
+	return $self->expect($refused <= 2 * $size * $self->processes, "a few refused connections, not $refused");
+}
 
 sub await
 {
-	my ($self, $condition, $what) = @_;
+	my ($self, $condition, $what, $seconds) = @_;
 	return $self->wait_until(sub {
 		my ($failure) = grep { !/^\S+ done$/ } $self->values_of('end');
 		die "request $failure\n" if $failure;
-		die "the application has ended\n" if $self->{application}->has_exited;
+		die "the application has ended\n" if grep { $_->has_exited } $self->processes;
 		return $condition->();
-	}, $what, $patience);
+	}, $what, $seconds // $patience);
 }
 
 sub await_ends
@@ -92,7 +137,10 @@ sub await_renewal
 {
 	my ($self, $name) = @_;
 	my $before = $self->expiries->{$name};
-	return $self->await(sub { ($self->expiries->{$name} // 0) > $before }, "$name is renewed");
+	return $self->await(sub {
+		$self->expect($self->sql("SELECT count(*) FROM leases WHERE name = '$name' AND state = 'held'"), "$name keeps its lease");
+		return ($self->expiries->{$name} // 0) > $before;
+	}, "$name is renewed");
 }
 
 1;

@@ -11,6 +11,8 @@ our @EXPORT_OK = qw(%surroundings);
 
 my $size = Pools::Cell::size();
 my $crowd = $size + 3;    # requests at once
+my $generous = 100;    # a CONNECTION LIMIT
+my $processes = 4;    # that share a role
 
 # Requests fence their writes, some wait for each other, and others only use the pool.
 sub orders
@@ -27,9 +29,8 @@ sub burst_of_waits
 	return $cell->wait_for([ map { "awaited$_" } 1 .. $crowd ], 'begin fence', sub { $cell->serve(('begin') x $crowd) for 1 .. 5 });
 }
 
-# These two return a function that ends their requests.
-sub fill_pool { my ($cell) = @_; return $cell->pause_in(('begin pause') x $size) }
-sub lead { my ($cell) = @_; return $cell->pause_in('lease:leader:12:0 pause') }
+# Returns a function that ends the request.
+sub lead { my ($cell, $ttl) = @_; return $cell->pause_in(sprintf 'lease:leader:%d:0 pause', $ttl // 12) }
 
 sub usual_work
 {
@@ -47,7 +48,7 @@ sub beside_idle_pool
 {
 	my ($cell, $trouble, @how) = @_;
 	$cell->start(@how);
-	fill_pool($cell)->();
+	$cell->fill_pool->();
 	$trouble->();
 	$cell->serve('lease:first:60:0 begin fence');
 	return usual_work($cell);
@@ -71,7 +72,7 @@ our %surroundings = (
 	full => [ 'requests have all connections of the pool', sub {
 		my ($cell) = @_;
 		$cell->start;
-		my $give_back = fill_pool($cell);
+		my $give_back = $cell->fill_pool;
 		$cell->serve('lease:first:60:0');
 		my $step_down = lead($cell);
 		$cell->wait_for(['awaited'], '');
@@ -83,18 +84,17 @@ our %surroundings = (
 	} ],
 	limit => [ "the role's CONNECTION LIMIT is the size of the pool", sub {
 		my ($cell) = @_;
-		$cell->start(login => "CONNECTION LIMIT $size");
+		$cell->start(limit => $size);
 		usual_work($cell);
-		my $refused = $cell->logged('too many connections');
-		$cell->expect($refused <= 2 * $size, "a few refused logins, not $refused");
+		$cell->few_were_refused;
 	} ],
 	roomy => [ 'the CONNECTION LIMIT has room, and a leader needs the whole pool at once', sub {
 		my ($cell) = @_;
-		$cell->start(login => 'CONNECTION LIMIT ' . 4 * $size);
+		$cell->start(limit => 4 * $size);
 		orders($cell);
 		my $step_down = lead($cell);
 		$cell->await_renewal('leader');
-		fill_pool($cell)->();
+		$cell->fill_pool->();
 		$step_down->();
 		usual_work($cell);
 	} ],
@@ -141,6 +141,122 @@ our %surroundings = (
 		my ($cell) = @_;
 		beside_idle_pool($cell, sub { $cell->sql("ALTER ROLE $cell->{user} NOLOGIN") });
 	} ],
+	shared_idle => [ 'several processes start idle, and fill one limit a minute after their load has grown', sub {
+		my ($cell) = @_;
+		$cell->start(processes => $processes, limit => $processes * $size);
+		my $step_down = lead($cell);
+		my $in_use = $size - 2;
+		$cell->pause_in(('begin pause') x $in_use)->();
+		# The library has a minute to notice that the limit is tight. The wait is over once it has no connection of its own.
+		my $until = time + 70;
+		$cell->await(sub { time > $until || $cell->connections <= $processes * $in_use }, 'a minute has passed');
+		orders($cell);
+		$step_down->();
+		$cell->few_were_refused;
+	} ],
+	shared_burst => [ 'several processes start idle, and suddenly fill one limit', sub {
+		my ($cell) = @_;
+		$cell->start(processes => $processes, limit => $processes * $size);
+		$cell->serve('lease:first:60:0');
+		orders($cell);
+		$cell->few_were_refused;
+	} ],
 );
+
+# Adds the columns NAME, NAME_generous and NAME_tight. The function gets the cell and its CONNECTION LIMIT, if it has one.
+sub under_each_limit
+{
+	my ($name, $title, $play, $tight) = @_;
+	my %limits = ($name => undef, "${name}_generous" => $generous, "${name}_tight" => $tight // $size + 2);
+	while (my ($column, $limit) = each %limits)
+	{
+		$surroundings{$column} = [ "$title, " . ($limit ? "under a limit of $limit" : 'without a limit'), sub { $play->(@_, $limit) } ];
+	}
+	return;
+}
+
+sub is_tight { my ($limit) = @_; return $limit && $limit < $generous }
+
+under_each_limit(shared => 'several processes have connected their whole pools', sub {
+	my ($cell, $limit) = @_;
+	$cell->start(processes => $processes, limit => $limit);
+	$cell->fill_pool->();
+	$cell->serve("lease:call$_:60:0 begin fence") for 1 .. 10;
+	$cell->library_opened_at_most(2);
+	orders($cell);
+	$cell->few_were_refused;
+}, $processes * $size);
+
+under_each_limit(busy => 'requests have all connections of the pool during 100 calls', sub {
+	my ($cell, $limit) = @_;
+	$cell->start(limit => $limit);
+	my $give_back = $cell->fill_pool;
+	$cell->serve("lease:call$_:60:0") for 1 .. 100;
+	# Under a tight limit, the library does not keep a connection that another process may need.
+	$cell->library_opened_at_most(is_tight($limit) ? 2 * 100 : 1);
+	$give_back->();
+});
+
+# The new server has none of the old sessions, and the application is not told. It rejects connections for that many seconds.
+sub lead_through_failover
+{
+	my ($cell, $limit, $ttl, $outage) = @_;
+	$cell->start(limit => $limit, relay => 1);
+	$cell->fill_pool->();
+	my $step_down = lead($cell, $ttl);
+	$cell->pause(1) if $outage;    # so that the outage lasts beyond the timeout of the first renewal
+	$cell->relay->order($_) for "reject $outage", 'stall';
+	$cell->terminate_sessions;
+	$cell->await_renewal('leader') for 1 .. 2;
+	$step_down->();
+	return $cell->library_opened_at_most($size + 3);    # The pool may replace all of its connections.
+}
+
+# HikariCP lets the library give up on a dead connection after a second, which only a shorter TTL notices.
+under_each_limit(failover => 'a failover leaves all connections hanging', sub {
+	my ($cell, $limit) = @_;
+	lead_through_failover($cell, $limit, $cell->{language}{pool} eq 'hikari' ? 6 : 10, 0);
+});
+
+under_each_limit(outage => 'a failover leaves all connections hanging, and new ones fail for 5 s', sub {
+	my ($cell, $limit) = @_;
+	lead_through_failover($cell, $limit, 10, 5);
+});
+
+under_each_limit(readonly => 'requests leave their sessions read-only', sub {
+	my ($cell, $limit) = @_;
+	$cell->start(limit => $limit, env => { POOL_QUERY => q{SELECT set_config('default_transaction_read_only', 'on', false)} });
+	$cell->fill_pool->();
+	$cell->serve("lease:call$_:60:0 begin") for 1 .. 20;
+	$cell->library_opened_at_most(2);
+});
+
+under_each_limit(closed => 'the application closes the pool while it holds a lease', sub {
+	my ($cell, $limit) = @_;
+	$cell->start(limit => $limit);
+	$cell->fill_pool->();
+	my $step_down = lead($cell, 9);
+	my ($closing) = $cell->request('close');
+	$cell->await(sub { grep { $_ eq "$closing done" } $cell->values_of('end') }, 'the pool is closed', 15);
+	$cell->await_renewal('leader');
+	$step_down->();
+	$cell->library_opened_at_most(2);
+});
+
+# Calls and a renewal, beside a pool whose checkout hook needs a tenant. The steps come before each call.
+sub call_beside_hook
+{
+	my ($cell, $limit, @steps) = @_;
+	$cell->start(limit => $limit, env => { POOL_HOOK => 1 });
+	$cell->fill_pool('tenant:a')->();
+	$cell->serve("@steps lease:call$_:60:0 tenant:a begin fence") for 1 .. 20;
+	my $step_down = $cell->pause_in("@steps lease:leader:9:0 pause");
+	$cell->await_renewal('leader');
+	$step_down->();
+	return $cell->library_opened_at_most(2);
+}
+
+under_each_limit(hook => "a hook of the pool reads the request's context", sub { call_beside_hook(@_, 'tenant:a') });
+under_each_limit(bare => "a hook of the pool reads a value that the caller's context lacks", \&call_beside_hook);
 
 1;

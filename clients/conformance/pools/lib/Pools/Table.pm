@@ -6,30 +6,88 @@ use warnings;
 
 use Exporter 'import';
 
-our @EXPORT_OK = qw(@columns @rows %reasons);
+our @EXPORT_OK = qw(@parts %reasons);
 
-# A cell names the releases that have passed it: 2 is 1.2, 3 is 1.3, and + is neither. Today's library has to pass all of these.
-# A letter names the reason why no version passes. CI runs the cells with a star.
+# A cell lists the releases that have passed it: 2 is 1.2, 3 is 1.3, 4 is 1.4, and + is none. Today's library has to pass all of these.
+# A letter gives the reason why no version passes, and with a question mark the cell can pass by chance. CI runs the cells with a star.
+# A heading that starts with an underscore continues the last full name: `_tight` after `busy` is the column `busy_tight`.
 my $table = <<'TABLE';
-language pool                 full  limit roomy session transaction rotated leading slow  refused nologin
-python   psycopg              3     2     3     2*      23          2       +       2     2       2
-python   psycopg_subclass     L     23    L     23      23          23      +       23    23      23
-python   psycopg2             3     2     3     2       23          2       +       2     2       2
-python   sqlalchemy           3     2*    3     2       23          2       +       2     2       2
-python   sqlalchemy_psycopg2  3     2     +     2       2           2       +       2     2       2
-python   django               2     O     +     O       2           +       +       O     O       O
-python   asyncio              3     2     3     2       23          2       +       2     2       2
-java     hikari               3     2*    +     2       23          2*      +       2     2       23
-java     dbcp                 L     3     L     3       3           3       +       3     +       3
-java     dbcp_waits           L     +     L     +       +           +       +       +     +       +
-go       pgxpool_example      3     2     3     2       23          2*      +       2     2       2
-go       pgxpool_settings     23    O     23    O       23          C       C       2     O       O
-go       pgxpool_lending      L     23    L     23      23          23      +       23    23      23
-go       sql_fallback         3     2     3     2       23          2       +       2     2       2
-go       sql_pgx              L     23    L     23      23          23      2       23    23      23
-go       sql_pgx4             L     23    L     23      23          23      2       23    23      23
-go       sql_pq               L     23    L     23      23          23      2       23    23      23
-node     pg                   23*   O     23    O       23          +       +       O     O       O
+# One process, whose connections are scarce or change
+language pool                full  limit roomy session transaction rotated leading slow  refused nologin
+python   psycopg             34    24    34    24*     234         24      4       24    24      24
+python   psycopg_subclass    L     234   L     234     234         234     4       234   234     234
+python   psycopg2            34    24    34    24      234         24      4       24    24      24
+python   sqlalchemy          34    24*   34    24      234         24      4       24    24      24
+python   sqlalchemy_psycopg2 34    24    4     24      24          24      4       24    24      24
+python   django              24    O?    4     O       24          4       4       O     O       O
+python   asyncio             34    24    34    24      234         24      4       24    24      24
+java     hikari              34    24*   4     24      234         24*     4       24    24      234
+java     dbcp                L     34    L     34      34          34      4       34    4       34
+java     dbcp_waits          L     4     L     4       4           4       4       4     4       4
+go       pgxpool_example     34    24    34    24      234         24*     4       24    24      24
+go       pgxpool_settings    234   O     234   O       234         C       C       24    O       O
+go       pgxpool_lending     L     234   L     234     234         234     4       234   234     234
+go       sql_fallback        34    24    34    24      234         24      4       24    24      24
+go       sql_pgx             L     234   L     234     234         234     24      234   234     234
+go       sql_pgx4            L     234   L     234     234         234     24      234   234     234
+go       sql_pq              L     234   L     234     234         234     24      234   234     234
+node     pg                  234*  O     234   O       234         4       4       O     O       O
+
+# Several processes with one role, and failovers
+language pool                shared _generous _tight _idle _burst failover _generous _tight outage _generous _tight
+python   psycopg             +      +         +      +     +      +        +         +      +      +         +
+python   psycopg_subclass    +      +         +      +     +      +        +         +      +      +         +
+python   psycopg2            +      +         +      +     +      +        +         +      +      +         +
+python   sqlalchemy          +      +         +      +     +      +        +         +      +      +         +
+python   sqlalchemy_psycopg2 +      +         +      +     +      +        +         +      +      +         +
+python   django              +      +         +      +     +      +        +         +      +      +         +
+python   asyncio             +      +         +      +     +      +        +         +      +      +         +
+java     hikari              +      +         +      +     +      +        +         +      +      +         +
+java     dbcp                +      +         +      +     +      +        +         +      +      +         +
+java     dbcp_waits          +      +         +      +     +      +        +         +      +      +         +
+go       pgxpool_example     +      +         +      +     +      +        +         +      +      +         +
+go       pgxpool_settings    +      +         +      +     +      +        +         +      +      +         +
+go       pgxpool_lending     +      +         +      +     +      +        +         +      +      +         +
+go       sql_fallback        +      +         +      +     +      +        +         +      +      +         +
+go       sql_pgx             +      +         +      +     +      +        +         +      +      +         +
+go       sql_pgx4            +      +         +      +     +      +        +         +      +      +         +
+go       sql_pq              +      +         +      +     +      +        +         +      +      +         +
+node     pg                  +      +         +      +     +      +        +         +      +      +         +
+
+# What the application does with its pool
+language pool                busy  _generous _tight readonly _generous closed _generous
+python   psycopg             +     +         +      +        +         +      +
+python   psycopg_subclass    +     +         +      +        +         +      +
+python   psycopg2            +     +         +      +        +         +      +
+python   sqlalchemy          +     +         +      +        +         +      +
+python   sqlalchemy_psycopg2 +     +         +      +        +         +      +
+python   django              +     +         +      +        +         +      +
+python   asyncio             +     +         +      +        +         +      +
+java     hikari              +     +         +      +        +         +      +
+java     dbcp                +     +         +      +        +         +      +
+java     dbcp_waits          +     +         +      +        +         +      +
+go       pgxpool_example     +     +         +      +        +         +      +
+go       pgxpool_settings    +     +         +      +        +         +      +
+go       pgxpool_lending     +     +         +      +        +         +      +
+go       sql_fallback        +     +         +      +        +         +      +
+go       sql_pgx             +     +         +      +        +         +      +
+go       sql_pgx4            +     +         +      +        +         +      +
+go       sql_pq              +     +         +      +        +         +      +
+node     pg                  +     +         +      +        +         +      +
+
+# Pools that have a checkout hook
+language pool                hook  _generous _tight bare  _generous _tight
+python   psycopg             +     +         +      +     +         +
+python   psycopg_subclass    +     +         +      +     +         +
+python   sqlalchemy          +     +         +      +     +         +
+python   sqlalchemy_psycopg2 +     +         +      +     +         +
+python   asyncio             +     +         +      +     +         +
+java     hikari              +     +         +      +     +         +
+go       pgxpool_example     +     +         +      +     +         +
+go       pgxpool_veto        +     +         +      +     +         +
+go       pgxpool_settings    +     +         +      +     +         +
+go       pgxpool_lending     +     +         +      +     +         +
+node     pg                  +     +         +      +     +         +
 TABLE
 
 our %reasons = (
@@ -37,7 +95,27 @@ our %reasons = (
 	L => 'The library can only borrow from this pool, and the application needs all of its connections.',
 	O => 'The library only opens connections of its own here, and none can be had in time.');
 
-(my $head, our @rows) = map { [split] } split /\n/, $table;
-our @columns = @$head[ 2 .. $#$head ];
+# Returns the headings of one part of the table, the full names of its columns, and its cells.
+sub parse_part
+{
+	my ($text) = @_;
+	my ($head, @rows) = map { [split] } grep { !/^#/ } split /\n/, $text;
+	my (undef, undef, @headings) = @$head;
+	my ($stem, @columns, @cells);
+	for my $heading (@headings)
+	{
+		$stem = $heading if $heading !~ /^_/;
+		push @columns, $heading =~ s/^_/${stem}_/r;
+	}
+	for my $row (@rows)
+	{
+		my ($language, $pool, @marks) = @$row;
+		die "the row of $pool needs one mark for each of: @columns\n" if @marks != @columns;
+		push @cells, map { { language => $language, pool => $pool, column => $columns[$_], mark => $marks[$_] } } 0 .. $#columns;
+	}
+	return { headings => \@headings, columns => \@columns, cells => \@cells };
+}
+
+our @parts = map { parse_part($_) } split /\n\n/, $table;
 
 1;
