@@ -20,6 +20,7 @@ type connections struct {
 	first       atomic.Pointer[server] // of the first session, with whose role a follower compares
 	refusal     atomic.Pointer[refusal]
 	lateLogin   atomic.Pointer[chan struct{}] // closed at the end of the last login that a Fallback had to replace
+	lastRecount atomic.Pointer[look]
 }
 
 // A demand tells what a session is for, and how long to try for one.
@@ -56,7 +57,7 @@ func newConnections(source *source, calls int, background *tasks) *connections {
 	c.isScarce = source.isScarce
 	c.sweeper.ring = func() {
 		c.closeWhile(c.hasRested)
-		c.endLoan()
+		c.rebalance()
 	}
 	return c
 }
@@ -159,6 +160,9 @@ func (c *connections) with(ctx context.Context, d demand, call func(*session) er
 
 // get returns an idle session, or a new one, or one that comes back or is borrowed.
 func (c *connections) get(ctx context.Context, d demand) (*session, error) {
+	if recount := c.lastRecount.Load(); recount != nil {
+		recount.await(ctx) // which may have the only session, for less time than a login takes
+	}
 	if s := c.take(d, c.prefersNew(d)); s != nil {
 		return s, nil
 	}
@@ -171,7 +175,7 @@ func (c *connections) get(ctx context.Context, d demand) (*session, error) {
 		if err == nil {
 			return s, nil
 		}
-		mayGetTurn := isShortage(err) || c.source.fallback != nil && !isFinal(err)
+		mayGetTurn := isShortage(err) || c.source.mayFallBack() && !isFinal(err)
 		if mayGetTurn || sqlstate(err) != "" || d.purpose == forRenewal || d.purpose == forRecord {
 			if s := c.take(d, false); s != nil {
 				return s, nil
@@ -192,7 +196,8 @@ func (c *connections) get(ctx context.Context, d demand) (*session, error) {
 
 // prefersNew returns whether a new session is better than an idle one that is doubted, or that the renewals need.
 func (c *connections) prefersNew(d demand) bool {
-	return !c.isRetired.Load() && (d.purpose == forRecord || c.source.connect != nil && !c.source.isScarce())
+	mayLogIn := c.source.connect != nil && (!c.source.isScarce() || d.purpose == forRenewal && d.isRepeat)
+	return !c.isRetired.Load() && (d.purpose == forRecord || mayLogIn)
 }
 
 // awaitTurn waits one round for a session that comes back or is borrowed. After nil and no error, another round is due.

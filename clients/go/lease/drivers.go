@@ -17,7 +17,7 @@ import (
 //
 // It reads these private fields, because no method tells the same, and writes none:
 //   - The flag of a pgx.Tx shows an open fence. Without it, the release waits 0.2 seconds for that fence.
-//   - The pgxpool behind a connector or DB tells its size and use. Without it, the pool counts as one without a size.
+//   - The pgxpool behind a connector or DB tells its size, use and hooks. Without it, the pool counts as having no size or hook.
 //   - The process ID of lib/pq shows that there is no pooler. Without it, the waits get no more than their limit.
 //   - The settings of a connector of lib/pq have connect_timeout. Without them, a login has the usual time.
 

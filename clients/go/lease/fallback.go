@@ -11,64 +11,92 @@ import (
 const (
 	switchLimit = time.Second // for a login or a loan, before the other one is tried
 	scarceTime  = time.Minute
-	refusalTime = 5 * time.Second // until the next login, while connections are scarce
+	recountTime = 10 * time.Second // until the connections under a CONNECTION LIMIT are counted again
+	refusalTime = 5 * time.Second  // until the next login, while connections are scarce
 	noLimit     = math.MaxInt
 )
 
 // A fallback is the application's pool beside the library's own connections. It tells when connections are scarce, so
 // that an own one could take the place of one of the pool. It also notices when the pool gets another role.
+//
+// Invariant: a pool with a checkout hook is left alone unless no connection slot is left. The hook may depend on a value
+// in the context of a request, and panic or discard the pool's connections without it.
 type fallback struct {
-	source    *source
-	onNewRole func()
+	leases *Leases
+	source *source
 
 	mutex       sync.Mutex
 	role        string  // "" before the first connection
 	limit       int     // the lowest CONNECTION LIMIT of the role and the database
+	isTight     bool    // see judge
 	readAt      instant // of the limit
 	scarceUntil instant
-	seen        turnover      // after the last look
-	looked      chan struct{} // closed at the end of the last look
-	awaitsUntil instant       // callers wait for that look
+	seen        turnover // after the last look
+	look        look
 }
 
-func newFallback(source *source, onNewRole func()) *fallback {
-	f := &fallback{source: source, onNewRole: onNewRole, limit: noLimit, looked: make(chan struct{})}
-	f.seen.opened = -1 // so the first connection is a loan, which reads the limit
-	close(f.looked)
+func newFallback(leases *Leases) *fallback {
+	f := &fallback{leases: leases, source: leases.source, limit: noLimit}
+	f.seen.opened = -1 // so the first call starts a look, which reads the limit
 	return f
 }
 
-// follow looks at a connection of the pool if the pool has opened or closed one. It does not wait for a full pool.
+// follow reads the role and the limit again if the pool has opened or closed a connection. It does not wait for a full pool.
 func (f *fallback) follow(ctx context.Context) {
-	pool := f.source.borrow.usage()
+	pool, mayBorrow := f.source.borrow.usage(), f.mayBorrow()
+	isBlocked := mayBorrow && pool.isFull()
 	f.mutex.Lock()
-	isOutdated := f.role != "" && now()-f.readAt > scarceTime && !pool.isFull()
-	if isClosed(f.looked) && (pool.turnover != f.seen || isOutdated) {
-		f.looked, f.awaitsUntil = make(chan struct{}), 0
-		if !pool.isFull() {
-			f.awaitsUntil = now() + switchLimit
+	isOutdated := f.role != "" && now()-f.readAt > scarceTime && !isBlocked
+	if !f.look.isRunning() && (pool.turnover != f.seen || isOutdated) {
+		var timeout time.Duration
+		if !isBlocked {
+			timeout = switchLimit
 		} else if f.role == "" { // the pool may be logging in, under a limit
-			f.awaitsUntil = now() + switchLimit/10
+			timeout = switchLimit / 10
 		}
-		go f.look(f.looked)
+		f.look = startLook(timeout, func() {
+			if mayBorrow {
+				f.lookAtPool(detached{ctx})
+			} else {
+				f.lookAtNewConnection()
+			}
+			f.noteLook()
+		})
 	}
-	looked, until := f.looked, f.awaitsUntil
+	look := f.look
 	f.mutex.Unlock()
-	if !isClosed(looked) && ctx.Err() == nil {
-		sleep(looked, until)
+	look.await(ctx)
+}
+
+// lookAtPool checks out with the values of the caller's context, for hooks that a wrapper of the pool hides.
+func (f *fallback) lookAtPool(caller context.Context) {
+	ctx, cancel := context.WithTimeout(caller, tryLimit)
+	defer cancel()
+	s, err := f.source.lend(ctx)
+	if err != nil {
+		return
+	}
+	defer s.end()
+	if f.examine(context.Background(), s) == nil {
+		f.noteRole(s.server.Role)
 	}
 }
 
-func (f *fallback) look(done chan struct{}) {
-	defer close(done)
-	ctx, cancel := context.WithTimeout(context.Background(), tryLimit)
-	defer cancel()
-	if s, err := f.source.lend(ctx); err == nil {
-		if f.examine(ctx, s) == nil {
-			f.noteRole(s.server.Role)
-		}
-		s.end()
+// lookAtNewConnection relies on the connector to connect as the pool does.
+func (f *fallback) lookAtNewConnection() {
+	s, err := f.source.logIn(tryLimit)
+	if err != nil {
+		return
 	}
+	f.noteRole(s.server.Role)
+	if c := f.leases.connections(); c.hasSessions() || f.isScarce() {
+		s.close()
+	} else {
+		c.adopt(s)
+	}
+}
+
+func (f *fallback) noteLook() {
 	seen := f.source.borrow.usage().turnover
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
@@ -80,21 +108,68 @@ func (f *fallback) examine(ctx context.Context, s *session) error {
 	if err := s.identify(ctx, tryLimit); err != nil {
 		return err
 	}
-	answer, err := s.ask(ctx, tryLimit, query(findLimit))
-	if err != nil && !hasState(err, "42501") { // a role may lack the right to read the catalogs
+	if err := f.count(ctx, s); err != nil {
 		return err
-	}
-	limit, err := strconv.Atoi(answer)
-	if err != nil {
-		limit = noLimit
 	}
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
-	f.limit, f.readAt = limit, now()
 	if f.role == "" {
 		f.role = s.server.Role
 	}
 	return nil
+}
+
+// count reads the limit, and counts the connections of all processes to decide whether it is tight.
+func (f *fallback) count(ctx context.Context, s *session) error {
+	limit, err := askCatalog(ctx, s, findLimit, noLimit)
+	isTight := false
+	if err == nil && limit != noLimit {
+		isTight, err = f.judge(ctx, s, limit)
+	}
+	if err != nil {
+		return err
+	}
+	f.mutex.Lock()
+	defer f.mutex.Unlock()
+	f.limit, f.isTight, f.readAt = limit, isTight, now()
+	return nil
+}
+
+// judge returns whether less than half of the limit would be free with the pool fully connected. Beside a pool with a
+// checkout hook, a single free slot is enough.
+func (f *fallback) judge(ctx context.Context, s *session, limit int) (isTight bool, err error) {
+	pool := f.source.borrow.usage()
+	findSpare, isTooLarge := findSpareBelowHalf, pool.size > limit/2
+	needed := pool.size - pool.open
+	if f.source.borrow.hasHook {
+		findSpare, isTooLarge, needed = findFreeLogins, pool.size >= limit, needed+1
+	}
+	if isTooLarge { // even if the server does not have the pool's connections yet, or any more
+		return true, nil
+	}
+	if !s.isBorrowed { // so the result does not depend on which kind of connection counts
+		needed--
+	}
+	spare, err := askCatalog(ctx, s, findSpare, -limit)
+	return spare < needed, err
+}
+
+// askCatalog returns a number, or the default if it is NULL or the role lacks the privilege to read the catalog.
+func askCatalog(ctx context.Context, s *session, text string, byDefault int) (int, error) {
+	answer, err := s.ask(ctx, tryLimit, query(text))
+	if err != nil && !hasState(err, "42501") {
+		return 0, err
+	}
+	if answer == "" {
+		return byDefault, nil
+	}
+	return strconv.Atoi(answer)
+}
+
+func (f *fallback) needsRecount() bool {
+	f.mutex.Lock()
+	defer f.mutex.Unlock()
+	return f.limit != noLimit && now()-f.readAt > recountTime
 }
 
 // noteRole returns whether the role is another one than before.
@@ -104,7 +179,7 @@ func (f *fallback) noteRole(role string) bool {
 	f.role = role
 	f.mutex.Unlock()
 	if isNew {
-		f.onNewRole()
+		f.leases.followRole()
 	}
 	return isNew
 }
@@ -119,10 +194,20 @@ func (f *fallback) noteRescue() {
 // isScarce returns whether the pool comes first. The only connection of a pool is left to the work.
 func (f *fallback) isScarce() bool {
 	f.mutex.Lock()
-	isScarce := f.limit != noLimit || now() < f.scarceUntil
+	isScarce := f.isTight || now() < f.scarceUntil
 	f.mutex.Unlock()
 	return isScarce && f.source.borrow.usage().size > 1
 }
+
+// hasGenerousLimit returns whether there is a CONNECTION LIMIT, and it is not tight.
+func (f *fallback) hasGenerousLimit() bool {
+	f.mutex.Lock()
+	defer f.mutex.Unlock()
+	return f.limit != noLimit && !f.isTight
+}
+
+// mayBorrow returns whether the pool may be used even though the server has not refused a connection for lack of slots.
+func (f *fallback) mayBorrow() bool { return !f.source.borrow.hasHook || f.isScarce() }
 
 // divideLimit returns the pool's share of the CONNECTION LIMIT, and the room beside it. A pool without a size gets half
 // of the limit. There is no room while logins fail.

@@ -12,31 +12,22 @@ import (
 type follower struct {
 	leases *Leases
 
-	mutex       sync.Mutex
-	seen        turnover
-	looked      chan struct{}  // closed at the end of the last look
-	awaitsUntil instant        // callers wait for that look
-	retired     []*connections // of earlier roles
-}
-
-func newFollower(leases *Leases) *follower {
-	f := &follower{leases: leases, looked: make(chan struct{})}
-	close(f.looked)
-	return f
+	mutex   sync.Mutex
+	seen    turnover
+	look    look
+	retired []*connections // of earlier roles
 }
 
 // follow looks at the pool if that has opened or closed a connection. It does not wait for a full pool.
 func (f *follower) follow(ctx context.Context) {
 	pool := f.leases.source.borrow.usage()
 	f.mutex.Lock()
-	if isClosed(f.looked) && pool.turnover != f.seen {
+	if !f.look.isRunning() && pool.turnover != f.seen {
 		f.beginLook(pool)
 	}
-	looked, until := f.looked, f.awaitsUntil
+	look := f.look
 	f.mutex.Unlock()
-	if ctx.Err() == nil {
-		sleep(looked, until)
-	}
+	look.await(ctx)
 }
 
 func (f *follower) beginLook(pool usage) {
@@ -50,11 +41,11 @@ func (f *follower) beginLook(pool usage) {
 	if !f.hasRoomForRole(pool) {
 		return
 	}
-	f.looked, f.awaitsUntil = make(chan struct{}), 0
-	if !pool.isFull() {
-		f.awaitsUntil = now() + switchLimit
+	timeout := switchLimit
+	if pool.isFull() {
+		timeout = 0
 	}
-	go f.look(c, f.looked)
+	f.look = startLook(timeout, func() { f.compareRoles(c) })
 }
 
 // hasRoomForRole returns whether the pool has a connection for each role, for a new one, and for the work.
@@ -70,8 +61,7 @@ func (f *follower) hasRoomForRole(pool usage) bool {
 	return roles+1 < pool.size
 }
 
-func (f *follower) look(c *connections, done chan struct{}) {
-	defer close(done)
+func (f *follower) compareRoles(c *connections) {
 	role := c.source.roleOfPool()
 	first := c.first.Load()
 	isNew := role != "" && first != nil && role != first.Role

@@ -77,11 +77,11 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	}
 	l := &Leases{clock: newClock(), source: source, calls: config.connections, waits: newWaits(config, source.connect != nil)}
 	if config.fallback != nil && source.borrow == nil {
-		source.borrow, source.fallback = originOfPool(config.fallback), newFallback(source, l.followRole)
+		source.borrow, source.fallback = originOfPool(config.fallback), newFallback(l)
 	}
 	l.follow = source.follow
 	if source.connect == nil {
-		l.follow = newFollower(l).follow
+		l.follow = (&follower{leases: l}).follow
 	}
 	l.log = newLogger(config.log, &l.background)
 	l.events = newEvents(config.onEvent, l.log, &l.background)

@@ -3,9 +3,13 @@ package lease
 import (
 	"context"
 	"strconv"
+	"time"
 )
 
-// This file gets new sessions for connections: by a login, or from the application's pool.
+// This file gets new sessions for connections. It decides between a login and the application's pool.
+
+// headStart is the time that a distrusted pool or a recount gets to provide a session, before a login competes with it.
+const headStart = time.Second / 5
 
 // A refusal tells that the server had no room for a connection. Beside a Fallback, it tells of any login that failed.
 type refusal struct {
@@ -25,28 +29,43 @@ func (c *connections) open(ctx context.Context, d demand) (*session, error) {
 		return nil, errPoolIsFull
 	}
 	if c.source.isScarce() {
-		pool := c.source.borrow.usage()
-		if d.purpose == forWait && d.seat > pool.waits() {
-			if c.limitHasRoom(ctx, d.seat-pool.waits()) {
-				return c.logIn(ctx, d)
-			}
-			return nil, errNoConnection
-		}
-		if !pool.isFull() {
-			if s, err := c.borrowSoon(ctx, d.purpose); err == nil {
-				return s, nil
-			}
-		}
+		return c.openSparingly(ctx, d)
+	}
+	// Many waits can log in together, before any count shows that the limit has become tight. The calls need one slot more.
+	if f := c.source.fallback; f != nil && d.purpose == forWait && f.hasGenerousLimit() && !c.limitHasRoom(ctx, d.seat+1) {
+		return nil, errNoConnection
 	}
 	if d.purpose == forRenewal {
-		return c.logInOrTakeTurn(ctx, d)
+		return c.logInOrTakeTurn(ctx, d, false)
 	}
 	return c.logIn(ctx, d)
 }
 
-// logInOrTakeTurn returns a new session, or one that comes back before. A login can take longer than a lease has left,
-// while calls have all sessions only for a moment.
-func (c *connections) logInOrTakeTurn(ctx context.Context, d demand) (*session, error) {
+// openSparingly prefers the pool to a login.
+func (c *connections) openSparingly(ctx context.Context, d demand) (*session, error) {
+	pool := c.source.borrow.usage()
+	switch {
+	case d.purpose == forWait && d.seat > pool.waits():
+		if !c.limitHasRoom(ctx, d.seat-pool.waits()) {
+			return nil, errNoConnection
+		}
+	case pool.isFull():
+	case d.purpose == forRenewal && c.distrustsPool():
+		return c.logInOrTakeTurn(ctx, d, true)
+	default:
+		if s, err := c.borrowSoon(ctx, d.purpose); err == nil {
+			return s, nil
+		}
+	}
+	if d.purpose == forRenewal {
+		return c.logInOrTakeTurn(ctx, d, false)
+	}
+	return c.logIn(ctx, d)
+}
+
+// logInOrTakeTurn returns a new session, or one that comes back or is borrowed before. A login can take longer than a
+// lease has left, while calls have all sessions only for a moment.
+func (c *connections) logInOrTakeTurn(ctx context.Context, d demand, asksPool bool) (*session, error) {
 	loggingIn, cancel := context.WithCancel(ctx)
 	defer cancel()
 	turn, returned := c.queueForRenewal(), make(chan *session)
@@ -57,6 +76,10 @@ func (c *connections) logInOrTakeTurn(ctx context.Context, d demand) (*session, 
 		}
 		returned <- got.value
 	}()
+	if asksPool {
+		go c.borrow()
+		sleep(loggingIn.Done(), now()+headStart)
+	}
 	made, err := c.logIn(loggingIn, d)
 	c.endTurn(turn)
 	s := <-returned
@@ -91,8 +114,11 @@ func (c *connections) logIn(ctx context.Context, d demand) (*session, error) {
 	if err := c.obstacle(d); err != nil {
 		return nil, err
 	}
-	limit := d.until - now()
-	if c.source.fallback != nil {
+	if ctx.Err() != nil {
+		return nil, errSilent
+	}
+	limit, mayFallBack := d.until-now(), c.source.mayFallBack()
+	if mayFallBack {
 		limit = min(limit, switchLimit)
 	} else if !c.source.limitsLogin {
 		limit = min(limit, c.patienceFor(d))
@@ -114,10 +140,10 @@ func (c *connections) logIn(ctx context.Context, d demand) (*session, error) {
 	if isTimeout(err) {
 		err = slowLogin{err}
 	}
-	if c.source.fallback != nil {
+	if mayFallBack {
 		c.lateLogin.Store(&ended)
 	}
-	if isShortage(err) || c.source.fallback != nil {
+	if isShortage(err) || mayFallBack {
 		c.refusal.Store(&refusal{err, now()})
 	}
 	return nil, err
@@ -125,7 +151,9 @@ func (c *connections) logIn(ctx context.Context, d demand) (*session, error) {
 
 // obstacle returns why no login is tried now, or nil.
 func (c *connections) obstacle(d demand) error {
-	if c.source.fallback != nil && c.source.fallback.leavesNoRoom() {
+	// After a failover, a pool can be full of connections that the new server does not count.
+	isUrgent := d.purpose == forRenewal && c.distrustsPool()
+	if c.source.fallback != nil && !isUrgent && c.source.fallback.leavesNoRoom() {
 		return errPoolHasLimit
 	}
 	last, pause := c.refusal.Load(), roundLimit
@@ -146,43 +174,7 @@ func (c *connections) obstacle(d demand) error {
 	return nil
 }
 
-// borrow asks the pool for one connection, for the caller whose turn is the first by then.
-func (c *connections) borrow() {
-	ctx, cancel := context.WithTimeout(context.Background(), c.source.loginTime)
-	defer cancel()
-	s, err := c.source.lend(ctx)
-	c.isBorrowing.Store(false)
-	if err != nil {
-		if !isShortage(err) {
-			c.refuse(err)
-		}
-		return
-	}
-	if c.source.fallback != nil && c.refusal.Load() != nil {
-		c.source.fallback.noteRescue()
-	}
-	c.adopt(s)
-}
-
-// borrowSoon is for callers that have another way.
-func (c *connections) borrowSoon(ctx context.Context, p purpose) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, switchLimit)
-	defer cancel()
-	s, err := c.source.lend(ctx)
-	if err == nil {
-		c.add(s, p)
-	}
-	return s, err
-}
-
-// endLoan replaces the connection that a lease keeps from a full pool, because the work may need the whole pool.
-func (c *connections) endLoan() {
-	if c.source.fallback == nil || c.isRetired.Load() || !c.keepsLoan() || !c.source.borrow.usage().isFull() {
-		return
-	}
-	s, err := c.logIn(context.Background(), demand{began: now(), until: never, login: tryLimit})
-	if err == nil {
-		s.isSpent = c.source.fallback.noteRole(s.server.Role) // another role could not renew the leases
-		c.put(s)
-	}
+func (c *connections) wasRefusedWithin(period time.Duration) bool {
+	last := c.refusal.Load()
+	return last != nil && now()-last.at < period
 }

@@ -89,9 +89,15 @@ func Connections(most int) Setting { return func(c *config) { c.connections = mo
 // and the releases. So there the default is a quarter of its SetMaxOpenConns, or 1 if that is not set.
 func Waits(most int) Setting { return func(c *config) { c.waits, c.hasWaits = most, true } }
 
-// Fallback names the application's pool, which has the same role. The library borrows from it where connections are
-// scarce: under a CONNECTION LIMIT, and for a minute after a login has failed or taken a second. It also follows the pool
-// to another role. For a pgxpool, pass stdlib.OpenDBFromPool(pool).
+// Fallback names the application's pool, which has the same role. For a pgxpool, pass stdlib.OpenDBFromPool(pool).
+//
+// The library borrows from the pool under a tight CONNECTION LIMIT: one of which less than half would be free with the
+// pool fully connected. It also borrows for a minute after a new connection has failed or taken a second. Borrowed
+// connections keep their session state, pass the pool's hooks, and make a pgxpool's Close wait for held leases.
+// A pool with BeforeAcquire, PrepareConn or ResetSession is used only if the limit leaves no slot beside it, or the
+// server refuses a connection for lack of slots.
+//
+// The library also follows the pool to another role.
 func Fallback(pool *sql.DB) Setting { return func(c *config) { c.fallback = pool } }
 
 // OnEvent passes each grant, renewal, release and loss to that function, one after the other. A goroutine of its own calls

@@ -21,6 +21,8 @@ type session struct {
 	isDirect   bool // known to have no pooler in between
 	mayBlock   bool // the stock has another session for the renewals meanwhile
 
+	predatesTightLimit bool // it was opened while the library did not prefer the Fallback
+
 	server     *server // nil before identify
 	statements int     // sent so far
 	idleSince  instant

@@ -33,6 +33,8 @@ type origin struct {
 	newDB func(timeout time.Duration) (*sql.DB, error)
 	usage func() usage // of a pool
 
+	hasHook bool // the pool calls the application with the context of each checkout
+
 	// Parameters can take a driver a second round trip, between which a pooler can change the server connection.
 	// Literals are safe, but each CALL with literals has an entry of its own in pg_stat_statements.
 	inlinesCalls, inlinesWaits bool
@@ -98,11 +100,12 @@ func sourceOfConnector(connector driver.Connector) *source {
 }
 
 func originOfPool(pool *sql.DB) *origin {
-	read := usageOfPgxpool(member(reflect.ValueOf(pool), "connector"))
+	connector := member(reflect.ValueOf(pool), "connector")
+	read := usageOfPgxpool(connector)
 	if read == nil {
 		read = func() usage { return usageOfDB(pool) }
 	}
-	return &origin{pool: pool, usage: read, inlinesCalls: isFrom(pool.Driver(), pqPath)}
+	return &origin{pool: pool, usage: read, hasHook: hasCheckoutHook(connector), inlinesCalls: isFrom(pool.Driver(), pqPath)}
 }
 
 func (s *source) defaultWaits() int {
@@ -116,6 +119,9 @@ func (s *source) defaultWaits() int {
 }
 
 func (s *source) isScarce() bool { return s.fallback != nil && s.fallback.isScarce() }
+
+// mayFallBack returns whether the pool replaces any login that fails or is slow.
+func (s *source) mayFallBack() bool { return s.fallback != nil && s.fallback.mayBorrow() }
 
 // follow lets a Fallback tell of a new role or limit.
 func (s *source) follow(ctx context.Context) {
@@ -170,6 +176,7 @@ func (s *source) logIn(timeout time.Duration) (*session, error) {
 	if err != nil || s.fallback == nil {
 		return made, err
 	}
+	made.predatesTightLimit = !s.isScarce()
 	if err := s.fallback.examine(ctx, made); err != nil {
 		made.end()
 		return nil, err

@@ -64,9 +64,15 @@ const (
 		" WHERE l.most OPERATOR(pg_catalog.>=) 0 AND pg_catalog.current_setting('is_superuser')" + equals + "'off'"
 	findLimit = "SELECT pg_catalog.min(l.most)" + limits
 
+	// The number of open connections that count towards the limit l
+	inUse = "(SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity WHERE" +
+		" CASE WHEN l.is_of_role THEN usename" + equals + "session_user ELSE datname" + equals + "pg_catalog.current_database() END)"
+
 	// Returns how many more logins these limits allow now, or NULL.
-	findFreeLogins = "SELECT pg_catalog.min(l.most OPERATOR(pg_catalog.-) (SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity WHERE" +
-		" CASE WHEN l.is_of_role THEN usename" + equals + "session_user ELSE datname" + equals + "pg_catalog.current_database() END))" + limits
+	findFreeLogins = "SELECT pg_catalog.min(l.most OPERATOR(pg_catalog.-) " + inUse + ")" + limits
+
+	// Returns how many more connections would leave at least half of each limit free, or NULL. It can be negative.
+	findSpareBelowHalf = "SELECT pg_catalog.min((l.most OPERATOR(pg_catalog./) 2) OPERATOR(pg_catalog.-) " + inUse + ")" + limits
 
 	// Returns whether the server uses less than half of max_connections, and has no other limit.
 	hasRoom = "SELECT NOT EXISTS (SELECT" + limits + ") AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2" +

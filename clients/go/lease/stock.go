@@ -126,17 +126,34 @@ func (k *stock) doubt() {
 	k.doubtedAt = now()
 }
 
+func (k *stock) hasDoubtedWithin(period time.Duration) bool {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	return k.doubtedAt != 0 && now()-k.doubtedAt < period
+}
+
 func (k *stock) hasSessions() bool {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	return k.count > 0
 }
 
-// keepsLoan returns whether an idle session is borrowed.
-func (k *stock) keepsLoan() bool {
+// oldestIdle returns the idle session that is closed first, or nil. Another goroutine can take it at any time.
+func (k *stock) oldestIdle() *session {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
-	return len(k.idle) > 0 && k.idle[0].isBorrowed
+	if len(k.idle) == 0 {
+		return nil
+	}
+	return k.idle[0]
+}
+
+// replaceIdle keeps a new session instead of the idle ones.
+func (k *stock) replaceIdle(s *session) {
+	k.mutex.Lock()
+	k.count++
+	k.closeAndUnlock(func(*session) bool { return true })
+	k.put(s)
 }
 
 // queue returns a turn for the next session that comes back, and whether there is any that could.

@@ -3,6 +3,8 @@ package lease
 import (
 	"database/sql"
 	"reflect"
+	"runtime"
+	"strings"
 )
 
 // A usage describes a pool of the application at one moment.
@@ -47,13 +49,40 @@ type pgxpoolStat interface {
 	NewConnsCount() int64
 }
 
-// usageOfPgxpool returns a function that asks the pool behind a connector of stdlib.GetPoolConnector, or nil.
-func usageOfPgxpool(connector reflect.Value) func() usage {
+// pgxpoolOf returns the *pgxpool.Pool behind a connector of stdlib.GetPoolConnector, or the zero Value.
+func pgxpoolOf(connector reflect.Value) reflect.Value {
 	pool := privateOfPgx(connector, "pool")
 	if pool.Kind() != reflect.Pointer || pool.IsNil() || !isOfPackage(pool.Type().Elem(), pgx5Path) {
+		return reflect.Value{}
+	}
+	return reflect.NewAt(pool.Type().Elem(), pool.UnsafePointer())
+}
+
+// hasCheckoutHook returns whether the application has set ResetSession for a connector of pgx, or BeforeAcquire or
+// PrepareConn for the pgxpool behind it.
+func hasCheckoutHook(connector reflect.Value) bool {
+	hooks := []reflect.Value{privateOfPgx(connector, "ResetSession")}
+	if pool := pgxpoolOf(connector); pool.IsValid() {
+		config := get(pool.Interface(), "Config")
+		hooks = append(hooks, field(config, "BeforeAcquire"), field(config, "PrepareConn"))
+	}
+	for _, hook := range hooks {
+		if hook.Kind() == reflect.Func && !hook.IsNil() {
+			file, _ := runtime.FuncForPC(hook.Pointer()).FileLine(hook.Pointer())
+			if !strings.Contains(file, pgxPath) { // the default of ResetSession is an empty function of pgx
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// usageOfPgxpool returns a function that asks the pool behind a connector of stdlib.GetPoolConnector, or nil.
+func usageOfPgxpool(connector reflect.Value) func() usage {
+	pool := pgxpoolOf(connector)
+	if !pool.IsValid() {
 		return nil
 	}
-	pool = reflect.NewAt(pool.Type().Elem(), pool.UnsafePointer())
 	if _, hasStat := get(pool.Interface(), "Stat").(pgxpoolStat); !hasStat {
 		return nil
 	}

@@ -51,7 +51,7 @@ func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
 		held := s.hold("job", time.Hour)
 		waiter := start(func() error { return s.run("job", forever) })
 		s.await(`SELECT sum(calls) > 1 FROM pg_stat_statements JOIN pg_database ON oid = dbid
-			WHERE datname = current_database() AND query ~ 'WHEN l.is_of_role'`) // it has asked for room again
+			WHERE datname = current_database() AND query ~ 'min\(l.most OPERATOR'`) // it has asked for room again
 		s.equal(s.query("SELECT count(*) FROM lease_waiters"), "0")
 		s.is(pool.Ping(), nil)
 
@@ -62,5 +62,24 @@ func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
 		s.awaitWaiters(1)
 		s.is(held.end(nil), nil)
 		s.is(<-waiter, nil)
+	}, "pgx/v5")
+}
+
+func TestHeldLeaseMovesToThePoolWhileOthersMakeTheLimitTight(t *testing.T) {
+	test(t, func(s *stage) {
+		pool, others := s.useFallback(8, 3), s.pool("user="+s.database)
+		held := s.hold("job", time.Hour)
+		awaitConnections := func(borrowed, own int) {
+			s.until(func() bool { return pool.Stats().InUse == borrowed })
+			s.await("SELECT count(*) = $1"+itsSessions, own)
+		}
+		awaitConnections(0, 1)
+		first, second := must(others.Conn(background)), must(others.Conn(background))
+		awaitConnections(1, 0)
+		first.Close()
+		second.Close()
+		others.Close()
+		awaitConnections(0, 1)
+		s.is(held.end(nil), nil)
 	}, "pgx/v5")
 }

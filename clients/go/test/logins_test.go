@@ -2,6 +2,7 @@ package test
 
 import (
 	"context"
+	"database/sql"
 	"database/sql/driver"
 	"sync/atomic"
 	"testing"
@@ -46,5 +47,21 @@ func TestRenewalInASlowLoginTakesASessionThatComesBack(t *testing.T) {
 		s.awaitRenewal("leader")
 		s.is(leader.Err(), nil)
 		s.is(leader.end(nil), nil)
+	}, "pgx/v5")
+}
+
+// The pool never responds, and callers wait for it for a second unless their context ends.
+func TestDeadlineEndsTheWaitForTheFirstLookAtThePool(t *testing.T) {
+	test(t, func(s *stage) {
+		connector := &stallingConnector{stage: s}
+		connector.isStalled.Store(true)
+		pool := sql.OpenDB(connector)
+		defer pool.Close()
+		s.leases = s.open("", lease.Fallback(pool))
+		ctx, cancel := context.WithTimeout(background, 10*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		s.is(s.leases.Run(ctx, "job", time.Hour, idle), context.DeadlineExceeded)
+		s.equal(time.Since(began) < time.Second, "true")
 	}, "pgx/v5")
 }

@@ -1,0 +1,113 @@
+package lease
+
+import "context"
+
+// This file borrows connections from the application's pool, and moves the renewals between borrowed connections and
+// the library's connections.
+//
+// Invariant: after a connection has failed or timed out, a connection of the Fallback is used only once it has responded.
+
+// borrow asks the pool for one connection, for the caller whose turn is the first by then.
+func (c *connections) borrow() {
+	ctx, cancel := context.WithTimeout(context.Background(), c.source.loginTime)
+	defer cancel()
+	s, err := c.checkOut(ctx)
+	c.isBorrowing.Store(false)
+	if err != nil {
+		if !isShortage(err) {
+			c.refuse(err)
+		}
+		return
+	}
+	if c.source.fallback != nil && c.refusal.Load() != nil {
+		c.source.fallback.noteRescue()
+	}
+	c.adopt(s)
+}
+
+// borrowSoon is for callers that have another way.
+func (c *connections) borrowSoon(ctx context.Context, p purpose) (*session, error) {
+	ctx, cancel := context.WithTimeout(ctx, switchLimit)
+	defer cancel()
+	s, err := c.checkOut(ctx)
+	if err == nil {
+		c.add(s, p)
+	}
+	return s, err
+}
+
+// checkOut borrows a connection. One that does not respond counts as a shortage, so that the caller keeps trying.
+func (c *connections) checkOut(ctx context.Context) (*session, error) {
+	s, err := c.source.lend(ctx)
+	if err != nil || !c.distrustsPool() {
+		return s, err
+	}
+	if _, err := s.ask(ctx, never, query("SELECT 1")); err != nil {
+		c.background.start(s.end)
+		return nil, notAsked{errPoolIsFull}
+	}
+	return s, nil
+}
+
+// distrustsPool returns whether the idle connections of the Fallback may all hang, as they do after some failovers.
+func (c *connections) distrustsPool() bool {
+	return c.source.fallback != nil && c.hasDoubtedWithin(scarceTime)
+}
+
+// rebalance runs every second while a session is idle, so it also runs in a process that only holds a lease.
+func (c *connections) rebalance() {
+	f := c.source.fallback
+	if f == nil || c.isRetired.Load() {
+		return
+	}
+	if f.needsRecount() {
+		recount := startLook(headStart, c.recount)
+		c.lastRecount.Store(&recount)
+		return
+	}
+	kept, isFull := c.oldestIdle(), c.source.borrow.usage().isFull()
+	switch {
+	case kept == nil:
+	case kept.isBorrowed && (isFull || !f.isScarce() && !c.wasRefusedWithin(scarceTime)):
+		c.endLoan()
+	case kept.predatesTightLimit && !isFull && f.isScarce():
+		c.startLoan()
+	}
+}
+
+func (c *connections) recount() {
+	s := c.take(newDemand(forCheck, usualTimes), false)
+	if s == nil {
+		return
+	}
+	idleSince := s.idleSince
+	_ = c.source.fallback.count(context.Background(), s) // after an error, the last count stays in force
+	if c.tenures.Load() == 0 {
+		s.idleSince = idleSince // or the counts would keep an unused session open forever
+	}
+	c.put(s)
+}
+
+// endLoan replaces the borrowed connection that is kept for the renewals, because the work may need the whole pool.
+func (c *connections) endLoan() {
+	s, err := c.logIn(context.Background(), demand{began: now(), until: never, login: tryLimit})
+	if err == nil {
+		s.isSpent = c.source.fallback.noteRole(s.server.Role) // another role could not renew the leases
+		c.put(s)
+	}
+}
+
+// startLoan replaces the library's idle connections with a borrowed one, because the pools need their connection slots.
+func (c *connections) startLoan() {
+	ctx, cancel := context.WithTimeout(context.Background(), switchLimit)
+	defer cancel()
+	s, err := c.source.lend(ctx)
+	if err != nil {
+		return
+	}
+	if s.identify(context.Background(), tryLimit) != nil || c.source.fallback.noteRole(s.server.Role) {
+		s.end()
+		return
+	}
+	c.replaceIdle(s)
+}

@@ -1,0 +1,86 @@
+package test
+
+import (
+	"context"
+	"database/sql"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"lease"
+	"leasetests/examples"
+)
+
+func (s *stage) forbiddenHook(context.Context, *pgx.Conn) error {
+	s.Error("the library has checked out a connection")
+	return nil
+}
+
+// useHookedPool opens the leases of the test as the example does, beside a pgxpool with a hook.
+func (s *stage) useHookedPool(dsn string, configure func(*pgxpool.Config)) *pgxpool.Pool {
+	config := must(pgxpool.ParseConfig(s.dsn + dsn))
+	config.PrepareConn = func(context.Context, *pgx.Conn) (bool, error) { return true, nil }
+	configure(config)
+	pool := must(pgxpool.NewWithConfig(background, config))
+	s.Cleanup(pool.Close)
+	s.use(examples.OpenLeases(pool))
+	return pool
+}
+
+func TestResetSessionOfTheFallbackIsNotCalled(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := sql.OpenDB(stdlib.GetConnector(*must(pgx.ParseConfig(s.dsn)), stdlib.OptionResetSession(s.forbiddenHook)))
+		defer pool.Close()
+		s.is(pool.Ping(), nil) // the hook sees only connections that are reused
+		s.leases = s.open("", lease.Fallback(pool))
+		s.is(s.run("job"), nil)
+	}, "pgx/v5")
+}
+
+func TestPoolWithAHookIsLeftAloneWhileNewConnectionsFail(t *testing.T) {
+	test(t, func(s *stage) {
+		role := s.role("")
+		pool := s.useHookedPool("user="+role, func(config *pgxpool.Config) {
+			config.MinConns = 1
+			config.PrepareConn = func(ctx context.Context, conn *pgx.Conn) (bool, error) { return true, s.forbiddenHook(ctx, conn) }
+		})
+		s.until(func() bool { return pool.Stat().IdleConns() == 1 })
+		s.exec("ALTER ROLE " + role + " NOLOGIN")
+		s.equal(sqlstate(s.run("job")), "28000")
+	}, "pgx/v5")
+}
+
+func TestPoolWithAHookLendsIfItNeedsTheWholeLimit(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := s.useHookedPool("pool_max_conns=3 user="+s.role("CONNECTION LIMIT 3"), func(*pgxpool.Config) {})
+		s.is(s.run("job"), nil)
+		held := s.hold("job", time.Hour)
+		s.until(func() bool { return pool.Stat().AcquiredConns() == 1 })
+		s.is(held.end(nil), nil)
+	}, "pgx/v5")
+}
+
+func TestPoolWithAHookIsFollowedToItsNewRole(t *testing.T) {
+	test(t, func(s *stage) {
+		var user atomic.Value
+		user.Store("app")
+		next := s.role("")
+		pool := s.useHookedPool("", func(config *pgxpool.Config) {
+			config.BeforeConnect = func(_ context.Context, config *pgx.ConnConfig) error {
+				config.User = user.Load().(string)
+				return nil
+			}
+		})
+		leader := s.hold("leader", time.Hour)
+		user.Store(next)
+		s.is(pool.Ping(background), nil)
+		held := s.hold("job", time.Hour)
+		s.is(pgx.BeginFunc(background, pool, func(tx pgx.Tx) error { return lease.FencePgx(background, held.Lease, tx) }), nil)
+		s.is(held.end(nil), nil)
+		s.is(leader.end(nil), nil)
+	}, "pgx/v5")
+}
