@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// An acquisition takes a lease, and starts its run. Invariant: after an error, nothing is left held.
+// An acquisition takes a lease, and starts its run. Invariant: after an error, nothing is left held, or
+// it is being released in the background.
 type acquisition struct {
 	*Lease
 	ctx          context.Context // ends the acquisition
@@ -26,30 +27,73 @@ type grant struct {
 	server *server
 }
 
-func (l *Lease) acquire(ctx context.Context) error {
+// acquire ends with ctx. isCancellable tells whether the caller's own context can end, and not only Shutdown.
+func (l *Lease) acquire(ctx context.Context, isCancellable bool) error {
 	began := now()
-	a := acquisition{Lease: l, ctx: ctx, began: began, until: add(began, l.options.wait)}
-	var err error
-	if l.options.keep != 0 || l.options.run.isWanted() {
+	a := &acquisition{Lease: l, ctx: ctx, began: began, until: add(began, l.options.wait)}
+	obtain := a.obtain
+	if isCancellable {
+		obtain = a.obtainOrAbandon
+	}
+	if err := obtain(); err != nil {
+		return err
+	}
+	err := a.startRun() // is never abandoned, because that could use up an attempt without calling the work
+	if err == nil {
+		err = l.startWork(began)
+	}
+	if err != nil {
+		a.undo()
+	}
+	return err
+}
+
+// obtain gets the grant.
+func (a *acquisition) obtain() (err error) {
+	if a.options.keep != 0 || a.options.run.isWanted() {
 		err = a.repeat(a.prepare)
 	}
 	if err == nil {
 		err = a.takeInTurn()
 	}
-	if err == nil {
-		err = a.startRun()
-	}
-	if err == nil {
-		err = l.startWork(began)
-	}
 	if err != nil {
-		r := release{lease: l, limit: releaseLimit, expiry: add(now(), max(l.options.ttl, releaseLimit))}
-		if a.isSilent {
-			r.limit = lossLimit
-		}
-		r.run()
+		a.undo()
 	}
 	return err
+}
+
+// obtainOrAbandon returns when the context ends, even if the server is unresponsive. The background then waits for the
+// response, and releases a late grant.
+func (a *acquisition) obtainOrAbandon() error {
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		err = a.obtain()
+	}()
+	select {
+	case <-done:
+	case <-a.ctx.Done():
+	}
+	if !sleep(done, now()+cleanupLimit) {
+		return err
+	}
+	a.inBackground(func() {
+		<-done
+		if err == nil {
+			a.undo()
+		}
+	})
+	return a.ctx.Err()
+}
+
+// undo releases whatever the server may have granted.
+func (a *acquisition) undo() {
+	r := release{lease: a.Lease, limit: releaseLimit, expiry: add(now(), max(a.options.ttl, releaseLimit))}
+	if a.isSilent {
+		r.limit = lossLimit
+	}
+	r.run()
 }
 
 // demand gives a login 10 seconds, because no lease can expire meanwhile. Only the first one may outlast the wait.

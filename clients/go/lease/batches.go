@@ -44,8 +44,9 @@ type change struct {
 	demand    demand
 
 	batch     *batch
-	answer    string // the token, "1" for a release, "0" for false, or ""
+	answer    string // the token, "1" for a release, "0" for false, "NULL", or ""
 	isInDoubt bool   // the batch may have made the change
+	isSkipped bool   // the batch has answered NULL, as it does for a locked lease
 }
 
 func (b *batches) arePossible(at instant) bool { return at >= instant(b.singlyTo.Load()) }
@@ -103,6 +104,10 @@ func (b *batches) await(ctx context.Context, own *change) string {
 		return ""
 	case isClosed(done) || ctx.Err() != nil && !sleep(done, now()+farewell):
 		answer, err = own.answer, own.batch.err
+		own.isSkipped = answer == "NULL"
+		if own.isSkipped {
+			answer = ""
+		}
 	default:
 		own.lease.lateBatch = done
 		b.connections.doubt()
@@ -178,7 +183,7 @@ func (b *batch) ask(s *session) {
 	answer, err := s.ask(context.Background(), patience, batchStatement(releases, tries))
 	answers := elements(answer)
 	for i, c := range append(releases, tries...) {
-		if err == nil && len(answers) == len(b.changes) && answers[i] != "NULL" {
+		if err == nil && len(answers) == len(b.changes) {
 			c.answer = answers[i]
 		}
 	}

@@ -38,7 +38,7 @@ func FenceGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 }
 
 // passFence executes a statement that includes the fence, in a transaction of the application.
-func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), isOpen watch, statement statement) error {
+func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *watch, statement statement) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
@@ -47,8 +47,8 @@ func passFence[Result any](ctx context.Context, l *Lease, execute func(context.C
 	if hasState(err, "LEASE") {
 		return l.loseAtFence(err)
 	}
-	if err == nil && isOpen != nil {
-		l.fenced.Store(&isOpen)
+	if err == nil && tx != nil {
+		l.fenced.Store(tx)
 	}
 	return err
 }

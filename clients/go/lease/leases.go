@@ -90,7 +90,8 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 }
 
 // Run takes the lease, calls work, and releases the lease. The lease expires after the ttl if this process
-// dies. The ttl is at least one second. The end of ctx ends the wait and the work.
+// dies. The ttl is at least one second. The end of ctx ends the wait and the work. If the server is unresponsive at
+// that moment, Run does not wait for it, and a late grant is released in the background.
 //
 // The context of the work ends when the lease is lost. Its Err reads the clock, so call it before each step
 // that cannot be undone. Contexts that are derived from it learn of the loss by Done only.
@@ -137,7 +138,7 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 		lease.cancel(nil)
 		return err
 	}
-	err = lease.acquire(acquiring)
+	err = lease.acquire(acquiring, ctx.Done() != nil)
 	if err != nil {
 		if ctx.Err() == nil && errors.Is(lease.Err(), ErrClosed) {
 			err = ErrClosed
@@ -177,6 +178,15 @@ func (l *Leases) enter(lease *Lease) {
 func (l *Leases) leave(lease *Lease) {
 	lease.link.connections.leave()
 	l.busy.Done()
+}
+
+// inBackground finishes the lease's cleanup after its caller has returned. Close and Shutdown wait for it.
+func (l *Lease) inBackground(cleanUp func()) {
+	l.leases.enter(l)
+	l.leases.background.start(func() {
+		defer l.leases.leave(l)
+		cleanUp()
+	})
 }
 
 // Close waits at most 5 seconds for releases, cancel requests, messages and events in the background, and closes the

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	recordLimit = time.Hour       // for the record of a success
+	recordLimit = time.Hour       // for the record of an outcome
 	blockLimit  = 2 * time.Second // for a record that may wait for a lock
 	lockedTime  = time.Second / 2 // until the next request for a record that has met a lock
 )
@@ -36,31 +36,34 @@ type record struct {
 	isRepeat, isInDoubt, hasWaited bool
 }
 
-// recordRun records the end of the work. After Finish, only the commit of its transaction makes the run a success.
-func (l *Lease) recordRun(failure error) error {
-	if l.RunAttempt == 0 || failure == nil && !l.hasOpenRun() {
+// recordSuccess does nothing after Finish, because only the commit of its transaction then makes the run a success.
+func (l *Lease) recordSuccess() error {
+	if !l.hasOpenRun() {
 		return nil
 	}
-	if failure == nil {
-		return l.record(nil)
-	}
-	detail := strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
-	err := l.record(detail)
+	return l.record(nil, recordLimit)
+}
+
+func detailOf(failure error) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
+}
+
+func (l *Lease) recordFailure(detail string, timeout time.Duration) error {
+	err := l.record(detail, timeout)
 	if hasState(err, "22P05") { // the database's encoding lacks a character of the detail
-		err = l.record(fmt.Sprintf("%+q", detail))
+		err = l.record(fmt.Sprintf("%+q", detail), timeout)
 	}
 	return err
 }
 
-// record tries as long as the lease lasts, until Shutdown, and for an hour at most. A failure soon gives up, because
-// a run without an outcome counts as failed, too.
-func (l *Lease) record(failure any) error {
+// record tries until the timeout, the expiry of the lease or Shutdown, but for 5 seconds in any case.
+func (l *Lease) record(failure any, timeout time.Duration) error {
 	r, began := &record{Lease: l, failure: failure}, now()
 	return l.persist("record the run of", func() instant {
-		if failure != nil || l.leases.isClosed.Load() {
+		if l.leases.isClosed.Load() {
 			return began
 		}
-		return min(l.expiresAt(), began+recordLimit)
+		return min(l.expiresAt(), began+timeout)
 	}, r.write)
 }
 

@@ -53,11 +53,39 @@ func (l *Lease) leave(failure error) *end {
 }
 
 func (l *Lease) giveUp(failure error) *end {
+	if loss := l.stopWork("it was released"); loss != nil {
+		return l.releaseAfterWork(false, loss)
+	}
+	l.awaitRollback(failure != nil || l.isFinished.Load())
+	if failure != nil {
+		return l.giveUpAfterFailure(failure)
+	}
+	how := l.releaseAfterWork(true, l.recordSuccess())
+	if how.err == nil && how.isConfirmed {
+		how.err = l.checkFinish()
+	}
+	return how
+}
+
+// giveUpAfterFailure keeps the caller for a few seconds at most. A record that takes longer goes on in the background,
+// where the lease is still renewed, because only the holder can write the record.
+func (l *Lease) giveUpAfterFailure(failure error) *end {
+	if l.RunAttempt == 0 {
+		return l.releaseAfterWork(true, nil)
+	}
+	detail := detailOf(failure)
+	err := l.recordFailure(detail, 0)
+	if err == nil || isHopelessForRun(err) || l.leases.isClosed.Load() {
+		return l.releaseAfterWork(true, err)
+	}
+	l.inBackground(func() { l.releaseAfterWork(true, l.recordFailure(detail, recordLimit)) })
+	return &end{err: err}
+}
+
+// releaseAfterWork gets the loss if the lease was not held until the end of the work, and otherwise the error of the record.
+func (l *Lease) releaseAfterWork(wasHeld bool, err error) *end {
 	r := release{lease: l, limit: lossLimit, keep: l.options.keep}
-	err := l.stopWork("it was released")
-	wasHeld := err == nil
 	if wasHeld {
-		err = l.recordRun(failure)
 		r.limit, r.isReported = releaseLimit, !errors.Is(err, ErrLost)
 	}
 	r.expiry = l.expiresAt()
@@ -70,9 +98,6 @@ func (l *Lease) giveUp(failure error) *end {
 		}
 	} else if wasHeld && !r.isReported {
 		l.announce(err, "ended", l.lastRenewal())
-	}
-	if err == nil && answer == yes && failure == nil {
-		err = l.checkFinish()
 	}
 	return &end{err: err, isConfirmed: answer == yes}
 }
@@ -122,22 +147,20 @@ func (r *release) run() verdict {
 	if l.hasOpenFence() {
 		r.quietUntil = never
 		l.leases.behindFence.Store(l, began)
-	} else if (lateBatch == nil || isClosed(lateBatch)) && r.repeat(began, min(began+r.limit, r.expiry), began+fenceLimit) {
+	} else if (lateBatch == nil || isClosed(lateBatch)) && r.repeat(began, min(began+r.limit, r.expiry), began+l.timeAtFence()) {
 		if r.answer != no {
 			r.report(r.sent)
 		}
 		return r.answer
 	}
 	rest := *r
-	l.leases.enter(l)
-	l.leases.background.start(func() { rest.goOn(lateBatch) })
+	l.inBackground(func() { rest.goOn(lateBatch) })
 	return unknown
 }
 
 // goOn repeats the release in the background, until the lease expires.
 func (r *release) goOn(lateBatch <-chan struct{}) {
 	l := r.lease
-	defer l.leases.leave(l)
 	defer l.leases.behindFence.Delete(l)
 	if lateBatch != nil { // whose grant could come after the release
 		<-lateBatch
@@ -191,7 +214,12 @@ func (r *release) ask(at, until instant) (err error) {
 	}
 	own := &change{lease: l, isRelease: true, time: r.keep, patience: min(r.patience, until-at),
 		demand: demand{began: at, until: until, login: l.options.connect()}}
+	isQuiet := at < r.quietUntil
 	alone := func() {
+		if isQuiet && own.isSkipped {
+			err = errLocked
+			return
+		}
 		r.isInDoubt = r.isInDoubt || own.isInDoubt
 		ctx, cancel := context.WithTimeout(context.Background(), until-now())
 		defer cancel()
@@ -201,7 +229,7 @@ func (r *release) ask(at, until instant) (err error) {
 			return err
 		})
 	}
-	if r.pause > 0 || r.quietUntil > 0 { // a batch could not tell of the lock
+	if r.pause > 0 && !isQuiet { // a batch could not tell a lock from an error
 		alone()
 	} else if answer := l.link.batches.make(context.Background(), own, alone); answer != "" {
 		released, r.asked = answer, own.batch.server

@@ -154,12 +154,15 @@ func (l *Lease) persist(action string, limit func() instant, attempt func(deadli
 			return &lossError{l.Names, oneLine(err), err}
 		}
 		again := outage.add(action, l, err, time.Second/2, time.Second)
-		if isFinal(err) || hasState(err, "55000") || again >= deadline() {
+		if isHopelessForRun(err) || again >= deadline() {
 			return fmt.Errorf("could not %s lease %s: %w", action, title(l.Names), explained{err})
 		}
 		sleep(nil, again)
 	}
 }
+
+// isHopelessForRun returns whether a start or record would fail again.
+func isHopelessForRun(err error) bool { return isFinal(err) || hasState(err, "LEASE", "55000") }
 
 // callUntil makes one attempt for persist.
 func (l *Lease) callUntil(until instant, d demand, call func(context.Context, *session) error) error {
@@ -193,10 +196,10 @@ func FinishGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 	return finish(ctx, l, found.ExecContext, watchSQL(found))
 }
 
-func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), isOpen watch) error {
+func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *watch) error {
 	if l.RunAttempt == 0 {
 		return errors.New("only a run with Once or OncePer can be finished")
 	}
 	l.isFinished.Store(true)
-	return passFence(ctx, l, execute, isOpen, l.finishStatement(nil))
+	return passFence(ctx, l, execute, tx, l.finishStatement(nil))
 }

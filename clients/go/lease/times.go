@@ -7,15 +7,17 @@ import (
 
 // Time limits
 const (
-	tryLimit     = 10 * time.Second // for an answer of the server
-	doubtLimit   = 5 * time.Second  // to learn whether a try got the lease, after its answer was lost
-	slack        = 5 * time.Second  // for the answer to a wait, after the end of the wait
-	farewell     = 2 * time.Second  // for the answer to a request that was given up
-	releaseLimit = 5 * time.Second
-	lossLimit    = time.Second      // for the release after a loss
-	commitLimit  = time.Second      // for the commit of a fenced transaction, after the driver shows its end
-	nestedLimit  = 10 * time.Second // until a holder that waits for another lease is warned
-	fenceLimit   = time.Second / 5  // until a release that waits for a fence moves to the background
+	tryLimit      = 10 * time.Second // for an answer of the server
+	doubtLimit    = 5 * time.Second  // to learn whether a try got the lease, after its answer was lost
+	slack         = 5 * time.Second  // for the answer to a wait, after the end of the wait
+	farewell      = 2 * time.Second  // for the answer to a request that was given up
+	releaseLimit  = 5 * time.Second
+	lossLimit     = time.Second      // for the release after a loss
+	commitLimit   = time.Second      // for the commit of a fenced transaction, after the driver shows its end
+	nestedLimit   = 10 * time.Second // until a holder that waits for another lease is warned
+	fenceLimit    = time.Second / 5  // until a release that waits for a fence moves to the background
+	cleanupLimit  = time.Second / 20 // until the cleanup of a cancelled acquisition moves to the background
+	rollbackLimit = time.Second / 20 // for database/sql to notice that the context of a transaction has ended
 )
 
 // An instant is a time on a clock that cannot be set.

@@ -1,6 +1,9 @@
 package test
 
 import (
+	"context"
+	"fmt"
+	"io"
 	"testing"
 	"time"
 
@@ -55,4 +58,28 @@ func TestWaitInsideTheFenceOfAReleasedLeaseGetsAWarning(t *testing.T) {
 		s.exec("SELECT lease_release('second', 'other')")
 		s.is(<-result, nil)
 	}, "pgx/v5")
+}
+
+func TestFinishThatEndsWithTheContextOfTheWorkIsNoSuccess(t *testing.T) {
+	test(t, func(s *stage) {
+		for i := range 10 {
+			err := s.leases.Run(background, "job", time.Hour, func(ctx context.Context, l *lease.Lease) error {
+				return l.Finish(ctx, must(s.db.BeginTx(ctx, nil)))
+			}, lease.Once(fmt.Sprint(i)))
+			s.contains(err, "the transaction of Finish has not committed")
+			s.equal(s.state("job"), "free")
+		}
+	})
+}
+
+func TestFailureFreesALeaseWhoseFenceEndsWithTheContextOfTheWork(t *testing.T) {
+	test(t, func(s *stage) {
+		for range 10 {
+			s.is(s.leases.Run(background, "job", time.Hour, func(ctx context.Context, l *lease.Lease) error {
+				s.is(l.Fence(ctx, must(s.db.BeginTx(ctx, nil))), nil)
+				return io.EOF
+			}), io.EOF)
+		}
+		s.equal(s.state("job"), "free")
+	})
 }
