@@ -34,6 +34,7 @@ var pools = map[string]func() pool{
 	"pgxpool_settings": func() pool { return ofPgxpool(openWithSettings, requireTenant) },
 	"pgxpool_lending":  func() pool { return ofPgxpool(openWithPoolConnector, requireTenant) },
 	"sql_fallback":     func() pool { return ofDB(pgx5Driver, openWithFallback) },
+	"sql_fallback_pq":  func() pool { return ofDB(pqDriver, openWithFallback) },
 	"sql_pgx":          func() pool { return ofDB(pgx5Driver, openDB) },
 	"sql_pgx4":         func() pool { return ofDB(pgx4Driver, openDB) },
 	"sql_pq":           func() pool { return ofDB(pqDriver, openDB) },

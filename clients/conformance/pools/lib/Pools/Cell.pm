@@ -9,6 +9,7 @@ use parent 'Conformance::Stage';
 
 use Conformance::Probe;
 use Lease::Pooler;
+use Time::HiRes qw(sleep);
 
 my $size = 5;    # of the application's pool
 my $patience = 90;    # seconds; the libraries and the pools give up earlier
@@ -136,11 +137,12 @@ sub await_releases { my ($self) = @_; return $self->await(sub { !$self->held }, 
 sub await_renewal
 {
 	my ($self, $name) = @_;
-	my $before = $self->expiries->{$name};
-	return $self->await(sub {
-		$self->expect($self->sql("SELECT count(*) FROM leases WHERE name = '$name' AND state = 'held'"), "$name keeps its lease");
-		return ($self->expiries->{$name} // 0) > $before;
-	}, "$name is renewed");
+	my $expiry = sub { $self->sql("SELECT expiry FROM leases WHERE name = '$name' AND state = 'held'") || die "$name has lost its lease\n" };
+	my $before = $expiry->();
+	return $self->await(sub { sleep 0.1; $expiry->() ne $before }, "$name is renewed");
 }
+
+# No cell looks at the samples of the stage, so this saves their queries.
+sub sample { return }
 
 1;

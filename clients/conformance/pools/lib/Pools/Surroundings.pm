@@ -149,7 +149,7 @@ our %surroundings = (
 		$cell->pause_in(('begin pause') x $in_use)->();
 		# The library has a minute to notice that the limit is tight. The wait is over once it has no connection of its own.
 		my $until = time + 70;
-		$cell->await(sub { time > $until || $cell->connections <= $processes * $in_use }, 'a minute has passed');
+		$cell->pause(1) while time < $until && $cell->connections > $processes * $in_use;
 		orders($cell);
 		$step_down->();
 		$cell->few_were_refused;

@@ -49,6 +49,7 @@ go       pgxpool_example     +      +         +      +     +      +        +    
 go       pgxpool_settings    +      +         +      +     +      +        +         +      +      +         +
 go       pgxpool_lending     +      +         +      +     +      +        +         +      +      +         +
 go       sql_fallback        +      +         +      +     +      +        +         +      +      +         +
+go       sql_fallback_pq     +      +         +      +     +      +        +         +      +      +         +
 go       sql_pgx             +      +         +      +     +      +        +         +      +      +         +
 go       sql_pgx4            +      +         +      +     +      +        +         +      +      +         +
 go       sql_pq              +      +         +      +     +      +        +         +      +      +         +
