@@ -14,7 +14,7 @@ namespace peers {
 namespace {
 
 namespace pb = etcdserverpb;
-constexpr int session_seconds = 600;
+constexpr int session_seconds = 24 * 60 * 60;
 
 void check(const grpc::Status &status) {
     if (!status.ok())

@@ -1,14 +1,17 @@
 // Contenders that wait inside PostgreSQL: lease, an advisory lock with one durable commit for each
 // grant, and SELECT FOR UPDATE in an open transaction. One such commit is the lowest cost of a lock
 // that survives a crash. Another one calls lease through the function call protocol without SQL, as
-// a client library could.
+// a client library could. All other contenders are scripts in bench/sql.
 #include "contender.hpp"
 
 #include <libpq-fe.h>
 
 #include <array>
 #include <cstring>
+#include <fstream>
+#include <regex>
 #include <stdexcept>
+#include <vector>
 
 namespace peers {
 namespace {
@@ -49,6 +52,80 @@ Connection connect() {
     return connection;
 }
 
+using Result = std::unique_ptr<PGresult, FreeResult>;
+
+Result require_success(const Connection &connection, PGresult *raw) {
+    Result result(raw);
+    const ExecStatusType status = PQresultStatus(raw);
+    if (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK)
+        throw std::runtime_error(PQerrorMessage(connection.get()));
+    return result;
+}
+
+// Runs a pgbench script with prepared statements, one on each line. A statement may have one of the
+// variables :client_id, :size and :n. Instead of running \set, this class counts :n from 1 to
+// :size.
+class Script : public AsyncClient {
+public:
+    Script(const std::string &path, int client, int size, int operations)
+        : connection(connect()), client(client), size(size), operations(operations) {
+        static const std::regex variable(R"(:(client_id|size|n)\b)");
+        std::ifstream file(path);
+        for (std::string line; std::getline(file, line);) {
+            if (line.empty() || line[0] == '\\')
+                continue;
+            std::smatch match;
+            std::regex_search(line, match, variable);
+            const std::string name = "s" + std::to_string(statements.size());
+            const std::string text = std::regex_replace(line, variable, "$$1");
+            require_success(connection,
+                            PQprepare(connection.get(), name.c_str(), text.c_str(), 0, nullptr));
+            statements.push_back({name, match.str(1)});
+        }
+        if (statements.empty())
+            throw std::runtime_error("there are no statements in " + path);
+    }
+
+    int socket() const override { return PQsocket(connection.get()); }
+
+    void send() override {
+        const auto &[name, variable] = statements[next];
+        const std::string value = std::to_string(value_of(variable));
+        const char *parameters[] = {value.c_str()};
+        if (!PQsendQueryPrepared(connection.get(), name.c_str(), variable.empty() ? 0 : 1,
+                                 parameters, nullptr, nullptr, 0))
+            throw std::runtime_error(PQerrorMessage(connection.get()));
+    }
+
+    int receive() override {
+        PQconsumeInput(connection.get()); // or else PQgetResult polls the socket again
+        while (PGresult *result = PQgetResult(connection.get()))
+            require_success(connection, result);
+        next = (next + 1) % statements.size();
+        return next == 0 ? operations : 0;
+    }
+
+private:
+    struct Statement {
+        std::string name;
+        std::string variable;
+    };
+
+    int value_of(const std::string &variable) {
+        if (variable == "n")
+            return n = n % size + 1;
+        return variable == "size" ? size : client;
+    }
+
+    Connection connection;
+    int client;
+    int size;
+    int operations;
+    int n = 0;
+    std::vector<Statement> statements;
+    std::size_t next = 0;
+};
+
 class Postgres : public Waiter {
 public:
     Postgres(const Recipe &recipe, std::string owner)
@@ -72,11 +149,8 @@ public:
 private:
     // Checks the first column of the row if a value is expected.
     void check(PGresult *raw, const std::string &expected) {
-        const std::unique_ptr<PGresult, FreeResult> result(raw);
-        const ExecStatusType status = PQresultStatus(result.get());
-        if (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK)
-            throw std::runtime_error(PQerrorMessage(connection.get()));
-        if (!expected.empty() && status == PGRES_TUPLES_OK &&
+        const Result result = require_success(connection, raw);
+        if (!expected.empty() && PQresultStatus(raw) == PGRES_TUPLES_OK &&
             expected != PQgetvalue(result.get(), 0, 0))
             throw std::runtime_error("postgres: the lock was not ours to release");
     }
@@ -161,6 +235,11 @@ private:
 };
 
 } // namespace
+
+std::unique_ptr<AsyncClient> sql_client(const std::string &path, int client, int size,
+                                        int operations) {
+    return std::make_unique<Script>(path, client, size, operations);
+}
 
 std::unique_ptr<Taker> postgres_taker(const std::string &contender, const std::string &owner) {
     return contender == "lease_function_call" ? std::make_unique<FunctionCalls>(owner) : nullptr;

@@ -7,6 +7,8 @@ beside() {
     mkdir "$dir/$1"
     (cd "$dir/$1" && exec "${@:2}" >log 2>&1) &
     sessions+=($!)
+    # shellcheck disable=SC2034 # for bench/turns.bash
+    server_pids["$1"]=$!
 }
 
 redis() { redis-cli -s "$REDIS_SOCKET" "$@" >/dev/null; }

@@ -1,5 +1,5 @@
 # Draws lease beside other locks, for performance.md. Picture: `make pictures`.
-# Invariant: each lock gets a bar for its median, and a line for the range of its rounds.
+# Invariant: each lock gets a bar for its median, and a line for the range of its measurements.
 
 # Adds text, with attributes such as the anchor.
 function put_text(x, text, attributes) {
@@ -12,30 +12,57 @@ function rounded(value,    text) {
     return text < 1000 ? text : sprintf("%d,%03d", text / 1000, text % 1000)
 }
 
-# Draws a curve at one point, such as "tries,16". `locks` is a list of pairs: the name in the file, and the name in
-# the picture.
-function put_bars(title, curve, divisor, locks,    count, pairs, i, key, highest, scale) {
-    y += 24
-    put_text(0, title, " font-weight=\"bold\"")
-    count = split(locks, pairs, "|")
+# Draws the bars of one point of a curve, such as "tries,16", from `left` and below the current line.
+function put_column(left, point, divisor, count, pairs,    i, key, highest, scale) {
     for (i = 1; i < count; i += 2)
-        if (high[curve, pairs[i]] > highest)
-            highest = high[curve, pairs[i]]
-    scale = 330 / highest
+        if (high[point, pairs[i]] > highest)
+            highest = high[point, pairs[i]]
     for (i = 1; i < count; i += 2) {
-        key = curve SUBSEP pairs[i]
+        key = point SUBSEP pairs[i]
         y += 22
-        put_text(268, pairs[i + 1], " text-anchor=\"end\"")
-        body = body sprintf("<rect x=\"280\" y=\"%d\" width=\"%.1f\" height=\"16\" fill=\"%s\"/>\n", y - 13,
+        if (!median[key]) {
+            put_text(left, "not measured", gray)
+            continue
+        }
+        scale = bar_width / highest
+        body = body sprintf("<rect x=\"%d\" y=\"%d\" width=\"%.1f\" height=\"16\" fill=\"%s\"/>\n", left, y - 13,
             scale * median[key], pairs[i] ~ /^lease/ ? "#5b9fd0" : "#b4bcc6")
         body = body sprintf("<path d=\"M%.1f %d v8 v-4 H%.1f v-4 v8\" stroke=\"#1f2328\" fill=\"none\"/>\n",
-            280 + scale * low[key], y - 9, 280 + scale * high[key])
-        put_text(288 + scale * high[key], rounded(median[key] / divisor), "")
+            left + scale * low[key], y - 9, left + scale * high[key])
+        put_text(left + 6 + scale * high[key], rounded(median[key] / divisor), "")
+    }
+}
+
+# Draws a curve with a column for each number in `xs`, which counts `noun`. `locks` is a list of pairs: the name in
+# the file, and the name in the picture.
+function put_curve(title, curve, xs, noun, divisor, locks,    count, pairs, columns, x, top, left, i) {
+    y += 24
+    put_text(0, title, " font-weight=\"bold\"")
+    top = y += 22
+    count = split(locks, pairs, "|")
+    for (i = 2; i <= count; i += 2) {
+        y += 22
+        put_text(label_width - 12, pairs[i], " text-anchor=\"end\"")
+    }
+    columns = split(xs, x, " ")
+    for (i = 1; i <= columns; i++) {
+        y = top
+        left = label_width + (i - 1) * column_width
+        put_text(left, x[i] " " noun (x[i] == 1 ? "" : "s"), gray)
+        put_column(left, curve "," x[i], divisor, count, pairs)
     }
     y += 14
 }
 
-BEGIN { FS = "," }
+BEGIN {
+    FS = ","
+    label_width = 265
+    column_width = 205
+    bar_width = 135
+    width = label_width + 3 * column_width + 10
+    gray = " fill=\"#59636e\""
+}
+
 {
     median[$1 "," $2, $3] = $5 + 0
     low[$1 "," $2, $3] = $6 + 0
@@ -43,19 +70,19 @@ BEGIN { FS = "," }
 }
 
 END {
-    peers = "lease_hosted|lease, hosted script|redis|Redis|shedlock|ShedLock's SQL"
-    put_bars("Failed tries per second, with 16 clients", "tries,16", 1,
+    peers = "lease_hosted|lease, hosted script|shedlock|ShedLock's SQL|redis|Redis"
+    put_curve("Failed tries per second", "tries", "1 16 64", "client", 1,
         "lease|lease|" peers "|advisory_lock|advisory lock|etcd_looking|etcd, after a read")
-    put_bars("Acquire and release, pairs per second, with 16 clients", "cycles,16", 1,
+    put_curve("Acquire and release, pairs per second", "cycles", "1 16 64", "client", 1,
         "lease|lease|lease_grace|lease with lease.recovery_grace|" peers "|redis_always|Redis, appendfsync always|etcd|etcd")
-    put_bars("Milliseconds from a release to the next grant, with 10 waiting clients (less is better)", "handover,10", 1000,
-        "lease|lease|advisory_lock|advisory lock and one durable commit|etcd|etcd|redis|Redis, asked every 50 to 150 ms")
+    put_curve("Milliseconds from a release to the next grant (less is better)", "handover", "1 10 100", "waiter", 1000,
+        "lease|lease|advisory_lock|advisory lock and one durable commit|etcd|etcd|redis|Redis, polled every 50 to 150 ms")
     y += 12
-    put_text(0, "Bars and numbers are medians. A line spans the lowest and the highest round.", " fill=\"#59636e\"")
+    put_text(0, "Bars and numbers are medians. A line spans the lowest and the highest measurement. Each column has its own scale.", gray)
     y += 10
 
     print "<!-- Generated by awk\n-->"
-    printf "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"700\" height=\"%d\" viewBox=\"-10 0 700 %d\"\n", y, y
+    printf "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"%d\" height=\"%d\" viewBox=\"-10 0 %d %d\"\n", width, y, width, y
     print "     font-family=\"Helvetica, Arial, sans-serif\" font-size=\"14\" fill=\"#1f2328\">"
-    printf "<rect x=\"-10\" width=\"700\" height=\"%d\" fill=\"white\"/>\n%s</svg>\n", y, body
+    printf "<rect x=\"-10\" width=\"%d\" height=\"%d\" fill=\"white\"/>\n%s</svg>\n", width, y, body
 }
