@@ -8,6 +8,7 @@ import math
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from contextvars import Context
 
 from ._errors import log
 from ._times import clock
@@ -18,7 +19,8 @@ _round = threading.local()
 
 
 def start_thread(work: Job) -> None:
-    threading.Thread(target=work, name="pg_lease", daemon=True).start()
+    """Starts it outside the caller's context, which tracing tools would copy to the thread."""
+    Context().run(threading.Thread(target=work, name="pg_lease", daemon=True).start)
 
 
 def run_safely(job: Job) -> None:

@@ -77,6 +77,7 @@ class Connections:
         self._shortage_until = 0.0
         self._trouble: Exception | None = None  # of the last attempt
         self._next_replacement = 0.0
+        self._is_counting = False
         self._tidied_at = clock()
         self._tidy()
 
@@ -133,8 +134,7 @@ class Connections:
                 self._idle.remove(session)
         self._close(session)
         if session.is_outdated:
-            self.logins.forget_server()
-            self.close_idle()
+            self.distrust_all()
 
     def is_needed_by_renewer(self) -> bool:
         """Returns whether a call has taken the connection that was left to the renewer."""
@@ -163,6 +163,11 @@ class Connections:
     def close_idle(self) -> None:
         """Closes the idle connections, except that of the renewer."""
         self._close_idle(lambda: self._idle[: len(self._idle) - self._reserved()])
+
+    def distrust_all(self) -> None:
+        """Follows a failure of one connection that the others, also the pool's, probably share."""
+        self.logins.forget_server()
+        self.close_idle()
 
     def end_loans(self) -> None:
         """Leaves the place of an idle connection to the pool, if no lease needs it."""
@@ -321,6 +326,7 @@ class Connections:
             session.is_good = not is_first_in_pool
             session.close()
             return
+        session.assumes_spare_slots = way == Way.CONNECT and not scarcity.is_scarce
         with self._lock:
             self._open.add(session)
         self.give_back(session)
@@ -333,7 +339,7 @@ class Connections:
             self._timer.set(self._watch_pool, clock() + _MOMENT)
             with self._lock:
                 own = self._count_own()
-            way = self._scarcity.better_way(kept.is_borrowed, own)
+            way = self._scarcity.better_way(kept, own)
             if way and clock() >= self._next_replacement:
                 self._next_replacement = math.inf
                 self._threads.submit(partial(self._replace, kept, way))
@@ -362,7 +368,39 @@ class Connections:
             self._threads.submit(self._close_unused)  # a pool may wait, or call a hook
         else:
             self._tidied_at = clock()
+        if self._open and not self.is_retired:
+            if self._scarcity.is_count_due and not self._is_counting:
+                self._is_counting = True
+                self._threads.submit(self._count)
+            if self._scarcity.is_tight:
+                self._free_slots()
         self._timer.set(self._tidy, clock() + 1)
+
+    def _count(self) -> None:
+        """Counts the server's connections on an idle one, which does not count as its use."""
+        with self._lock:
+            session = self._lend(Purpose.RENEWAL)
+        if session:
+            idle_since = session.idle_since
+            with suppress(Exception):  # the count stays due
+                self._scarcity.count(session, clock() + LOGIN_TIME)
+            self.give_back(session)
+            session.idle_since = idle_since
+        elif not self._scarcity.is_scarce:  # a wait can occupy the only connection for days
+            try:
+                self.logins.open(Way.CONNECT, LOGIN_TIME).close()
+            except Exception:
+                self._scarcity.note_failed_count()
+        self._is_counting = False
+
+    def _free_slots(self) -> None:
+        """Moves the renewer and the waits to the pool, after the limit has become tight."""
+        self._timer.ensure(self._watch_pool, 0)
+        with self._lock:
+            waits = [each for each in self._waiting if each.assumes_spare_slots]
+            if waits and not self._needs_login(Purpose.WAIT) and not self._source.is_full():
+                waits[-1].is_good = False
+                waits[-1].cancel()
 
     def _close_unused(self) -> None:
         is_brief = not self._tenures and self.logins.is_passing()
@@ -370,7 +408,8 @@ class Connections:
 
         def choose() -> list[Session]:
             spare = self._idle[:-1] if self._tenures else self._idle
-            return [each for each in spare if each.idle_since < before]
+            is_tight = self._scarcity.is_tight
+            return [each for each in spare if is_tight or each.idle_since < before]
 
         self._close_idle(choose)
         self._tidied_at = clock()

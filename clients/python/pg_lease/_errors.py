@@ -94,6 +94,25 @@ def for_caller(error: BaseException) -> BaseException:
     return (error.__cause__ or Error(str(error))) if is_internal else error
 
 
+@cache
+def _with_error(kind: type[Exception]) -> type[Exception]:
+    def reduce(error: Exception) -> tuple[Any, ...]:
+        """Pickle cannot import this class by its name."""
+        return (mark_as_timeout, (kind(*error.args),))
+
+    members = {"__module__": kind.__module__, "__slots__": (), "__reduce__": reduce}
+    return type(kind.__name__, (kind, Error), members)
+
+
+def mark_as_timeout(error: Exception) -> Exception:
+    """Makes a driver's error a kind of Error, too, because programs catch either. Returns it."""
+    kind: Any = type(error)
+    if kind.__module__.startswith("psycopg") and not isinstance(error, Error):
+        with suppress(TypeError):  # a class that is written in C stays as it is
+            error.__class__ = _with_error(kind)
+    return error
+
+
 def _can_come_from_loss(error: BaseException) -> bool:
     if isinstance(error, ExceptionGroup):
         return all(isinstance(each, Lost) or _can_come_from_loss(each) for each in error.exceptions)

@@ -5,12 +5,14 @@ refused for good.
 """
 
 from ._clock import Clock
-from ._errors import Unanswered, Unconnected, one_line, sqlstate
+from ._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
 from ._scarcity import Scarcity, Way
 from ._session import Server, Session
 from ._sources import CONSTANT_LOGIN, Login, Source
 from ._times import LOGIN_TIME, clock
 from ._workers import Workers
+
+_DISTRUST_TIME = 60
 
 
 class Logins:
@@ -21,6 +23,7 @@ class Logins:
         self._clock = alarms
         self._threads = threads
         self._server_of_pool = Server()  # to ask only once
+        self._distrusts_pool_until = 0.0
         self._first: Login | None = None  # of the first connection that has succeeded
         self._user = ""  # of that connection
 
@@ -28,7 +31,7 @@ class Logins:
         """Waits for the driver or the pool, which nothing can interrupt."""
         try:
             session = self._log_in(way, timeout)
-            self._inspect(session, way)
+            self._inspect(session, timeout)
         except Exception:
             if way == Way.CONNECT:
                 self._scarcity.note_failed_login()
@@ -48,10 +51,21 @@ class Logins:
         return self._source.is_passing() or self.has_changed()
 
     def forget_server(self) -> None:
+        """Lets each borrowed connection respond before its use, for a minute.
+
+        After a failover, all idle connections of the pool can hang, and a renewal has time for
+        only one or two. A new connection that works says nothing about them.
+        """
         self._server_of_pool = Server()
+        self._distrusts_pool_until = clock() + _DISTRUST_TIME
 
     def silence(self) -> Unconnected:
-        return Unconnected(f"no connection in time: the server does not answer{self._advice()}")
+        """Returns the error for a login that takes longer than its caller waits."""
+        driver = self._source.driver
+        kind = getattr(driver.errors, "ConnectionTimeout", driver.OperationalError)
+        error = Unconnected(f"no connection in time: the server does not answer{self._advice()}")
+        error.__cause__ = mark_as_timeout(kind(str(error)))
+        return error
 
     def _advice(self) -> str:
         return f" ({self._source.timeout_setting} sets the time for a login)"
@@ -68,22 +82,23 @@ class Logins:
                 raise
             if "timeout expired" in str(error):  # the caller gets this error of the driver
                 error.args = (str(error).strip() + self._advice(),)
+                mark_as_timeout(error)
             raise Unconnected(one_line(error), sqlstate(error)) from error
         if not self._first:
             self._user, self._first = session.user, login
         self.blocks_process = session.driver.blocks_process
         return session
 
-    def _inspect(self, session: Session, way: Way) -> None:
-        until = clock() + LOGIN_TIME
+    def _inspect(self, session: Session, timeout: int) -> None:
+        is_suspect = session.is_borrowed and clock() < self._distrusts_pool_until
+        until = clock() + (min(timeout, LOGIN_TIME) if is_suspect else LOGIN_TIME)
         try:
-            if way == Way.BORROW:
+            if session.is_borrowed and not is_suspect:
                 session.server = self._server_of_pool
             if not session.server.schema:
                 session.find_schema(until)
                 self._server_of_pool = session.server
-            if self._scarcity.needs_limit(way):
-                self._scarcity.note_limit(session.connection_limit(until))
+            self._scarcity.inspect(session, until)
         except Exception as error:
             session.close()
             if isinstance(error, Unanswered):  # but no call is in doubt

@@ -85,6 +85,9 @@ class _PsycopgPool(_Pool):
         is_plain = _is_plain(pool, "psycopg_pool", "_configure", "_pool", "_nconns")
         super().__init__(pool, pool.max_size or math.inf, is_plain)
 
+    def count_open(self) -> int:
+        return int(self.origin._nconns)
+
     def is_full(self) -> bool:
         return not self.origin._pool and self.origin._nconns >= (self.origin.max_size or math.inf)
 
@@ -110,8 +113,25 @@ class _PsycopgPool(_Pool):
                 db.pgconn.finish()
             self._put(db)
 
-        db = self._call(self.origin.getconn)
+        db = self._get()
         return db, end
+
+    def _get(self) -> Any:
+        """Tolerates a `check` hook that misses a context variable, because no request is here.
+
+        The pool itself would repeat that hook until its timeout.
+        """
+        pool = self.origin
+        has_hook = self.connects and getattr(pool, "_check", None) and not self._is_closed()
+        if has_hook and hasattr(pool, "_getconn_unchecked"):
+            db = self._call(pool._getconn_unchecked, pool.timeout)
+            try:
+                with suppress(LookupError):
+                    self._call(pool._check, db)
+                return db
+            except Exception:
+                self._put(db)
+        return self._call(pool.getconn)
 
     def _connect(self, timeout: int) -> Any:
         pool = self.origin
@@ -168,6 +188,7 @@ class _Psycopg2Pool(_Pool):
             raise TypeError("Leases has threads, so it needs a ThreadedConnectionPool")
         is_plain = _is_plain(pool, "psycopg2", "_args", "_kwargs", "_pool", "_used")
         super().__init__(pool, pool.maxconn, is_plain)
+        self.driver = sys.modules["psycopg2"]
 
     def is_full(self) -> bool:
         return bool(len(self.origin._used) >= self.origin.maxconn)
@@ -195,7 +216,7 @@ class _Psycopg2Pool(_Pool):
         arguments, options = self.origin._args, self.origin._kwargs
         given = parse((arguments[0] if arguments else options.get("dsn")) or "") | options
         options = self._defaults(given, timeout) | options
-        return sys.modules["psycopg2"].connect(*arguments, **options)
+        return self.driver.connect(*arguments, **options)
 
 
 class _Engine(_Pool):
@@ -211,6 +232,7 @@ class _Engine(_Pool):
             raise TypeError("Leases needs an engine that lends each connection to one user")
         size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
         super().__init__(engine, size, connects=True)
+        self.driver = engine.dialect.dbapi
         with suppress(AttributeError, KeyError, TypeError, ValueError):  # it has its own creator
             given = inspect.getclosurevars(engine.pool._creator).nonlocals["cparams"]
             self._known = with_service(given)
@@ -219,11 +241,15 @@ class _Engine(_Pool):
         overflow = getattr(self.origin.pool, "_max_overflow", 0)
         return math.inf if overflow < 0 else self.pool_size + overflow
 
+    def count_open(self) -> int:
+        pool = self.origin.pool
+        return int(pool.checkedin() + pool.checkedout()) if self.pool_size else 0
+
     def is_full(self) -> bool:
         return self.pool_size > 0 and self.origin.pool.checkedout() >= self.capacity()
 
     def is_empty(self) -> bool:
-        return not (self.pool_size and self.origin.pool.checkedin() + self.origin.pool.checkedout())
+        return not self.count_open()
 
     def login(self) -> Login:
         pool = self.origin.pool  # dispose() replaces it

@@ -157,7 +157,7 @@ class Renewer:
 
     def _replace(self, silent: Session, times: Times, end: Latch) -> None:
         """Gets another connection for the next round, and then ends a batch that is still open."""
-        self._connections.close_idle()  # they are probably as silent
+        self._connections.distrust_all()  # the others are probably as silent
         spare = None
         while not end.is_set:
             if not spare and self._due:

@@ -1,18 +1,24 @@
-"""Decides whether the library logs in, or borrows from the application's pool.
+"""Decides whether the library opens a connection, or borrows one from the application's pool.
+
+Connections are scarce under a tight CONNECTION LIMIT, and for a minute after the pool has served in
+place of a slow or failed login. A limit is tight if less than half of it would be free with this
+process's pool fully connected.
 
 Invariant: where connections are scarce, the pool comes first, so that the server does not refuse
-the application because of the library.
+the application because of the library. Any thread calls these methods, without a lock.
 """
 
 import math
 from collections.abc import Container
 from enum import Enum, auto
 
+from ._session import Session
 from ._sources import Source
 from ._times import clock
 
 SLOW_TIME = 1  # after that time, the other way to a connection is tried, too
 
+_COUNT_TIME = 30  # between two counts of the open connections
 _SCARCE_TIME = 60  # after the pool has served instead of a login
 _REFUSAL_TIME = 5  # after a failed login, the pool comes first even if it is full
 _HEAD_START = 0.2  # of the logins of a pool, which counts as full before they have ended
@@ -28,10 +34,11 @@ class Scarcity:
         self._source = source
         self.has_choice = source.connects and source.lends
         # The CONNECTION LIMIT of the role or the database. Until it is known, a login could take
-        # the place of one that the application needs.
+        # the slot of one that the application needs.
         starts_with_loan = self.has_choice and source.passes_refusals
         self._limit: float | None = None if starts_with_loan else math.inf
-        self._read_at = -math.inf
+        self._is_tight = starts_with_loan
+        self._counted_at = -math.inf
         self._served_at = -math.inf
         self._failed_at = -math.inf
 
@@ -40,22 +47,42 @@ class Scarcity:
         return self._limit is None and self.is_scarce
 
     @property
+    def is_tight(self) -> bool:
+        return self._is_tight and self._can_spare_loan()
+
+    @property
     def is_scarce(self) -> bool:
-        """Is false beside a pool of one, whose connection is left to the work."""
-        if not self.has_choice or self._source.capacity() < 2:
-            return False
-        if self._limit is None or self._has_login_trouble():
-            return True
-        # A loan from a pool without a queue can fail a request, so any room is used first.
-        return self._limit < math.inf if self._source.has_queue else not self._has_room(0)
+        return (self._is_tight or self._has_login_trouble()) and self._can_spare_loan()
 
-    def needs_limit(self, way: Way) -> bool:
-        """Returns whether a new session should read the limit, which can change."""
-        is_old = clock() >= self._read_at + _SCARCE_TIME
-        return self.has_choice and (way == Way.CONNECT or is_old)
+    @property
+    def is_count_due(self) -> bool:
+        """Whether other processes may have changed how much of a limit is free."""
+        is_limited = self._limit is not None and self._limit < math.inf
+        return is_limited and self._source.has_queue and self._is_count_old()
 
-    def note_limit(self, limit: float) -> None:
-        self._limit, self._read_at = limit, clock()
+    def inspect(self, session: Session, until: float) -> None:
+        """Counts on each connection that the library has opened, and on a borrowed one if due."""
+        if self.has_choice and (not session.is_borrowed or self._is_count_old()):
+            self.count(session, until)
+
+    def count(self, session: Session, until: float) -> None:
+        """Reads the limit, and finds out whether it is tight."""
+        source, limit = self._source, session.connection_limit(until)
+        if limit == math.inf:
+            is_tight = False
+        elif not source.has_queue:  # a loan can fail a request, so any spare slot is used first
+            is_tight = source.capacity() >= limit
+        elif source.capacity() > limit / 2:
+            # The count could miss connections of the pool, after a failover or behind a pooler.
+            is_tight = True
+        else:
+            unopened = source.capacity() - source.count_open()
+            is_tight = session.slots_until_half_full(until) < unopened
+        self._limit, self._is_tight, self._counted_at = limit, is_tight, clock()
+
+    def note_failed_count(self) -> None:
+        """Assumes that the server has refused the connection for the count because it is full."""
+        self._is_tight = True
 
     def note_failed_login(self) -> None:
         self._failed_at = clock()
@@ -71,10 +98,10 @@ class Scarcity:
         """own: The number of the library's own connections."""
         if not self.has_choice:
             return Way.CONNECT if self._source.connects else Way.BORROW
-        if clock() < self._failed_at + _REFUSAL_TIME:
+        if self._was_refused():
             return Way.BORROW
         if not self.is_scarce:
-            is_open = self._has_room(own) or self._source.capacity() < 2
+            is_open = self._has_room(own) or not self._can_spare_loan()
         elif self._limit is None:
             is_open = waited >= _HEAD_START and self._source.is_full()
         else:
@@ -89,17 +116,17 @@ class Scarcity:
         is_harmful = source.passes_refusals and source.is_full() and not self._has_room(own)
         return not is_harmful and clock() >= self._failed_at + SLOW_TIME
 
-    def better_way(self, is_borrowed: bool, own: int) -> Way | None:
+    def better_way(self, kept: Session, own: int) -> Way | None:
         """Returns how to replace the connection that is kept for the leases, if it is in the way.
 
-        A loan keeps the work from having the whole pool. An own connection can have the place in
-        a pooler for which a connection of the pool waits.
+        A loan keeps the work from having the whole pool. A connection of the library can have the
+        slot, in a pooler or under a limit, for which a connection of a pool waits.
         """
-        if self._has_login_trouble():
-            can_borrow = self.is_scarce and not self._source.is_full()
-            return Way.BORROW if can_borrow and not is_borrowed else None
+        is_full = self._source.is_full()
+        if self._has_login_trouble() or kept.assumes_spare_slots:
+            return Way.BORROW if self.is_scarce and not is_full and not kept.is_borrowed else None
         can_log_in = self.first_way(own) == Way.CONNECT
-        return Way.CONNECT if can_log_in and is_borrowed and self._source.is_full() else None
+        return Way.CONNECT if can_log_in and kept.is_borrowed and is_full else None
 
     def loans_for_waits(self) -> float:
         """Waits that borrow leave one connection of the pool to calls, and one to the work."""
@@ -109,14 +136,24 @@ class Scarcity:
         """Returns how many connections of its own the library may have beside the whole pool."""
         if not self._source.connects:
             return 0
-        if not self.has_choice or self._source.capacity() < 2:
+        if not self._can_spare_loan():
             return math.inf
         if self._limit is None or self._has_login_trouble():
             return 0
         if self._limit == math.inf:
             return math.inf
-        is_refused = clock() < self._failed_at + _REFUSAL_TIME  # other processes share the limit
-        return 0 if is_refused else max(self._limit - self._source.capacity(), 0)
+        # After a refusal, other processes have the slots that this pool leaves.
+        return 0 if self._was_refused() else max(self._limit - self._source.capacity(), 0)
+
+    def _can_spare_loan(self) -> bool:
+        """Returns false for a pool of one, whose connection is left to the work."""
+        return self.has_choice and self._source.capacity() >= 2
+
+    def _is_count_old(self) -> bool:
+        return clock() >= self._counted_at + _COUNT_TIME
+
+    def _was_refused(self) -> bool:
+        return clock() < self._failed_at + _REFUSAL_TIME
 
     def _has_login_trouble(self) -> bool:
         return clock() < self._served_at + _SCARCE_TIME

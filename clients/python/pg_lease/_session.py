@@ -15,7 +15,14 @@ from ._clock import Clock, Latch
 from ._drivers import Arguments, driver_for, poller
 from ._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
 from ._sources import Loan
-from ._statements import CONNECTION_LIMIT, FEATURES, FIND_SCHEMA, HAS_ROOM, elements
+from ._statements import (
+    CONNECTION_LIMIT,
+    FEATURES,
+    FIND_SCHEMA,
+    HAS_ROOM,
+    SLOTS_UNTIL_HALF_FULL,
+    elements,
+)
 from ._times import CANCEL_TIME, clock
 from ._workers import Workers
 
@@ -64,6 +71,7 @@ class Session:
                 self._end(False)
             raise
         self.is_borrowed = is_borrowed
+        self.assumes_spare_slots = False  # it was opened while connections were not scarce
         self.server = Server()
         self.is_good = True  # for another user
         self.is_outdated = False  # and so are probably all connections to that server
@@ -100,6 +108,10 @@ class Session:
 
     def connection_limit(self, until: float) -> float:
         return float(self._ask_catalogs(CONNECTION_LIMIT, {}, until) or math.inf)
+
+    def slots_until_half_full(self, until: float) -> float:
+        """Counts the open connections of all processes. If the role may not, no slot is free."""
+        return float(self._ask_catalogs(SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
 
     def has_room(self, until: float) -> bool:
         """Returns whether the server can spare one more connection for a wait."""

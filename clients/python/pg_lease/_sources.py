@@ -39,6 +39,7 @@ class Source:
     pool_size: float = 0
     needs_loop = False
     timeout_setting = "connect_timeout"
+    driver: Any = driver
 
     def __init__(self, origin: Any) -> None:
         self.origin = origin
@@ -58,6 +59,10 @@ class Source:
     def capacity(self) -> float:
         """Returns how many connections the pool can have."""
         return self.pool_size
+
+    def count_open(self) -> int:
+        """Returns how many connections the pool has now."""
+        return 0
 
     def is_full(self) -> bool:
         """Returns whether a loan would have to wait for another user of the pool."""

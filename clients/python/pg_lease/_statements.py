@@ -43,6 +43,16 @@ _LIMIT = (
 )
 # Answers the CONNECTION LIMIT of the role or the database, or NULL.
 CONNECTION_LIMIT = f"SELECT {_LIMIT} {_LIMITS}"
+# Answers how many more connections leave half of each limit free. Every role sees these columns.
+SLOTS_UNTIL_HALF_FULL = (
+    "SELECT pg_catalog.min((l.slots / 2) - (SELECT pg_catalog.count(*)"
+    " FROM pg_catalog.pg_stat_activity AS a WHERE a.datid IS NOT NULL"
+    " AND CASE WHEN l.is_of_role THEN a.usesysid = r.oid ELSE a.datid = d.oid END))"
+    " FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d,"
+    " LATERAL (VALUES (r.rolconnlimit, true), (d.datconnlimit, false)) AS l (slots, is_of_role)"
+    " WHERE r.rolname = SESSION_USER AND d.datname = pg_catalog.current_database() AND l.slots >= 0"
+)
+SLOTS_UNTIL_HALF_FULL = re.sub(" (>?=|[-/]) ", r" OPERATOR(pg_catalog.\1) ", SLOTS_UNTIL_HALF_FULL)
 # Returns a row if the server is less than half full, and no other limit counts. A pooler has a
 # limit that the server does not know. It announces a process ID of its own.
 HAS_ROOM = (

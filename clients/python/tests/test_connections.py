@@ -1,7 +1,9 @@
 """Connections and threads: how many there are, where they come from, and their end."""
 
 import asyncio
+import contextvars
 import os
+import pickle
 import random
 import socket
 import threading
@@ -20,7 +22,7 @@ from psycopg_pool import AsyncConnectionPool, ConnectionPool
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from helpers import DSN, OURS, TESTED, nothing, sql, state, until
-from pg_lease import Error, Leases, Lost, aio
+from pg_lease import Error, Leases, Lost, _sources, aio
 
 RENEWED = "SELECT FROM leases WHERE renewed_at > acquired_at"
 
@@ -231,6 +233,36 @@ def test_function_that_connects_may_change_its_password():
             leases.acquire("k")
         password = "right"
         assert leases.run("k", nothing)
+
+
+@pytest.mark.parametrize("driver", [psycopg, psycopg2])
+@pytest.mark.parametrize("first", ["library", "driver"])
+def test_timeout_of_a_login_is_an_error_of_library_and_driver(driver, first, monkeypatch):
+    if first == "library":
+        monkeypatch.setattr(_sources.Source, "patience", lambda *_: 0.2)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        dsn = f"host=127.0.0.1 port={silent.getsockname()[1]} connect_timeout=2"
+        source = dsn if driver is psycopg else psycopg2.pool.ThreadedConnectionPool(0, 1, dsn)
+        with Leases(source) as leases, pytest.raises(Error, match="connect_timeout") as caught:
+            leases.try_acquire("k")
+    kind = psycopg.errors.ConnectionTimeout if driver is psycopg else psycopg2.OperationalError
+    for error in (caught.value, pickle.loads(pickle.dumps(caught.value))):
+        assert isinstance(error, kind) and isinstance(error, Error)
+        assert str(error) == str(caught.value)
+
+
+def test_threads_start_outside_the_context_of_the_request(monkeypatch):
+    def start(thread):
+        """Looks at the context where the instrumentation of OpenTelemetry copies it."""
+        seen.add(request.get(None))
+        usual(thread)
+
+    request, seen, usual = contextvars.ContextVar("request"), set(), threading.Thread.start
+    monkeypatch.setattr(threading.Thread, "start", start)
+    request.set("first")
+    with Leases(DSN) as leases:
+        assert leases.run("k", nothing)
+    assert seen == {None}
 
 
 def test_wait_over_a_connection_of_the_application_has_short_keepalives(db, background):

@@ -1,5 +1,6 @@
 """What only Python's pools have. test/pools has each pool in scarce surroundings."""
 
+import contextvars
 import threading
 import time
 from contextlib import ExitStack
@@ -11,7 +12,7 @@ import sqlalchemy
 from psycopg_pool import ConnectionPool
 
 from helpers import OURS, TESTED, nothing, program, sql, until
-from pg_lease import Leases
+from pg_lease import Leases, _scarcity
 
 URL = "postgresql+psycopg:///?application_name=tested"
 
@@ -84,6 +85,52 @@ def test_work_gets_the_whole_pool_if_the_limit_has_room(kind, role):
             for _ in range(3):
                 stack.callback(give_back, borrow())
             assert leases.run("beside", nothing) and not lease.lost
+
+
+@pytest.mark.parametrize("limited", ["ROLE limited", "DATABASE jobs"])
+def test_waiter_moves_to_the_pool_when_others_have_made_the_limit_tight(
+    limited, role, leases, background, monkeypatch
+):
+    def is_in_queue_with_loan():
+        stats = pool.get_stats()
+        return stats["pool_available"] < stats["pool_size"] and sql(queued)
+
+    monkeypatch.setattr(_scarcity, "_COUNT_TIME", 1)
+    queued, dsn = "SELECT count(*) FROM lease_waiters", f"user={role('limited')}"
+    with ExitStack() as stack:
+        sql(f"ALTER {limited} CONNECTION LIMIT 30")
+        stack.callback(sql, f"ALTER {limited} CONNECTION LIMIT -1")
+        pool = stack.enter_context(ConnectionPool(dsn, min_size=3))
+        pool.wait()
+        follower = stack.enter_context(Leases(pool))
+        with leases.acquire("k"):
+            run = background(follower.run, "k", nothing, wait=None)
+            until(lambda: sql(queued))
+            assert not is_in_queue_with_loan()
+            for _ in range(13):
+                stack.enter_context(psycopg.connect(dsn))
+            until(is_in_queue_with_loan)
+        assert run.result()
+
+
+def test_url_serves_an_engine_whose_listener_needs_a_request():
+    tenant, engine = contextvars.ContextVar("tenant"), sqlalchemy.create_engine(URL)
+    sqlalchemy.event.listen(engine, "checkout", lambda *_: tenant.get())
+    tenant.set("first")
+    with Leases(engine) as leases:
+        pytest.raises(LookupError, leases.acquire, "k")
+    with Leases(engine.url) as leases, leases.acquire("k") as lease, engine.begin() as db:
+        lease.fence(db)
+    engine.dispose()
+
+
+def test_underlying_pool_serves_an_engine_without_a_pool():
+    with ConnectionPool(TESTED, min_size=2, close_returns=True) as pool, Leases(pool) as leases:
+        engine = sqlalchemy.create_engine(URL, poolclass=sqlalchemy.NullPool, creator=pool.getconn)
+        for _ in range(5):
+            with leases.acquire("k") as lease, engine.begin() as db:
+                lease.fence(db)
+        until(lambda: pool.get_stats()["pool_available"] == 2)
 
 
 def test_children_of_fork_share_no_connection_that_the_library_has_borrowed(role):
