@@ -1,10 +1,11 @@
 """A lease as the work sees it: the form for threads, and what asyncio shares with it."""
 
 import inspect
+import sys
 import threading
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Protocol, Self
@@ -26,6 +27,8 @@ from ._times import Seconds, clock, seconds
 # After these SQLSTATEs a statement has certainly changed nothing. Other errors can follow a commit.
 _ROLLED_BACK = ("22", "42", "0A", "25006", "40001", "40P01", "55P03")
 
+ONE_BLOCK = 'call acquire() for each "with" block'
+
 
 class Connection(Protocol):
     """A connection of psycopg 3 or psycopg2."""
@@ -39,6 +42,14 @@ class Connection(Protocol):
     def cursor(self) -> Any: ...
 
 
+def _thread_and_task() -> tuple[int, int | None]:
+    task = None
+    if asyncio := sys.modules.get("asyncio"):
+        with suppress(RuntimeError, AttributeError):  # it has no loop here, or is being imported
+            task = asyncio.current_task()
+    return threading.get_ident(), id(task) if task else None
+
+
 class BaseLease:
     _current: ContextVar[Any]
 
@@ -46,6 +57,8 @@ class BaseLease:
         self._tenure = tenure
         self._releases = releases
         self._is_entered = False
+        self._is_left = False
+        self._block: dict[str, tuple[int, int | None]] = {}  # setdefault() is atomic
         tenure.begin_work()
 
     def __del__(self) -> None:
@@ -135,10 +148,20 @@ class BaseLease:
         return self._loss()
 
     def _enter(self) -> None:
-        """Refuses a block inside the work of a run. Its end would record a success too early."""
-        if self._tenure.run and self._is_entered:
+        """Refuses a block that the lease would not protect. The end of any block releases it."""
+        if self._tenure.run and self._is_entered:  # its end would record a success too early
             raise Error('run() ends a run with once or once_per, so its work must not use "with"')
+        if self._is_left:
+            raise Error(f"{self._tenure.title} was already released: {ONE_BLOCK}")
+        thread, task = _thread_and_task()
+        if self._block.setdefault("user", (thread, task)) not in ((thread, task), (thread, None)):
+            raise Error(f"{self._tenure.title} is in use by another thread or task: {ONE_BLOCK}")
         self._is_entered = True
+
+    def _admit_work(self) -> None:
+        """Precedes the work of `run()`, which may have a block of its own in any thread or task."""
+        self.check()
+        self._block.clear()
 
     def _require_outcome(self) -> None:
         """Precedes an early release, which does not know whether the work will succeed."""
@@ -148,7 +171,7 @@ class BaseLease:
 
     def _stop(self, error: BaseException | None, may_block: bool) -> None:
         """Begins the release, after work that has ended with that error or normally."""
-        tenure = self._tenure
+        tenure, self._is_left = self._tenure, True
         if error:
             tenure.fail(error)
         try:
@@ -258,6 +281,9 @@ class BaseLease:
 
 class Lease(BaseLease):
     """A lease that is held, or several. `with lease:` releases them at the end.
+
+    The object stands for one acquisition. `with` raises Error after the release, and while another
+    thread or task is inside a block.
 
     The argument `db` of its methods is a connection of psycopg 3 or psycopg2,
     `django.db.connection`, or a Session or Connection of SQLAlchemy.

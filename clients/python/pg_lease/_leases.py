@@ -106,8 +106,9 @@ class BaseLeases:
             - A pool of psycopg_pool, or a ThreadedConnectionPool of psycopg2.
             - An engine from `create_engine()` of SQLAlchemy.
             The library opens its own connections, with the settings and hooks of a pool. It
-            borrows from a subclass or proxy of a pool, under a CONNECTION LIMIT, and for a minute
-            after a login has failed or was slow.
+            borrows from a subclass or proxy of a pool, for a minute after a login has failed or
+            was slow, and under a tight CONNECTION LIMIT: one of which less than half would be
+            free with the pool fully connected. Hooks run outside the context of a request.
         connections: At most so many tries and releases run at a time. Renewals use one more.
         waits: At most so many names are awaited on the server, each with a connection. Others
             are tried every 0.1 s, without a place in the queue of the server. With a pool, the
@@ -242,7 +243,7 @@ class Leases(BaseLeases):
 
         def work_with(lease: Lease) -> bool:
             with lease:
-                lease.check()
+                lease._admit_work()
                 outer = Lease._current.get(None)
                 try:
                     Lease._current.set(lease)
@@ -321,7 +322,8 @@ class Leases(BaseLeases):
             handler ends the wait.
         keep: No other owner gets the lease until that time after the grant.
         grace: The time that a step of the work needs to end. The loss is told so much earlier.
-        stop: Is asked every 0.1 s during the wait. If it returns true, the call raises NotAcquired.
+        stop: Is called every 0.1 s during the wait. If it returns true, the call raises
+            NotAcquired, within about two seconds even if the server does not respond.
         """
         lease = self._take(name, *checked(ttl, wait, keep, grace), lambda lease: lease, stop)
         if isinstance(lease, Tenure):
@@ -358,7 +360,7 @@ class Leases(BaseLeases):
         parts, acquisition = self._prepare(name, times, run, threading.current_thread())
         tenure = acquisition.tenure
         try:
-            parts.start(acquisition, may_block=True)
+            parts.start(acquisition, may_block=not stop)  # this thread has to poll `stop`
             while not acquisition.done.wait(clock() + 0.1 if stop else math.inf):
                 if stop and stop():
                     raise not_acquired(tenure)

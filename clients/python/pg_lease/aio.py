@@ -27,7 +27,7 @@ from ._fence import (
     require_transaction,
     unsuitable,
 )
-from ._lease import BaseLease
+from ._lease import ONE_BLOCK, BaseLease
 from ._leases import (
     BaseLeases,
     P,
@@ -242,6 +242,7 @@ class Acquiring(Coroutine[Any, Any, Lease]):
 
     def __init__(self, call: Coroutine[Any, Any, Lease]) -> None:
         self._call = call
+        self._is_entered = False
 
     def send(self, value: Any) -> Any:
         return self._call.send(value)
@@ -256,6 +257,9 @@ class Acquiring(Coroutine[Any, Any, Lease]):
         return self._call.__await__()
 
     async def __aenter__(self) -> Lease:
+        if self._is_entered:
+            raise Error(f"the result of acquire() was already used: {ONE_BLOCK}")
+        self._is_entered = True
         self._lease = await self._call
         return await self._lease.__aenter__()
 
@@ -302,7 +306,7 @@ class Leases(BaseLeases):
         if isinstance(lease, Tenure):
             return False
         async with lease:
-            lease.check()
+            lease._admit_work()
             outer = Lease._current.set(lease)
             try:
                 require_done(await work(lease))

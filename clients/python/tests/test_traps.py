@@ -5,7 +5,7 @@ import functools
 import inspect
 import pickle
 import sys
-from contextlib import closing
+from contextlib import AsyncExitStack, closing
 from datetime import timedelta
 
 import asyncpg
@@ -54,6 +54,55 @@ def test_work_that_would_run_after_the_release_is_refused(leases):
     pytest.raises(TypeError, aio.Leases().exclusive("k"), nothing)
     with leases.acquire("k") as lease:
         pytest.raises(TypeError, lease.on_lost, coroutine)
+
+
+def enter(lease):
+    with lease:
+        pass
+
+
+def test_lease_refuses_a_second_thread_and_a_later_block(leases, background):
+    lock = leases.acquire("k")
+    with lock:
+        with pytest.raises(Error, match="another thread or task"):
+            background(enter, lock).result()
+        assert state("k") == "held"
+        enter(lock)
+    with pytest.raises(Error, match="already released"):
+        enter(lock)
+
+
+@pytest.mark.parametrize("kind", ["threads", "awaited", "not awaited"])
+def test_lease_refuses_a_second_task_and_a_later_block(kind, leases):
+    async def use(lock):
+        async with AsyncExitStack() as stack:
+            if kind == "threads":
+                stack.enter_context(lock)
+            else:
+                await stack.enter_async_context(lock)
+            await asyncio.sleep(0)
+            return state("k")
+
+    async def main():
+        async with aio.Leases() as of_loop:
+            lock = (leases if kind == "threads" else of_loop).acquire("k")
+            lock = await lock if kind == "awaited" else lock
+            first, second = await asyncio.gather(use(lock), use(lock), return_exceptions=True)
+            assert first == "held" and type(second) is Error
+            with pytest.raises(Error, match=r"call acquire\(\) for each"):
+                await use(lock)
+
+    asyncio.run(main())
+
+
+def test_work_of_run_may_have_a_block_in_any_thread_or_task(leases, background):
+    async def block(lease):
+        async with lease:
+            pass
+
+    assert leases.run("k", enter)
+    assert leases.run("k", lambda lease: background(enter, lease).result())
+    assert asyncio.run(aio.Leases().run("k", lambda lease: asyncio.create_task(block(lease))))
 
 
 def test_longest_timedelta_waits_without_limit(leases, background):
