@@ -22,7 +22,7 @@ from psycopg_pool import AsyncConnectionPool, ConnectionPool
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from helpers import DSN, OURS, TESTED, nothing, sql, state, until
-from pg_lease import Error, Leases, Lost, _sources, aio
+from pg_lease import Error, Leases, Lost, NotAcquired, _sources, aio
 
 RENEWED = "SELECT FROM leases WHERE renewed_at > acquired_at"
 
@@ -249,6 +249,19 @@ def test_timeout_of_a_login_is_an_error_of_library_and_driver(driver, first, mon
     for error in (caught.value, pickle.loads(pickle.dumps(caught.value))):
         assert isinstance(error, kind) and isinstance(error, Error)
         assert str(error) == str(caught.value)
+
+
+def test_stop_is_called_while_the_first_attempt_has_no_response(leases, db):
+    def stop():
+        seen.append(sql(f"SELECT pid {OURS} AND wait_event = 'relation'"))
+        return seen[-1]
+
+    assert leases.run("first", nothing)
+    seen, backend = [], sql(f"SELECT pid {OURS} ORDER BY backend_start DESC")
+    with db.transaction():
+        db.execute("LOCK TABLE dist_lock")
+        pytest.raises(NotAcquired, leases.acquire, "k", stop=stop)
+    assert seen[-1] == backend  # a timeout would have replaced the connection
 
 
 def test_threads_start_outside_the_context_of_the_request(monkeypatch):
