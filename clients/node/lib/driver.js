@@ -50,6 +50,7 @@ function detach(stream, { keepAlive = true, keepAliveInitialDelayMillis = KEEPAL
 function prepare(client, settings) {
   detach(client.connection.stream, settings);
   client.connectionParameters.query_timeout = 0; // would end a wait
+  client.binary = false; // the library parses results as text
 }
 
 /**

@@ -1,6 +1,7 @@
 // One connection through pg.
 // Invariant: each call ends in time, also if the driver does not return.
 'use strict';
+const { randomUUID } = require('#host').crypto;
 const { setImmediate } = require('#host').timers;
 
 const { Alarm, now, settles, sleep } = require('./clock.js');
@@ -91,8 +92,9 @@ class Session {
     this.isDirect = driver.isDirect(this.#client, pid);
     if (!this.isDirect) return;
     const { one, tryEach, releaseEach, releaseAndTryEach } = this.sql;
+    const prefix = `pg_lease_${randomUUID()}`; // in PGlite, all connections share one server session
     for (const text of [one.try, one.release, tryEach, releaseEach, releaseAndTryEach])
-      this.#names.set(text, `pg_lease_${this.#names.size}`);
+      this.#names.set(text, `${prefix}_${this.#names.size}`);
   }
 
   /**

@@ -39,6 +39,17 @@ test('the hooks of a pool prepare the connections of the library', async (t) => 
   }
 });
 
+test('the setting binary does not change the results', async (t) => {
+  const settings = { database, binary: true };
+  for (const source of [settings, new pg.Pool(settings), () => new pg.Client(settings)]) {
+    const [own] = open(t, source);
+    const checkToken = async ({ name, owner, token }) =>
+      assert.equal(token, await sql('SELECT lease_token($1, $2)', name, owner));
+    const results = await Promise.all(['binary 1', 'binary 2'].map((name) => own.run(name, checkToken)));
+    assert.deepEqual([...results, await own.run('binary 3', checkToken)], [true, true, true]);
+  }
+});
+
 test('a function is asked for each connection, so the password may change', async (t) => {
   let password;
   const client = () => new pg.Client({ database, user: 'secret', password });
