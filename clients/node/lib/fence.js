@@ -1,5 +1,6 @@
 // Sends statements over the application's own connections: those of pg, Knex, Drizzle, TypeORM and Prisma.
-// Invariant: a fence is sent only into a transaction that outlasts the statement.
+// Invariant: a fence is sent only into a transaction that outlasts the statement. A client that shows its
+// transaction status gets the fence before the first await, so that the caller's next statements cannot overtake it.
 'use strict';
 const { causesOf } = require('./errors.js');
 const { isPool } = require('./source.js');
@@ -7,17 +8,29 @@ const { isPool } = require('./source.js');
 /** @typedef {{query: (text: string, values?: unknown[]) => Promise<any>, getTransactionStatus?: () => string}} Client */
 
 /**
- * Calls the action with the part of `db` that takes SQL as pg does.
+ * Returns the part of `db` that takes SQL as pg does. Knex has none until it is asked for a connection.
+ *
+ * @param {any} db
+ * @returns {Client | undefined}
+ */
+function clientOf(db) {
+  if (typeof db?.$queryRawUnsafe === 'function')
+    return { query: (text, values = []) => db.$queryRawUnsafe(text, ...values) };
+  if (typeof db?.query === 'function') return db;
+  if (typeof db?._?.session?.client?.query === 'function') return db._.session.client; // Drizzle
+  return undefined;
+}
+
+/**
+ * Calls the action with a client for `db`.
  *
  * @template T
  * @param {any} db
  * @param {(client: Client) => Promise<T>} action
  */
 async function withClient(db, action) {
-  if (typeof db?.$queryRawUnsafe === 'function')
-    return action({ query: (text, values = []) => db.$queryRawUnsafe(text, ...values) });
-  if (typeof db?.query === 'function') return action(db);
-  if (typeof db?._?.session?.client?.query === 'function') return action(db._.session.client); // Drizzle
+  const direct = clientOf(db);
+  if (direct) return action(direct);
   const knex = db?.client;
   if (!knex?.acquireConnection)
     throw new TypeError('expected a connection or transaction of pg, Knex, Drizzle, TypeORM or Prisma');
@@ -30,11 +43,17 @@ async function withClient(db, action) {
   }
 }
 
-/** @param {Client} client */
-async function isInTransaction(client) {
-  if (isPool(client)) return false;
-  if (client.getTransactionStatus) return client.getTransactionStatus() !== 'I';
-  // A wrapper, or pg before 8.21. Both statements succeed only in one and the same transaction block.
+/** @param {Client | undefined} client */
+const showsTransaction = (client) =>
+  client?.getTransactionStatus !== undefined && client.getTransactionStatus() !== 'I';
+
+/**
+ * Asks the server, for a wrapper or pg before 8.21. Both statements succeed only in one and the same transaction block.
+ *
+ * @param {Client} client
+ */
+async function hasHiddenTransaction(client) {
+  if (isPool(client) || client.getTransactionStatus) return false;
   try {
     await client.query('SAVEPOINT pg_lease', []);
     await client.query('RELEASE SAVEPOINT pg_lease', []);
@@ -104,7 +123,8 @@ const hasOpenFence = (tenure) => tenure.fences?.some(isOpen) ?? false;
  */
 const fence = (tenure, transaction, call, text, values) =>
   withClient(transaction, async (client) => {
-    if (!(await isInTransaction(client))) throw new Error(`${call} needs a client in a transaction: BEGIN`);
+    if (!showsTransaction(client) && !(await hasHiddenTransaction(client)))
+      throw new Error(`${call} needs a client in a transaction: BEGIN`);
     const witness = witnessOf(transaction, client);
     const others = tenure.fences?.filter((other) => other !== witness && isOpen(other)) ?? [];
     tenure.fences = [...others, witness];
@@ -114,6 +134,18 @@ const fence = (tenure, transaction, call, text, values) =>
       throw asLoss(tenure, error);
     }
   });
+
+/**
+ * Queues a fence for a call that is about to fail, because its caller may queue writes and a COMMIT before it learns that.
+ *
+ * @param {import('./tenure.js').Tenure} tenure
+ * @param {unknown} transaction
+ * @param {string[]} tokens
+ */
+async function queueFence({ sql, names }, transaction, tokens) {
+  const client = clientOf(transaction);
+  if (showsTransaction(client)) await client?.query(sql.fence, [names, tokens]);
+}
 
 /**
  * Returns the loss if the error is the refusal of a fence, and else the error.
@@ -145,3 +177,4 @@ exports.asLoss = asLoss;
 exports.fence = fence;
 exports.hasOpenFence = hasOpenFence;
 exports.query = query;
+exports.queueFence = queueFence;

@@ -3,12 +3,13 @@
 'use strict';
 const { now, settles } = require('./clock.js');
 const { NoAnswer, isRolledBack, summary } = require('./errors.js');
-const { fence, query } = require('./fence.js');
+const { fence, query, queueFence } = require('./fence.js');
 const { IN_TRANSACTION } = require('./statements.js');
 
 /** @import * as Api from '../index.js' */
 
 const ENDED = 'it has ended, or belongs to another role';
+const NO_TOKEN = '0'; // no tenure has it, so its fence aborts the transaction
 
 /** @type {typeof Symbol.asyncDispose} with the name that compilers use before Node.js 20.4 */
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose');
@@ -77,7 +78,7 @@ class Lease {
 
   /** @param {Api.Transaction} transaction */
   async fence(transaction) {
-    this.check();
+    this.#checkBeforeFence(transaction, this.#tenure.tokens);
     await fence(this.#tenure, transaction, 'fence()', this.#tenure.sql.fence, [this.names, this.#tenure.tokens]);
   }
 
@@ -85,13 +86,28 @@ class Lease {
   async finish(transaction) {
     if (!this.#run) throw new Error('finish() needs the option once or oncePer');
     this.#run.isFinishedByWork = true; // also if the call fails, and the work goes on after its ROLLBACK
-    this.check();
+    this.#checkBeforeFence(transaction, [NO_TOKEN]); // the writes must not commit without the success
     await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runs.finish, [
       this.name,
       this.token,
       true,
       null,
     ]);
+  }
+
+  /**
+   * Does the same as check(), but does not leave the transaction without a fence.
+   *
+   * @param {Api.Transaction} transaction
+   * @param {string[]} tokens for that fence
+   */
+  #checkBeforeFence(transaction, tokens) {
+    try {
+      this.check();
+    } catch (error) {
+      queueFence(this.#tenure, transaction, tokens).catch(() => {});
+      throw error;
+    }
   }
 
   async release() {

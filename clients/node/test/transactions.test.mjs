@@ -1,11 +1,14 @@
-// A release waits for the transaction that has passed the fence, not for its client.
+// A fence comes first in its transaction. A release waits for that transaction, not for its client.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 
-import { database, leases, open, pool, sql, state, until } from './server.mjs';
+import { Lost } from 'pg-lease';
+import { lose } from 'pg-lease/testing';
+
+import { breakLease, database, leases, open, pool, sql, state, until } from './server.mjs';
 
 const FENCE_TIME = 190; // for which a release awaits the fence of another session
 
@@ -22,6 +25,23 @@ async function reuse(client, end) {
   await client.query(end);
   await client.query('BEGIN');
 }
+
+for (const call of ['fence', 'finish'])
+  for (const isKnown of [false, true])
+    test(`a write queued behind ${call}() does not commit after ${isKnown ? 'a known' : 'an unnoticed'} loss`, async (t) => {
+      const name = `queued ${call} ${isKnown}`;
+      await sql('CREATE TABLE IF NOT EXISTS queued (name text)');
+      const client = await begin(t);
+      const run = leases.run(name, { once: 'key' }, async (lease) => {
+        await breakLease(name);
+        if (isKnown) lose(leases, name);
+        const write = () => client.query('INSERT INTO queued VALUES ($1)', [name]);
+        await Promise.all([lease[call](client), write(), client.query('COMMIT')]);
+      });
+      await assert.rejects(run, Lost);
+      await client.query('SELECT');
+      assert.equal(await sql('SELECT count(*) FROM queued WHERE name = $1', name), '0');
+    });
 
 test('a failed run can be repeated at once, although the client of finish() has a new transaction', async (t) => {
   const client = await begin(t);
