@@ -1,13 +1,12 @@
 // Takes a lease: by a try, and then by a wait.
-// Invariant: `mayHold` of the tenure is true while a grant may exist. A grant for a caller that has left is released here.
+// Invariant: `mayHold` of the tenure is true while a grant may exist.
 'use strict';
 const { Call } = require('./batches.js');
-const { now, settles, sleep } = require('./clock.js');
+const { now, sleep } = require('./clock.js');
 const { NoAnswer, Outage, isFinal, isLoginRefusal, isRefusal } = require('./errors.js');
 const { watchWait } = require('./nesting.js');
 const { interval } = require('./statements.js');
 const { columnsOf } = require('./tenure.js');
-const { CANCEL_TIME } = require('./times.js');
 
 /** @import { Tenure } from './tenure.js' */
 
@@ -97,7 +96,8 @@ class Acquisition {
     /** @type {Call} */
     const { answer, sent, isInDoubt, error } = await new Promise((resolve) => {
       const call = new Call(tenure, times.interval, resolve);
-      stop.interrupt = () => void this.#giveUp(call);
+      // A batch that was sent cannot be cancelled, because it has the calls of others.
+      stop.interrupt = () => call.sent === Infinity && resolve(call);
       this.#batches.add('tries', call);
     });
     stop.interrupt = undefined;
@@ -111,22 +111,6 @@ class Acquisition {
         return tenure.claim(session, until, interval(0)); // a role may have the right to wait, but not to try
       }),
     );
-  }
-
-  /**
-   * The statement of a batch cannot be cancelled, because it has the calls of others.
-   *
-   * @param {Call} call
-   */
-  async #giveUp(call) {
-    const { end, sent, tenure } = call;
-    if (sent === Infinity) return end(call);
-    const ended = new Promise((resolve) => (call.end = resolve));
-    const isInTime = await settles(ended, now() + CANCEL_TIME);
-    end(call);
-    if (isInTime) return;
-    await ended;
-    if (call.answer !== '0') await this.#releases.release(tenure);
   }
 
   /** @param {Tenure} tenure that may have some of its names */

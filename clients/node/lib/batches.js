@@ -2,6 +2,7 @@
 // Invariant: a call gets the answer that it would have got alone, or none, and then asks alone. Only calls with the same
 // limit for an answer share a statement, so each keeps its own.
 'use strict';
+const { AsyncResource } = require('#host').asyncHooks;
 const { setImmediate } = require('#host').timers;
 
 const { now } = require('./clock.js');
@@ -25,6 +26,8 @@ class Call {
   sent = Infinity;
   /** The role of the session that has sent it. */
   role = '';
+  /** @type {import('node:async_hooks').AsyncResource | undefined} the async context in which it was queued */
+  context;
 
   /**
    * @param {Tenure} tenure
@@ -68,6 +71,7 @@ class Batches {
     const { times, names } = call.tenure;
     if (names.length > 1 || !this.#connections.hasBatches) return call.end(call);
     const queue = this.#queues.get(times.answer) ?? this.#newQueue(times);
+    call.context = new AsyncResource('pg-lease');
     queue[kind].push(call);
   }
 
@@ -84,7 +88,8 @@ class Batches {
   }
 
   /**
-   * Returns the calls of the next statement. The others ask for a further connection.
+   * Returns the calls of the next statement. The others ask for a further connection, in the async context of one of
+   * them, because the request that has started the queue may finish long before the queue is empty.
    *
    * @param {Queue} queue
    * @param {number} count
@@ -93,8 +98,9 @@ class Batches {
   #take(queue, count) {
     const releases = queue.releases.splice(0, count); // first, because their leases are no longer renewed
     const tries = queue.tries.splice(0, count - releases.length).filter(({ tenure }) => !tenure.stop.isSet);
-    queue.isRest = sizeOf(queue) > 0;
-    if (queue.isRest) setImmediate(() => void this.#send(queue));
+    const next = queue.releases[0] ?? queue.tries[0];
+    queue.isRest = next !== undefined;
+    if (next) next.context?.runInAsyncScope(() => setImmediate(() => void this.#send(queue)));
     else this.#queues.delete(queue.times.answer);
     return { times: queue.times, releases, tries };
   }

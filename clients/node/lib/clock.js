@@ -5,6 +5,8 @@ const { uptime } = require('#host').os;
 const { performance } = require('#host').perfHooks;
 const { clearTimeout, setTimeout } = require('#host').timers;
 
+const { inBackground } = require('./context.js');
+
 const LONGEST_TIMER = 1000; // timers stand still while the machine is suspended
 const DRIFT = 10; // one step of uptime()
 
@@ -36,7 +38,7 @@ function startTimer(at) {
   const time = now();
   clearTimeout(timer);
   timerAt = Math.min(at, time + LONGEST_TIMER);
-  timer = setTimeout(ring, Math.max(Math.ceil(timerAt - time), 1));
+  timer = inBackground(() => setTimeout(ring, Math.max(Math.ceil(timerAt - time), 1)));
 }
 
 function ring() {

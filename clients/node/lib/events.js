@@ -4,6 +4,7 @@
 const { setImmediate, setTimeout } = require('#host').timers;
 
 const { now } = require('./clock.js');
+const { inBackground } = require('./context.js');
 const { summary } = require('./errors.js');
 
 /** @import { LeaseEvent, LeasesOptions } from '../index.js' */
@@ -54,10 +55,11 @@ class Events {
     const repeats = { count: 0, line };
     this.#repeats.set(topic, repeats);
     void Promise.resolve().then(() => this.log(line));
-    setTimeout(() => {
+    const logRepeats = () => {
       this.#repeats.delete(topic);
       if (repeats.count > 0) this.log(repeats.line + (repeats.count > 1 ? ` (${repeats.count - 1} more like it)` : ''));
-    }, QUIET_TIME).unref();
+    };
+    inBackground(() => setTimeout(logRepeats, QUIET_TIME).unref());
   }
 
   /**
@@ -68,7 +70,7 @@ class Events {
   emit(kind, { names, tokens }, since) {
     if (!this.#onEvent) return;
     if (this.#queue.length >= MOST_EVENTS) return this.logFirst('dropped', 'dropped an event: onEvent is too slow');
-    if (!this.isBusy) setImmediate(() => this.#deliver());
+    if (!this.isBusy) inBackground(() => setImmediate(() => this.#deliver()));
     const latency = now() - since;
     names.forEach((name, i) => this.#queue.push({ kind, name: String(name), token: tokens[i], latency }));
   }

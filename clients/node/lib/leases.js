@@ -58,21 +58,28 @@ class Leases {
     if (typeof options === 'function' && work === undefined) [options, work] = [{}, options];
     checkOptions(options, this.#events);
     checkWork(work);
-    const called = now();
     const tenure = new Tenure(namesOf(names), timesOf(options), this.#events);
+    return await tenure.rejection.race(this.#run(tenure, options, work));
+  }
+
+  /**
+   * @param {Tenure} tenure
+   * @param {Api.Options} options
+   * @param {Api.Work} work
+   */
+  async #run(tenure, options, work) {
+    const called = now();
     const parts = this.#currentParts();
     const run = asksForRun(options) ? new Run(parts.records, tenure, options) : undefined;
-    let hasBegun = false;
     /** @type {Promise<void> | undefined} */
     let released;
-    const release = () => (released ??= parts.release(tenure, hasBegun ? tenure.times.keep : undefined));
+    const release = () => (released ??= parts.release(tenure));
     this.#admit(tenure, parts, options.signal);
     try {
       try {
         if (!parts.hold(tenure, called, await parts.acquisition.take(tenure, run))) return false;
         if (run && !(await run.start())) return false;
-        if (tenure.isLost) throw tenure.loss;
-        hasBegun = true;
+        tenure.begin();
         const lease = new Lease(tenure, run, release);
         if (run) await run.perform(async () => checkResult(await begin(work, tenure, lease)));
         else checkResult(await begin(work, tenure, lease));
@@ -97,26 +104,34 @@ class Leases {
   async acquire(names, options = {}) {
     checkOptions(options, this.#events);
     if (asksForRun(options)) throw new TypeError('once and oncePer need run(), which records the outcome of the work');
-    const called = now();
     const tenure = new Tenure(namesOf(names), timesOf({ ...options, wait: options.wait ?? Infinity }), this.#events);
+    return await tenure.rejection.race(this.#acquire(tenure, options.signal));
+  }
+
+  /**
+   * @param {Tenure} tenure
+   * @param {AbortSignal} [signal]
+   */
+  async #acquire(tenure, signal) {
+    const called = now();
     const parts = this.#currentParts();
     /** @type {Promise<void> | undefined} */
     let released;
-    /** @param {number} [keep] */
-    const release = (keep) => (released ??= parts.release(tenure, keep).then(() => this.#forget(tenure)));
-    this.#admit(tenure, parts, options.signal);
+    const release = () => (released ??= parts.release(tenure).then(() => this.#forget(tenure)));
+    this.#admit(tenure, parts, signal);
     try {
       if (!parts.hold(tenure, called, await parts.acquisition.take(tenure))) return await release().then(() => null);
     } catch (error) {
       await release();
       throw error;
     }
+    tenure.hasBegun = true;
     // No work shows when it has stopped. A holder that never calls release() must not keep the lease from others.
     tenure.onLoss = () => {
       void parts.renewer.remove(tenure);
       if (!this.#isClosed) this.#forget(tenure);
     };
-    return new Lease(tenure, undefined, () => release(tenure.times.keep));
+    return new Lease(tenure, undefined, release);
   }
 
   /** @param {string} owner */
@@ -126,7 +141,7 @@ class Leases {
   }
 
   async end() {
-    await this.#disconnectAfter(() => false);
+    await this.#disconnectAfter(() => [...this.#tenures.keys()].some(({ rejection }) => rejection.hasHappened));
   }
 
   async close() {
@@ -185,6 +200,7 @@ class Leases {
 
   /** @param {Tenure} tenure */
   #forget(tenure) {
+    tenure.rejection.cancel();
     this.#tenures.get(tenure)?.untie?.();
     this.#tenures.delete(tenure);
   }

@@ -42,11 +42,9 @@ class Parts {
     return true;
   }
 
-  /**
-   * @param {Tenure} tenure
-   * @param {number | undefined} keep
-   */
-  release(tenure, keep) {
+  /** @param {Tenure} tenure */
+  release(tenure) {
+    const keep = tenure.hasBegun ? tenure.times.keep : undefined;
     tenure.end('released');
     const renewal = this.renewer.remove(tenure);
     if (!tenure.mayHold) {

@@ -2,6 +2,7 @@
 // Invariant: a locked table of runs delays no renewal, and no record is tried for longer than RECORD_TIME.
 'use strict';
 const { Alarm, Stop, now, sleep } = require('./clock.js');
+const { inBackground } = require('./context.js');
 const { NoAnswer, Outage, isTransient } = require('./errors.js');
 const { asLoss } = require('./fence.js');
 const { CANCEL_TIME, RELEASE_TIME } = require('./times.js');
@@ -54,7 +55,7 @@ class Records {
     try {
       for (;;) {
         try {
-          return await send(stop);
+          return await (tenure.rejection.hasHappened ? inBackground(() => send(stop)) : send(stop));
         } catch (error) {
           const mayRetry = isTransient(error) && !isTooLate(error) && !stop.isSet;
           if (mayRetry) await sleep(retryAt(error), stop);

@@ -3,6 +3,7 @@
 'use strict';
 const { Call, answersOf } = require('./batches.js');
 const { Alarm, doze, now, sleep } = require('./clock.js');
+const { inBackground } = require('./context.js');
 const { Outage, isFinal, isRolledBack } = require('./errors.js');
 const { hasOpenFence } = require('./fence.js');
 const { warnOfOldFence } = require('./nesting.js');
@@ -63,12 +64,13 @@ class Releases {
     alarm.set(began + (hasOpenFence(tenure) ? FENCE_TIME : patience));
     this.count++;
     const call = new Call(tenure, keep, letReturn);
+    const ask = () => this.#ask(call, owner, patience, expiry);
     let pause = FENCE_PAUSES.first;
     let hasWarned = false;
     let outage;
     for (let time = began; time < expiry; time = now()) {
       try {
-        await this.#ask(call, owner, patience, expiry);
+        await (hasReturned || tenure.rejection.hasHappened ? inBackground(ask) : ask());
         const hadEnded = call.answer === '0' && !call.isInDoubt;
         if (hadEnded && tenure.state === 'released' && !hasReturned)
           tenure.loseAs('it had ended before the work', call.role);

@@ -3,6 +3,7 @@
 // names, also after a loss: other owners do not start beside work that stops slowly.
 'use strict';
 const { Alarm, now, settles } = require('./clock.js');
+const { inBackground } = require('./context.js');
 const { NoAnswer, Outage, summary } = require('./errors.js');
 const { columnsOf } = require('./tenure.js');
 
@@ -72,7 +73,7 @@ class Renewer {
   takeBack(session) {
     session.isShared = false;
     if (!session.isUsable) this.#giveBack();
-    void this.#renewDue(0);
+    void inBackground(() => this.#renewDue(0));
   }
 
   /** @param {Tenure} tenure that was just granted */

@@ -6,6 +6,7 @@ const { inspect } = require('#host').util;
 const { now } = require('./clock.js');
 const { summary } = require('./errors.js');
 const { interval } = require('./statements.js');
+const { RELEASE_TIME } = require('./times.js');
 
 /** @import { Options } from '../index.js' */
 /** @import { Stop } from './clock.js' */
@@ -87,11 +88,14 @@ class Run {
   /** Returns false if the key has succeeded meanwhile, or has no attempt left. */
   async start() {
     const tenure = this.#tenure;
-    const [attempt] = await this.#records.persist(
-      tenure,
-      (stop) => this.#askWithRules('start', [tenure.owner], stop),
-      () => tenure.isLost || tenure.stop.isSet,
-    );
+    // A caller that gives up cancels the statement, which would otherwise use up an attempt for work that never starts.
+    const send = () => this.#askWithRules('start', [tenure.owner], tenure.stop);
+    const [attempt] = await this.#records
+      .persist(tenure, send, () => tenure.isLost || tenure.stop.isSet)
+      .catch((error) => {
+        tenure.stop.throwIfSet();
+        throw error;
+      });
     if (attempt === null) return false;
     this.attempt = Number(attempt);
     if (this.#overlap) tenure.events.log(this.#overlap);
@@ -99,7 +103,7 @@ class Run {
   }
 
   /**
-   * Does the work, and records how it ends.
+   * Does the work, and records how it ends. The caller awaits the record of a failure only for a limited time.
    *
    * @param {() => unknown} work
    */
@@ -108,7 +112,10 @@ class Run {
     try {
       await work();
     } catch (error) {
-      if (!tenure.isOver) await this.#fail(detailOf(error));
+      if (tenure.isOver) throw error;
+      tenure.end('released'); // for the work and for close(), while the renewals continue until the record is made
+      tenure.rejection.schedule(error, RELEASE_TIME);
+      await this.#fail(detailOf(error));
       throw error;
     }
     if (tenure.isOver || this.isFinishedByWork) return;
@@ -143,7 +150,7 @@ class Run {
   }
 
   /**
-   * Never throws, because the caller has to get the error of the work. So it outlasts a lock, but only a short outage.
+   * Never throws, because the caller has to get the error of the work. Outlasts a lock, but only a short outage.
    *
    * @param {string} detail
    */

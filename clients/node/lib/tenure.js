@@ -8,7 +8,9 @@ const { hostname } = require('#host').os;
 
 const { Alarm, Stop, now } = require('./clock.js');
 const { Lost, isRolledBack } = require('./errors.js');
+const { EarlyRejection } = require('./rejection.js');
 const { NO_SERVER } = require('./statements.js');
+const { CANCEL_TIME } = require('./times.js');
 
 /** @import { Session } from './session.js' */
 
@@ -30,6 +32,8 @@ class Tenure {
   tokens = [];
   /** Whether the owner may have one of the names, for all that the server has answered. */
   mayHold = false;
+  /** Whether the application has got the lease. */
+  hasBegun = false;
   isHandingOver = false;
   /** When the grant, or the last renewal that succeeded, was asked for. */
   sent = Infinity;
@@ -47,6 +51,7 @@ class Tenure {
   trouble = '';
   /** Ends the wait, and then the work. */
   stop = new Stop();
+  rejection = new EarlyRejection();
   /** @type {AbortController | undefined} */
   #controller;
   #hasEmittedEnd = false;
@@ -161,8 +166,17 @@ class Tenure {
     this.mayHold = false;
   }
 
+  /** Call it just before the application gets the lease. Throws if it is too late for that. */
+  begin() {
+    if (this.isLost) throw this.loss;
+    if (this.rejection.hasHappened) throw this.stop.reason;
+    this.rejection.cancel();
+    this.hasBegun = true;
+  }
+
   /** @param {unknown} reason */
   abort(reason) {
+    if (!this.hasBegun && !this.loss) this.rejection.schedule(reason, CANCEL_TIME);
     this.stop.set(reason);
     this.#controller?.abort(reason);
   }

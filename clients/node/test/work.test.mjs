@@ -8,7 +8,7 @@ import pg from 'pg';
 import { Leases, Lost } from 'pg-lease';
 import { freeAll, lose } from 'pg-lease/testing';
 
-import { breakLease, database, db, fail, leases, needsExtension, open, sql, state } from './server.mjs';
+import { breakLease, database, db, fail, leases, needsExtension, open, queued, sql, state, until } from './server.mjs';
 
 const runsOf = (name) =>
   sql("SELECT array_agg(concat_ws(': ', state, detail) ORDER BY token) FROM lease_runs WHERE name = $1", name);
@@ -120,6 +120,20 @@ test('close() inside the work leaves the lease held until the work ends', async 
   });
   await assert.rejects(run, /^Lost: .*closed/);
   assert.equal(await state('closing'), 'free, released');
+});
+
+test('a caller that gives up while the start of its run waits for a lock uses no attempt', async () => {
+  const stop = new AbortController();
+  const holder = await leases.acquire('unstarted');
+  const run = leases.run('unstarted', { once: 'key', wait: Infinity, signal: stop.signal }, fail);
+  await queued('unstarted');
+  await db.query('BEGIN; LOCK dist_lock_run');
+  await holder.release();
+  await until("EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'lease_run_start')");
+  stop.abort();
+  await assert.rejects(run, { name: 'AbortError' }).finally(() => db.query('COMMIT'));
+  await leases.end();
+  assert.equal(await leases.run('unstarted', { once: 'key' }, () => {}), true);
 });
 
 test('a finish() that is rolled back is no success', async (t) => {
