@@ -49,8 +49,8 @@ export interface LeasesOptions {
   /** Gets a line for each trouble. Default: `console.warn`. */
   log?: ((line: string) => void) | undefined;
   /**
-   * Gets each event in a later turn of the event loop. A promise that it returns is not awaited. Its errors are logged,
-   * and so are the events that are dropped while 50,000 wait.
+   * Gets each event in a later turn of the event loop, outside the async context of any request. A promise that it
+   * returns is not awaited. Its errors are logged, and so are the events that are dropped while 50,000 wait.
    */
   onEvent?: ((event: LeaseEvent) => unknown) | undefined;
 }
@@ -65,7 +65,10 @@ export interface AcquireOptions {
   keep?: number | undefined;
   /** The loss is told that long before the expiry, so that a step of the work can end. Default: ttl / 4, at most 2000. */
   grace?: number | undefined;
-  /** Ends the wait when it is aborted. Then it also aborts `lease.signal`, with the same reason, which `check()` throws. */
+  /**
+   * Ends the wait when it is aborted, within about two seconds even if the network hangs. A late grant is released in the
+   * background. Once the lease is held, it aborts `lease.signal` with the same reason, which `check()` throws.
+   */
   signal?: AbortSignal | undefined;
 }
 
@@ -113,6 +116,9 @@ export interface Lease {
    * Lets the transaction commit only before the next process gets the lease.
    * Call it first in the transaction. Rejects with `Lost` if the lease is lost.
    *
+   * Await it before you write. Only a client with `getTransactionStatus()` (pg 8.21 or later) gets the fence
+   * immediately, so that statements which are queued after this call cannot overtake it.
+   *
    * Refuses a pool, and a connection without a transaction. That check takes two statements with TypeORM, Prisma, a
    * wrapper of a client, or pg before 8.21.
    */
@@ -120,6 +126,7 @@ export interface Lease {
   /**
    * Passes the fence, and records the success of the run in this transaction. Its writes then commit at most once for the
    * key. After a rollback the run has not succeeded, even if the work returns. The log then says so.
+   * As with `fence()`, await it before you commit, and roll back if it rejects.
    */
   finish(transaction: Transaction): Promise<void>;
   /**
@@ -180,7 +187,8 @@ export class Leases {
    * with the error of the work, or with `Lost` if the lease was lost before the work ended.
    *
    * The lease is renewed while the start or the success of a run is recorded. The library tries that for at most an
-   * hour, and for at most three seconds after `close()`.
+   * hour, and for at most three seconds after `close()`. The same applies to a failure, but `run()` waits only five
+   * seconds for that record, which is then made in the background.
    */
   run(names: Names, options: Options, work: Work): Promise<boolean>;
 
@@ -209,6 +217,6 @@ export class Leases {
    */
   close(): Promise<void>;
 
-  /** Waits up to five seconds for releases and events, and closes the idle connections. The object stays usable. */
+  /** Waits up to five seconds for records, releases and events, and closes the idle connections. The object stays usable. */
   end(): Promise<void>;
 }

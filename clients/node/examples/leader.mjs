@@ -1,13 +1,12 @@
 import { Lost } from 'pg-lease';
 
 /**
- * Leads whenever this process gets the lease, until SIGTERM.
+ * Leads whenever this process gets the lease, until SIGTERM or until `stop` is aborted.
  *
  * @param {import('pg-lease').Leases} leases
  * @param {(signal: AbortSignal) => Promise<unknown>} lead
  */
-export async function runForLeader(leases, lead) {
-  const stop = new AbortController();
+export async function runForLeader(leases, lead, stop = new AbortController()) {
   process.once('SIGTERM', () => stop.abort());
 
   while (!stop.signal.aborted) {

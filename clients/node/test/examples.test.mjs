@@ -57,6 +57,28 @@ test('example: a leader', async (t) => {
   assert.equal(await state('leader'), 'free, released');
 });
 
+test('example: a hot reload', async () => {
+  const loops = [];
+  const load = async (version) => {
+    const { restartLeader } = await import(`../examples/hot-reload.mjs?${version}`);
+    return new Promise((isLeading) => {
+      const lead = (signal) => {
+        isLeading(signal);
+        return setTimeout(60_000, undefined, { signal });
+      };
+      loops.push(restartLeader(lead));
+    });
+  };
+  const first = await load(1);
+  const kept = globalThis.leases;
+  const second = await load(2);
+  assert.deepEqual([first.aborted, second.aborted], [true, false]);
+  assert.equal(globalThis.leases, kept);
+  globalThis.stopLeader.abort();
+  await Promise.all(loops);
+  await kept.close();
+});
+
 test('example: several leases', async () => {
   const transfer = async (lease) => {
     assert.equal(

@@ -1,0 +1,3 @@
+// What hot-reload.mjs keeps on globalThis.
+declare var leases: import('pg-lease').Leases | undefined;
+declare var stopLeader: AbortController | undefined;
