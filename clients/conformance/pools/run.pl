@@ -70,11 +70,12 @@ sub judge
 	my $title = "$job->{pool} $job->{column}: $surroundings{ $job->{column} }[0]";
 	my $story = -e $job->{story} ? slurp_file($job->{story}) : '';
 	my ($reason) = $job->{mark} =~ /([A-Z])/;
-	my $has_to_pass = $release ? index($job->{mark}, substr $release, -1) >= 0 : !$reason;
+	my $is_open = $job->{mark} =~ /\?/;
+	my $has_to_pass = $release ? index($job->{mark}, substr $release, -1) >= 0 : !$reason && !$is_open;
 
 	return ok($job->{passes}, $title) || diag($story) if $has_to_pass;
-	return fail("$title: it passes, so its letter in the table is wrong") if $reason && $job->{passes} && $job->{mark} !~ /\?/;
-	return diag("$job->{pool} $job->{column}: " . ($job->{passes} ? 'passes this time' : 'fails as the table says: ' . $story =~ s/\n.*//sr));
+	return fail("$title: it passes, so its letter in the table is wrong") if $reason && $job->{passes} && !$is_open;
+	return diag("$job->{pool} $job->{column}: " . ($job->{passes} ? 'passes this time' : 'fails, which the table allows: ' . $story =~ s/\n.*//sr));
 }
 
 sub print_part

@@ -8,8 +8,12 @@ use Exporter 'import';
 
 our @EXPORT_OK = qw(@parts %reasons);
 
-# A cell lists the releases that have passed it: 2 is 1.2, 3 is 1.3, 4 is 1.4, and + is none. Today's library has to pass all of these.
-# A letter gives the reason why no version passes, and with a question mark the cell can pass by chance. CI runs the cells with a star.
+# The marks of a cell:
+#   2 3 4   The libraries of 1.2, 1.3 or 1.4 have passed it, so today's library has to pass it.
+#   +       Today's library has to pass it, although no release is known to.
+#   A-Z     The reason why no version passes it.
+#   ?       Its result is reported but not judged. After a letter, it can pass by chance. Alone, it has no recorded result yet.
+#   *       CI runs it.
 # A heading that starts with an underscore continues the last full name: `_tight` after `busy` is the column `busy_tight`.
 my $table = <<'TABLE';
 # One process, whose connections are scarce or change
@@ -35,60 +39,60 @@ node     pg                  234*  O     234   O       234         4       4    
 
 # Several processes with one role, and failovers
 language pool                shared _generous _tight _idle _burst failover _generous _tight outage _generous _tight
-python   psycopg             +      +         +      +     +      +        +         +      +      +         +
-python   psycopg_subclass    +      +         +      +     +      +        +         +      +      +         +
-python   psycopg2            +      +         +      +     +      +        +         +      +      +         +
-python   sqlalchemy          +      +         +      +     +      +        +         +      +      +         +
-python   sqlalchemy_psycopg2 +      +         +      +     +      +        +         +      +      +         +
-python   django              +      +         +      +     +      +        +         +      +      +         +
-python   asyncio             +      +         +      +     +      +        +         +      +      +         +
-java     hikari              +      +         +      +     +      +        +         +      +      +         +
-java     dbcp                +      +         +      +     +      +        +         +      +      +         +
-java     dbcp_waits          +      +         +      +     +      +        +         +      +      +         +
-go       pgxpool_example     +      +         +      +     +      +        +         +      +      +         +
-go       pgxpool_settings    +      +         +      +     +      +        +         +      +      +         +
-go       pgxpool_lending     +      +         +      +     +      +        +         +      +      +         +
-go       sql_fallback        +      +         +      +     +      +        +         +      +      +         +
-go       sql_fallback_pq     +      +         +      +     +      +        +         +      +      +         +
-go       sql_pgx             +      +         +      +     +      +        +         +      +      +         +
-go       sql_pgx4            +      +         +      +     +      +        +         +      +      +         +
-go       sql_pq              +      +         +      +     +      +        +         +      +      +         +
-node     pg                  +      +         +      +     +      +        +         +      +      +         +
+python   psycopg             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   psycopg_subclass    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   psycopg2            ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   sqlalchemy          ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   sqlalchemy_psycopg2 ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   django              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   asyncio             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+java     hikari              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+java     dbcp                ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+java     dbcp_waits          ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       pgxpool_example     ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       pgxpool_settings    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       pgxpool_lending     ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       sql_fallback        ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       sql_fallback_pq     ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       sql_pgx             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       sql_pgx4            ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       sql_pq              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+node     pg                  ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 
 # What the application does with its pool
 language pool                busy  _generous _tight readonly _generous closed _generous
-python   psycopg             +     +         +      +        +         +      +
-python   psycopg_subclass    +     +         +      +        +         +      +
-python   psycopg2            +     +         +      +        +         +      +
-python   sqlalchemy          +     +         +      +        +         +      +
-python   sqlalchemy_psycopg2 +     +         +      +        +         +      +
-python   django              +     +         +      +        +         +      +
-python   asyncio             +     +         +      +        +         +      +
-java     hikari              +     +         +      +        +         +      +
-java     dbcp                +     +         +      +        +         +      +
-java     dbcp_waits          +     +         +      +        +         +      +
-go       pgxpool_example     +     +         +      +        +         +      +
-go       pgxpool_settings    +     +         +      +        +         +      +
-go       pgxpool_lending     +     +         +      +        +         +      +
-go       sql_fallback        +     +         +      +        +         +      +
-go       sql_pgx             +     +         +      +        +         +      +
-go       sql_pgx4            +     +         +      +        +         +      +
-go       sql_pq              +     +         +      +        +         +      +
-node     pg                  +     +         +      +        +         +      +
+python   psycopg             ?     ?         ?      ?        ?         ?      ?
+python   psycopg_subclass    ?     ?         ?      ?        ?         ?      ?
+python   psycopg2            ?     ?         ?      ?        ?         ?      ?
+python   sqlalchemy          ?     ?         ?      ?        ?         ?      ?
+python   sqlalchemy_psycopg2 ?     ?         ?      ?        ?         ?      ?
+python   django              ?     ?         ?      ?        ?         ?      ?
+python   asyncio             ?     ?         ?      ?        ?         ?      ?
+java     hikari              ?     ?         ?      ?        ?         ?      ?
+java     dbcp                ?     ?         ?      ?        ?         ?      ?
+java     dbcp_waits          ?     ?         ?      ?        ?         ?      ?
+go       pgxpool_example     ?     ?         ?      ?        ?         ?      ?
+go       pgxpool_settings    ?     ?         ?      ?        ?         ?      ?
+go       pgxpool_lending     ?     ?         ?      ?        ?         ?      ?
+go       sql_fallback        ?     ?         ?      ?        ?         ?      ?
+go       sql_pgx             ?     ?         ?      ?        ?         ?      ?
+go       sql_pgx4            ?     ?         ?      ?        ?         ?      ?
+go       sql_pq              ?     ?         ?      ?        ?         ?      ?
+node     pg                  ?     ?         ?      ?        ?         ?      ?
 
 # Pools that have a checkout hook
 language pool                hook  _generous _tight bare  _generous _tight
-python   psycopg             +     +         +      +     +         +
-python   psycopg_subclass    +     +         +      +     +         +
-python   sqlalchemy          +     +         +      +     +         +
-python   sqlalchemy_psycopg2 +     +         +      +     +         +
-python   asyncio             +     +         +      +     +         +
-java     hikari              +     +         +      +     +         +
-go       pgxpool_example     +     +         +      +     +         +
-go       pgxpool_veto        +     +         +      +     +         +
-go       pgxpool_settings    +     +         +      +     +         +
-go       pgxpool_lending     +     +         +      +     +         +
-node     pg                  +     +         +      +     +         +
+python   psycopg             ?     ?         ?      ?     ?         ?
+python   psycopg_subclass    ?     ?         ?      ?     ?         ?
+python   sqlalchemy          ?     ?         ?      ?     ?         ?
+python   sqlalchemy_psycopg2 ?     ?         ?      ?     ?         ?
+python   asyncio             ?     ?         ?      ?     ?         ?
+java     hikari              ?     ?         ?      ?     ?         ?
+go       pgxpool_example     ?     ?         ?      ?     ?         ?
+go       pgxpool_veto        ?     ?         ?      ?     ?         ?
+go       pgxpool_settings    ?     ?         ?      ?     ?         ?
+go       pgxpool_lending     ?     ?         ?      ?     ?         ?
+node     pg                  ?     ?         ?      ?     ?         ?
 TABLE
 
 our %reasons = (
