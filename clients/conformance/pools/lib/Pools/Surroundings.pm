@@ -204,18 +204,24 @@ sub lead_through_failover
 	$cell->start(limit => $limit, relay => 1);
 	$cell->fill_pool->();
 	my $step_down = lead($cell, $ttl);
-	$cell->pause(1) if $outage;    # so that the outage lasts beyond the timeout of the first renewal
-	$cell->relay->order($_) for "reject $outage", 'stall';
+	if ($outage)
+	{
+		# It starts a second after the acquisition, so that it outlasts the first renewal. A busy machine must not delay its end.
+		$cell->pause(1);
+		my $late = $cell->sql(q{SELECT extract(epoch FROM clock_timestamp() - expiry) FROM leases}) + $ttl - 1;
+		$cell->relay->order('reject ' . ($outage - $late));
+	}
+	$cell->relay->order('stall');
 	$cell->terminate_sessions;
 	$cell->await_renewal('leader') for 1 .. 2;
 	$step_down->();
 	return $cell->library_opened_at_most($size + 3);    # The pool may replace all of its connections.
 }
 
-# HikariCP lets the library give up on a dead connection after a second, which only a shorter TTL notices.
+# With HikariCP, dead connections cost the library about two seconds, which only a shorter TTL cannot afford.
 under_each_limit(failover => 'a failover leaves all connections hanging', sub {
 	my ($cell, $limit) = @_;
-	lead_through_failover($cell, $limit, $cell->{language}{pool} eq 'hikari' ? 6 : 10, 0);
+	lead_through_failover($cell, $limit, $cell->{language}{pool} eq 'hikari' ? 8 : 10, 0);
 });
 
 under_each_limit(outage => 'a failover leaves all connections hanging, and new ones fail for 5 s', sub {

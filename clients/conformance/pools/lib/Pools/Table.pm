@@ -39,17 +39,17 @@ node     pg                  234*  O     234   O       234         4       4    
 
 # Several processes with one role, and failovers
 language pool                shared _generous _tight _idle _burst failover _generous _tight outage _generous _tight
-python   psycopg             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   psycopg             ?      ?         4      4     4      4        3         3      ?      ?         ?
 python   psycopg_subclass    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   psycopg2            ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   sqlalchemy          ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   sqlalchemy_psycopg2 ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   django              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   asyncio             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-java     hikari              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+java     hikari              ?      ?         ?      ?     ?      ?        3         ?      ?      4         ?
 java     dbcp                ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 java     dbcp_waits          ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       pgxpool_example     ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+go       pgxpool_example     ?      ?         ?      ?     ?      4        34        34     ?      34        ?
 go       pgxpool_settings    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 go       pgxpool_lending     ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 go       sql_fallback        ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
@@ -61,17 +61,17 @@ node     pg                  ?      ?         ?      ?     ?      ?        ?    
 
 # What the application does with its pool
 language pool                busy  _generous _tight readonly _generous closed _generous
-python   psycopg             ?     ?         ?      ?        ?         ?      ?
+python   psycopg             ?     3         ?      4        3         ?      34
 python   psycopg_subclass    ?     ?         ?      ?        ?         ?      ?
 python   psycopg2            ?     ?         ?      ?        ?         ?      ?
 python   sqlalchemy          ?     ?         ?      ?        ?         ?      ?
 python   sqlalchemy_psycopg2 ?     ?         ?      ?        ?         ?      ?
 python   django              ?     ?         ?      ?        ?         ?      ?
 python   asyncio             ?     ?         ?      ?        ?         ?      ?
-java     hikari              ?     ?         ?      ?        ?         ?      ?
+java     hikari              ?     3         ?      ?        3         ?      3
 java     dbcp                ?     ?         ?      ?        ?         ?      ?
 java     dbcp_waits          ?     ?         ?      ?        ?         ?      ?
-go       pgxpool_example     ?     ?         ?      ?        ?         ?      ?
+go       pgxpool_example     ?     3         ?      4        34        ?      3
 go       pgxpool_settings    ?     ?         ?      ?        ?         ?      ?
 go       pgxpool_lending     ?     ?         ?      ?        ?         ?      ?
 go       sql_fallback        ?     ?         ?      ?        ?         ?      ?
@@ -82,14 +82,14 @@ node     pg                  ?     ?         ?      ?        ?         ?      ?
 
 # Pools that have a checkout hook
 language pool                hook  _generous _tight bare  _generous _tight
-python   psycopg             ?     ?         ?      ?     ?         ?
+python   psycopg             34    ?         3      34    ?         3
 python   psycopg_subclass    ?     ?         ?      ?     ?         ?
 python   sqlalchemy          ?     ?         ?      ?     ?         ?
 python   sqlalchemy_psycopg2 ?     ?         ?      ?     ?         ?
 python   asyncio             ?     ?         ?      ?     ?         ?
 java     hikari              ?     ?         ?      ?     ?         ?
-go       pgxpool_example     ?     ?         ?      ?     ?         ?
-go       pgxpool_veto        ?     ?         ?      ?     ?         ?
+go       pgxpool_example     3     ?         3      3     ?         3
+go       pgxpool_veto        3     ?         3      3     ?         3
 go       pgxpool_settings    ?     ?         ?      ?     ?         ?
 go       pgxpool_lending     ?     ?         ?      ?     ?         ?
 node     pg                  ?     ?         ?      ?     ?         ?
