@@ -1,10 +1,12 @@
 # No role stops the renewals or the runs by LOCK TABLE on a view, also with the grants that older versions have advised.
+# Other commands can stop them, and the remedies in SECURITY.md work.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
+use Lease::Queue qw(eventually);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -47,6 +49,23 @@ $holder->must(q{BEGIN; SELECT lease_renew('held', 'a', '1 h')});
 is($guest->query("SELECT; LOCK $_"), '42501', "a refused lock on $_ does not wait for dist_lock, where renewals would queue behind it")
   for qw(dist_lock_held_run dist_lock_own_run);
 $holder->must('COMMIT');
+
+my ($remedy) = slurp_file("$FindBin::Bin/../../../SECURITY.md") =~ /^## Blocked renewals\n.*?^```sql\n(.*?);\n```/ms;
+my $renew = q{SELECT lease_renew('held', 'a', '1 h')};
+my $trigger = 'CREATE TRIGGER t BEFORE UPDATE ON dist_lock EXECUTE FUNCTION suppress_redundant_updates_trigger()';
+my $open = Lease::Session->connect($node, user => 'guest');
+$open->must(q{BEGIN; SELECT lease_try('open', 'a', '1 h')});
+is($guest->query("SET LOCAL lock_timeout = '50ms'; $trigger"), '55P03', 'lock_timeout ends a command that locks before it checks privileges');
+for my $command ($trigger, 'CREATE RULE r AS ON UPDATE TO dist_lock DO NOTHING', 'CREATE TEMP TABLE t (name text REFERENCES dist_lock)')
+{
+	my $blocker = Lease::Session->connect($node, user => 'guest', lock_timeout => '0');
+	$blocker->send($command);
+	ok(eventually($holder, "SELECT pg_blocking_pids($blocker->{pid}) <> '{}'"), "$command waits for an open try");
+	is($holder->query("SET LOCAL lock_timeout = '50ms'; $renew"), '55P03', 'a renewal queues behind it');
+	is($holder->must($remedy), 'guest|t', 'the statement in SECURITY.md terminates only that session');
+	is($holder->query($renew), 't', 'renewals continue');
+}
+$open->must('ROLLBACK');
 
 $holder->must('REVOKE SELECT ON pg_cursors FROM PUBLIC; REVOKE SELECT ON dist_lock_guard FROM PUBLIC');
 is(run_as($guest, 'other'), 't', 'a run needs no right on the view that refuses the locks, or on what that reads');
