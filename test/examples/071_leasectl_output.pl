@@ -21,6 +21,7 @@ sub masked
 	$text =~ s/\d\d:\d\d/hh:mm/g;
 	$text =~ s/\b(?:\d+ h \d+ min|\d+ min \d+ s|[\d.]+ m?s)\b/n s/g;
 	$text =~ s/\d{16}/token/g;
+	$text =~ s/\bversion \d+\.\d+/version n/g;
 	return $text =~ s/ +/ /gr;
 }
 
