@@ -57,6 +57,20 @@ for my $keep_last (qw(true false))
 	cmp_ok(entries_read($purge), '<', 2 * $runs, "with keep_last $keep_last, a purge of all names does not read the table for each");
 }
 
+# A purge looks up the last run and the last success of the job. Only the partial index finds them without reading all its runs.
+$session->must(qq{TRUNCATE dist_lock_run;
+	INSERT INTO dist_lock_run (name, key, attempt, token, owner, started_at, finished_at, succeeded)
+	SELECT 'job', i, 1, i, 'a', t, t, true FROM generate_series(1, $runs) AS i, CAST(now() - ($runs - i) * interval '1 min' AS timestamptz) AS t;
+	ANALYZE dist_lock_run});
+for my $name ('NULL', q{'job'})
+{
+	for my $keep_last (qw(true false))
+	{
+		my $purge = "SELECT dist_lock_purge_runs(interval '$runs min' - interval '1 day', $name, $keep_last, '-infinity')";
+		cmp_ok(entries_read($purge), '<', 6 * 24 * 60, "with name $name and keep_last $keep_last, a purge of one day reads only old runs");
+	}
+}
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
