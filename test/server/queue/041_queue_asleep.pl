@@ -191,6 +191,8 @@ for my $wait (Lease::Node::locks_rows_early($node) ? () : (undef, '1 h'))
 	$altering->must('ROLLBACK');
 	ok(eventually($look, "SELECT wait_event_type = 'Extension' AND backend_xid IS NULL AND backend_xmin IS NULL FROM pg_stat_activity WHERE pid = $first->{pid}", 5),
 		"a renewal at the last moment leaves no transaction ID, $bounded");
+	my $event = $look->must('SHOW server_version_num') >= 170000 ? 'LeaseQueue' : 'Extension';
+	ok(eventually($look, "SELECT wait_event = '$event' FROM pg_stat_activity WHERE pid = $first->{pid}", 5), "the first waiter's wait event is $event");
 	is($look->must(q{SELECT lease_try('race', 'other', '1 h')}), 'f', 'a try of another owner fails');
 	$look->must(q{SELECT lease_release('race', 'x')});
 	like($first->got(10), qr/^\d+$/, 'the first in the queue is still the first');
