@@ -1,4 +1,4 @@
-# The script upgrades versions 1.2 and 1.3, and runs again, while jobs start runs.
+# The script upgrades versions 1.2 to 1.4, and runs again, while jobs start runs.
 use strict;
 use warnings;
 use FindBin;
@@ -16,8 +16,10 @@ my $node = Lease::Node::make('upgrade_runs');
 sub script { my ($name) = @_; return Lease::Hosted::script($node, 'postgres', $name, '-U', 'tenant') }
 $node->safe_psql('postgres', 'CREATE ROLE app LOGIN; CREATE ROLE guest');
 my ($owner, $app) = map { Lease::Session->connect($node, user => $_) } qw(tenant app);
+my $purge = q{SELECT prosrc FROM pg_proc WHERE proname = 'dist_lock_purge_keys'};
+my $current_purge = $owner->must($purge);
 
-for my $version ('1.2', '1.3')
+for my $version ('1.2', '1.3', '1.4')
 {
 	my $released = "../build/$version/sql/lease-hosted";
 	is(script('remove-hosted') . script($released), '', "version $version is installed");
@@ -39,6 +41,7 @@ for my $version ('1.2', '1.3')
 	is($owner->must(q{SELECT r, has_table_privilege(r, 'dist_lock_held_run', 'INSERT'), has_table_privilege(r, 'dist_lock_new_run', 'INSERT'),
 		has_function_privilege(r, 'lease_try_once_per'::regproc, 'EXECUTE'), has_function_privilege(r, 'dist_lock_purge_keys'::regproc, 'EXECUTE')
 		FROM unnest('{app,guest}'::name[]) AS r}), "app|f|t|t|t\nguest|f|f|f|f", 'the new objects have the rights of their models');
+	is($owner->must($purge), $current_purge, "the upgrade from $version replaces the purge");
 	is($app->query('SELECT; LOCK dist_lock_own_run'), '42501', "the rights of $version allow no lock on dist_lock");
 	like(script($released), qr/newer than this script.*status 3$/s, "the script of $version refuses the upgraded installation");
 }

@@ -61,8 +61,9 @@ is(leasectl(@purge, qw(-U operator)), "0|deleted 0 leases and 0 runs\n|", 'that 
 sql('CREATE DATABASE old');
 $node->safe_psql('old', q{CREATE EXTENSION lease VERSION '1.3'; SELECT lease_try('order-1', 'a', '1 us')});
 like(leasectl(qw(-d old purge --prefix order- --older-than 0)), qr/^69\|\|.*no function lease_purge_prefix: run ALTER EXTENSION lease UPDATE$/, 'version 1.3: purge names the update');
-$node->safe_psql('old', 'ALTER EXTENSION lease UPDATE');
-is(leasectl(qw(-d old purge --prefix order- --older-than 0)), "0|deleted 1 lease and 0 runs\n|", 'after the update, it purges');
+$node->safe_psql('old', q{ALTER EXTENSION lease UPDATE TO '1.4'});
+is(leasectl(qw(-d old run order-2 --once key true)), '0||', 'version 1.4: a job runs');
+is(leasectl(qw(-d old purge --prefix order- --older-than 0 --include-last)), "0|deleted 2 leases and 1 run\n|", 'version 1.4: it purges');
 
 # Returns how many rows and index entries a purge reads. A session reports its statistics when it ends.
 sub rows_read

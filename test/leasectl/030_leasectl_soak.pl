@@ -1,6 +1,6 @@
-# Machines with leasectl 1.2, 1.3 and the current one do the same job once in each second, and a second job has only
-# the last two. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the duration,
-# and SEED repeats the choice of the faults.
+# Machines with leasectl 1.2, 1.3 and the current one do the same job once in each second, and a second job has all
+# but 1.2. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the duration,
+# SEED repeats the choice of the faults, and LONG adds leasectl 1.4, whose build takes too long for each run.
 use strict;
 use warnings;
 use FindBin;
@@ -14,8 +14,9 @@ use Time::HiRes qw(sleep time);
 
 my $seed = $ENV{SEED} // 1;
 srand $seed;
-my %released = map { $_ => "$FindBin::Bin/../../build/$_" } '1.2', '1.3';
-plan skip_all => '!!! THE SOURCES OF RELEASES 1.2 AND 1.3 ARE MISSING' if grep { !-e "$_/Makefile" } values %released;
+my @steering = ('1.3', $ENV{LONG} ? '1.4' : (), 'current');
+my %released = map { $_ => "$FindBin::Bin/../../build/$_" } '1.2', grep { $_ ne 'current' } @steering;
+plan skip_all => '!!! THE SOURCES OF THE RELEASES ARE MISSING' if grep { !-e "$_/Makefile" } values %released;
 my $node = Lease::Node::make('soak', restart_after_crash => 'on');
 my $dir = $node->basedir;
 
@@ -36,8 +37,8 @@ my @job = qw(--once-per 1s --attempts 3 --ttl 1s --wait 1s);
 my @steered = (@job, qw(--retry-after 100ms --timeout 500ms));
 my @machines = (
 	(map { { name => 'mixed', version => '1.2', options => \@job } } 1 .. 2),
-	(map { { name => 'mixed', version => $_, options => \@steered } } '1.3', 'current'),
-	(map { { name => 'new', version => $_, options => [ @steered, qw(--within 900ms) ] } } '1.3', 'current'));
+	(map { { name => 'mixed', version => $_, options => \@steered } } @steering),
+	(map { { name => 'new', version => $_, options => [ @steered, qw(--within 900ms) ] } } @steering));
 my ($purge, @exits);
 
 sub environment_of
@@ -81,7 +82,7 @@ sub disturb
 {
 	my ($round) = @_;
 	$purge->status if $purge;
-	$purge = Lease::Ctl::start($node, qw(purge --older-than 0), rand() < 0.3 ? qw(new --include-last) : (), environment_of($round % 2 ? '1.3' : 'current'));
+	$purge = Lease::Ctl::start($node, qw(purge --older-than 0), rand() < 0.3 ? qw(new --include-last) : (), environment_of($steering[ $round % @steering ]));
 	my $victim = $machines[ rand @machines ]{run};
 	my $signal = (qw(STOP STOP TERM KILL))[ rand 4 ];
 	$victim->signal($signal) if !$victim->ends(0);

@@ -50,14 +50,19 @@ my $rows = q{SELECT d::text FROM dist_lock d ORDER BY name};
 my $as_it_was = $old->safe_psql('postgres', $rows);
 my ($token) = $old->safe_psql('postgres', q{SELECT token FROM dist_lock WHERE name = 'live'});
 
-# Two databases have runs of version 1.3. One is updated before pg_upgrade, and the other one after it.
+# Two databases of each version have runs. One is updated before pg_upgrade, and the other one after it.
+my @versions = ('1.3', '1.4');
 my $runs = 'TABLE dist_lock_run';
-$old->safe_psql('postgres', 'CREATE DATABASE late');
-$old->safe_psql('late', q{CREATE EXTENSION lease VERSION '1.3';
-	SELECT lease_run_finish('job', lease_try_once_per('job', 'a', '1 h', '100 years', 'UTC'))});
-my $runs_before = $old->safe_psql('late', $runs);
-$old->safe_psql('postgres', 'CREATE DATABASE early TEMPLATE late');
-$old->safe_psql('early', 'ALTER EXTENSION lease UPDATE');
+my %runs_before;
+for my $version (@versions)
+{
+	$old->safe_psql('postgres', qq{CREATE DATABASE "late_$version"});
+	$old->safe_psql("late_$version", qq{CREATE EXTENSION lease VERSION '$version';
+		SELECT lease_run_finish('job', lease_try_once_per('job', 'a', '1 h', '100 years', 'UTC'))});
+	$runs_before{"${_}_$version"} = $old->safe_psql("late_$version", $runs) for qw(early late);
+	$old->safe_psql('postgres', qq{CREATE DATABASE "early_$version" TEMPLATE "late_$version"});
+	$old->safe_psql("early_$version", 'ALTER EXTENSION lease UPDATE');
+}
 $old->stop;
 
 chdir ${PostgreSQL::Test::Utils::tmp_check};
@@ -79,10 +84,10 @@ is(sql(q{SELECT has_function_privilege('regress_lease_admin', 'lease_break(text)
 is((Lease::Node::answer($new, 'INSERT INTO work VALUES (1)'))[1], 'LEASE', 'fenced tables are fenced');
 is((Lease::Node::answer($new, q{SELECT lease_try('long', 'a', '31 days')}))[1], '22023', 'settings hold');
 is(sql(q{SELECT state FROM report WHERE name = 'live'}), 'held', 'views on our views are there');
-$new->safe_psql('late', 'ALTER EXTENSION lease UPDATE');
-for my $database (qw(early late))
+$new->safe_psql("late_$_", 'ALTER EXTENSION lease UPDATE') for @versions;
+for my $database (sort keys %runs_before)
 {
-	is($new->safe_psql($database, $runs), $runs_before, "$database update: the runs of 1.3 are there");
+	is($new->safe_psql($database, $runs), $runs_before{$database}, "$database update: the runs are there");
 	is($new->safe_psql($database, q{SELECT due FROM lease_run_check('job', '100 years', 'UTC')}), 'f', "$database update: a finished key stays finished");
 	is((Lease::Node::answer($new, 'BEGIN; SET LOCAL ROLE regress_lease_job; LOCK dist_lock_own_run', $database))[1], '42501',
 		"$database update: a role cannot lock dist_lock through a view");

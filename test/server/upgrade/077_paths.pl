@@ -87,7 +87,7 @@ for my $version ('1.3', '1.4')
 my %odd = (
 	'1.2' => q{succeeded = true, finished_at = 'infinity', detail = repeat('x', 2000)},
 	'1.3' => q{period = '71582788 months -2147483630 days'},
-	'1.4' => q{succeeded = false, finished_at = clock_timestamp(), detail = repeat('x', 1000), period = '100 years'});
+	'1.4' => q{succeeded = true, finished_at = clock_timestamp(), detail = repeat('x', 1000), period = '100 years'});
 my ($metrics) = slurp_file("$top/monitoring/queries.yml") =~ /^lease_run:\n  query: \|\n(.*?)^  metrics:/ms;
 for my $version (sort keys %odd)
 {

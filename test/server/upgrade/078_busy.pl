@@ -39,7 +39,7 @@ sub install
 
 for my $form (sort keys %forms)
 {
-	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ], [ '1.3', 'try, start and finish' ])
+	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ], [ '1.3', 'try, start and finish' ], [ '1.4', 'try, start and finish' ])
 	{
 		my ($version, $kind) = @$case;
 		install($form, $version);
