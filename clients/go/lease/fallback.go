@@ -30,6 +30,7 @@ type fallback struct {
 	limit       int     // the lowest CONNECTION LIMIT of the role and the database
 	isTight     bool    // see judge
 	readAt      instant // of the limit
+	openAtCount int     // connections of the pool at that time
 	scarceUntil instant
 	seen        turnover // after the last look
 	look        look
@@ -121,24 +122,24 @@ func (f *fallback) examine(ctx context.Context, s *session) error {
 
 // count reads the limit, and counts the connections of all processes to decide whether it is tight.
 func (f *fallback) count(ctx context.Context, s *session) error {
+	pool := f.source.borrow.usage()
 	limit, err := askCatalog(ctx, s, findLimit, noLimit)
 	isTight := false
 	if err == nil && limit != noLimit {
-		isTight, err = f.judge(ctx, s, limit)
+		isTight, err = f.judge(ctx, s, limit, pool)
 	}
 	if err != nil {
 		return err
 	}
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
-	f.limit, f.isTight, f.readAt = limit, isTight, now()
+	f.limit, f.isTight, f.readAt, f.openAtCount = limit, isTight, now(), pool.open
 	return nil
 }
 
 // judge returns whether less than half of the limit would be free with the pool fully connected. Beside a pool with a
 // checkout hook, a single free slot is enough.
-func (f *fallback) judge(ctx context.Context, s *session, limit int) (isTight bool, err error) {
-	pool := f.source.borrow.usage()
+func (f *fallback) judge(ctx context.Context, s *session, limit int, pool usage) (isTight bool, err error) {
 	findSpare, isTooLarge := findSpareBelowHalf, pool.size > limit/2
 	needed := pool.size - pool.open
 	if f.source.borrow.hasHook {
@@ -166,10 +167,12 @@ func askCatalog(ctx context.Context, s *session, text string, byDefault int) (in
 	return strconv.Atoi(answer)
 }
 
+// needsRecount also returns true if the pool has grown, because those of other processes have then probably grown, too.
 func (f *fallback) needsRecount() bool {
+	open := f.source.borrow.usage().open
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
-	return f.limit != noLimit && now()-f.readAt > recountTime
+	return f.limit != noLimit && (now()-f.readAt > recountTime || open > f.openAtCount)
 }
 
 // noteRole returns whether the role is another one than before.
@@ -197,6 +200,12 @@ func (f *fallback) isScarce() bool {
 	isScarce := f.isTight || now() < f.scarceUntil
 	f.mutex.Unlock()
 	return isScarce && f.source.borrow.usage().size > 1
+}
+
+func (f *fallback) hasTightLimit() bool {
+	f.mutex.Lock()
+	defer f.mutex.Unlock()
+	return f.isTight
 }
 
 // hasGenerousLimit returns whether there is a CONNECTION LIMIT, and it is not tight.

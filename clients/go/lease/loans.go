@@ -70,7 +70,7 @@ func (c *connections) rebalance() {
 	case kept == nil:
 	case kept.isBorrowed && (isFull || !f.isScarce() && !c.wasRefusedWithin(scarceTime)):
 		c.endLoan()
-	case kept.predatesTightLimit && !isFull && f.isScarce():
+	case kept.predatesTightLimit && !isFull && f.hasTightLimit() && f.isScarce():
 		c.startLoan()
 	}
 }

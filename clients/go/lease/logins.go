@@ -50,8 +50,8 @@ func (c *connections) openSparingly(ctx context.Context, d demand) (*session, er
 			return nil, errNoConnection
 		}
 	case pool.isFull():
-	case d.purpose == forRenewal && c.distrustsPool():
-		return c.logInOrTakeTurn(ctx, d, true)
+	case c.isUrgent(d): // after a failed login, the pool has been asked already
+		return c.logInOrTakeTurn(ctx, d, !c.wasRefusedWithin(refusalTime))
 	default:
 		if s, err := c.borrowSoon(ctx, d.purpose); err == nil {
 			return s, nil
@@ -149,11 +149,15 @@ func (c *connections) logIn(ctx context.Context, d demand) (*session, error) {
 	return nil, err
 }
 
+// isUrgent returns whether a renewal cannot count on the Fallback.
+func (c *connections) isUrgent(d demand) bool { return d.purpose == forRenewal && c.distrustsPool() }
+
 // obstacle returns why no login is tried now, or nil.
 func (c *connections) obstacle(d demand) error {
-	// After a failover, a pool can be full of connections that the new server does not count.
-	isUrgent := d.purpose == forRenewal && c.distrustsPool()
-	if c.source.fallback != nil && !isUrgent && c.source.fallback.leavesNoRoom() {
+	if c.isUrgent(d) { // after a failover, a pool can be full of connections that the new server does not count
+		return nil
+	}
+	if c.source.fallback != nil && c.source.fallback.leavesNoRoom() {
 		return errPoolHasLimit
 	}
 	last, pause := c.refusal.Load(), roundLimit
