@@ -75,7 +75,11 @@ func (a *acquisition) obtainOrAbandon() error {
 	case <-done:
 	case <-a.ctx.Done():
 	}
-	if !sleep(done, now()+cleanupLimit) {
+	timeout := cleanupLimit
+	if a.ctx.Err() == context.Canceled {
+		timeout = cancelLimit
+	}
+	if !sleep(done, now()+timeout) {
 		return err
 	}
 	a.inBackground(func() {

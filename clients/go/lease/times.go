@@ -16,7 +16,8 @@ const (
 	commitLimit   = time.Second      // for the commit of a fenced transaction, after the driver shows its end
 	nestedLimit   = 10 * time.Second // until a holder that waits for another lease is warned
 	fenceLimit    = time.Second / 5  // until a release that waits for a fence moves to the background
-	cleanupLimit  = time.Second / 20 // until the cleanup of a cancelled acquisition moves to the background
+	cleanupLimit  = time.Second / 20 // after the caller's deadline, until the cleanup of an acquisition moves to the background
+	cancelLimit   = time.Second / 4  // the same after a cancellation, which often comes just before the process exits
 	rollbackLimit = time.Second / 20 // for database/sql to notice that the context of a transaction has ended
 )
 

@@ -96,6 +96,7 @@ func TestEachConnectionGoesBackAfterErrorsAndWaits(t *testing.T) {
 			s.awaitWaiters(1)
 			giveUp()
 			s.is(<-waiter, context.Canceled)
+			s.awaitWaiters(0)
 		}
 		s.is(held.end(nil), nil)
 		s.until(func() bool { return borrowed() == 0 })

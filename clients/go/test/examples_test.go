@@ -60,7 +60,10 @@ func TestLeaderWaitsAgainAfterALossUntilItsContextEnds(t *testing.T) {
 		defer stop()
 		lead := func(leads *atomic.Bool) <-chan error {
 			leases, leader := s.open(""), examples.Leader{Step: func(context.Context) { leads.Store(true) }}
-			return start(func() error { return examples.LeadGroup(ctx, leases, leader.Lead) })
+			return start(func() error {
+				defer leases.Close() // waits for the cleanup of a cancelled wait, as a process does before it exits
+				return examples.LeadGroup(ctx, leases, leader.Lead)
+			})
 		}
 		var firstLeads, nextLeads atomic.Bool
 		first := lead(&firstLeads)
