@@ -3,9 +3,12 @@
 \set host `hostname`
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT array_agg('files-' || i) AS slots FROM generate_series(1, 50) AS i \gset
+-- An attached lease is released even if an error stops this script. The hosted script cannot attach.
+SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'lease') AS can_attach \gset
 SELECT CASE WHEN NOT EXISTS (SELECT FROM leases WHERE name = 'files-writer' AND state = 'held')
             THEN lease_try_any(:'slots', :'owner', '10 min') END AS slot \gset
 \if :{?slot}
+    SELECT lease_attach(:'slot', :'owner') WHERE :'can_attach' \g /dev/null
     \ir read.sql
     SELECT lease_release(:'slot', :'owner');
 \else

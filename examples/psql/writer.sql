@@ -3,11 +3,15 @@
 \set host `hostname`
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT array_agg('files-' || i) AS slots FROM generate_series(1, 50) AS i \gset
+-- An attached lease is released even if an error stops this script. The hosted script cannot attach.
+SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'lease') AS can_attach \gset
 CALL lease_acquire('files-writer', :'owner', '20 min') \g /dev/null
+SELECT lease_attach('files-writer', :'owner') WHERE :'can_attach' \g /dev/null
 CALL lease_acquire_all(:'slots', :'owner', '10 min', '10 min') \gset
 \if :{?tokens}
+    SELECT lease_attach(slot, :'owner') FROM unnest(:'slots'::text[]) AS slot WHERE :'can_attach' \g /dev/null
     \ir write.sql
 \else
-    \echo 'a reader has not ended for ten minutes'
+    \echo 'a reader has not finished within ten minutes'
 \endif
 SELECT lease_release_all(:'owner');

@@ -1,4 +1,4 @@
-# Readers and writers, as doc/jobs.md shows them. There is no reader beside a writer. With 50 slots, readers that
+# Readers and writers, as doc/semaphores.md shows them. There is no reader beside a writer. With 50 slots, readers that
 # never pause do not keep a writer waiting.
 use strict;
 use warnings;
@@ -7,6 +7,7 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
 use Lease::Examples;
+use Lease::Hosted;
 use Lease::Queue;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -44,6 +45,20 @@ my $lock = 'SELECT 1 / pg_try_advisory_lock%s(1)::int, pg_sleep(0.02), pg_adviso
 		'each writer did its work, and so did each reader that got a slot');
 	note("$refused of 16 readers got none");
 	is($look->must(q{SELECT count(*) FROM leases WHERE state <> 'free'}), 0, 'all leases are released');
+
+	$look->must('CREATE DATABASE hosted TEMPLATE template0');
+	Lease::Hosted::install($node, 'hosted');
+	$node->safe_psql('hosted', 'CREATE TABLE done (what text)');
+	command_ok([ qw(psql -X -d hosted -f), "$dir/$_.sql" ], "the $_ works with the hosted script") for qw(reader writer);
+	is($node->safe_psql('hosted', 'SELECT what FROM done ORDER BY what'), "read\nwritten", 'and both do their work');
+
+	for my $script (qw(reader writer))
+	{
+		append_to_file("$dir/" . ($script eq 'reader' ? 'read.sql' : 'write.sql'), "SELECT 1 / 0;\n");
+		my (undef, $err) = run_command([ qw(psql -X -f), "$dir/$script.sql" ]);
+		like($err, qr/division by zero/, "the $script fails");
+		ok(eventually($look, q{SELECT bool_and(state = 'free') FROM leases}), "the failed $script blocks nobody");
+	}
 }
 
 # Twenty readers begin again at once, also after a refusal.
