@@ -1,7 +1,8 @@
-CREATE EXTENSION lease;                            -- once in each database, as a superuser
+CREATE EXTENSION lease;
+SELECT gen_random_uuid() AS me, gen_random_uuid() AS rival \gset
 
-SELECT lease_try('report', 'node-a', '30 s');      -- true: the owner node-a holds the lease for 30 s
-SELECT lease_try('report', 'node-b', '30 s');      -- false, at once: node-b skips the job
-SELECT lease_renew('report', 'node-a', '30 s');    -- every 10 s of the job. False: the lease is lost, so stop
-SELECT name, state, owner, remaining FROM leases;  -- report | held | node-a | 00:00:29.99
-SELECT lease_release('report', 'node-a');          -- free for the next owner
+SELECT lease_try('report', :'me', '30 s');     -- true: I hold the lease for 30 s
+SELECT lease_try('report', :'rival', '30 s');  -- false, without waiting
+SELECT lease_renew('report', :'me', '30 s');   -- the heartbeat; false means that the lease was lost
+SELECT name, state, remaining FROM leases;     -- report | held | 00:00:29.99
+SELECT lease_release('report', :'me');

@@ -1,6 +1,6 @@
 CREATE EXTENSION lease;   -- once in each database, as a superuser
 
--- Make a new owner ('node-a') for each attempt, for example from the host name and a random UUID.
+-- Replace 'node-a' with a random UUID that is new for each attempt.
 SELECT lease_try('nightly-report', 'node-a', '30 s');     -- true: run the job; false: skip it
 
 -- Renew the lease every 10 seconds while the job runs.

@@ -2,7 +2,7 @@
 SELECT gen_random_uuid() AS owner \gset
 SELECT CASE WHEN lease_try('maintenance', :'owner', '30 s') THEN lease_attach('maintenance', :'owner') ELSE false END AS mine \gset
 \if :mine
-    VACUUM (ANALYZE);   -- your work, however long it takes
+    VACUUM (ANALYZE);   -- your job, however long it takes
 \else
     \echo 'another machine has the lease'
 \endif

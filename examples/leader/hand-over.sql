@@ -1,1 +1,1 @@
-SELECT lease_hand_over('leader', 'node-a');   -- true: the first waiting node leads. false: no node can take over, so go on or release the lease
+SELECT lease_hand_over('leader', 'node-a');   -- false: nobody can take over, so keep leading or release the lease

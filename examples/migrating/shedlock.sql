@@ -6,5 +6,5 @@ SELECT lease_renew('report', 'node-a', '30 s');
 SELECT lease_release('report', 'node-a', keep => '5 s');
 -- SELECT * FROM shedlock
 SELECT name, expiry, acquired_at, owner FROM leases;
--- DELETE FROM shedlock, to end the lock of a dead node
+-- DELETE FROM shedlock, to remove the lock of a dead node
 SELECT lease_break('report');

@@ -5,7 +5,7 @@ SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try_once_per('nightly-report', :'owner', '10 min', '1 day', 'Europe/Berlin', start => '3 h', attempts => 3) AS token \gset
 \if :{?token}
     BEGIN;
-    -- An error ends report.sql and its line, but not this script, because psql applies ON_ERROR_STOP from the next line on.
+    -- An error aborts report.sql and the rest of that line, but not this script, because ON_ERROR_STOP applies from the next line on.
     \set ON_ERROR_STOP off
     \set ON_ERROR_STOP on \ir report.sql \set reported true
     \if :{?reported}

@@ -1,6 +1,6 @@
 SELECT lease_token('import', 'a') AS token WHERE lease_try('import', 'a', '30 s') \gset
 BEGIN;
-SELECT lease_fence('import', :token);   -- passes, and the writes of the job follow
+SELECT lease_fence('import', :token);   -- passes; your writes go here
 --
 COMMIT;
 SELECT lease_release('import', 'a');

@@ -9,7 +9,7 @@ function ask(PDO $db, string $sql, int|string ...$values): mixed
     return $statement->fetchColumn();
 }
 
-// Returns false if the lease stayed busy. The ttl exceeds the request's time limit of 30 s.
+// Returns false if the lease stayed busy. The TTL exceeds the request timeout of 30 s.
 function pay(PDO $db, int $order): bool
 {
     $name = "order-$order";

@@ -5,7 +5,7 @@ require 'securerandom'
 
 class Payment < ActiveRecord::Base; end
 
-# Returns the first value of the answer. Unlike select_value, exec_query never uses the query cache.
+# Returns the first value of the result. Unlike select_value, exec_query never uses the query cache.
 def ask(*statement)
   ActiveRecord::Base.connection.exec_query(ActiveRecord::Base.sanitize_sql(statement)).rows.dig(0, 0)
 end

@@ -1,4 +1,4 @@
-# The maintenance script of doc/jobs.md holds its lease as long as it works, even for longer than the ttl.
+# The maintenance script of doc/attach.md holds its lease as long as it works, even for longer than the ttl.
 # The next node gets the lease as soon as the script ends, also after an error.
 use strict;
 use warnings;

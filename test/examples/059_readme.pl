@@ -1,5 +1,5 @@
-# README's first 60 lines are enough for a new user. Its SQL runs from top to bottom in one database, and its
-# apt-get leaves an installed server alone. test/package/readme runs the other commands.
+# README's first 60 lines are enough for a new user. Its SQL runs from top to bottom in one database, and the
+# apt-get of doc/install.md leaves an installed server alone. test/package/readme runs the other commands.
 use strict;
 use warnings;
 use FindBin;
@@ -14,7 +14,7 @@ use Test::More;
 
 my $readme = text_of('README.md');
 my ($first_screen) = $readme =~ /\A((?:.*\n){60})/;
-for my $file (qw(calls.sql install.sh server.sh protected.sql))
+for my $file (qw(calls.sql demo.sh))
 {
 	ok(index($first_screen, examples("first/$file") =~ s/\n\z//r) >= 0, "the first 60 lines have $file");
 }
@@ -32,7 +32,7 @@ sub psql
 	return "$status: $out$err";
 }
 
-like(psql(join '', $readme =~ /^```sql\n(.*?)^```$/msg), qr/\A0: t\nf\nt\nreport\|held\|node-a\|00:00:[\d.]+\nt\z/,
+like(psql(join '', $readme =~ /^```sql\n(.*?)^```$/msg), qr/\A0: t\nf\nt\nreport\|held\|00:00:[\d.]+\nt\z/,
 	'the examples run one after the other, with the results that their comments name');
 my $is_released = q{SELECT state = 'free' AND last_end = 'released' FROM leases WHERE name = 'maintenance'};
 ok(eventually($look, $is_released), 'the end of psql releases the lease');
@@ -60,7 +60,7 @@ SKIP:
 	my ($installed, $candidate) = (run_command([ 'sh', '-c', 'apt-cache policy postgresql-15' ]))[0] =~ /Installed: (\d\S+)\s+Candidate: (\S+)/;
 	skip 'apt has no update for a PostgreSQL 15 of this machine', 2 if !$installed || $installed eq $candidate;
 	my ($install) = examples('first/install.sh') =~ /\A(.*apt-get[^\n]*)/s;
-	my ($option) = $first_screen =~ /the option `(-o \S+)`/ or BAIL_OUT('README names no option');
+	my ($option) = text_of('doc/install.md') =~ /the option `(-o \S+)`/ or BAIL_OUT('doc/install.md names no option');
 	like(changes_to_server($install), qr/\A\z|^E: Version .* was not found/m, 'apt-get installs the headers without an update of the server, or nothing');
 	is(changes_to_server($install =~ s/="\$\(.*?\)"//gr . " $option"), '', 'the option for newer headers leaves the server alone, too');
 }

@@ -1,4 +1,4 @@
-# "One nightly job on five machines" in doc/jobs.md: with its commands, a machine connects by password and runs the job.
+# "Run a nightly job" in doc/jobs.md: with its commands, a machine connects by password and runs the job.
 use strict;
 use warnings;
 use FindBin;

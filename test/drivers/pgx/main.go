@@ -131,7 +131,7 @@ func scenario() {
 func main() {
 	settings := "" // server, user and database are in PGHOST, PGPORT...
 	if os.Getenv("POOLED") != "" {
-		settings = "default_query_exec_mode=cache_describe" // no prepared statements on a connection that others use, too
+		settings = "default_query_exec_mode=exec" // no prepared statements on a connection that others use, too
 	}
 	config, err := pgx.ParseConfig(settings)
 	must(err)
