@@ -28,7 +28,8 @@ final class Connections {
   private static final int LOGIN_SECONDS = 10; // unless the driver's connectTimeout is longer
   private static final long RUN_TIME = Times.SECOND; // until a run takes the last session
   private static final long POOL_TIME = 30 * Times.SECOND; // after which a pool is asked again
-  private static final long RECOUNT_TIME = 10 * Times.SECOND; // under a CONNECTION LIMIT
+  // Out of step with the renewals of usual TTLs, which would occupy the kept session at each count.
+  private static final long RECOUNT_TIME = 7 * Times.SECOND;
   private static final long SHORTEST_IDLE_TIME = 2 * Times.SECOND;
   private static final long LONGEST_IDLE_TIME = 60 * Times.SECOND;
 
@@ -44,6 +45,8 @@ final class Connections {
   private final Object key; // of the idle sessions
   private volatile long mostIdle;
   private volatile boolean isOutdated;
+  private volatile CompletableFuture<Void> counted = CompletableFuture.completedFuture(null);
+  private volatile long countIsLateAt = Long.MIN_VALUE;
 
   // Guarded by this object
   private final Deque<Request> requests = new ArrayDeque<>(); // that wait for a session
@@ -112,6 +115,9 @@ final class Connections {
   }
 
   private Session take(Request request, long until) throws Unconnected, InterruptedException {
+    if (!counted.isDone()) { // its session is about to be free, so no second one is needed
+      Background.await(counted, Math.min(countIsLateAt, until));
+    }
     boolean logsIn = request.purpose == Purpose.WAIT && startLoginIfPreferred(request);
     long limit = logsIn ? Clock.now() + connectTime : until;
     try {
@@ -377,7 +383,6 @@ final class Connections {
 
   /** Counts the server's connections. Under a tight limit, gives up those that it can spare. */
   private void recount() {
-    Session free;
     boolean isInUse;
     synchronized (this) {
       isRecountPlanned = false;
@@ -385,19 +390,9 @@ final class Connections {
       if (isOutdated() || !isInUse && mostIdle == 0) {
         return;
       }
-      free = Idle.take(key);
-      free = free == null ? takeKept() : free;
-      lent[Purpose.CALL.ordinal()] += free == null ? 0 : 1;
-      if (isInUse || free != null) {
-        planRecount();
-      }
     }
-    if (free != null) {
-      long idleSince = free.lastUse;
-      source.recount(free);
-      free.lastUse = idleSince; // the counts must not keep an idle connection open
-      giveBack(free, Purpose.CALL);
-    } else if (isInUse || source.isScarce()) {
+    boolean hasCounted = recountOnFreeSession();
+    if (!hasCounted && (isInUse || source.isScarce())) {
       source.recount(null);
     }
     if (source.isScarce()) {
@@ -407,6 +402,31 @@ final class Connections {
         giveBack(loan, null);
       }
     }
+    if (hasCounted || isInUse) {
+      planRecount();
+    }
+  }
+
+  /** Returns false if no session is free. */
+  private boolean recountOnFreeSession() {
+    CompletableFuture<Void> done = new CompletableFuture<>();
+    Session free;
+    synchronized (this) {
+      Session idle = Idle.take(key);
+      free = idle == null ? takeKept() : idle;
+      if (free == null) {
+        return false;
+      }
+      lent[Purpose.CALL.ordinal()]++;
+      countIsLateAt = Clock.now() + AT_ONCE;
+      counted = done;
+    }
+    long idleSince = free.lastUse;
+    source.recount(free);
+    free.lastUse = idleSince; // the counts must not keep an idle connection open
+    giveBack(free, Purpose.CALL);
+    done.complete(null);
+    return true;
   }
 
   private synchronized boolean prefersLoanToKept() {

@@ -11,7 +11,8 @@ import java.util.concurrent.locks.Lock;
 
 /**
  * A lease as a {@link Lock}, from {@link Leases#lock}. It is reentrant by thread. All locks of one
- * Leases object with the same name are the same lock.
+ * Leases object with the same name are the same lock. Requests that share a thread do not exclude
+ * each other, so reactive code and coroutines have to use {@link Leases#acquire(String, Duration)}.
  *
  * <p>The lock can be lost while it is held. The thread is not interrupted then: use {@link #lease}
  * to check or to fence. After a loss, {@code lock} throws {@link Lost} until the thread has

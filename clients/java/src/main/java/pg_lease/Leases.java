@@ -43,7 +43,11 @@ public final class Leases implements AutoCloseable {
   /**
    * Opens separate connections with the settings of a HikariDataSource. From any other data source,
    * a call borrows a connection, and one stays borrowed while a lease is held or awaited. HikariCP
-   * also lends them under a CONNECTION LIMIT, and after a login has failed or was slow.
+   * also lends them after a new connection has failed or was slow, and under a tight CONNECTION
+   * LIMIT: one of which less than half would be free with the pool fully connected.
+   *
+   * <p>The library borrows in its own threads, so the data source cannot rely on the ThreadLocal of
+   * a request. Close this object before the pool.
    */
   public Leases(DataSource source) {
     this(source, new LeaseSettings());
@@ -84,6 +88,10 @@ public final class Leases implements AutoCloseable {
 
   /**
    * Runs the work while this process holds the lease. Interrupts the thread if the lease is lost.
+   *
+   * <p>With once or oncePer, a success returns only when it is recorded. An exception of the work
+   * waits up to 5 seconds for its record. After that, the record and the release follow in the
+   * background.
    *
    * @return false if another owner has the lease, or if the key of the run is done or used up
    * @throws Lost if the lease was lost before the work ended
@@ -137,7 +145,8 @@ public final class Leases implements AutoCloseable {
 
   /**
    * Waits for the lease, also while the server restarts. An interrupt ends the wait. So does a
-   * wrong role, password or database, unless this object has connected before.
+   * wrong role, password or database, unless this object has connected before. If the server is
+   * unresponsive, an interrupt takes up to about two seconds.
    *
    * @throws NotAcquired after the time to wait
    */

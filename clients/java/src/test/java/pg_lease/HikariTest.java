@@ -125,6 +125,33 @@ final class HikariTest extends Fixture {
   }
 
   @Test
+  void leaderAndWaiterMoveToThePoolWhenOthersFillTheLimitOfTheDatabase() throws Exception {
+    sql("CREATE DATABASE crowded CONNECTION LIMIT 16");
+    String url = url("crowded", System.getenv("PGUSER"));
+    sql(url, "CREATE EXTENSION lease; SELECT lease_try('awaited', 'elsewhere', '10 min')");
+    pool.setJdbcUrl(url);
+    pool.setMaximumPoolSize(4);
+    pool.getConnection().close();
+    Leases others = closing(new Leases(pool));
+    final Lease leader = others.acquire("leader", TTL);
+    final CompletableFuture<Lease> waiter = Background.start(() -> others.acquire("awaited", TTL));
+    String isQueued = "SELECT count(*) = 1 FROM lease_waiters WHERE kind = 'acquire'";
+    await(url, isQueued);
+    assertEquals(0, pool.getHikariPoolMXBean().getActiveConnections());
+
+    for (int i = 0; i < 6; i++) {
+      transaction(url);
+    }
+    await("SELECT count(*) = 0 FROM pg_stat_activity"
+        + " WHERE datname = 'crowded' AND application_name = 'pg_lease'");
+    await(url, isQueued);
+    assertEquals(2, pool.getHikariPoolMXBean().getActiveConnections());
+    sql(url, "SELECT lease_release('awaited', 'elsewhere')");
+    waiter.get().release();
+    leader.release();
+  }
+
+  @Test
   void propertyThatIsNoStringCountsAsInOlderPool() throws Exception {
     String path = "/usr/share/java/HikariCP.jar:" + CLASS_PATH;
     assertEquals("2\n", output(java(path, NumberAsName.class.getName(), URL)));

@@ -65,6 +65,23 @@ final class TransactionsTest extends Fixture {
   }
 
   @Test
+  void namesOfOneLeaseAreReleasedAsTheirFencesEnd() throws Exception {
+    Connection db = transaction(URL);
+    Connection other = transaction(URL);
+    try (Lease lease = leases.acquire(List.of("first", "second"), OPTIONS)) {
+      lease.fence(db);
+      Session.firstValue(other, "SELECT lease_fence('second', ?)", lease.tokens().get("second"));
+    }
+    db.commit();
+    awaitState("free", "first");
+    assertEquals("held", state("second"));
+    other.commit();
+    awaitState("free", "second");
+    leases.close();
+    assertFalse(hasLogged("lost"));
+  }
+
+  @Test
   void fenceCoversEachNameWhateverTheFetchSize() throws Exception {
     Connection db = transaction(URL + "&defaultRowFetchSize=1");
     try (Lease lease = leases.acquire(List.of("a", "b", "c"), OPTIONS)) {

@@ -13,6 +13,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -73,6 +74,20 @@ final class VirtualThreadsTest extends Fixture {
     stall.rollback();
     call.get();
     await("SELECT state = 'free' AND grants > " + grants + " FROM leases WHERE name = 'one'");
+  }
+
+  @Test
+  void interruptEndsStatementThatHasNoAnswer() throws Exception {
+    lockTable();
+    CompletableFuture<Thread> thread = new CompletableFuture<>();
+    final Future<?> call = threads.submit(() -> {
+      thread.complete(Thread.currentThread());
+      return assertThrows(InterruptedException.class,
+          () -> leases.tryAcquire(List.of("stalled", "too"), TTL));
+    });
+    awaitBlocked(1);
+    thread.get().interrupt();
+    call.get(8, TimeUnit.SECONDS); // the statement itself has 10 seconds
   }
 
   @Test
