@@ -5,14 +5,19 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import example.ReactiveRecipes;
 import example.Recipes;
 import java.io.IOException;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
+import reactor.core.Disposable;
+import reactor.core.publisher.Flux;
+import reactor.core.publisher.Mono;
 
 /** The programs in examples/. */
 final class ExamplesTest extends Fixture {
@@ -28,6 +33,26 @@ final class ExamplesTest extends Fixture {
     Recipes.lockOrder(leases, 17,
         () -> assertEquals("held", assertDoesNotThrow(() -> state("order-17"))));
     assertEquals("free", state("order-17"));
+  }
+
+  @Test
+  void reactiveRequestsOfOneThreadExcludeEachOther() throws Exception {
+    AtomicInteger inside = new AtomicInteger();
+    Mono<Integer> request = ReactiveRecipes.lockOrder(leases, 17, lease -> {
+      inside.incrementAndGet();
+      return Mono.delay(Duration.ofMillis(50)).map(tick -> inside.getAndDecrement());
+    });
+    assertEquals(List.of(1, 1, 1, 1, 1),
+        Flux.range(0, 5).flatMap(number -> request).collectList().block());
+    awaitState("free", "order-17");
+  }
+
+  @Test
+  void cancelledReactiveRequestReleasesItsLease() throws Exception {
+    Disposable request = ReactiveRecipes.lockOrder(leases, 18, lease -> Mono.never()).subscribe();
+    awaitState("held", "order-18");
+    request.dispose();
+    awaitState("free", "order-18");
   }
 
   @Test

@@ -1,24 +1,32 @@
 package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import example.LeaseBeans;
 import example.Recipes;
+import example.SchedulerBeans;
 import java.io.IOException;
 import java.sql.Connection;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.Future;
+import javax.sql.DataSource;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Import;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** Processes of Spring Boot applications: with a scheduled task, and with a leader. */
@@ -48,6 +56,29 @@ final class SpringBootTest extends Fixture {
     node.toHandle().destroy();
     node.waitFor();
     assertEquals("free", state("leader"));
+  }
+
+  @Test
+  void taskOfDeclaredSchedulerKeepsItsLeaseDuringShutdown() throws Exception {
+    AnnotationConfigApplicationContext context = closing(new AnnotationConfigApplicationContext());
+    context.register(SchedulerBeans.class, LeaseBeans.class);
+    context.registerBean(DataSource.class, () -> pool(1));
+    context.refresh();
+    LockProvider provider = context.getBean(LockProvider.class);
+    ThreadPoolTaskScheduler scheduler = context.getBean(ThreadPoolTaskScheduler.class);
+    final Future<Boolean> isLost = scheduler.submit(() -> {
+      SimpleLock lock = provider.lock(task("draining", 30, 0)).orElseThrow();
+      try {
+        eventually(scheduler.getScheduledExecutor()::isShutdown);
+        return LeaseLockProvider.lease().lost();
+      } finally {
+        lock.unlock();
+      }
+    });
+    eventually(() -> context.getBean(Leases.class).tenures.find("draining") != null);
+    context.close();
+    assertFalse(isLost.get());
+    awaitState("free", "draining");
   }
 
   private Process start() throws IOException {
