@@ -334,7 +334,8 @@ final class Acquisition {
             Clock.now() + (session.isBorrowed ? Connections.AT_ONCE : Times.SECOND));
         isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort()
             && !session.isPortClosed();
-        prefersLoan = !isAnswered && connections.source.prefersLoanTo(session);
+        prefersLoan = !isAnswered && connections.source.prefersLoanTo(session)
+            && !session.isPortClosed();
       } while (!isAnswered && !isPoolShort && !prefersLoan && !connections.isOutdated());
     } finally {
       if (!isAnswered) {

@@ -44,6 +44,7 @@ final class Connections {
   private final Object user;
   private final Object key; // of the idle sessions
   private volatile long mostIdle;
+  private volatile long idleUntil = Long.MIN_VALUE; // of the session that was left idle last
   private volatile boolean isOutdated;
   private volatile CompletableFuture<Void> counted = CompletableFuture.completedFuture(null);
   private volatile long countIsLateAt = Long.MIN_VALUE;
@@ -222,8 +223,10 @@ final class Connections {
 
   private void lend(Request request, Session session) {
     requests.remove(request);
-    session.mustNotWait = request.purpose == Purpose.RUN && kept == null && isKeptNeeded()
-        && hasNoOtherSession(Purpose.RUN);
+    boolean isLast = kept == null && isKeptNeeded();
+    session.mustNotWait =
+        isLast && request.purpose == Purpose.RUN && hasNoOtherSession(Purpose.RUN);
+    session.isIrreplaceable = isLast && (source.isBorrowing || Clock.now() < refusedUntil);
     lent[request.purpose.ordinal()]++;
     planRecount();
     if (request.purpose == Purpose.WAIT) {
@@ -310,6 +313,7 @@ final class Connections {
     // A young object may be made for one request, so its connections close soon.
     long idleTime = Math.max(Math.min(now - created, LONGEST_IDLE_TIME), SHORTEST_IDLE_TIME);
     long until = Math.min(session.lastUse + idleTime, session.retireAt);
+    idleUntil = until;
     return now < until && Idle.put(key, session, mostIdle, until);
   }
 
@@ -391,8 +395,7 @@ final class Connections {
         return;
       }
     }
-    boolean hasCounted = recountOnFreeSession();
-    if (!hasCounted && (isInUse || source.isScarce())) {
+    if (source.claimRecount() && !recountOnFreeSession() && (isInUse || source.isScarce())) {
       source.recount(null);
     }
     if (source.isScarce()) {
@@ -402,7 +405,7 @@ final class Connections {
         giveBack(loan, null);
       }
     }
-    if (hasCounted || isInUse) {
+    if (isInUse || Clock.now() < idleUntil) {
       planRecount();
     }
   }

@@ -243,6 +243,11 @@ final class Pool extends Source {
   }
 
   @Override
+  boolean claimRecount() {
+    return scarcity.claimRecount();
+  }
+
+  @Override
   void recount(Session free) {
     Hikari pool = target.hikari;
     Session session = free == null ? borrowIfFree() : free;

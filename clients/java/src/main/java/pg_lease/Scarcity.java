@@ -19,6 +19,7 @@ final class Scarcity {
 
   private static final long PAUSE = 5 * Times.SECOND; // until the next login
   private static final long MEMORY = 60 * Times.SECOND;
+  private static final long RECOUNT_PAUSE = 5 * Times.SECOND; // for all Leases objects together
   private static final Map<DataSource, Scarcity> BY_POOL = new WeakHashMap<>();
 
   volatile long nextLogin = Long.MIN_VALUE;
@@ -34,6 +35,7 @@ final class Scarcity {
   // Guarded by this object
   private CompletableFuture<Void> turn = CompletableFuture.completedFuture(null); // of a login
   private long turnEnds;
+  private long nextRecount = Long.MIN_VALUE;
 
   private Scarcity() {
   }
@@ -85,6 +87,16 @@ final class Scarcity {
     }
     Background.endsBy(other, until);
     return null;
+  }
+
+  /** Returns whether the caller should count, because no other object has just done so. */
+  synchronized boolean claimRecount() {
+    long now = Clock.now();
+    boolean isDue = now >= nextRecount;
+    if (isDue) {
+      nextRecount = now + RECOUNT_PAUSE;
+    }
+    return isDue;
   }
 
   /** Reads the CONNECTION LIMIT, and counts the open connections of all processes against it. */

@@ -39,6 +39,7 @@ final class Session {
   boolean yieldsToLoan; // under a tight CONNECTION LIMIT
   boolean mustNotWait; // for a lock, until the session is given back
   boolean isInterruptible; // an interrupt shortens the time limit, until the session is given back
+  boolean isIrreplaceable; // for the renewals, so no interrupt may cut it
 
   private final Connection db;
   private final PGConnection driver; // null if a wrapper hides it
@@ -154,7 +155,7 @@ final class Session {
         lastUse = Clock.now();
       }
     };
-    return isInterruptible
+    return isInterruptible && !isIrreplaceable
         ? Interruption.shield(limited, () -> hurry(Clock.now() + TIME_AFTER_INTERRUPT))
         : Interruption.shield(limited);
   }

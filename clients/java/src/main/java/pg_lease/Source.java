@@ -60,6 +60,11 @@ abstract class Source {
     return isScarce() || hasLimit();
   }
 
+  /** Returns whether the caller should call recount(), because no other has just done so. */
+  boolean claimRecount() {
+    return false;
+  }
+
   /**
    * Finds out whether the CONNECTION LIMIT is tight by now. After an error, the last result stays.
    *
