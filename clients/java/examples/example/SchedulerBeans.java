@@ -5,7 +5,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.DependsOn;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
-/** A scheduler whose running tasks finish before Spring closes the bean of {@link LeaseBeans}. */
+/** A scheduler whose running tasks finish before Spring closes the bean "leases". */
 @Configuration
 public class SchedulerBeans {
   /** Gives running tasks a minute to finish at shutdown. */

@@ -45,6 +45,7 @@ final class Connections {
   private final Object key; // of the idle sessions
   private volatile long mostIdle;
   private volatile long idleUntil = Long.MIN_VALUE; // of the session that was left idle last
+  private volatile boolean hasLostSession; // since the last renewal that had an answer
   private volatile boolean isOutdated;
   private volatile CompletableFuture<Void> counted = CompletableFuture.completedFuture(null);
   private volatile long countIsLateAt = Long.MIN_VALUE;
@@ -98,7 +99,11 @@ final class Connections {
         if (!session.hasEnded()) {
           source.hasConnected = true;
           session.known = statements;
-          return call.on(session);
+          T result = call.on(session);
+          if (purpose == Purpose.RENEWAL) {
+            hasLostSession = false;
+          }
+          return result;
         }
       } catch (SQLException error) {
         if (Errors.isOfDroppedRole(error)) {
@@ -250,7 +255,7 @@ final class Connections {
     if (isOutdated && (kept != null || Arrays.stream(lent).sum() > 0)) {
       return;
     }
-    boolean awaitsPool = source.isBorrowing && request.purpose != Purpose.RENEWAL;
+    boolean awaitsPool = source.isBorrowing && !distrustsPool(request);
     long since = Clock.now() - (awaitsPool ? POOL_TIME : request.seconds * Times.SECOND);
     if (openings.stream().filter(began -> began > since).count()
         < requests.stream().filter(each -> each.refusal == null).count()) {
@@ -258,11 +263,16 @@ final class Connections {
     }
   }
 
+  /** Returns whether this is a renewal whose usual session is lost, or hangs in a count. */
+  private boolean distrustsPool(Request request) {
+    return request.purpose == Purpose.RENEWAL && (hasLostSession || !counted.isDone());
+  }
+
   /** Another thread connects, because Spring may answer this one with its open transaction. */
   private void open(Request request) {
     Long began = Clock.now();
     openings.addLast(began);
-    CompletableFuture<Session> opening = Background.start(() -> request.purpose == Purpose.RENEWAL
+    CompletableFuture<Session> opening = Background.start(() -> distrustsPool(request)
         ? source.connectForRenewal(request.seconds) : source.connect(request.seconds));
     opening.whenComplete((session, error) -> {
       synchronized (this) {
@@ -297,6 +307,7 @@ final class Connections {
   private void giveBack(Session session, Purpose purpose) {
     Session spare = place(session, purpose);
     if (session.isBroken()) { // the others probably share its fault
+      hasLostSession = true;
       Idle.close(key);
       dropKept(true);
     }
