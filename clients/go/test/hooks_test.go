@@ -77,6 +77,7 @@ func TestPoolWithAHookIsFollowedToItsNewRole(t *testing.T) {
 		})
 		leader := s.hold("leader", time.Hour)
 		user.Store(next)
+		pool.Reset()
 		s.is(pool.Ping(background), nil)
 		held := s.hold("job", time.Hour)
 		s.is(pgx.BeginFunc(background, pool, func(tx pgx.Tx) error { return lease.FencePgx(background, held.Lease, tx) }), nil)
