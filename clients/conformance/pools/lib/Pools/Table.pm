@@ -39,17 +39,17 @@ node     pg                  234*  O     234   O       234         4       4    
 
 # Several processes with one role, and failovers
 language pool                shared _generous _tight _idle _burst failover _generous _tight outage _generous _tight
-python   psycopg             ?      ?         4      4     4      4        3         3      ?      ?         ?
+python   psycopg             ?      ?         4*     4     4      4        3*        3      ?      +         ?
 python   psycopg_subclass    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   psycopg2            ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-python   sqlalchemy          ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+python   sqlalchemy          ?      ?         4      ?     ?      ?        +         ?      ?      ?         ?
 python   sqlalchemy_psycopg2 ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   django              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   asyncio             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-java     hikari              ?      ?         ?      ?     ?      ?        3         ?      ?      4         ?
+java     hikari              ?      ?         +      ?     ?      ?        3         ?      ?      4         ?
 java     dbcp                ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 java     dbcp_waits          ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       pgxpool_example     ?      ?         ?      ?     ?      4        34        34     ?      34        ?
+go       pgxpool_example     ?      ?         4      ?     4      4        34        34     ?      34        ?
 go       pgxpool_settings    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 go       pgxpool_lending     ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 go       sql_fallback        ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
@@ -61,17 +61,17 @@ node     pg                  ?      ?         ?      ?     ?      ?        ?    
 
 # What the application does with its pool
 language pool                busy  _generous _tight readonly _generous closed _generous
-python   psycopg             ?     3         ?      4        3         ?      34
+python   psycopg             ?     3*        ?      4        3         ?      34
 python   psycopg_subclass    ?     ?         ?      ?        ?         ?      ?
 python   psycopg2            ?     ?         ?      ?        ?         ?      ?
-python   sqlalchemy          ?     ?         ?      ?        ?         ?      ?
+python   sqlalchemy          ?     +         ?      ?        +         ?      +
 python   sqlalchemy_psycopg2 ?     ?         ?      ?        ?         ?      ?
 python   django              ?     ?         ?      ?        ?         ?      ?
 python   asyncio             ?     ?         ?      ?        ?         ?      ?
 java     hikari              ?     3         ?      ?        3         ?      3
 java     dbcp                ?     ?         ?      ?        ?         ?      ?
 java     dbcp_waits          ?     ?         ?      ?        ?         ?      ?
-go       pgxpool_example     ?     3         ?      4        34        ?      3
+go       pgxpool_example     ?     3*        ?      4        34        ?      3
 go       pgxpool_settings    ?     ?         ?      ?        ?         ?      ?
 go       pgxpool_lending     ?     ?         ?      ?        ?         ?      ?
 go       sql_fallback        ?     ?         ?      ?        ?         ?      ?
@@ -84,12 +84,12 @@ node     pg                  ?     ?         ?      ?        ?         ?      ?
 language pool                hook  _generous _tight bare  _generous _tight
 python   psycopg             34    ?         3      34    ?         3
 python   psycopg_subclass    ?     ?         ?      ?     ?         ?
-python   sqlalchemy          ?     ?         ?      ?     ?         ?
+python   sqlalchemy          ?     ?         ?      +     ?         ?
 python   sqlalchemy_psycopg2 ?     ?         ?      ?     ?         ?
 python   asyncio             ?     ?         ?      ?     ?         ?
-java     hikari              ?     ?         ?      ?     ?         ?
-go       pgxpool_example     3     ?         3      3     ?         3
-go       pgxpool_veto        3     ?         3      3     ?         3
+java     hikari              H     ?         H      H     ?         H
+go       pgxpool_example     3     ?         3      3*    ?         3
+go       pgxpool_veto        3*    ?         3      3     ?         3
 go       pgxpool_settings    ?     ?         ?      ?     ?         ?
 go       pgxpool_lending     ?     ?         ?      ?     ?         ?
 node     pg                  ?     ?         ?      ?     ?         ?
@@ -97,6 +97,7 @@ TABLE
 
 our %reasons = (
 	C => 'The library has a copy of the settings, so it cannot learn of a new role.',
+	H => 'The library can only borrow from this pool, and does so outside of the request that the hook needs.',
 	L => 'The library can only borrow from this pool, and the application needs all of its connections.',
 	O => 'The library only opens connections of its own here, and none can be had in time.');
 
