@@ -19,7 +19,14 @@ target_include_directories(pg_lease INTERFACE
 
 if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
     set(config ${CMAKE_INSTALL_DATADIR}/cmake/pg_lease)
-    configure_file(pg_lease.pc.in pg_lease.pc @ONLY)
+    # pg_lease.pc is written during the installation, because `cmake --install --prefix` can change the prefix.
+    install(CODE "
+        set(PROJECT_VERSION ${PROJECT_VERSION})
+        set(includedir [[${CMAKE_INSTALL_INCLUDEDIR}]])
+        if(NOT IS_ABSOLUTE \"\${includedir}\")
+            get_filename_component(includedir \"\${CMAKE_INSTALL_PREFIX}/\${includedir}\" ABSOLUTE)
+        endif()
+        configure_file([[${CMAKE_CURRENT_SOURCE_DIR}/pg_lease.pc.in]] [[${CMAKE_CURRENT_BINARY_DIR}/pg_lease.pc]] @ONLY)")
     write_basic_package_version_file(pg_leaseConfigVersion.cmake COMPATIBILITY SameMajorVersion ARCH_INDEPENDENT)
     install(FILES pg_lease.hpp pg_lease_pqxx.hpp DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
     install(FILES ${CMAKE_CURRENT_BINARY_DIR}/pg_lease.pc DESTINATION ${CMAKE_INSTALL_DATADIR}/pkgconfig)
