@@ -511,10 +511,12 @@ public:
     Signal &operator=(const Signal &) = delete;
 
     void give() noexcept {
-        is_given_ = true;
+        if (!is_given())
+            given_at_ = now();
         wake();
     }
-    bool is_given() const noexcept { return is_given_; }
+    bool is_given() const noexcept { return given_at() != never; }
+    Instant given_at() const noexcept { return given_at_; }
     int fd() const noexcept { return ends_[0]; } // readable when the signal is given
 
     // Lets the waits end by that time, as if it were their own limit, until relax().
@@ -530,7 +532,7 @@ public:
     // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
     void drain() const {
         char byte = 0;
-        while (!is_given_ && read(ends_[0], &byte, 1) > 0) {
+        while (!is_given() && read(ends_[0], &byte, 1) > 0) {
         }
     }
 
@@ -542,7 +544,7 @@ private:
     }
 
     int ends_[2] = {-1, -1};
-    std::atomic<bool> is_given_{false};
+    std::atomic<Instant> given_at_{never};
     std::atomic<Instant> limit_{never};
 };
 
@@ -872,6 +874,10 @@ inline Answer no_answer(const std::string &why) {
 
 inline Answer unsent(const std::string &why, const std::string &sqlstate = "") {
     return {Answer::Kind::unsent, "", why, sqlstate};
+}
+
+inline Answer locked(const std::string &why) {
+    return {Answer::Kind::refusal, "", why, "55P03"};
 }
 
 inline Answer read_result(const PGresult *result) {
@@ -1808,8 +1814,10 @@ public:
             cancel_apart(connection_.get());
             resume(now() + 250ms);
         }
+        const bool is_server_responsive = !is_busy();
         close();
-        finish_canceling(); // the process may be about to end by a signal
+        if (is_server_responsive)
+            finish_canceling(); // the process may be about to end by a signal
     }
 
 private:
@@ -1994,6 +2002,8 @@ class Batches {
 public:
     enum class Kind { take, release };
 
+    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
+
     explicit Batches(Connections &connections) : connections_(connections) {}
 
     // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
@@ -2008,9 +2018,32 @@ public:
         return connections_.with(demand, alone);
     }
 
+    // Sends releases of single leases as a batch of their own, and returns their answers in order.
+    // A lease that a transaction uses gets 55P03. Returns none if each release has to ask alone.
+    std::vector<Answer> release_each(const std::vector<const Claim *> &claims,
+                                     const Demand &demand) {
+        if (claims.size() < 2 || now() < singly_until_.load())
+            return {};
+        Batch batch;
+        for (const Claim *const claim : claims)
+            batch.calls.push_back(call_for(Kind::release, *claim, demand));
+        batch.sender = &batch.calls.front();
+        bool is_refused = false;
+        const Answer failure = connections_.with(demand, [&](Session &session) {
+            is_refused = !ask_for_all(session, batch, demand);
+            return Answer();
+        });
+        if (is_refused)
+            return {};
+        const Answer unanswered = failure.is_result() ? locked("a transaction uses it") : failure;
+        std::vector<Answer> answers;
+        for (const Call &call : batch.calls)
+            answers.push_back(call.answer.value_or(unanswered));
+        return answers;
+    }
+
 private:
-    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
-    static constexpr Duration late = 20ms;     // then a statement no longer holds back the next one
+    static constexpr Duration late = 20ms; // then a statement no longer holds back the next one
 
     struct Call {
         Kind kind;
@@ -2040,11 +2073,13 @@ private:
         std::condition_variable is_done;
         std::condition_variable is_left;
 
+        bool is_full() const { return calls.size() == largest; }
+
         // The sender can change only while the batch gathers.
         bool has_room_for(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
                 return false;
-            return state < State::sent && calls.size() < largest;
+            return state < State::sent && !is_full();
         }
     };
 
@@ -2057,8 +2092,10 @@ private:
         const Finally leaving([&] { leave(*batch, demand.patience, lock); });
         if (batch->sender == nullptr || call->outlasts(*batch->sender))
             batch->sender = &*call;
-        if (const auto before = batch->before; before && batch->sender == &*call)
-            gather(*before, lock);
+        if (batch->before && batch->sender == &*call)
+            gather(*batch, lock);
+        else if (batch->before && batch->is_full())
+            batch->before->is_left.notify_all(); // wakes the sender
         if (batch->sender != &*call)
             return follow(*batch, call, demand, lock);
 
@@ -2085,10 +2122,15 @@ private:
         return latest;
     }
 
-    // Many callers of the batch before are about to ask again. The last one may have lost its
-    // processor to the thread that it has woken.
-    static void gather(Batch &before, std::unique_lock<std::mutex> &lock) {
-        await(before.is_left, lock, now() + late, nullptr, [&] { return before.callers == 0; });
+    // Waits for the callers of the batch before, because many of them are about to ask again,
+    // unless this batch is full. The last one may have lost its processor to the thread that it
+    // has woken.
+    static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
+        const std::shared_ptr<Batch> before = batch.before; // a later sender resets that member
+        await(before->is_left, lock, now() + late, nullptr,
+              [&] { return before->callers == 0 || batch.is_full(); });
+        if (batch.is_full())
+            return;
         lock.unlock();
         std::this_thread::yield();
         lock.lock();
@@ -2123,11 +2165,9 @@ private:
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
-            if (!session.server->has_batches)
-                singly_until_ = now() + 60s;
             if (batch.calls.size() == 1)
                 own.answer = alone(session);
-            else if (session.server->has_batches)
+            else
                 ask_for_all(session, batch, demand);
             return Answer();
         });
@@ -2135,7 +2175,12 @@ private:
             own.answer = std::move(failure);
     }
 
-    void ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+    // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
+    bool ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+        if (!session.server->has_batches) {
+            singly_until_ = now() + 60s;
+            return false;
+        }
         std::vector<Call *> calls;
         Values values;
         add_calls(batch, Kind::release, calls, values);
@@ -2148,7 +2193,8 @@ private:
             call->answer = no_answer("the answer was lost"); // stays after an exception
         Answer answer =
             session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
-        if (session.is_busy()) // a cancel request would cost the releases their answers
+        if (has_tries &&
+            session.is_busy()) // a cancel request would cost the releases their answers
             answer = session.resume(std::min(until, now() + 2s));
         // Behind a pooler, a session can have an older library. A role can lose its rights.
         if (answer.has_sqlstate({"42883", "42501"}))
@@ -2161,6 +2207,7 @@ private:
                 calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent, session);
             else
                 calls[i]->answer.reset();
+        return answer.is_result() || answer.is_in_doubt();
     }
 
     static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {
@@ -2210,12 +2257,21 @@ struct Release {
     Instant expiry;
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
-    std::uint64_t taken_by = 0;    // the number of a thread
+    std::uint64_t taken_by = 0; // the number of a thread
+    // The detail of a failed run that a lock has kept from being recorded. Only the holder can
+    // record it, so the release waits for that, until shortly before the expiry.
+    std::optional<std::string> failure = std::nullopt;
     bool is_behind_caller = false; // that transaction was open at the last try
     bool may_be_done = false;      // by a request whose answer was lost
     bool is_awaited = false;       // by drain(), because the server is there
+    Duration drain_time = 5s;      // how long drain() awaits it
     Duration pause = 60ms;         // in the background
     Instant began = now();
+
+    // A batch that has lost its answer may lose it again.
+    bool fits_batch() const {
+        return claim.is_single && !failure && !may_be_done && now() < expiry;
+    }
 };
 
 class Releases {
@@ -2232,6 +2288,7 @@ public:
         const Instant fence_until = std::min(until, now() + 200ms);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
+            release.may_be_done = release.may_be_done || answer.is_in_doubt();
             if (answer.is_result() && !answer.is_true() && !release.may_be_done)
                 return "it was over before the work ended" +
                        release.claim.about_role(answer.server->role);
@@ -2252,10 +2309,21 @@ public:
         }
     }
 
+    // Releases in the background, without a first try by the caller.
+    void release_later(Release release) {
+        release.is_awaited = true;
+        postpone(std::move(release));
+    }
+
     // Waits up to five seconds for the releases in the background, and then gives them up.
     void drain() {
+        records_until_ = now() + 4s; // leaves a second for the release itself
         std::unique_lock lock(mutex_);
-        await(changed_, lock, now() + 5s, nullptr, [this] {
+        Duration longest = 0s;
+        for (const auto &[time, release] : pending_)
+            if (release.is_awaited)
+                longest = std::max(longest, release.drain_time);
+        await(changed_, lock, now() + longest, nullptr, [this] {
             return std::none_of(pending_.begin(), pending_.end(),
                                 [](const auto &each) { return each.second.is_awaited; });
         });
@@ -2274,6 +2342,8 @@ public:
     }
 
 private:
+    using Pending = std::multimap<Instant, Release>; // by the time of the next try
+
     // Lets the caller go on: repeats the release in the background, unless its error would recur.
     void leave_unfinished(Release release, const Answer &answer) {
         release.is_awaited = answer.sqlstate == "55P03" || answer.kind == Answer::Kind::no_turn;
@@ -2289,13 +2359,14 @@ private:
         const Claim &claim = release.claim;
         demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
         const auto alone = [&](Session &session) { return ask_over(session, release, demand); };
-        Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
-                                 : connections_.with(demand, alone);
-        release.may_be_done = release.may_be_done || answer.is_in_doubt();
-        return answer;
+        return is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
+                        : connections_.with(demand, alone);
     }
 
-    static Answer ask_over(Session &session, Release &release, const Demand &demand) {
+    Answer ask_over(Session &session, Release &release, const Demand &demand) {
+        if (release.failure)
+            if (Answer delay = record_failure(session, release, demand); !delay.is_result())
+                return delay;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
         Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
@@ -2308,8 +2379,25 @@ private:
         Answer answer = session.ask(sql, values, demand.until, demand.interrupt);
         release.is_behind_caller = answer.is_result() && answer.cells.empty();
         if (release.is_behind_caller)
-            return {Answer::Kind::refusal, "", "its fenced transaction is still open", "55P03"};
+            return locked("its fenced transaction is still open");
         return answer;
+    }
+
+    // Returns a result if the release may follow. 55000 means that the run is finished already.
+    Answer record_failure(Session &session, Release &release, const Demand &demand) {
+        const Claim &claim = release.claim;
+        const Instant last = std::min(demand.until - 1s, records_until_.load());
+        Answer answer =
+            session.ask(without_waiting(run_statements.finish),
+                        {claim.name, claim.token, "f", release.failure}, demand.until, &interrupt_);
+        if (answer.kind == Answer::Kind::none || (answer.sqlstate == "55P03" && now() < last))
+            return answer;
+        release.failure.reset();
+        if (!answer.is_result() && answer.sqlstate != "55000")
+            events_.note(events_.default_log, "failure",
+                         "could not record the failed run of " + claim.title + ": " +
+                             answer.message);
+        return {};
     }
 
     void emit(Release &release, Instant since) {
@@ -2336,34 +2424,63 @@ private:
         timer_.plan(time);
     }
 
-    // Repeats the release that is due first. Only this thread removes one.
+    // Repeats the release that is due first, in one batch with others that are due. Only this
+    // thread removes a release.
     Instant repeat() {
         std::unique_lock lock(mutex_);
         if (pending_.empty())
             return never;
-        const auto first = pending_.begin();
-        if (const Instant due = std::max(first->first, resume_at_); due > now())
-            return due;
-        const Demand demand(first->second.claim.times, std::min(now() + 5s, first->second.expiry),
-                            &interrupt_);
+        Release &first = pending_.begin()->second;
+        if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
+            return time;
+        const std::vector<Pending::iterator> due = next_batch();
+        const Demand demand(first.claim.times, std::min(now() + 5s, first.expiry), &interrupt_);
         lock.unlock();
-        const Answer answer = ask(first->second, demand, false);
+        std::vector<Answer> answers = ask_together(due);
+        if (answers.empty())
+            answers.push_back(ask(first, demand, false));
         lock.lock();
-        Release release = std::move(pending_.extract(first).mapped());
+        for (std::size_t i = 0; i < answers.size(); i++)
+            settle(std::move(pending_.extract(due[i]).mapped()), answers[i]);
         changed_.notify_all();
+        return now();
+    }
+
+    // Returns the first release, and those that can share its statement.
+    std::vector<Pending::iterator> next_batch() {
+        std::vector<Pending::iterator> due = {pending_.begin()};
+        if (!due[0]->second.fits_batch())
+            return due;
+        const auto end = pending_.upper_bound(now());
+        for (auto each = std::next(due[0]); each != end && due.size() < Batches::largest; ++each)
+            if (each->second.fits_batch())
+                due.push_back(each);
+        return due;
+    }
+
+    std::vector<Answer> ask_together(const std::vector<Pending::iterator> &due) {
+        std::vector<const Claim *> claims;
+        claims.reserve(due.size());
+        for (const auto &each : due)
+            claims.push_back(&each->second.claim);
+        Demand demand(claims[0]->times, now() + 5s, &interrupt_);
+        demand.use = Demand::Use::holder;
+        return batches_.release_each(claims, demand);
+    }
+
+    // Ends a release after this answer, or plans its next try.
+    void settle(Release release, const Answer &answer) {
+        if (answer.is_result())
+            return emit(release, answer.sent);
         if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
-        if (answer.is_result()) {
-            emit(release, answer.sent);
-            return now();
-        }
+        release.may_be_done = release.may_be_done || answer.is_in_doubt();
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
         if (answer.is_final() || next >= release.expiry)
             give_up(release, answer.message);
         else
             pending_.emplace(next, std::move(release));
-        return now();
     }
 
     Connections &connections_;
@@ -2371,8 +2488,9 @@ private:
     Events &events_;
     std::mutex mutex_;
     std::condition_variable changed_;
-    std::multimap<Instant, Release> pending_; // by the time of the next try
+    Pending pending_;
     Instant resume_at_ = 0s;
+    std::atomic<Instant> records_until_{never};
     Signal interrupt_;
     Timer timer_{[this] { return repeat(); }};
 };
@@ -2781,8 +2899,9 @@ public:
             tenure->lose(closed);
     }
 
-    // Ends the renewals, then the tenure.
-    void end(const std::shared_ptr<Tenure> &tenure, bool keeps) {
+    // Ends the renewals, then the tenure. `failure` is that of a run, if it is not on record yet.
+    void end(const std::shared_ptr<Tenure> &tenure, bool keeps,
+             const std::optional<std::string> &failure) {
         const Uninterrupted or_the_lease_would_stay;
         if (tenure->is_released.exchange(true))
             return;
@@ -2793,11 +2912,13 @@ public:
         events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
-                           tenure->taken_by};
+        Release release = {tenure->claim,    tenure->expiry(), is_held, tenure->fenced_transaction,
+                           tenure->taken_by, failure};
         if (!keeps)
             release.claim.keep.reset();
-        if (!tenure->is_over && (is_held || now() < until))
+        if (failure && !tenure->is_over)
+            releases.release_later(std::move(release));
+        else if (!tenure->is_over && (is_held || now() < until))
             if (const auto loss = releases.release(std::move(release), until))
                 tenure->note_late_loss(*loss);
         if (tenure->has_loss())
@@ -3065,11 +3186,13 @@ public:
         return false;
     }
 
-    // 55000 means that the run is finished already. After the work's own finish(), a transaction
-    // that is still open decides.
-    void fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
+    // Records the failure, or returns its detail if a lock prevents that for now. 55000 means that
+    // the run is finished already. After the work's own finish(), a transaction that is still open
+    // decides.
+    std::optional<std::string> fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
         if (tenure.is_lost())
-            return;
+            return std::nullopt;
+        longest_statement_ = 5s;
         const auto talk = [&](Session &session) {
             may_wait_ = may_wait_ && !is_finished_by_work;
             return ask(session, tenure, run_statements.finish,
@@ -3081,11 +3204,15 @@ public:
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
             answer = persist(tenure, talk, now);
         }
-        if (!answer.is_result() && answer.sqlstate != "55000" &&
-            !(is_finished_by_work && answer.sqlstate == "55P03"))
+        if (answer.sqlstate == "55P03" && !is_finished_by_work) {
+            note_retry(tenure.claim, answer);
+            return detail;
+        }
+        if (!answer.is_result() && !answer.has_sqlstate({"55000", "55P03"}))
             parts_.events.note(tenure.claim.log, "failure",
                                "could not record the failed run of " + tenure.claim.title + ": " +
                                    answer.message);
+        return std::nullopt;
     }
 
     // The work may have rolled its finish() back, or handed the lease over. Call this after the
@@ -3108,8 +3235,15 @@ private:
 
     Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
                const Values &values) const {
+        const Duration timeout = std::min(longest_statement_, tenure.claim.times.call_limit());
         return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
-                           values, now() + tenure.claim.times.call_limit());
+                           values, now() + timeout);
+    }
+
+    void note_retry(const Claim &claim, const Answer &answer) {
+        parts_.events.note(claim.log, "record",
+                           "could not record the run of " + claim.title +
+                               ", retrying: " + answer.message);
     }
 
     Answer ask_state(Session &session, const Tenure &tenure) const {
@@ -3147,9 +3281,7 @@ private:
             if (tries > 1 && (now() >= last || parts_.closing.is_given()))
                 return answer;
             if (tries == 2)
-                parts_.events.note(claim.log, "record",
-                                   "could not record the run of " + claim.title +
-                                       ", retrying: " + answer.message);
+                note_retry(claim, answer);
             wait_for(-1, std::min(last, now() + outage.add()), &parts_.closing);
         }
     }
@@ -3161,6 +3293,7 @@ private:
     const std::string start_;
     std::string overlap_;   // tells of a success in a period that overlaps this one
     bool may_wait_ = false; // for a lock, in this try
+    Duration longest_statement_ = never;
 };
 
 } // namespace pg_lease::detail
@@ -3335,8 +3468,11 @@ private:
     Answer confirmed(Answer answer) {
         const Times &times = claim_.times;
         if (answer.is_result() && may_be_held_ && now() - answer.sent > times.between_renewals()) {
-            answer = parts_.connections.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
-                                            times, now() + times.between_renewals());
+            const Demand wanted(times, now() + times.between_renewals(), &stop_);
+            answer = parts_.connections.with(wanted, [&](Session &session) {
+                return session.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
+                                   wanted.until, &stop_);
+            });
             if (answer.value == "f")
                 release(); // of several leases, some may be left
         }
@@ -3360,7 +3496,12 @@ private:
         claim_.token.clear(); // it may be that of an earlier tenure
         Release release = {claim_, after(claim_.times.ttl), false};
         release.claim.keep.reset();
-        parts_.releases.release(std::move(release), now() + 1s);
+        if (now() - 2s < stop_.given_at()) {
+            parts_.releases.release(std::move(release), now() + 1s);
+        } else { // the caller has waited long enough for an unresponsive server
+            release.drain_time = 1s;
+            parts_.releases.release_later(std::move(release));
+        }
         claim_.owner = unique_owner();
         may_be_held_ = false;
     }
@@ -3413,10 +3554,11 @@ struct Scope {
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
     bool keeps = true; // false: no work was done, so `keep` does not apply
+    std::optional<std::string> unrecorded_failure;
 
     void end() const {
         if (tenure->is_of_this_process())
-            shared->parts().end(tenure, keeps);
+            shared->parts().end(tenure, keeps, unrecorded_failure);
     }
 
     // Returns the statement by which the work finishes its run. Its transaction then decides the
@@ -3612,7 +3754,8 @@ public:
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
     // It repeats the record of a success as long as the lease lasts, at most for an hour and until
-    // close(), and throws if that fails.
+    // close(), and throws if that fails. The record of a failure waits five seconds for a lock, and
+    // then goes on in the background until the lease is about to expire.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))
@@ -3698,13 +3841,17 @@ private:
         if (scope.run_attempt == 0)
             return false;
         scope.keeps = true;
+        const auto fail = [&](const char *detail) {
+            scope.unrecorded_failure =
+                record.fail(*tenure, detail, scope.is_finished.exchange(true));
+        };
         try {
             work(lease);
         } catch (const std::exception &error) {
-            record.fail(*tenure, error.what(), scope.is_finished.exchange(true));
+            fail(error.what());
             throw;
         } catch (...) {
-            record.fail(*tenure, "unknown exception", scope.is_finished.exchange(true));
+            fail("unknown exception");
             throw;
         }
         const bool is_recorded = !scope.is_finished.exchange(true) && record.succeed(*tenure);

@@ -171,8 +171,11 @@ private:
     Answer confirmed(Answer answer) {
         const Times &times = claim_.times;
         if (answer.is_result() && may_be_held_ && now() - answer.sent > times.between_renewals()) {
-            answer = parts_.connections.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
-                                            times, now() + times.between_renewals());
+            const Demand wanted(times, now() + times.between_renewals(), &stop_);
+            answer = parts_.connections.with(wanted, [&](Session &session) {
+                return session.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
+                                   wanted.until, &stop_);
+            });
             if (answer.value == "f")
                 release(); // of several leases, some may be left
         }
@@ -196,7 +199,12 @@ private:
         claim_.token.clear(); // it may be that of an earlier tenure
         Release release = {claim_, after(claim_.times.ttl), false};
         release.claim.keep.reset();
-        parts_.releases.release(std::move(release), now() + 1s);
+        if (now() - 2s < stop_.given_at()) {
+            parts_.releases.release(std::move(release), now() + 1s);
+        } else { // the caller has waited long enough for an unresponsive server
+            release.drain_time = 1s;
+            parts_.releases.release_later(std::move(release));
+        }
         claim_.owner = unique_owner();
         may_be_held_ = false;
     }

@@ -64,6 +64,10 @@ inline Answer unsent(const std::string &why, const std::string &sqlstate = "") {
     return {Answer::Kind::unsent, "", why, sqlstate};
 }
 
+inline Answer locked(const std::string &why) {
+    return {Answer::Kind::refusal, "", why, "55P03"};
+}
+
 inline Answer read_result(const PGresult *result) {
     const ExecStatusType status = PQresultStatus(result);
     if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {

@@ -12,6 +12,8 @@ class Batches {
 public:
     enum class Kind { take, release };
 
+    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
+
     explicit Batches(Connections &connections) : connections_(connections) {}
 
     // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
@@ -26,9 +28,32 @@ public:
         return connections_.with(demand, alone);
     }
 
+    // Sends releases of single leases as a batch of their own, and returns their answers in order.
+    // A lease that a transaction uses gets 55P03. Returns none if each release has to ask alone.
+    std::vector<Answer> release_each(const std::vector<const Claim *> &claims,
+                                     const Demand &demand) {
+        if (claims.size() < 2 || now() < singly_until_.load())
+            return {};
+        Batch batch;
+        for (const Claim *const claim : claims)
+            batch.calls.push_back(call_for(Kind::release, *claim, demand));
+        batch.sender = &batch.calls.front();
+        bool is_refused = false;
+        const Answer failure = connections_.with(demand, [&](Session &session) {
+            is_refused = !ask_for_all(session, batch, demand);
+            return Answer();
+        });
+        if (is_refused)
+            return {};
+        const Answer unanswered = failure.is_result() ? locked("a transaction uses it") : failure;
+        std::vector<Answer> answers;
+        for (const Call &call : batch.calls)
+            answers.push_back(call.answer.value_or(unanswered));
+        return answers;
+    }
+
 private:
-    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
-    static constexpr Duration late = 20ms;     // then a statement no longer holds back the next one
+    static constexpr Duration late = 20ms; // then a statement no longer holds back the next one
 
     struct Call {
         Kind kind;
@@ -58,11 +83,13 @@ private:
         std::condition_variable is_done;
         std::condition_variable is_left;
 
+        bool is_full() const { return calls.size() == largest; }
+
         // The sender can change only while the batch gathers.
         bool has_room_for(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
                 return false;
-            return state < State::sent && calls.size() < largest;
+            return state < State::sent && !is_full();
         }
     };
 
@@ -75,8 +102,10 @@ private:
         const Finally leaving([&] { leave(*batch, demand.patience, lock); });
         if (batch->sender == nullptr || call->outlasts(*batch->sender))
             batch->sender = &*call;
-        if (const auto before = batch->before; before && batch->sender == &*call)
-            gather(*before, lock);
+        if (batch->before && batch->sender == &*call)
+            gather(*batch, lock);
+        else if (batch->before && batch->is_full())
+            batch->before->is_left.notify_all(); // wakes the sender
         if (batch->sender != &*call)
             return follow(*batch, call, demand, lock);
 
@@ -103,10 +132,15 @@ private:
         return latest;
     }
 
-    // Many callers of the batch before are about to ask again. The last one may have lost its
-    // processor to the thread that it has woken.
-    static void gather(Batch &before, std::unique_lock<std::mutex> &lock) {
-        await(before.is_left, lock, now() + late, nullptr, [&] { return before.callers == 0; });
+    // Waits for the callers of the batch before, because many of them are about to ask again,
+    // unless this batch is full. The last one may have lost its processor to the thread that it
+    // has woken.
+    static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
+        const std::shared_ptr<Batch> before = batch.before; // a later sender resets that member
+        await(before->is_left, lock, now() + late, nullptr,
+              [&] { return before->callers == 0 || batch.is_full(); });
+        if (batch.is_full())
+            return;
         lock.unlock();
         std::this_thread::yield();
         lock.lock();
@@ -141,11 +175,9 @@ private:
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
-            if (!session.server->has_batches)
-                singly_until_ = now() + 60s;
             if (batch.calls.size() == 1)
                 own.answer = alone(session);
-            else if (session.server->has_batches)
+            else
                 ask_for_all(session, batch, demand);
             return Answer();
         });
@@ -153,7 +185,12 @@ private:
             own.answer = std::move(failure);
     }
 
-    void ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+    // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
+    bool ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+        if (!session.server->has_batches) {
+            singly_until_ = now() + 60s;
+            return false;
+        }
         std::vector<Call *> calls;
         Values values;
         add_calls(batch, Kind::release, calls, values);
@@ -166,7 +203,8 @@ private:
             call->answer = no_answer("the answer was lost"); // stays after an exception
         Answer answer =
             session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
-        if (session.is_busy()) // a cancel request would cost the releases their answers
+        if (has_tries &&
+            session.is_busy()) // a cancel request would cost the releases their answers
             answer = session.resume(std::min(until, now() + 2s));
         // Behind a pooler, a session can have an older library. A role can lose its rights.
         if (answer.has_sqlstate({"42883", "42501"}))
@@ -179,6 +217,7 @@ private:
                 calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent, session);
             else
                 calls[i]->answer.reset();
+        return answer.is_result() || answer.is_in_doubt();
     }
 
     static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {

@@ -32,10 +32,11 @@ struct Scope {
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
     bool keeps = true; // false: no work was done, so `keep` does not apply
+    std::optional<std::string> unrecorded_failure;
 
     void end() const {
         if (tenure->is_of_this_process())
-            shared->parts().end(tenure, keeps);
+            shared->parts().end(tenure, keeps, unrecorded_failure);
     }
 
     // Returns the statement by which the work finishes its run. Its transaction then decides the

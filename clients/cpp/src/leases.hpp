@@ -34,7 +34,8 @@ public:
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
     // It repeats the record of a success as long as the lease lasts, at most for an hour and until
-    // close(), and throws if that fails.
+    // close(), and throws if that fails. The record of a failure waits five seconds for a lock, and
+    // then goes on in the background until the lease is about to expire.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))
@@ -120,13 +121,17 @@ private:
         if (scope.run_attempt == 0)
             return false;
         scope.keeps = true;
+        const auto fail = [&](const char *detail) {
+            scope.unrecorded_failure =
+                record.fail(*tenure, detail, scope.is_finished.exchange(true));
+        };
         try {
             work(lease);
         } catch (const std::exception &error) {
-            record.fail(*tenure, error.what(), scope.is_finished.exchange(true));
+            fail(error.what());
             throw;
         } catch (...) {
-            record.fail(*tenure, "unknown exception", scope.is_finished.exchange(true));
+            fail("unknown exception");
             throw;
         }
         const bool is_recorded = !scope.is_finished.exchange(true) && record.succeed(*tenure);

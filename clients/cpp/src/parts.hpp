@@ -37,8 +37,9 @@ public:
             tenure->lose(closed);
     }
 
-    // Ends the renewals, then the tenure.
-    void end(const std::shared_ptr<Tenure> &tenure, bool keeps) {
+    // Ends the renewals, then the tenure. `failure` is that of a run, if it is not on record yet.
+    void end(const std::shared_ptr<Tenure> &tenure, bool keeps,
+             const std::optional<std::string> &failure) {
         const Uninterrupted or_the_lease_would_stay;
         if (tenure->is_released.exchange(true))
             return;
@@ -49,11 +50,13 @@ public:
         events.count_tenures(-1);
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
-                           tenure->taken_by};
+        Release release = {tenure->claim,    tenure->expiry(), is_held, tenure->fenced_transaction,
+                           tenure->taken_by, failure};
         if (!keeps)
             release.claim.keep.reset();
-        if (!tenure->is_over && (is_held || now() < until))
+        if (failure && !tenure->is_over)
+            releases.release_later(std::move(release));
+        else if (!tenure->is_over && (is_held || now() < until))
             if (const auto loss = releases.release(std::move(release), until))
                 tenure->note_late_loss(*loss);
         if (tenure->has_loss())

@@ -13,12 +13,21 @@ struct Release {
     Instant expiry;
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
-    std::uint64_t taken_by = 0;    // the number of a thread
+    std::uint64_t taken_by = 0; // the number of a thread
+    // The detail of a failed run that a lock has kept from being recorded. Only the holder can
+    // record it, so the release waits for that, until shortly before the expiry.
+    std::optional<std::string> failure = std::nullopt;
     bool is_behind_caller = false; // that transaction was open at the last try
     bool may_be_done = false;      // by a request whose answer was lost
     bool is_awaited = false;       // by drain(), because the server is there
+    Duration drain_time = 5s;      // how long drain() awaits it
     Duration pause = 60ms;         // in the background
     Instant began = now();
+
+    // A batch that has lost its answer may lose it again.
+    bool fits_batch() const {
+        return claim.is_single && !failure && !may_be_done && now() < expiry;
+    }
 };
 
 class Releases {
@@ -35,6 +44,7 @@ public:
         const Instant fence_until = std::min(until, now() + 200ms);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
+            release.may_be_done = release.may_be_done || answer.is_in_doubt();
             if (answer.is_result() && !answer.is_true() && !release.may_be_done)
                 return "it was over before the work ended" +
                        release.claim.about_role(answer.server->role);
@@ -55,10 +65,21 @@ public:
         }
     }
 
+    // Releases in the background, without a first try by the caller.
+    void release_later(Release release) {
+        release.is_awaited = true;
+        postpone(std::move(release));
+    }
+
     // Waits up to five seconds for the releases in the background, and then gives them up.
     void drain() {
+        records_until_ = now() + 4s; // leaves a second for the release itself
         std::unique_lock lock(mutex_);
-        await(changed_, lock, now() + 5s, nullptr, [this] {
+        Duration longest = 0s;
+        for (const auto &[time, release] : pending_)
+            if (release.is_awaited)
+                longest = std::max(longest, release.drain_time);
+        await(changed_, lock, now() + longest, nullptr, [this] {
             return std::none_of(pending_.begin(), pending_.end(),
                                 [](const auto &each) { return each.second.is_awaited; });
         });
@@ -77,6 +98,8 @@ public:
     }
 
 private:
+    using Pending = std::multimap<Instant, Release>; // by the time of the next try
+
     // Lets the caller go on: repeats the release in the background, unless its error would recur.
     void leave_unfinished(Release release, const Answer &answer) {
         release.is_awaited = answer.sqlstate == "55P03" || answer.kind == Answer::Kind::no_turn;
@@ -92,13 +115,14 @@ private:
         const Claim &claim = release.claim;
         demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
         const auto alone = [&](Session &session) { return ask_over(session, release, demand); };
-        Answer answer = is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
-                                 : connections_.with(demand, alone);
-        release.may_be_done = release.may_be_done || answer.is_in_doubt();
-        return answer;
+        return is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
+                        : connections_.with(demand, alone);
     }
 
-    static Answer ask_over(Session &session, Release &release, const Demand &demand) {
+    Answer ask_over(Session &session, Release &release, const Demand &demand) {
+        if (release.failure)
+            if (Answer delay = record_failure(session, release, demand); !delay.is_result())
+                return delay;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
         Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
@@ -111,8 +135,25 @@ private:
         Answer answer = session.ask(sql, values, demand.until, demand.interrupt);
         release.is_behind_caller = answer.is_result() && answer.cells.empty();
         if (release.is_behind_caller)
-            return {Answer::Kind::refusal, "", "its fenced transaction is still open", "55P03"};
+            return locked("its fenced transaction is still open");
         return answer;
+    }
+
+    // Returns a result if the release may follow. 55000 means that the run is finished already.
+    Answer record_failure(Session &session, Release &release, const Demand &demand) {
+        const Claim &claim = release.claim;
+        const Instant last = std::min(demand.until - 1s, records_until_.load());
+        Answer answer =
+            session.ask(without_waiting(run_statements.finish),
+                        {claim.name, claim.token, "f", release.failure}, demand.until, &interrupt_);
+        if (answer.kind == Answer::Kind::none || (answer.sqlstate == "55P03" && now() < last))
+            return answer;
+        release.failure.reset();
+        if (!answer.is_result() && answer.sqlstate != "55000")
+            events_.note(events_.default_log, "failure",
+                         "could not record the failed run of " + claim.title + ": " +
+                             answer.message);
+        return {};
     }
 
     void emit(Release &release, Instant since) {
@@ -139,34 +180,63 @@ private:
         timer_.plan(time);
     }
 
-    // Repeats the release that is due first. Only this thread removes one.
+    // Repeats the release that is due first, in one batch with others that are due. Only this
+    // thread removes a release.
     Instant repeat() {
         std::unique_lock lock(mutex_);
         if (pending_.empty())
             return never;
-        const auto first = pending_.begin();
-        if (const Instant due = std::max(first->first, resume_at_); due > now())
-            return due;
-        const Demand demand(first->second.claim.times, std::min(now() + 5s, first->second.expiry),
-                            &interrupt_);
+        Release &first = pending_.begin()->second;
+        if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
+            return time;
+        const std::vector<Pending::iterator> due = next_batch();
+        const Demand demand(first.claim.times, std::min(now() + 5s, first.expiry), &interrupt_);
         lock.unlock();
-        const Answer answer = ask(first->second, demand, false);
+        std::vector<Answer> answers = ask_together(due);
+        if (answers.empty())
+            answers.push_back(ask(first, demand, false));
         lock.lock();
-        Release release = std::move(pending_.extract(first).mapped());
+        for (std::size_t i = 0; i < answers.size(); i++)
+            settle(std::move(pending_.extract(due[i]).mapped()), answers[i]);
         changed_.notify_all();
+        return now();
+    }
+
+    // Returns the first release, and those that can share its statement.
+    std::vector<Pending::iterator> next_batch() {
+        std::vector<Pending::iterator> due = {pending_.begin()};
+        if (!due[0]->second.fits_batch())
+            return due;
+        const auto end = pending_.upper_bound(now());
+        for (auto each = std::next(due[0]); each != end && due.size() < Batches::largest; ++each)
+            if (each->second.fits_batch())
+                due.push_back(each);
+        return due;
+    }
+
+    std::vector<Answer> ask_together(const std::vector<Pending::iterator> &due) {
+        std::vector<const Claim *> claims;
+        claims.reserve(due.size());
+        for (const auto &each : due)
+            claims.push_back(&each->second.claim);
+        Demand demand(claims[0]->times, now() + 5s, &interrupt_);
+        demand.use = Demand::Use::holder;
+        return batches_.release_each(claims, demand);
+    }
+
+    // Ends a release after this answer, or plans its next try.
+    void settle(Release release, const Answer &answer) {
+        if (answer.is_result())
+            return emit(release, answer.sent);
         if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
-        if (answer.is_result()) {
-            emit(release, answer.sent);
-            return now();
-        }
+        release.may_be_done = release.may_be_done || answer.is_in_doubt();
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
         if (answer.is_final() || next >= release.expiry)
             give_up(release, answer.message);
         else
             pending_.emplace(next, std::move(release));
-        return now();
     }
 
     Connections &connections_;
@@ -174,8 +244,9 @@ private:
     Events &events_;
     std::mutex mutex_;
     std::condition_variable changed_;
-    std::multimap<Instant, Release> pending_; // by the time of the next try
+    Pending pending_;
     Instant resume_at_ = 0s;
+    std::atomic<Instant> records_until_{never};
     Signal interrupt_;
     Timer timer_{[this] { return repeat(); }};
 };

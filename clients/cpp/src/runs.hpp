@@ -113,11 +113,13 @@ public:
         return false;
     }
 
-    // 55000 means that the run is finished already. After the work's own finish(), a transaction
-    // that is still open decides.
-    void fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
+    // Records the failure, or returns its detail if a lock prevents that for now. 55000 means that
+    // the run is finished already. After the work's own finish(), a transaction that is still open
+    // decides.
+    std::optional<std::string> fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
         if (tenure.is_lost())
-            return;
+            return std::nullopt;
+        longest_statement_ = 5s;
         const auto talk = [&](Session &session) {
             may_wait_ = may_wait_ && !is_finished_by_work;
             return ask(session, tenure, run_statements.finish,
@@ -129,11 +131,15 @@ public:
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
             answer = persist(tenure, talk, now);
         }
-        if (!answer.is_result() && answer.sqlstate != "55000" &&
-            !(is_finished_by_work && answer.sqlstate == "55P03"))
+        if (answer.sqlstate == "55P03" && !is_finished_by_work) {
+            note_retry(tenure.claim, answer);
+            return detail;
+        }
+        if (!answer.is_result() && !answer.has_sqlstate({"55000", "55P03"}))
             parts_.events.note(tenure.claim.log, "failure",
                                "could not record the failed run of " + tenure.claim.title + ": " +
                                    answer.message);
+        return std::nullopt;
     }
 
     // The work may have rolled its finish() back, or handed the lease over. Call this after the
@@ -156,8 +162,15 @@ private:
 
     Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
                const Values &values) const {
+        const Duration timeout = std::min(longest_statement_, tenure.claim.times.call_limit());
         return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
-                           values, now() + tenure.claim.times.call_limit());
+                           values, now() + timeout);
+    }
+
+    void note_retry(const Claim &claim, const Answer &answer) {
+        parts_.events.note(claim.log, "record",
+                           "could not record the run of " + claim.title +
+                               ", retrying: " + answer.message);
     }
 
     Answer ask_state(Session &session, const Tenure &tenure) const {
@@ -195,9 +208,7 @@ private:
             if (tries > 1 && (now() >= last || parts_.closing.is_given()))
                 return answer;
             if (tries == 2)
-                parts_.events.note(claim.log, "record",
-                                   "could not record the run of " + claim.title +
-                                       ", retrying: " + answer.message);
+                note_retry(claim, answer);
             wait_for(-1, std::min(last, now() + outage.add()), &parts_.closing);
         }
     }
@@ -209,6 +220,7 @@ private:
     const std::string start_;
     std::string overlap_;   // tells of a success in a period that overlaps this one
     bool may_wait_ = false; // for a lock, in this try
+    Duration longest_statement_ = never;
 };
 
 } // namespace pg_lease::detail

@@ -117,8 +117,10 @@ public:
             cancel_apart(connection_.get());
             resume(now() + 250ms);
         }
+        const bool is_server_responsive = !is_busy();
         close();
-        finish_canceling(); // the process may be about to end by a signal
+        if (is_server_responsive)
+            finish_canceling(); // the process may be about to end by a signal
     }
 
 private:

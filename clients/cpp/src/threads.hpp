@@ -72,10 +72,12 @@ public:
     Signal &operator=(const Signal &) = delete;
 
     void give() noexcept {
-        is_given_ = true;
+        if (!is_given())
+            given_at_ = now();
         wake();
     }
-    bool is_given() const noexcept { return is_given_; }
+    bool is_given() const noexcept { return given_at() != never; }
+    Instant given_at() const noexcept { return given_at_; }
     int fd() const noexcept { return ends_[0]; } // readable when the signal is given
 
     // Lets the waits end by that time, as if it were their own limit, until relax().
@@ -91,7 +93,7 @@ public:
     // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
     void drain() const {
         char byte = 0;
-        while (!is_given_ && read(ends_[0], &byte, 1) > 0) {
+        while (!is_given() && read(ends_[0], &byte, 1) > 0) {
         }
     }
 
@@ -103,7 +105,7 @@ private:
     }
 
     int ends_[2] = {-1, -1};
-    std::atomic<bool> is_given_{false};
+    std::atomic<Instant> given_at_{never};
     std::atomic<Instant> limit_{never};
 };
 
