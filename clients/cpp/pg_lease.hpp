@@ -149,7 +149,7 @@ struct Options {
 
 // src/statements.hpp
 // The SQL of the library. "@." stands for the schema of the functions.
-// Invariant: no statement depends on search_path, or leaves anything in its session.
+// Invariant: no statement depends on search_path, or changes the state of its session.
 
 #include <algorithm>
 #include <iomanip> // programs for version 1.2 may rely on it
@@ -231,14 +231,14 @@ inline Server server_from(const std::vector<std::string> &found, const std::stri
             has("lease_run_check") && has("lease_run_start_per")};
 }
 
-// Returns the schema of either form, those of these functions that the role may execute, and the
-// role.
+// Returns the schema of either form, those of these functions that the role may execute, the role,
+// and the ID of the server process.
 inline constexpr const char *find_server =
     "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
     "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
     "('{lease_renew_each,lease_release_nowait,lease_try_each,lease_release_each,lease_run_check,"
-    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), CURRENT_USER "
-    "FROM "
+    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), CURRENT_USER,"
+    " pg_catalog.pg_backend_pid() FROM "
     "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
     "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
     "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "
@@ -309,6 +309,13 @@ inline const char *batch_statement(bool has_releases, bool has_tries) {
         return "SELECT @.lease_try_each($1, $2, $3)";
     return "SELECT pg_catalog.array_cat(@.lease_release_each($1, $2, $3),"
            " @.lease_try_each($4, $5, $6))";
+}
+
+// Returns whether the statement is a usual try or release, which a busy process sends all the time.
+inline bool is_worth_preparing(const std::string &sql) {
+    return sql == for_one_lease.take || sql == for_one_lease.release ||
+           sql == batch_statement(true, true) || sql == batch_statement(true, false) ||
+           sql == batch_statement(false, true);
 }
 
 // The first three return the same columns. Version 1.2 lacks `check` and `start_per`.
@@ -952,15 +959,23 @@ inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt
     }
 }
 
-inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
-                      Instant until, const Signal *interrupt) {
+// Calls `send`, which is one of libpq's PQsend functions, and waits for the answer.
+template <class Send>
+Answer round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
     const Instant sent = now();
-    if (PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
-                          pointers(values).data(), nullptr, nullptr, 0) == 0)
+    if (send() == 0)
         return no_answer(one_line(PQerrorMessage(connection)));
     Answer answer = collect(connection, until, interrupt);
     answer.sent = sent;
     return answer;
+}
+
+inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
+                      Instant until, const Signal *interrupt) {
+    return round_trip(connection, until, interrupt, [&] {
+        return PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
+                                 pointers(values).data(), nullptr, nullptr, 0);
+    });
 }
 
 } // namespace pg_lease::detail
@@ -1774,6 +1789,8 @@ public:
                           " lease-hosted.sql",
                           "42704");
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
+        // A pooler that shares its server connections has to invent the ID of the process.
+        may_prepare_ = found.cells.at(3) == std::to_string(process());
         return {};
     }
 
@@ -1792,8 +1809,9 @@ public:
     // interruption leaves it busy.
     Answer ask_once(const std::string &sql, const Values &values, Instant until,
                     const Signal *interrupt) {
-        Answer answer =
-            request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+        Answer answer = may_prepare_ && is_worth_preparing(sql)
+                            ? send_frequent(sql, values, until, interrupt)
+                            : send(sql, values, until, interrupt);
         answer.server = server;
         const bool is_interrupted = interrupt != nullptr && interrupt->is_given() && is_busy();
         if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
@@ -1821,6 +1839,57 @@ public:
     }
 
 private:
+    static constexpr int uses_before_preparing = 10; // a short program would gain nothing
+
+    struct Frequent {
+        int uses = 0;
+        std::string prepared_name; // empty: not prepared
+    };
+
+    Answer send(const std::string &sql, const Values &values, Instant until,
+                const Signal *interrupt) const {
+        return request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+    }
+
+    // Prepares the statement only after an answer, so that no trouble with that can fail a call.
+    Answer send_frequent(const std::string &sql, const Values &values, Instant until,
+                         const Signal *interrupt) {
+        auto &[uses, name] = frequent_[sql];
+        if (name.empty()) {
+            Answer answer = send(sql, values, until, interrupt);
+            if (answer.is_result() && ++uses == uses_before_preparing)
+                name = prepare(qualified(sql, server->schema), until, interrupt);
+            return answer;
+        }
+        Answer answer = send_prepared(name, values, until, interrupt);
+        if (answer.sqlstate != "26000")
+            return answer;
+        may_prepare_ = false; // a proxy has discarded the statement
+        return send(sql, values, until, interrupt);
+    }
+
+    Answer send_prepared(const std::string &name, const Values &values, Instant until,
+                         const Signal *interrupt) const {
+        return round_trip(connection_.get(), until, interrupt, [&] {
+            return PQsendQueryPrepared(connection_.get(), name.c_str(),
+                                       static_cast<int>(values.size()), pointers(values).data(),
+                                       nullptr, nullptr, 0);
+        });
+    }
+
+    // Returns the name of the statement, or an empty string. The name follows from the text, so it
+    // means the same to all clients, in case a proxy lets them share a session.
+    std::string prepare(const std::string &text, Instant until, const Signal *interrupt) {
+        const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
+        const Answer answer = round_trip(connection_.get(), until, interrupt, [&] {
+            return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
+        });
+        if (answer.kind == Answer::Kind::none)
+            close();
+        may_prepare_ = answer.is_result();
+        return answer.is_result() ? name : "";
+    }
+
     void close() {
         const Uninterrupted for_the_destructor;
         if (is_busy())
@@ -1829,6 +1898,8 @@ private:
     }
 
     Connection connection_;
+    bool may_prepare_ = false;
+    std::map<std::string, Frequent> frequent_; // by the text of the statement
 };
 
 } // namespace pg_lease::detail

@@ -140,15 +140,23 @@ inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt
     }
 }
 
-inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
-                      Instant until, const Signal *interrupt) {
+// Calls `send`, which is one of libpq's PQsend functions, and waits for the answer.
+template <class Send>
+Answer round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
     const Instant sent = now();
-    if (PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
-                          pointers(values).data(), nullptr, nullptr, 0) == 0)
+    if (send() == 0)
         return no_answer(one_line(PQerrorMessage(connection)));
     Answer answer = collect(connection, until, interrupt);
     answer.sent = sent;
     return answer;
+}
+
+inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
+                      Instant until, const Signal *interrupt) {
+    return round_trip(connection, until, interrupt, [&] {
+        return PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
+                                 pointers(values).data(), nullptr, nullptr, 0);
+    });
 }
 
 } // namespace pg_lease::detail

@@ -77,6 +77,8 @@ public:
                           " lease-hosted.sql",
                           "42704");
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
+        // A pooler that shares its server connections has to invent the ID of the process.
+        may_prepare_ = found.cells.at(3) == std::to_string(process());
         return {};
     }
 
@@ -95,8 +97,9 @@ public:
     // interruption leaves it busy.
     Answer ask_once(const std::string &sql, const Values &values, Instant until,
                     const Signal *interrupt) {
-        Answer answer =
-            request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+        Answer answer = may_prepare_ && is_worth_preparing(sql)
+                            ? send_frequent(sql, values, until, interrupt)
+                            : send(sql, values, until, interrupt);
         answer.server = server;
         const bool is_interrupted = interrupt != nullptr && interrupt->is_given() && is_busy();
         if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
@@ -124,6 +127,57 @@ public:
     }
 
 private:
+    static constexpr int uses_before_preparing = 10; // a short program would gain nothing
+
+    struct Frequent {
+        int uses = 0;
+        std::string prepared_name; // empty: not prepared
+    };
+
+    Answer send(const std::string &sql, const Values &values, Instant until,
+                const Signal *interrupt) const {
+        return request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+    }
+
+    // Prepares the statement only after an answer, so that no trouble with that can fail a call.
+    Answer send_frequent(const std::string &sql, const Values &values, Instant until,
+                         const Signal *interrupt) {
+        auto &[uses, name] = frequent_[sql];
+        if (name.empty()) {
+            Answer answer = send(sql, values, until, interrupt);
+            if (answer.is_result() && ++uses == uses_before_preparing)
+                name = prepare(qualified(sql, server->schema), until, interrupt);
+            return answer;
+        }
+        Answer answer = send_prepared(name, values, until, interrupt);
+        if (answer.sqlstate != "26000")
+            return answer;
+        may_prepare_ = false; // a proxy has discarded the statement
+        return send(sql, values, until, interrupt);
+    }
+
+    Answer send_prepared(const std::string &name, const Values &values, Instant until,
+                         const Signal *interrupt) const {
+        return round_trip(connection_.get(), until, interrupt, [&] {
+            return PQsendQueryPrepared(connection_.get(), name.c_str(),
+                                       static_cast<int>(values.size()), pointers(values).data(),
+                                       nullptr, nullptr, 0);
+        });
+    }
+
+    // Returns the name of the statement, or an empty string. The name follows from the text, so it
+    // means the same to all clients, in case a proxy lets them share a session.
+    std::string prepare(const std::string &text, Instant until, const Signal *interrupt) {
+        const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
+        const Answer answer = round_trip(connection_.get(), until, interrupt, [&] {
+            return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
+        });
+        if (answer.kind == Answer::Kind::none)
+            close();
+        may_prepare_ = answer.is_result();
+        return answer.is_result() ? name : "";
+    }
+
     void close() {
         const Uninterrupted for_the_destructor;
         if (is_busy())
@@ -132,6 +186,8 @@ private:
     }
 
     Connection connection_;
+    bool may_prepare_ = false;
+    std::map<std::string, Frequent> frequent_; // by the text of the statement
 };
 
 } // namespace pg_lease::detail

@@ -1,5 +1,5 @@
 // The SQL of the library. "@." stands for the schema of the functions.
-// Invariant: no statement depends on search_path, or leaves anything in its session.
+// Invariant: no statement depends on search_path, or changes the state of its session.
 #pragma once
 
 #include "options.hpp"
@@ -84,14 +84,14 @@ inline Server server_from(const std::vector<std::string> &found, const std::stri
             has("lease_run_check") && has("lease_run_start_per")};
 }
 
-// Returns the schema of either form, those of these functions that the role may execute, and the
-// role.
+// Returns the schema of either form, those of these functions that the role may execute, the role,
+// and the ID of the server process.
 inline constexpr const char *find_server =
     "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
     "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
     "('{lease_renew_each,lease_release_nowait,lease_try_each,lease_release_each,lease_run_check,"
-    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), CURRENT_USER "
-    "FROM "
+    "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), CURRENT_USER,"
+    " pg_catalog.pg_backend_pid() FROM "
     "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
     "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
     "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "
@@ -162,6 +162,13 @@ inline const char *batch_statement(bool has_releases, bool has_tries) {
         return "SELECT @.lease_try_each($1, $2, $3)";
     return "SELECT pg_catalog.array_cat(@.lease_release_each($1, $2, $3),"
            " @.lease_try_each($4, $5, $6))";
+}
+
+// Returns whether the statement is a usual try or release, which a busy process sends all the time.
+inline bool is_worth_preparing(const std::string &sql) {
+    return sql == for_one_lease.take || sql == for_one_lease.release ||
+           sql == batch_statement(true, true) || sql == batch_statement(true, false) ||
+           sql == batch_statement(false, true);
 }
 
 // The first three return the same columns. Version 1.2 lacks `check` and `start_per`.

@@ -253,6 +253,66 @@ BOOST_AUTO_TEST_CASE(a_release_that_gives_up_costs_no_other_release_its_answer) 
     BOOST_CHECK(second.get());
 }
 
+// Runs a job while the table of runs gets locked, and lets it fail.
+void fail_behind_lock(const Leases &leases, const Database &db, pg_lease::Duration ttl) {
+    BOOST_CHECK(throws<std::logic_error>("broken", [&] {
+        leases.run("job", once(ttl), [&](Lease &) {
+            db.sql("BEGIN; LOCK dist_lock_run");
+            throw std::logic_error("broken");
+        });
+    }));
+}
+
+BOOST_AUTO_TEST_CASE(the_destructor_releases_a_lease_whose_failure_cannot_be_recorded) {
+    const Database db;
+    const std::string log = default_log_of([&] { fail_behind_lock(Leases(), db, 600s); });
+    BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
+    BOOST_CHECK(log.find("could not record the failed run") != std::string::npos);
+}
+
+BOOST_AUTO_TEST_CASE(a_lease_whose_failure_cannot_be_recorded_is_released_before_its_expiry) {
+    const Database db;
+    const Leases leases;
+    fail_behind_lock(leases, db, 6s);
+    until("SELECT FROM leases WHERE state <> 'held'");
+    BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
+}
+
+// Runs enough jobs for their statements to be prepared.
+void run_often(const Leases &leases) {
+    for (int i = 0; i < 12; i++)
+        BOOST_CHECK(leases.run("job", 600s, nothing));
+}
+
+std::string count_prepared(const Leases &leases) {
+    return pg_lease::detail::Access::ask(leases, "SELECT count(*) FROM pg_prepared_statements")
+        .value;
+}
+
+BOOST_AUTO_TEST_CASE(prepared_statements_outlast_a_new_extension_and_discard_all) {
+    const Leases leases;
+    run_often(leases);
+    BOOST_CHECK_EQUAL(count_prepared(leases), "2");
+    const Database db;
+    if (db.sql("SELECT count(*) FROM pg_extension WHERE extname = 'lease'") == "1") {
+        db.sql("DROP EXTENSION lease CASCADE; CREATE EXTENSION lease VERSION '1.3'");
+        run_often(leases);
+        db.sql("ALTER EXTENSION lease UPDATE");
+        run_often(leases);
+    }
+    pg_lease::detail::Access::ask(leases, "DISCARD ALL").or_throw();
+    run_often(leases);
+    BOOST_CHECK_EQUAL(count_prepared(leases), "0");
+}
+
+BOOST_AUTO_TEST_CASE(no_statement_is_prepared_behind_pgbouncer) {
+    const Pooler pooler;
+    pooler.relay_to(std::stoi(PQport(Database().get())));
+    const Leases leases(pooler.settings());
+    run_often(leases);
+    BOOST_CHECK_EQUAL(count_prepared(leases), "0");
+}
+
 BOOST_AUTO_TEST_CASE(a_service_wins_over_the_defaults_of_the_library) {
     const std::string file = "/tmp/services." + std::to_string(getpid());
     std::ofstream(file) << "[latin]\nclient_encoding=LATIN1\n";
