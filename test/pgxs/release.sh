@@ -8,8 +8,7 @@ trap 'rm -rf "$dir"' EXIT
 ok 'META.json keeps to the rules' perl test/pgxs/meta.pl
 
 # Takes a copy through the life of a version: it opens 9.0, releases it, and opens 9.1.
-mkdir -p "$dir/freeze/test"
-cp -r Makefile META.json lease.control sql "$dir/freeze" && cp -r test/harness test/consistency "$dir/freeze/test"
+copy_sources "$dir/freeze"
 pushd "$dir/freeze" >/dev/null || exit
 open_version() { sed -i "s/^default_version = .*/default_version = '$2'/" lease.control && echo "-- $2" >"sql/lease--$1--$2.sql"; }
 accepted() { ! test/consistency/scripts.sh | grep -A 9 '^not ok'; }
