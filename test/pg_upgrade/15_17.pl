@@ -44,6 +44,7 @@ $old->safe_psql('postgres', q{SET ROLE regress_lease_job;
 $old->safe_psql('postgres', q{SELECT lease_try('bound', 'a', '1 h'); SELECT lease_attach('bound', 'a'); DELETE FROM dist_lock WHERE name = 'purged'});
 # The keeper would release this lease with its session. The test pretends that the server stopped before that.
 $old->poll_query_until('postgres', q{SELECT state = 'free' FROM leases WHERE name = 'bound'}) or die 'not released';
+$old->poll_query_until('postgres', q{SELECT count(*) = 0 FROM pg_stat_activity WHERE backend_type = 'lease keeper'}) or die 'the keeper stays';
 $old->safe_psql('postgres', q{SELECT lease_try('bound', 'a', '1 h'); UPDATE dist_lock SET session_pid = 1, session_start = '2020-01-01' WHERE name = 'bound'});
 my $highest = $old->safe_psql('postgres', q{SELECT greatest((SELECT max(token) FROM dist_lock), (SELECT last_value FROM dist_lock_token))});
 my $rows = q{SELECT d::text FROM dist_lock d ORDER BY name};
