@@ -145,11 +145,8 @@ our %surroundings = (
 		my ($cell) = @_;
 		$cell->start(processes => $processes, limit => $processes * $size);
 		my $step_down = lead($cell);
-		my $in_use = $size - 2;
-		$cell->pause_in(('begin pause') x $in_use)->();
-		# The library has a minute to notice that the limit is tight. The wait is over once it has no connection of its own.
-		my $until = time + 70;
-		$cell->pause(1) while time < $until && $cell->connections > $processes * $in_use;
+		$cell->pause_in(('begin pause') x ($size - 2))->();
+		$cell->pause(70);    # The library has a minute to notice that the limit is tight, and no event shows when it does.
 		orders($cell);
 		$step_down->();
 		$cell->few_were_refused;
