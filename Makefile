@@ -1,4 +1,4 @@
-# lease: a PostgreSQL extension, built by PGXS. `make help` lists the targets.
+# lease: a PostgreSQL extension, built by PGXS. `make help` and `make help-all` list the targets.
 
 PG_CONFIG ?= pg_config
 TOP := $(patsubst %/,%,$(dir $(realpath $(firstword $(MAKEFILE_LIST)))))
@@ -58,7 +58,7 @@ freeze: $(SCRIPT)
 include $(TOP)/test/harness/targets.mk
 
 # The targets above work without a server. All others need PGXS.
-WITHOUT_PGXS = $(BY_LEASECTL) hosted dist script freeze $(BY_HARNESS) help
+WITHOUT_PGXS = $(BY_LEASECTL) hosted dist script freeze $(BY_HARNESS) help help-all
 ifneq ($(filter-out $(WITHOUT_PGXS),$(or $(MAKECMDGOALS),all)),)
 
 MODULE_big = lease
