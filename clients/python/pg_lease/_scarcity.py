@@ -75,6 +75,10 @@ class Scarcity:
         elif source.capacity() > limit / 2:
             # The count could miss connections of the pool, after a failover or behind a pooler.
             is_tight = True
+        elif source.passes_refusals and source.count_open() < source.pool_size:
+            # Idle processes make a shared limit look generous. When their load grows, the server
+            # refuses the connections that their engines open, and each refusal fails a request.
+            is_tight = True
         else:
             unopened = source.capacity() - source.count_open()
             is_tight = session.slots_until_half_full(until) < unopened

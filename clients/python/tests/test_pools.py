@@ -113,6 +113,17 @@ def test_waiter_moves_to_the_pool_when_others_have_made_the_limit_tight(
         assert run.result()
 
 
+@pytest.mark.parametrize(("connected", "borrowed"), [(1, 1), (3, 0)])
+def test_limit_is_tight_until_an_engine_has_connected_its_pool(connected, borrowed, role):
+    user = role("limited", 30)
+    engine = sqlalchemy.create_engine(f"{URL}&user={user}", pool_size=3, max_overflow=0)
+    for db in [engine.connect() for _ in range(connected)]:
+        db.close()
+    with Leases(engine) as leases, leases.acquire("k"):
+        assert engine.pool.checkedout() == borrowed
+    engine.dispose()
+
+
 def test_url_serves_an_engine_whose_listener_needs_a_request():
     tenant, engine = contextvars.ContextVar("tenant"), sqlalchemy.create_engine(URL)
     sqlalchemy.event.listen(engine, "checkout", lambda *_: tenant.get())
