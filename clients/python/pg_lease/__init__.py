@@ -9,7 +9,7 @@ from ._events import Event
 from ._lease import Connection, Lease
 from ._leases import Leases
 from ._tenure import Names
-from ._times import Seconds
+from ._timeouts import Seconds
 
 __all__ = [
     "Connection",

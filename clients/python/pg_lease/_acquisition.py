@@ -13,14 +13,14 @@ from typing import TypeVar
 from ._batches import Batches
 from ._calls import Call, Change
 from ._clock import Clock, Latch
+from ._db.session import CANCELED, CONFLICTS, LOCKED, Session
 from ._errors import Error, Unanswered, Unconnected, for_caller, is_final, is_of_database, sqlstate
 from ._log import Log, Outage
 from ._releases import Releases
 from ._renewer import Renewer
-from ._session import CANCELED, CONFLICTS, LOCKED, Session
 from ._steps import Pause, Step, Steps, run
 from ._tenure import Tenure
-from ._times import clock, interval
+from ._timeouts import clock, interval
 from ._waits import Waits
 
 AnyStep = TypeVar("AnyStep", bound=Step)

@@ -11,11 +11,11 @@ from itertools import chain
 
 from ._calls import Call, Change
 from ._clock import Clock, Latch, run_round
-from ._connections import Connections, Purpose
+from ._db.connections import Connections, Purpose
+from ._db.session import Session
+from ._db.statements import BATCH, POLLS, elements
 from ._errors import Unanswered, Unconnected, sqlstate
-from ._session import Session
-from ._statements import BATCH, POLLS, elements
-from ._times import clock
+from ._timeouts import clock
 from ._workers import Workers
 
 _LARGEST = 64  # a transaction's usual share of the server's lock table

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from ._clock import Latch
+from ._db.session import Session
 from ._errors import Unanswered, Unconnected
-from ._session import Session
 from ._steps import Step, Steps
-from ._times import LOGIN_TIME, Times, clock
+from ._timeouts import LOGIN_TIME, Times, clock
 
 
 class Change(NamedTuple):

@@ -11,7 +11,7 @@ from contextlib import suppress
 from contextvars import Context
 
 from ._errors import log
-from ._times import clock
+from ._timeouts import clock
 
 Job = Callable[[], object]
 

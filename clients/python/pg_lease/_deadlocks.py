@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from ._clock import Clock
 from ._log import Log
 from ._tenure import Tenure
-from ._times import clock
+from ._timeouts import clock
 
 _LONG_WAIT = 10
 _PAUSE = 0.5  # between two looks at all leases of the process

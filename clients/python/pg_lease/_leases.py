@@ -13,16 +13,16 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
 from ._acquisition import Acquisition
+from ._components import Parts, end_dismissed_thread
+from ._db.pools import source_for
+from ._db.session import Session
+from ._db.statements import RELEASE_ALL
 from ._errors import Error, NotAcquired, for_caller
 from ._events import Event
 from ._lease import Lease
-from ._parts import Parts, end_dismissed_thread
-from ._pools import source_for
 from ._runs import Period, Run
-from ._session import Session
-from ._statements import RELEASE_ALL
 from ._tenure import Names, Tenure, checked_names
-from ._times import CANCEL_TIME, Seconds, Times, clock
+from ._timeouts import CANCEL_TIME, Seconds, Times, clock
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -11,7 +11,7 @@ from functools import partial
 
 from ._clock import Clock, Job, Latch, run_safely
 from ._errors import log, one_line
-from ._times import clock
+from ._timeouts import clock
 from ._workers import Workers
 
 _QUIET_TIME = 10

@@ -12,17 +12,17 @@ from functools import partial
 from ._batches import Batches
 from ._calls import Call, Change
 from ._clock import Clock
-from ._connections import Connections
+from ._db.connections import Connections
+from ._db.session import CANCELED, LOCKED, Session
+from ._db.statements import RELEASE_EACH, elements
 from ._errors import Error, Unanswered, Unconnected, is_final, is_of_database, sqlstate, with_detail
 from ._log import Log, Outage
 from ._renewer import Renewer
 from ._roles import changes_of_role
 from ._runs import RUN_IS_OVER, Ask, Run
-from ._session import CANCELED, LOCKED, Session
-from ._statements import RELEASE_EACH, elements
 from ._steps import Pause, Steps, run
 from ._tenure import Tenure
-from ._times import CANCEL_TIME, RELEASE_TIME, clock, interval
+from ._timeouts import CANCEL_TIME, RELEASE_TIME, clock, interval
 
 _TIME_AFTER_LOSS = 1
 _TIME_AT_FENCE = 0.2  # until the caller returns

@@ -12,14 +12,14 @@ from functools import partial
 from itertools import chain, islice
 
 from ._clock import Clock, Job, Latch
-from ._connections import Connections, Purpose
+from ._db.connections import Connections, Purpose
+from ._db.session import Session
+from ._db.statements import NO_WAIT, ONE, RENEW_EACH, elements
 from ._errors import sqlstate
 from ._log import Log, Outage
 from ._roles import changes_of_role
-from ._session import Session
-from ._statements import NO_WAIT, ONE, RENEW_EACH, elements
 from ._tenure import Tenure
-from ._times import Times, clock
+from ._timeouts import Times, clock
 from ._workers import Workers
 
 _BATCH = 250

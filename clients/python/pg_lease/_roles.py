@@ -6,11 +6,11 @@ Invariant: the question is asked only after a refusal, and its failure changes n
 import json
 from contextlib import suppress
 
+from ._db.session import Session
+from ._db.statements import OTHER_ROLES
 from ._errors import ONE_ROLE
-from ._session import Session
-from ._statements import OTHER_ROLES
 from ._tenure import Tenure
-from ._times import clock
+from ._timeouts import clock
 
 
 def changes_of_role(session: Session, refused: list[Tenure]) -> dict[Tenure, str]:

@@ -7,11 +7,11 @@ import json
 from collections.abc import Callable
 from datetime import timedelta
 
-from . import _statements as sql
-from ._drivers import Arguments
+from ._db import statements as sql
+from ._db.drivers import Arguments
+from ._db.session import Session
 from ._errors import Error, Unsendable, sqlstate
-from ._session import Session
-from ._times import Seconds
+from ._timeouts import Seconds
 
 Period = Seconds | str
 Ask = Callable[[str, Arguments], str | None]

@@ -20,13 +20,13 @@ from uuid import UUID
 
 from ._calls import Call
 from ._clock import Clock, Job, Latch
+from ._db.fence import FencedTransaction
+from ._db.statements import ONE, SEVERAL, Statements, elements
 from ._errors import ONE_ROLE, Error, one_line
 from ._events import Events, History, Kind
-from ._fence import FencedTransaction
 from ._log import Log
 from ._runs import Run
-from ._statements import ONE, SEVERAL, Statements, elements
-from ._times import Times, clock, interval
+from ._timeouts import Times, clock, interval
 from ._workers import Workers
 
 Names = str | Iterable[str]

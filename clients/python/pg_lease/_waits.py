@@ -12,11 +12,11 @@ from itertools import islice
 
 from ._calls import Call
 from ._clock import Latch
-from ._connections import Connections, Purpose
+from ._db.connections import Connections, Purpose
+from ._db.session import Session
 from ._log import Log
-from ._session import Session
 from ._tenure import Tenure
-from ._times import clock
+from ._timeouts import clock
 from ._workers import Workers
 
 _LEAST = 4

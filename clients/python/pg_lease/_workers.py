@@ -9,7 +9,7 @@ import threading
 from collections import deque
 
 from ._clock import Clock, Job, run_safely, start_thread
-from ._times import clock
+from ._timeouts import clock
 
 _IDLE_TIME = 5
 

@@ -16,9 +16,7 @@ from typing import Any, Self, Unpack
 from weakref import WeakKeyDictionary
 
 from ._clock import Job, Latch, after_round
-from ._errors import Error, Lost, NotAcquired
-from ._events import Event
-from ._fence import (
+from ._db.fence import (
     first_value,
     is_async,
     is_in_transaction,
@@ -27,6 +25,9 @@ from ._fence import (
     require_transaction,
     unsuitable,
 )
+from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_WORK, numbered, qualified
+from ._errors import Error, Lost, NotAcquired
+from ._events import Event
 from ._lease import ONE_BLOCK, BaseLease
 from ._leases import (
     BaseLeases,
@@ -41,9 +42,8 @@ from ._leases import (
 )
 from ._releases import Releases
 from ._runs import Run
-from ._statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_WORK, numbered, qualified
 from ._tenure import Names, Tenure
-from ._times import Seconds, Times
+from ._timeouts import Seconds, Times
 
 __all__ = ["Error", "Event", "Lease", "Leases", "Lost", "NotAcquired"]
 

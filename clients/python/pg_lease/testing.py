@@ -3,9 +3,9 @@
 The library commits on its own connections, so the ROLLBACK of a test frees no lease.
 """
 
+from ._db.session import Session
 from ._errors import Error
 from ._leases import BaseLeases
-from ._session import Session
 
 __all__ = ["free_all", "lose"]
 

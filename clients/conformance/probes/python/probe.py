@@ -186,7 +186,7 @@ def many() -> None:
 
 
 def numbers() -> str:
-    from pg_lease._times import Times
+    from pg_lease._timeouts import Times
 
     times = Times.checked(ttl, None, None, None)
     each = (times.grace, times.margin, times.renewal, times.silence, times.connect)

@@ -13,14 +13,14 @@ from contextlib import suppress
 from enum import IntEnum
 from functools import partial
 
-from ._clock import Clock, Latch
-from ._errors import Unconnected
-from ._logins import Logins
-from ._scarcity import SLOW_TIME, Scarcity, Way
-from ._session import Session
-from ._sources import Source
-from ._times import LOGIN_TIME, clock
-from ._workers import Workers
+from .._clock import Clock, Latch
+from .._errors import Unconnected
+from .._timeouts import LOGIN_TIME, clock
+from .._workers import Workers
+from .connector import Logins
+from .policy import SLOW_TIME, Scarcity, Way
+from .session import Session
+from .sources import Source
 
 _IDLE_TIME = 60
 _IDLE_TIME_IN_TESTS = 1  # without a lease; DROP DATABASE waits five seconds for a session

@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from ._drivers import libpq_of
-from ._errors import is_of_database
-from ._settings import defaults, driver, make_dsn, parse, with_service
-from ._times import LOGIN_TIME
+from .._errors import is_of_database
+from .._timeouts import LOGIN_TIME
+from .drivers import libpq_of
+from .settings import defaults, driver, make_dsn, parse, with_service
 
 _REFUSAL = re.compile("authentication failed|no password|pg_hba|not permitted|does not exist")
 

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from ._clock import Job
-from ._drivers import Arguments
-from ._errors import Error
-from ._session import Session, copy_of_socket, cut
-from ._statements import IS_OPEN, qualified, with_colons
+from .._clock import Job
+from .._errors import Error
+from .drivers import Arguments
+from .session import Session, copy_of_socket, cut
+from .statements import IS_OPEN, qualified, with_colons
 
 
 def is_in_transaction(db: Any) -> bool:

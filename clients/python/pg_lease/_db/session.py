@@ -11,11 +11,13 @@ import time
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from ._clock import Clock, Latch
-from ._drivers import Arguments, driver_for, poller
-from ._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
-from ._sources import Loan
-from ._statements import (
+from .._clock import Clock, Latch
+from .._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
+from .._timeouts import CANCEL_TIME, clock
+from .._workers import Workers
+from .drivers import Arguments, driver_for, poller
+from .sources import Loan
+from .statements import (
     CONNECTION_LIMIT,
     FEATURES,
     FIND_SCHEMA,
@@ -23,8 +25,6 @@ from ._statements import (
     SLOTS_UNTIL_HALF_FULL,
     elements,
 )
-from ._times import CANCEL_TIME, clock
-from ._workers import Workers
 
 # The server is a standby now, or the functions have moved.
 _OUTDATED = ("25006", "42883", "3F000")

@@ -15,10 +15,10 @@ from collections.abc import Coroutine, Iterable
 from contextlib import suppress
 from typing import Any
 
-from ._errors import Error
-from ._settings import parse, text_of, with_service
-from ._sources import Django, Dsn, Function, Loan, Login, Source
-from ._times import LOGIN_TIME, clock
+from .._errors import Error
+from .._timeouts import LOGIN_TIME, clock
+from .settings import parse, text_of, with_service
+from .sources import Django, Dsn, Function, Loan, Login, Source
 
 _pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
 _engines_that_lent: "weakref.WeakSet[Any]" = weakref.WeakSet()

@@ -4,13 +4,13 @@ Invariant: an error of a login says that the server was not asked, unless the fi
 refused for good.
 """
 
-from ._clock import Clock
-from ._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
-from ._scarcity import Scarcity, Way
-from ._session import Server, Session
-from ._sources import CONSTANT_LOGIN, Login, Source
-from ._times import LOGIN_TIME, clock
-from ._workers import Workers
+from .._clock import Clock
+from .._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
+from .._timeouts import LOGIN_TIME, clock
+from .._workers import Workers
+from .policy import Scarcity, Way
+from .session import Server, Session
+from .sources import CONSTANT_LOGIN, Login, Source
 
 _DISTRUST_TIME = 60
 

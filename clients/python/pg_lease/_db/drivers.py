@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any
 
-from ._statements import numbered, qualified
+from .statements import numbered, qualified
 
 Arguments = Mapping[str, object]
 

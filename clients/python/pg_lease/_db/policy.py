@@ -12,9 +12,9 @@ import math
 from collections.abc import Container
 from enum import Enum, auto
 
-from ._session import Session
-from ._sources import Source
-from ._times import clock
+from .._timeouts import clock
+from .session import Session
+from .sources import Source
 
 SLOW_TIME = 1  # after that time, the other way to a connection is tried, too
 

@@ -17,7 +17,9 @@ from ._acquisition import Acquisition
 from ._batches import Batches
 from ._calls import Call
 from ._clock import Clock, Job, Latch
-from ._connections import Connections
+from ._db.connections import Connections
+from ._db.session import Session, finish_cancel_requests
+from ._db.sources import Source
 from ._deadlocks import Deadlocks
 from ._errors import Error
 from ._events import Event, Events
@@ -25,10 +27,8 @@ from ._log import Log
 from ._releases import Releases
 from ._renewer import Renewer
 from ._runs import Run
-from ._session import Session, finish_cancel_requests
-from ._sources import Source
 from ._tenure import Names, Process, Tenure, checked_names
-from ._times import CANCEL_TIME, RELEASE_TIME, Times, clock
+from ._timeouts import CANCEL_TIME, RELEASE_TIME, Times, clock
 from ._waits import Waits
 from ._workers import Workers
 
