@@ -10,9 +10,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
+from . import _timeouts as timeouts
 from ._batches import Batches
 from ._calls import Call, Change
-from ._clock import Clock, Latch
+from ._clock import Clock, Latch, clock
 from ._db.session import CANCELED, CONFLICTS, LOCKED, Session
 from ._errors import Error, Unanswered, Unconnected, for_caller, is_final, is_of_database, sqlstate
 from ._log import Log, Outage
@@ -20,13 +21,11 @@ from ._releases import Releases
 from ._renewer import Renewer
 from ._steps import Pause, Step, Steps, run
 from ._tenure import Tenure
-from ._timeouts import clock, interval
+from ._timeouts import interval
 from ._waits import Waits
 
 AnyStep = TypeVar("AnyStep", bound=Step)
 
-_POLLS = 10  # in a second
-_SLACK = 5  # for the answer to a wait, after its end
 # A wait that ends with one of these queues again. They include the three kinds of timeout.
 _INTERRUPTIONS = (CANCELED, LOCKED, "25P04", *CONFLICTS)
 
@@ -53,7 +52,7 @@ class Acquisition:
         self._timer = timer
         self._log = log
         self._began = clock()
-        self._until = self._began + tenure.times.wait
+        self._until = self._began + tenure.timing.wait
         self._lock = threading.Lock()  # keeps the grant and the decision to give up apart
         self._step: Step | None = None
         self._is_checked = False
@@ -92,7 +91,7 @@ class Acquisition:
         step = self._step
         if self.is_given_up and step and not step.is_set and not self.tenure.ended.is_set:
             step.abort()
-            self._timer.set(self._abort, clock() + 0.3)
+            self._timer.set(self._abort, clock() + timeouts.CANCEL_RETRY_INTERVAL)
 
     def _next(self, step: AnyStep) -> AnyStep:
         """Precedes each step, so that the caller can end it."""
@@ -103,7 +102,7 @@ class Acquisition:
 
     def _steps(self) -> Steps[None]:
         tenure, outage = self.tenure, None
-        if tenure.times.wait and not tenure.run:
+        if tenure.timing.wait and not tenure.run:
             self._waits.enter(tenure)
         while True:
             began = clock()
@@ -112,7 +111,7 @@ class Acquisition:
                 break
             except Exception as error:
                 if not outage or (not tenure.trouble and clock() > began + 1):
-                    outage = Outage(self._log, "wait for" if tenure.times.wait else "take", 0.5)
+                    outage = Outage(self._log, "wait for" if tenure.timing.wait else "take")
                 tenure.trouble, limit = error, self._limit_after(error)
                 if is_final(error) or clock() >= limit or self.is_given_up:
                     self.error = None if self.is_given_up else for_caller(error)
@@ -124,7 +123,7 @@ class Acquisition:
     def _end(self) -> None:
         """Lets the caller go on, and releases a grant that the caller does not get."""
         tenure = self.tenure
-        if tenure.times.wait:
+        if tenure.timing.wait:
             self._waits.leave(tenure)
         if tenure.state.is_held and not self.error and not self.is_given_up:
             self.done.set()
@@ -141,7 +140,7 @@ class Acquisition:
         """Returns the time until which another attempt may begin."""
         is_unanswered = isinstance(error, Unanswered)
         is_in_doubt = is_unanswered or self.tenure.may_hold
-        limit = self._until + (self.tenure.times.doubt if is_in_doubt else 0)
+        limit = self._until + (self.tenure.timing.in_doubt_timeout if is_in_doubt else 0)
         if is_unanswered and not self._is_repeating:  # the idle connection may have been dead
             self._is_repeating = True
             return max(limit, clock() + 1)
@@ -149,23 +148,24 @@ class Acquisition:
 
     def _attempt(self) -> Steps[None]:
         """Goes on until the outcome is known, or until an error."""
-        tenure, times = self.tenure, self.tenure.times
+        tenure, timing = self.tenure, self.tenure.timing
         if self._not_before:
             yield self._pause(self._not_before)
-        if not self._is_checked and (tenure.run or times.keep is not None):
+        if not self._is_checked and (tenure.run or timing.keep is not None):
             if not (yield from self._call(self._check)):
                 return
             self._is_checked = True
-        if times.wait and not (yield from self._await_turn()):
+        if timing.wait and not (yield from self._await_turn()):
             return
         sent = yield from self._try()
         while not (sent and (yield from self._confirm(sent))) and clock() < self._until:
             if clock() >= self._poll_until and self._waits.may_use_server(tenure):
                 sent = yield from self._wait()
             elif self._waits.claim_look():
-                yield from self._call(partial(self._waits.look_for_room, times.answer))
+                yield from self._call(partial(self._waits.look_for_room, timing.attempt_timeout))
             else:  # all polls of a moment share a statement
-                yield self._pause(min(math.floor(clock() * _POLLS + 1) / _POLLS, self._until))
+                tick = (clock() // timeouts.POLL_INTERVAL + 1) * timeouts.POLL_INTERVAL
+                yield self._pause(min(tick, self._until))
                 sent = yield from self._try(is_poll=True)
 
     def _await_turn(self) -> Steps[bool]:
@@ -181,10 +181,10 @@ class Acquisition:
     def _check(self, session: Session) -> str | None:
         """Has the server check the options. Returns None if the run is not due."""
         tenure = self.tenure
-        until = clock() + tenure.times.answer
-        if tenure.times.keep is not None:
+        until = clock() + tenure.timing.attempt_timeout
+        if tenure.timing.keep is not None:
             # This renews nothing. The server checks the time as it does for a release.
-            arguments = tenure.parameters | {"ttl": interval(tenure.times.keep)}
+            arguments = tenure.parameters | {"ttl": interval(tenure.timing.keep)}
             session.ask(tenure.statements.renew, arguments, until)
         is_due = not tenure.run or tenure.run.is_due(session, tenure.parameters, until, tenure.warn)
         return "t" if is_due else None
@@ -197,11 +197,11 @@ class Acquisition:
 
     def _ask_to_try(self, session: Session) -> str | None:
         tenure = self.tenure
-        until = clock() + tenure.times.answer
+        until = clock() + tenure.timing.attempt_timeout
         try:
             return session.ask(tenure.statements.take, tenure.parameters, until)
         except Exception as error:
-            if not tenure.times.wait or sqlstate(error) != "42501":
+            if not tenure.timing.wait or sqlstate(error) != "42501":
                 raise
         # A role may have the right to wait, but not to try.
         return session.ask(tenure.statements.wait, tenure.parameters | {"wait": interval(0)}, until)
@@ -212,17 +212,17 @@ class Acquisition:
 
         def ask(session: Session) -> str | None:
             arguments = tenure.parameters | {"wait": interval(max(0, self._until - clock()))}
-            return session.ask(tenure.statements.wait, arguments, self._until + _SLACK)
+            return session.ask(tenure.statements.wait, arguments, self._until + timeouts.WAIT_SLACK)
 
-        call = Call(self._waits.send, ask, tenure.times, patience=self._patience())
+        call = Call(self._waits.send, ask, tenure.timing, patience=self._patience())
         try:
             return (yield from self._claim(self._next(call)))
         except Exception as error:
             if sqlstate(error) in _INTERRUPTIONS:
                 self._shortage = None
-                yield self._pause(call.since + 0.1)
+                yield self._pause(call.since + timeouts.POLL_INTERVAL)
             elif type(error) is Unconnected and not self.is_given_up:
-                self._shortage = self._shortage or Outage(self._log, "queue for", 0.5)
+                self._shortage = self._shortage or Outage(self._log, "queue for")
                 self._poll_until = self._shortage.again(tenure.title, error, math.inf)
             else:
                 raise
@@ -252,10 +252,10 @@ class Acquisition:
 
     def _confirm(self, sent: float) -> Steps[bool]:
         """Follows a grant. Returns false if the lease has expired already."""
-        tenure, times = self.tenure, self.tenure.times
+        tenure, timing = self.tenure, self.tenure.timing
         if tenure.run and not (yield from self._call(self._start_run, is_holding=True)):
             return True
-        if clock() - sent > times.renewal:
+        if clock() - sent > timing.renewal_interval:
             # The grant came at an unknown time since then. A renewal has a better one.
             renewal = self._call(self._renew, is_holding=True)
             if not (yield from renewal) or not renewal.sent:
@@ -274,17 +274,17 @@ class Acquisition:
     def _start_run(self, session: Session) -> str | None:
         tenure = self.tenure
         assert tenure.run
-        until = clock() + tenure.times.answer
+        until = clock() + tenure.timing.attempt_timeout
         return "t" if tenure.run.start(session, tenure.parameters, until, tenure.warn) else None
 
     def _renew(self, session: Session) -> str | None:
-        tenure, times = self.tenure, self.tenure.times
+        tenure, timing = self.tenure, self.tenure.timing
         claim = tenure.parameters
-        if session.ask(tenure.statements.renew, claim, clock() + times.ttl / 2) == "t":
+        if session.ask(tenure.statements.renew, claim, clock() + timing.ttl / 2) == "t":
             return "t"
         # Of several leases, some may be left.
         statement = tenure.statements.release_for(session.server.features)
-        session.ask(statement, claim | {"keep": None}, clock() + times.answer)
+        session.ask(statement, claim | {"keep": None}, clock() + timing.attempt_timeout)
         return None
 
     def _call(
@@ -296,7 +296,7 @@ class Acquisition:
         call = Call(
             self._batches.send,
             job,
-            self.tenure.times,
+            self.tenure.timing,
             change=change,
             patience=self._patience() if self.tenure.trouble else math.inf,
             is_urgent=is_holding,
@@ -310,4 +310,4 @@ class Acquisition:
     def _patience(self) -> float:
         """A short wait must not turn the time for a connection into an error."""
         left = self._until - clock()
-        return max(left, 2) if left > 0 else math.inf
+        return max(left, timeouts.MIN_QUEUE_TIMEOUT) if left > 0 else math.inf

@@ -9,18 +9,16 @@ from collections import deque
 from functools import partial
 from itertools import chain
 
+from . import _timeouts as timeouts
 from ._calls import Call, Change
-from ._clock import Clock, Latch, run_round
+from ._clock import Clock, Latch, clock, run_round
 from ._db.connections import Connections, Purpose
 from ._db.session import Session
 from ._db.statements import BATCH, POLLS, elements
 from ._errors import Unanswered, Unconnected, sqlstate
-from ._timeouts import clock
 from ._workers import Workers
 
 _LARGEST = 64  # a transaction's usual share of the server's lock table
-_LATE = 0.05  # after that time, a batch holds back no other one
-_TIME_WITHOUT_BATCHES = 60  # before the library tries them again
 
 
 class Batches:
@@ -50,7 +48,7 @@ class Batches:
         queue = self._together if is_together else self._alone
         (queue.appendleft if call.is_urgent else queue.append)(call)
         self._staff()
-        self._timer.ensure(self._watch, call.since + _LATE)
+        self._timer.ensure(self._watch, call.since + timeouts.LATE_BATCH_TIMEOUT)
 
     def _send_here(self, call: Call) -> bool:
         me = threading.get_ident()
@@ -110,7 +108,7 @@ class Batches:
         calls, single = [], self._alone[0] if self._alone else None
         if self._is_batch_due() and not (single and _precedes(single, self._together[0])):
             calls = [self._together.popleft() for _ in range(min(len(self._together), _LARGEST))]
-            self._batch, self._late_at = calls, clock() + _LATE
+            self._batch, self._late_at = calls, clock() + timeouts.LATE_BATCH_TIMEOUT
         elif single:
             calls = [self._alone.popleft()]
         if calls:
@@ -138,7 +136,7 @@ class Batches:
     def _ask_together(self, session: Session, calls: list[Call], flight: Latch) -> list[Call]:
         """Returns the calls that have an outcome. Puts the others first in the queue, alone."""
         if "batches" not in session.server.features:
-            self._alone_until = clock() + _TIME_WITHOUT_BATCHES
+            self._alone_until = clock() + timeouts.BATCH_RETRY_INTERVAL
         has_batches = clock() >= self._alone_until
         changes = {
             call: change
@@ -156,7 +154,7 @@ class Batches:
                 call.note(None, error)
         except Exception as error:  # the cause may be one name, or a right that the role lacks
             if sqlstate(error).startswith("42"):
-                self._alone_until = clock() + _TIME_WITHOUT_BATCHES
+                self._alone_until = clock() + timeouts.BATCH_RETRY_INTERVAL
         else:
             answered = list(answers)
             for call, answer in answers.items():
@@ -175,16 +173,16 @@ class Batches:
         now = clock()
         for call in calls:
             if call.sent is not None:
-                is_late = now >= call.sent + call.times.answer
+                is_late = now >= call.sent + call.timing.attempt_timeout
                 if is_late and call.leave(Unconnected("no answer in time")):
                     self._connections.close_idle()  # its next try needs a new connection
             # A long queue is no error while it moves.
-            elif (stalled := now - max(call.since, self._progress)) >= 1:
+            elif (stalled := now - max(call.since, self._progress)) >= timeouts.STALL_TIMEOUT:
                 if stalled >= min(call.patience, self._connections.patience(call.login_time)):
                     call.leave(self._connections.excuse())
         self._staff()
         if calls:
-            self._timer.set(self._watch, now + _LATE)
+            self._timer.set(self._watch, now + timeouts.LATE_BATCH_TIMEOUT)
 
 
 def _precedes(call: Call, other: Call) -> bool:
@@ -202,6 +200,6 @@ def _ask(session: Session, statement: str, changes: dict[Call, Change]) -> dict[
         for group, keys in ((releases, "released holder keep"), (tries, "name owner ttl"))
         for place, key in enumerate(keys.split())
     }
-    until = clock() + max(call.times.answer for call in changes)
+    until = clock() + max(call.timing.attempt_timeout for call in changes)
     answers = elements(session.ask(statement, arrays, until))
     return {call: each for call, each in zip([*releases, *tries], answers, strict=True) if each}

@@ -8,11 +8,12 @@ import threading
 from collections.abc import Callable
 from typing import NamedTuple
 
-from ._clock import Latch
+from . import _timeouts as timeouts
+from ._clock import Latch, clock
 from ._db.session import Session
 from ._errors import Unanswered, Unconnected
 from ._steps import Step, Steps
-from ._timeouts import LOGIN_TIME, Times, clock
+from ._timeouts import Timing
 
 
 class Change(NamedTuple):
@@ -32,7 +33,7 @@ class Call(Step):
         self,
         send: "Callable[[Call, bool], object]",
         job: Callable[[Session], str | None],
-        times: Times,
+        timing: Timing,
         *,
         change: Change | None = None,
         patience: float = math.inf,
@@ -44,12 +45,14 @@ class Call(Step):
         is_holding: The lease is held, so a login that hangs is soon replaced.
         """
         super().__init__()
-        self.times = times
+        self.timing = timing
         self.change = change
         self.patience = patience
         self.is_urgent = is_urgent
         # The driver's limit for a login. libpq can end up to a second early.
-        self.login_time = times.connect if is_holding else LOGIN_TIME + 1
+        self.login_time = (
+            timing.renewal_connect_timeout if is_holding else timeouts.CONNECT_TIMEOUT + 1
+        )
         self.since = clock()
         self.sent: float | None = None
         self.schema = ""

@@ -5,17 +5,25 @@ Timers stand still while the machine is suspended, so no wait is longer than a s
 """
 
 import math
+import sys
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from contextvars import Context
+from functools import partial
 
 from ._errors import log
-from ._timeouts import clock
 
 Job = Callable[[], object]
 
 _round = threading.local()
+
+if sys.platform == "linux":
+    # This clock keeps counting while the machine is suspended.
+    clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
+else:
+    clock = time.monotonic
 
 
 def start_thread(work: Job) -> None:

@@ -13,10 +13,11 @@ import weakref
 from collections.abc import Callable
 from functools import partial
 
+from . import _timeouts as timeouts
 from ._acquisition import Acquisition
 from ._batches import Batches
 from ._calls import Call
-from ._clock import Clock, Job, Latch
+from ._clock import Clock, Job, Latch, clock
 from ._db.connections import Connections
 from ._db.session import Session, finish_cancel_requests
 from ._db.sources import Source
@@ -28,11 +29,9 @@ from ._releases import Releases
 from ._renewer import Renewer
 from ._runs import Run
 from ._tenure import Names, Process, Tenure, checked_names
-from ._timeouts import CANCEL_TIME, RELEASE_TIME, Times, clock
+from ._timeouts import Timing
 from ._waits import Waits
 from ._workers import Workers
-
-_STOP_TIME = 1  # at the exit, for work in other threads; also for the log, events and cancels
 
 _all: set["weakref.ref[Parts]"] = set()
 _dismissed: set[int] = set()  # the threads that worked or waited when the exit began
@@ -100,8 +99,8 @@ class Parts:
             connections.is_retired = True
         return connections.is_retired
 
-    def prepare(self, name: Names, times: Times, run: Run | None, taker: object) -> Acquisition:
-        tenure = Tenure(checked_names(name), times, run, taker, self._process)
+    def prepare(self, name: Names, timing: Timing, run: Run | None, taker: object) -> Acquisition:
+        tenure = Tenure(checked_names(name), timing, run, taker, self._process)
         if not tenure.names:
             tenure.warn("the list of names is empty, so the work runs without a lease")
         parts = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)
@@ -112,7 +111,7 @@ class Parts:
         self._connections.catch_up()
         tenure.on_end = partial(self._forget, tenure)
         self._tenures[tenure] = acquisition
-        if tenure.times.wait:
+        if tenure.timing.wait:
             self._deadlocks.note_wait(tenure)
         if self.releases.is_closed:
             acquisition.give_up()
@@ -124,15 +123,15 @@ class Parts:
 
     def call(self, job: Callable[[Session, float], str | None]) -> str | None:
         """Runs statements that belong to no tenure. The job gets the limit for their answers."""
-        until, times = clock() + RELEASE_TIME, Times.checked(30, 0, None, None)
-        call = Call(self._batches.send, lambda session: job(session, until), times)
+        until, timing = clock() + timeouts.RELEASE_TIMEOUT, Timing.checked(30, 0, None, None)
+        call = Call(self._batches.send, lambda session: job(session, until), timing)
         try:
             self._connections.catch_up()
             self._calls.add(call)
             call.start(may_block=True)
             if not call.wait(until):
                 call.leave(self._connections.excuse())
-            if not call.wait(until + CANCEL_TIME) or call.error:
+            if not call.wait(until + timeouts.CANCEL_TIMEOUT) or call.error:
                 raise call.error or Error("no answer in time")
             return call.answer
         finally:
@@ -154,9 +153,9 @@ class Parts:
             tenure.lose(why)
 
     def wait_after_close(self) -> None:
-        self._wait_for_releases(self.releases.closed_at + RELEASE_TIME)
+        self._wait_for_releases(self.releases.closed_at + timeouts.CLOSE_TIMEOUT)
         self._timer.set(self._end_if_closed, 0)
-        self._has_ended.wait(clock() + _STOP_TIME * (not self._tenures))
+        self._has_ended.wait(clock() + timeouts.FLUSH_TIMEOUT * (not self._tenures))
 
     def _give_up(self) -> None:
         for acquisition in self._tenures.copy().values():
@@ -169,10 +168,12 @@ class Parts:
                 if clock() >= min(until, tenure.awaited_until):
                     break
                 tenure.ended.wait(min(until, clock() + 0.05))
-        finish_cancel_requests(clock() + _STOP_TIME)
+        finish_cancel_requests(clock() + timeouts.FLUSH_TIMEOUT)
         if self._events:
-            self._events.flush(clock() + _STOP_TIME)
-        self._log.flush(clock() + _STOP_TIME)  # last, because a failure of `on_event` is logged
+            self._events.flush(clock() + timeouts.FLUSH_TIMEOUT)
+        self._log.flush(
+            clock() + timeouts.FLUSH_TIMEOUT
+        )  # last, because a failure of `on_event` is logged
 
     def _forget(self, tenure: Tenure) -> None:
         self._deadlocks.forget(tenure)
@@ -205,9 +206,9 @@ def _leave_all() -> None:
                 tenure.fail(SystemExit("the program has exited"))
                 parts.releases.start(tenure)
     for tenure in running:
-        tenure.ended.wait(began + _STOP_TIME)
+        tenure.ended.wait(began + timeouts.FLUSH_TIMEOUT)
         for teller in tenure.tellers:
-            teller.wait(began + _STOP_TIME)
+            teller.wait(began + timeouts.FLUSH_TIMEOUT)
     for parts in here:
-        parts._wait_for_releases(began + RELEASE_TIME)
-    finish_cancel_requests(began + _STOP_TIME)  # of objects that are gone
+        parts._wait_for_releases(began + timeouts.CLOSE_TIMEOUT)
+    finish_cancel_requests(began + timeouts.FLUSH_TIMEOUT)  # of objects that are gone

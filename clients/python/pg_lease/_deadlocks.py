@@ -5,13 +5,10 @@ Invariant: this only warns, because another thread can release what the waiting 
 
 from collections.abc import Iterator
 
-from ._clock import Clock
+from . import _timeouts as timeouts
+from ._clock import Clock, clock
 from ._log import Log
 from ._tenure import Tenure
-from ._timeouts import clock
-
-_LONG_WAIT = 10
-_PAUSE = 0.5  # between two looks at all leases of the process
 
 _held: dict[str, tuple[Tenure, object]] = {}  # by any Leases object, with its origin
 
@@ -29,7 +26,7 @@ class Deadlocks:
             if held and held.taker is tenure.taker and _works(held) and origin == self._origin:
                 tenure.warn(f'a thread or task waits for lease "{name}", which it holds itself')
                 return
-        self._waiting[tenure] = at = clock() + _LONG_WAIT
+        self._waiting[tenure] = at = clock() + timeouts.DEADLOCK_WARNING_DELAY
         self._timer.ensure(self._look, at)
 
     def note_held(self, tenure: Tenure) -> None:
@@ -52,7 +49,7 @@ class Deadlocks:
                 if is_waiting and (held := holders.get(tenure.taker)):
                     self._log.write(_warning(held, tenure))
         if later := [at for at in waiting.values() if at > now]:
-            self._timer.set(self._look, max(min(later), now + _PAUSE))
+            self._timer.set(self._look, max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL))
 
 
 def _works(tenure: Tenure) -> bool:
@@ -60,7 +57,9 @@ def _works(tenure: Tenure) -> bool:
 
 
 def _warning(held: Tenure, awaited: Tenure) -> str:
-    wait = f"has waited {_LONG_WAIT} s for {awaited.title}: if this is a deadlock"
+    wait = (
+        f"has waited {timeouts.DEADLOCK_WARNING_DELAY} s for {awaited.title}: if this is a deadlock"
+    )
     if held.state.is_stopped:
         return (
             f"a thread or task keeps {held.title} by the fence of its open transaction, and {wait},"

@@ -10,6 +10,7 @@ from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Protocol, Self
 
+from ._clock import clock
 from ._db.fence import (
     FencedTransaction,
     Link,
@@ -22,7 +23,7 @@ from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_WORK
 from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
 from ._releases import Releases
 from ._tenure import Tenure
-from ._timeouts import Seconds, clock, seconds
+from ._timeouts import Seconds, seconds
 
 # After these SQLSTATEs a statement has certainly changed nothing. Other errors can follow a commit.
 _ROLLED_BACK = ("22", "42", "0A", "25006", "40001", "40P01", "55P03")

@@ -12,7 +12,9 @@ from collections.abc import Callable
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
+from . import _timeouts as timeouts
 from ._acquisition import Acquisition
+from ._clock import clock
 from ._components import Parts, end_dismissed_thread
 from ._db.pools import source_for
 from ._db.session import Session
@@ -22,7 +24,7 @@ from ._events import Event
 from ._lease import Lease
 from ._runs import Period, Run
 from ._tenure import Names, Tenure, checked_names
-from ._timeouts import CANCEL_TIME, Seconds, Times, clock
+from ._timeouts import Seconds, Timing
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -49,12 +51,12 @@ def checked(
     keep: Seconds | None = None,
     grace: Seconds | None = None,
     **of_run: Any,
-) -> tuple[Times, Run | None]:
+) -> tuple[Timing, Run | None]:
     for unknown in of_run.keys() - RunOptions.__optional_keys__ if of_run else ():
         similar = difflib.get_close_matches(unknown, ["ttl", "wait", *RunOptions.__annotations__])
         hint = f": did you mean {similar[0]}?" if similar else ""
         raise TypeError(f"unknown option {unknown}{hint}")
-    return Times.checked(ttl, wait, keep, grace), Run.checked(**of_run) if of_run else None
+    return Timing.checked(ttl, wait, keep, grace), Run.checked(**of_run) if of_run else None
 
 
 def not_acquired(tenure: Tenure) -> NotAcquired:
@@ -151,13 +153,13 @@ class BaseLeases:
         return [parts for parts in known if parts and parts.pid == os.getpid()]
 
     def _prepare(
-        self, name: Names, times: Times, run: Run | None, taker: object
+        self, name: Names, timing: Timing, run: Run | None, taker: object
     ) -> tuple[Parts, Acquisition]:
         """Has no effect yet, so the caller can arrange for `abandon` first."""
         end_dismissed_thread()
         self._source.note_caller()
         parts = self._parts()
-        return parts, parts.prepare(name, times, run, taker)
+        return parts, parts.prepare(name, timing, run, taker)
 
     def _is_granted(self, parts: Parts, acquisition: Acquisition) -> bool:
         """Returns the outcome of an acquisition that is done, or raises its error."""
@@ -348,7 +350,7 @@ class Leases(BaseLeases):
     def _take(
         self,
         name: Names,
-        times: Times,
+        timing: Timing,
         run: Run | None,
         use: Callable[[Lease], R],
         stop: Callable[[], object] | None = None,
@@ -357,11 +359,11 @@ class Leases(BaseLeases):
 
         A signal handler can raise between any two lines. That leaves no lease behind.
         """
-        parts, acquisition = self._prepare(name, times, run, threading.current_thread())
+        parts, acquisition = self._prepare(name, timing, run, threading.current_thread())
         tenure = acquisition.tenure
         try:
             parts.start(acquisition, may_block=not stop)  # this thread has to poll `stop`
-            while not acquisition.done.wait(clock() + 0.1 if stop else math.inf):
+            while not acquisition.done.wait(clock() + timeouts.POLL_INTERVAL if stop else math.inf):
                 if stop and stop():
                     raise not_acquired(tenure)
             if not self._is_granted(parts, acquisition):
@@ -370,5 +372,5 @@ class Leases(BaseLeases):
         except BaseException as error:
             if not tenure.is_releasing and tenure.is_here:
                 acquisition.abandon(error)
-                tenure.left.wait(clock() + CANCEL_TIME)
+                tenure.left.wait(clock() + timeouts.CANCEL_TIMEOUT)
             raise

@@ -9,12 +9,10 @@ import threading
 from collections import deque
 from functools import partial
 
-from ._clock import Clock, Job, Latch, run_safely
+from . import _timeouts as timeouts
+from ._clock import Clock, Job, Latch, clock, run_safely
 from ._errors import log, one_line
-from ._timeouts import clock
 from ._workers import Workers
-
-_QUIET_TIME = 10
 
 
 class Log:
@@ -39,7 +37,7 @@ class Log:
         if withheld is not empty:
             withheld.append(message)
             return None
-        self._timer.set(partial(self._sum_up, kind), clock() + _QUIET_TIME)
+        self._timer.set(partial(self._sum_up, kind), clock() + timeouts.LOG_INTERVAL)
         return self.write(message, error)
 
     def sum_up(self) -> None:
@@ -76,7 +74,9 @@ class Outage:
 
     __slots__ = ("_log", "_shortest_pause", "_since", "_verb")
 
-    def __init__(self, log: Log, verb: str, shortest_pause: float) -> None:
+    def __init__(
+        self, log: Log, verb: str, shortest_pause: float = timeouts.ACQUIRE_BACKOFF
+    ) -> None:
         self._log = log
         self._verb = verb
         self._shortest_pause = shortest_pause
@@ -96,5 +96,5 @@ class Outage:
             self._since = now
             self._log.warn(self._verb, f"could not {self._verb} {what}: {one_line(error)}")
             return now
-        pause = min((now - self._since) / 4, (limit - now) / 10, 30)
+        pause = min((now - self._since) / 4, (limit - now) / 10, timeouts.MAX_BACKOFF)
         return math.floor((now + max(pause, self._shortest_pause)) * 10) / 10

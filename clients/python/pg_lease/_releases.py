@@ -9,9 +9,10 @@ import math
 from collections.abc import Callable
 from functools import partial
 
+from . import _timeouts as timeouts
 from ._batches import Batches
 from ._calls import Call, Change
-from ._clock import Clock
+from ._clock import Clock, clock
 from ._db.connections import Connections
 from ._db.session import CANCELED, LOCKED, Session
 from ._db.statements import RELEASE_EACH, elements
@@ -22,15 +23,7 @@ from ._roles import changes_of_role
 from ._runs import RUN_IS_OVER, Ask, Run
 from ._steps import Pause, Steps, run
 from ._tenure import Tenure
-from ._timeouts import CANCEL_TIME, RELEASE_TIME, clock, interval
-
-_TIME_AFTER_LOSS = 1
-_TIME_AT_FENCE = 0.2  # until the caller returns
-_FIRST_PAUSE = 0.02  # at a lock
-_LONGEST_PAUSE = 0.5
-_COMMIT_POLL_TIME = 0.01  # asks only the driver
-_LONGEST_RECORD = 3600
-_RECORD_AFTER_CLOSE = 2  # leaves close() the time for the release
+from ._timeouts import interval
 
 
 class Releases:
@@ -76,14 +69,14 @@ class _Release:
         self._releases = releases
         self._timer = releases.timer
         self._began = self._sent = clock()
-        usual = RELEASE_TIME if tenure.state.is_held else CANCEL_TIME
-        self._patience = _TIME_AFTER_LOSS if tenure.why else usual  # of the caller
+        usual = timeouts.RELEASE_TIMEOUT if tenure.state.is_held else timeouts.CANCEL_TIMEOUT
+        self._patience = timeouts.LOST_RELEASE_TIMEOUT if tenure.why else usual  # of the caller
         self._may_be_free = False  # although the lease was held until the work ended
         tenure.begin_release()
 
     def start(self, may_block: bool) -> None:
         tenure = self._tenure
-        if tenure.why and self._began >= tenure.renewed + tenure.times.useful:
+        if tenure.why and self._began >= tenure.renewed + tenure.timing.loss_timeout:
             # The server has not answered the renewals, so the caller does not wait for it.
             self._let_caller_go()
             may_block = False
@@ -97,7 +90,9 @@ class _Release:
             yield from self._record(record)  # the caller waits, however long that takes
             record, self._may_be_free, self._began = None, True, clock()
         self._timer.set(self._let_caller_go, self._began + self._patience)
-        tenure.awaited_until = self._began + (_TIME_AFTER_LOSS if tenure.why else RELEASE_TIME)
+        tenure.awaited_until = self._began + (
+            timeouts.LOST_RELEASE_TIMEOUT if tenure.why else timeouts.RELEASE_TIMEOUT
+        )
         if record and record.failure is not None:
             yield from self._record(record)
         self._releases.renewer.remove(tenure)
@@ -113,7 +108,7 @@ class _Release:
     def _record(self, record: Run) -> Steps[None]:
         """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
         tenure, releases, began = self._tenure, self._releases, self._began
-        claim, late = tenure.parameters, began + tenure.times.stall
+        claim, late = tenure.parameters, began + tenure.timing.stall_timeout
         # The transaction of finish() rolls back as soon as the caller has got the work's error.
         is_behind_work = record.is_finished_by_work and tenure.may_have_open_fence()
 
@@ -125,8 +120,8 @@ class _Release:
             record.finish(ask, claim, may_wait)
 
         def limit() -> float:
-            closing = releases.closed_at + _RECORD_AFTER_CLOSE
-            return min(tenure.expiry, began + _LONGEST_RECORD, closing)
+            closing = releases.closed_at + timeouts.CLOSING_RECORD_TIMEOUT
+            return min(tenure.expiry, began + timeouts.RECORD_TIMEOUT, closing)
 
         releases.renewer.share(tenure, late)
         waits = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
@@ -139,7 +134,7 @@ class _Release:
 
     def _check(self, record: Run) -> Steps[None]:
         """Follows `finish()`, whose transaction has ended, because its fence has."""
-        tenure, limit = self._tenure, clock() + RELEASE_TIME
+        tenure, limit = self._tenure, clock() + timeouts.RELEASE_TIMEOUT
 
         def read(session: Session, until: float) -> str | None:
             return record.state(self._briefly(session, until), tenure.parameters)
@@ -149,7 +144,7 @@ class _Release:
             tenure.lose("the end of its run was not recorded: finish() was rolled back")
 
     def _briefly(self, session: Session, until: float) -> Ask:
-        return partial(session.ask_briefly, until=until, patience=self._tenure.times.stall)
+        return partial(session.ask_briefly, until=until, patience=self._tenure.timing.stall_timeout)
 
     def _release(self) -> Steps[bool]:
         """Returns whether the server has answered."""
@@ -159,8 +154,8 @@ class _Release:
                 yield Pause(self._timer, math.inf, call.flight)
         if not (tenure.may_hold or tenure.unanswered) or tenure.state.is_handed_over:
             return False
-        keep = interval(tenure.times.keep) if tenure.state.has_work else None
-        claim, limit = tenure.parameters, clock() + tenure.times.ttl
+        keep = interval(tenure.timing.keep) if tenure.state.has_work else None
+        claim, limit = tenure.parameters, clock() + tenure.timing.ttl
 
         def ask(session: Session, until: float) -> str | None:
             if self._must_be_quiet(session):
@@ -199,7 +194,14 @@ class _Release:
             return changes_of_role(session, [tenure]).get(tenure)
 
         send = self._releases.batches.send
-        call = Call(send, ask, tenure.times, patience=1, is_urgent=True, is_holding=True)
+        call = Call(
+            send,
+            ask,
+            tenure.timing,
+            patience=timeouts.STALL_TIMEOUT,
+            is_urgent=True,
+            is_holding=True,
+        )
         yield call
         return call.answer
 
@@ -216,7 +218,7 @@ class _Release:
         at_lock: Is logged once if the statement meets a lock.
         """
         tenure, releases = self._tenure, self._releases
-        outage, patience, pause = None, RELEASE_TIME, 0.0
+        outage, patience, pause = None, timeouts.RELEASE_TIMEOUT, 0.0
 
         def job(session: Session) -> str | None:
             now = clock()  # half of the time is left for a try on a new connection
@@ -232,7 +234,7 @@ class _Release:
             call = Call(
                 releases.batches.send,
                 job,
-                tenure.times,
+                tenure.timing,
                 change=change,
                 patience=limit() - clock(),
                 is_urgent=not pause,  # many at a lock must not stall others
@@ -246,7 +248,9 @@ class _Release:
                 raise error
             if isinstance(error, Unanswered):
                 self._may_be_free, patience = True, 2 * patience
-            pause_at_lock = min(max(2 * pause, _FIRST_PAUSE), _LONGEST_PAUSE)
+            pause_at_lock = min(
+                max(2 * pause, timeouts.MIN_LOCK_BACKOFF), timeouts.MAX_LOCK_BACKOFF
+            )
             is_locked = sqlstate(error) == LOCKED or (at_lock and sqlstate(error) == CANCELED)
             if is_locked and clock() + pause_at_lock < limit():
                 if at_lock and not pause:
@@ -254,7 +258,7 @@ class _Release:
                 again, pause = clock() + pause_at_lock, pause_at_lock
                 self._note_lock(again)
             else:
-                outage = outage or Outage(releases.log, verb, 0.3)
+                outage = outage or Outage(releases.log, verb, timeouts.RELEASE_BACKOFF)
                 again = outage.again(tenure.title, error, limit())
             is_unwanted = releases.is_closed and again >= tenure.awaited_until
             if is_final(error) or again >= limit() or is_unwanted:
@@ -267,14 +271,14 @@ class _Release:
 
     def _await_commit(self, until: float) -> Steps[None]:
         while self._tenure.may_have_open_fence() and clock() < until:
-            yield Pause(self._timer, clock() + _COMMIT_POLL_TIME)
+            yield Pause(self._timer, clock() + timeouts.COMMIT_POLL_INTERVAL)
 
     def _note_lock(self, again: float) -> None:
         """Lets the caller go, unless it awaits the record of its success. close() waits on."""
         if self._tenure.awaited_until < math.inf:
-            patience = 0 if self._tenure.may_have_open_fence() else _TIME_AT_FENCE
+            patience = 0 if self._tenure.may_have_open_fence() else timeouts.FENCE_TIMEOUT
             self._timer.set(self._let_caller_go, self._began + patience)
-            self._tenure.awaited_until = again + RELEASE_TIME
+            self._tenure.awaited_until = again + timeouts.RELEASE_TIMEOUT
 
     def _let_caller_go(self) -> None:
         def steps() -> Steps[None]:

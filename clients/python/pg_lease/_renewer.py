@@ -11,7 +11,8 @@ from contextlib import suppress
 from functools import partial
 from itertools import chain, islice
 
-from ._clock import Clock, Job, Latch
+from . import _timeouts as timeouts
+from ._clock import Clock, Job, Latch, clock
 from ._db.connections import Connections, Purpose
 from ._db.session import Session
 from ._db.statements import NO_WAIT, ONE, RENEW_EACH, elements
@@ -19,12 +20,11 @@ from ._errors import sqlstate
 from ._log import Log, Outage
 from ._roles import changes_of_role
 from ._tenure import Tenure
-from ._timeouts import Times, clock
+from ._timeouts import Timing
 from ._workers import Workers
 
 _BATCH = 250
 _BATCH_BEFORE_1_2 = 10  # each lease has its own statement there
-_PAUSE = 0.2  # for a lease whose row is locked
 
 
 class Renewer:
@@ -32,7 +32,7 @@ class Renewer:
         self._connections = connections
         self._timer = timer
         self._threads = threads
-        self._outage = Outage(log, "renew", _PAUSE)
+        self._outage = Outage(log, "renew", timeouts.RENEWAL_BACKOFF)
         self._rounds = Clock()  # a thread of its own, because a round waits for the server
         self._lock = threading.Lock()
         self._due: dict[Tenure, float] = {}  # the time of each next renewal
@@ -43,7 +43,7 @@ class Renewer:
         self._replacement: tuple[Job, float] | None = None  # the alarm of the current batch
 
     def add(self, tenure: Tenure) -> None:
-        due = tenure.renewed + tenure.times.renewal
+        due = tenure.renewed + tenure.timing.renewal_interval
         with self._lock:
             if not self._due:
                 self._outage.end()
@@ -91,7 +91,7 @@ class Renewer:
                 tenure.note_not_held()
                 self._forget(tenure)
             due = self._due.copy()
-        not_before = now + _PAUSE
+        not_before = now + timeouts.RENEWAL_BACKOFF
         try:
             not_before = self._renew(list(due)) if min(due.values(), default=now) < now else now
         finally:
@@ -100,9 +100,9 @@ class Renewer:
 
     def _renew(self, tenures: list[Tenure]) -> float:
         """Renews the leases that are due. Returns the earliest time of the next round."""
-        shortest = min((each.times for each in tenures), key=lambda times: times.ttl)
+        shortest = min((each.timing for each in tenures), key=lambda timing: timing.ttl)
         try:
-            session = self._connections.take(Purpose.RENEWAL, shortest.connect)
+            session = self._connections.take(Purpose.RENEWAL, shortest.renewal_connect_timeout)
             try:
                 while self._send_batch(session):
                     pass
@@ -125,8 +125,8 @@ class Renewer:
         batch = _choose(due, locked, size)
         if not batch:
             return False
-        shortest = min((each.times for each in due), key=lambda times: times.ttl)
-        patience, sent, end = max(shortest.silence, self._least_patience), clock(), Latch()
+        shortest = min((each.timing for each in due), key=lambda timing: timing.ttl)
+        patience, sent, end = max(shortest.renewal_timeout, self._least_patience), clock(), Latch()
         job = partial(self._threads.submit, partial(self._replace, session, shortest, end))
         with self._lock:
             self._replace_at(job, sent + patience)
@@ -155,18 +155,18 @@ class Renewer:
         self._replacement = (job, at)
         self._timer.set(job, at)
 
-    def _replace(self, silent: Session, times: Times, end: Latch) -> None:
+    def _replace(self, silent: Session, timing: Timing, end: Latch) -> None:
         """Gets another connection for the next round, and then ends a batch that is still open."""
         self._connections.distrust_all()  # the others are probably as silent
         spare = None
         while not end.is_set:
             if not spare and self._due:
                 with suppress(Exception):
-                    spare = self._connections.take(Purpose.RENEWAL, times.connect)
+                    spare = self._connections.take(Purpose.RENEWAL, timing.renewal_connect_timeout)
             with self._lock:
                 if not end.is_set and (spare or not self._due):
                     silent.hurry(clock())
-            end.wait(clock() + _PAUSE)
+            end.wait(clock() + timeouts.RENEWAL_BACKOFF)
         if spare:
             self._connections.give_back(spare)
 
@@ -179,11 +179,11 @@ class Renewer:
             self._forget(tenure)
         elif None in answers:
             self._locked.add(tenure)
-            self._due[tenure] = clock() + _PAUSE
+            self._due[tenure] = clock() + timeouts.RENEWAL_BACKOFF
         else:
             tenure.count_from(sent)
             self._locked.discard(tenure)
-            self._due[tenure] = sent + tenure.times.renewal
+            self._due[tenure] = sent + tenure.timing.renewal_interval
             if "f" not in answers:
                 tenure.report("renewal", sent)
 
@@ -191,7 +191,7 @@ class Renewer:
 def _choose(due: dict[Tenure, float], locked: set[Tenure], size: int) -> list[Tenure]:
     """Returns the most urgent leases, then locked ones, then those that will soon be due."""
     now = clock()
-    soon = [t for t, at in due.items() if at <= now + t.times.ttl / 12 and t not in locked]
+    soon = [t for t, at in due.items() if at <= now + t.timing.ttl / 12 and t not in locked]
     soon.sort(key=lambda tenure: tenure.stop_work_at)
     again = sorted((tenure for tenure in locked if due[tenure] <= now), key=due.__getitem__)
     urgent = (tenure for tenure in soon if due[tenure] <= now)

@@ -6,11 +6,11 @@ Invariant: the question is asked only after a refusal, and its failure changes n
 import json
 from contextlib import suppress
 
+from ._clock import clock
 from ._db.session import Session
 from ._db.statements import OTHER_ROLES
 from ._errors import ONE_ROLE
 from ._tenure import Tenure
-from ._timeouts import clock
 
 
 def changes_of_role(session: Session, refused: list[Tenure]) -> dict[Tenure, str]:
@@ -19,7 +19,10 @@ def changes_of_role(session: Session, refused: list[Tenure]) -> dict[Tenure, str
     roles = {}
     if tokens:
         arguments = {"name": list(tokens), "token": list(tokens.values())}
-        until, patience = clock() + refused[0].times.answer, refused[0].times.stall
+        until, patience = (
+            clock() + refused[0].timing.attempt_timeout,
+            refused[0].timing.stall_timeout,
+        )
         with suppress(Exception):
             roles = json.loads(session.ask_briefly(OTHER_ROLES, arguments, until, patience) or "{}")
     return {

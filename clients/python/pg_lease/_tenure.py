@@ -19,14 +19,14 @@ from typing import Any
 from uuid import UUID
 
 from ._calls import Call
-from ._clock import Clock, Job, Latch
+from ._clock import Clock, Job, Latch, clock
 from ._db.fence import FencedTransaction
 from ._db.statements import ONE, SEVERAL, Statements, elements
 from ._errors import ONE_ROLE, Error, one_line
 from ._events import Events, History, Kind
 from ._log import Log
 from ._runs import Run
-from ._timeouts import Times, clock, interval
+from ._timeouts import Timing, interval
 from ._workers import Workers
 
 Names = str | Iterable[str]
@@ -89,7 +89,7 @@ class Process:
 @dataclass(slots=True, eq=False, repr=False)
 class Tenure:
     names: tuple[str, ...]
-    times: Times
+    timing: Timing
     run: Run | None
     taker: object  # the thread or task that has asked for the lease
     _process: Process
@@ -131,7 +131,7 @@ class Tenure:
         self.parameters = {
             "name": self.names[0] if self.is_single else list(self.names),
             "owner": self.owner,
-            "ttl": interval(self.times.ttl),
+            "ttl": interval(self.timing.ttl),
             "token": None,  # or a list of tokens
         }
         self.threads = {threading.get_ident()}
@@ -148,7 +148,7 @@ class Tenure:
 
     @property
     def expiry(self) -> float:
-        return self.renewed + self.times.ttl
+        return self.renewed + self.timing.ttl
 
     @property
     def is_here(self) -> bool:
@@ -199,7 +199,7 @@ class Tenure:
         self.renewed = sent
         if not self.is_lost() and not self.state.is_stopped:
             self.trouble = None
-            self.stop_work_at = sent + self.times.useful
+            self.stop_work_at = sent + self.timing.loss_timeout
             self._process.clock.set(self.is_lost, self.stop_work_at)
 
     def hold(self) -> None:
@@ -296,7 +296,7 @@ class Tenure:
     @contextmanager
     def time_limit(self, alarm: Job) -> Iterator[None]:
         """Runs a job, which must not wait, if the block takes longer than an answer may."""
-        self._process.clock.set(alarm, clock() + self.times.answer)
+        self._process.clock.set(alarm, clock() + self.timing.attempt_timeout)
         try:
             yield
         finally:

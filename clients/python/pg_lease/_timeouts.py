@@ -1,23 +1,60 @@
-"""The times of a lease, in seconds. They are the same as in leasectl and in other languages."""
+"""The timeouts of the library, in seconds, named as in doc/internals/libraries.md."""
 
 import math
-import sys
-import time
 from datetime import timedelta
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Final
 
 Seconds = float | timedelta
 
-LOGIN_TIME = 10  # for a connection of a call that holds nothing yet
-RELEASE_TIME = 5  # limit for the answer to a release
-CANCEL_TIME = 2  # for the answer to a statement that is given up
-_LONGEST_WAIT = 100 * 365 * 86400  # a longer one has no limit
+# Acquiring
+WAIT_SLACK = 5  # The response to lease_acquire may arrive this long after the end of the wait.
+POLL_INTERVAL = 0.1  # Paces a waiter that has no connection, and the calls of `stop`.
+ACQUIRE_BACKOFF = 0.5  # An acquisition pauses at least this long after a repeated error.
+MAX_BACKOFF = 30  # No retry pauses longer than this.
+CANCEL_TIMEOUT = 2  # A cancelled attempt may still be granted, so its response is awaited.
+CANCEL_RETRY_INTERVAL = 0.3  # A cancel request can overtake its statement, so it is sent again.
+SLOT_CHECK_INTERVAL = 1  # Polling waiters check this often whether the server has spare slots.
+DEADLOCK_WARNING_DELAY = 10  # A holder that waits this long for another lease may be deadlocked.
+DEADLOCK_CHECK_INTERVAL = 0.5  # Each check visits all leases of the process, so it is paced.
+_MAX_WAIT = 100 * 365 * 86400  # A longer wait counts as unlimited.
 
-if sys.platform == "linux":
-    clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME)  # runs while the machine is suspended
-else:
-    clock = time.monotonic
+# Batches
+LATE_BATCH_TIMEOUT = 0.05  # After this, a batch no longer holds back the next one.
+BATCH_RETRY_INTERVAL = 60  # If the server cannot run batches, calls go alone for this long.
+STALL_TIMEOUT = 1  # Queued calls time out only after the queue has not moved for this long.
+MIN_QUEUE_TIMEOUT = 2  # Even a caller with a shorter wait gets this long to find a connection.
+
+# Renewing and releasing
+RENEWAL_BACKOFF = 0.2  # A renewal pauses this long after an error or a locked row.
+RECORD_TIMEOUT = 3600  # VACUUM FULL can lock the table of runs, and a success must not be lost.
+RELEASE_TIMEOUT = 5  # The caller should not wait long for a lease that expires anyway.
+LOST_RELEASE_TIMEOUT = 1  # After a loss, the server is probably unreachable.
+FENCE_TIMEOUT = 0.2  # The fence that blocks a release may belong to the caller.
+RELEASE_BACKOFF = 0.3  # A release or record pauses at least this long after a repeated error.
+MIN_LOCK_BACKOFF = 0.02  # A release or record that meets a lock doubles its pause from this value,
+MAX_LOCK_BACKOFF = 0.5  # up to this one.
+COMMIT_POLL_INTERVAL = 0.01  # A deferred release checks the driver's transaction status this often.
+
+# Connections
+CONNECT_TIMEOUT = 10  # Applies while nothing is held, so nothing can expire.
+FALLBACK_TIMEOUT = 1  # After this, the library borrows instead of connecting, or the reverse.
+CONNECT_FAILURE_WINDOW = 60  # After the pool has stood in for a connect, it is preferred this long.
+REFUSAL_WINDOW = 5  # After connecting has failed, even a full pool is preferred this long.
+SUSPECT_WINDOW = 60  # After a failover, borrowed connections must respond before they are used.
+SHORTAGE_WINDOW = 1  # After a call found no connection, calls share the renewer's for this long.
+POOL_TIMEOUT = 0.1  # A pool that takes longer than this has no free connection.
+POOL_HEAD_START = 0.2  # A pool that is still connecting looks full, so it gets this long to finish.
+LIMIT_CHECK_INTERVAL = 30  # Other processes change how much of a connection limit is free.
+IDLE_TIMEOUT = 60  # Frees connection slots, and avoids connections that a router has dropped.
+TEST_IDLE_TIMEOUT = 1  # DROP DATABASE waits only five seconds for the sessions of a test database.
+
+# Closing and background threads
+CLOSE_TIMEOUT = 5  # An exiting process gives its releases a chance to finish.
+CLOSING_RECORD_TIMEOUT = 2  # After close(), a record leaves time for the release that follows it.
+FLUSH_TIMEOUT = 1  # Bounds the wait for the log, events, cancel requests and exiting threads.
+LOG_INTERVAL = 10  # Warnings of one kind are summarized for this long.
+THREAD_IDLE_TIMEOUT = 5  # A spare worker thread exits after this.
 
 
 def seconds(value: Seconds) -> float:
@@ -26,52 +63,53 @@ def seconds(value: Seconds) -> float:
 
 @lru_cache(64)
 def interval(value: float | None) -> str | None:
-    """Returns seconds as a text for the server."""
+    """Formats seconds as an SQL interval. An unlimited duration becomes NULL."""
     return None if value is None or value == math.inf else f"{value:.6f} s"
 
 
-class Times:
-    """All calls with the same options share one object, so it never changes."""
+class Timing:
+    """The durations that a caller has chosen for a lease, and the timeouts that follow from them.
+
+    All calls with the same options share one object, so it never changes.
+    """
 
     def __init__(self, ttl: float, grace: float, keep: float | None, wait: float) -> None:
         self.ttl: Final = ttl
-        # From the signal to the last moment at which the work should end
-        self.grace: Final = grace
-        # No other owner gets the lease until that time after the grant.
         self.keep: Final = keep
-        # Infinite for a wait without limit
-        self.wait: Final = wait
-        # For a scheduler that is late, and for clocks that run at different rates
+        self.wait: Final = wait  # An unlimited wait is infinite.
+        # The application needs time to stop.
+        self.grace: Final = grace
+        # Timers fire late, and clocks drift.
         self.margin: Final = min(max(ttl / 50, 0.02), 0.5)
-        # From a renewal until the work is told to stop, if no other renewal succeeds
-        self.useful: Final = ttl - self.margin - grace
-        # From one renewal to the next
-        self.renewal: Final = ttl / 3
-        # Without an answer to a renewal for so long, another connection takes over.
-        self.silence: Final = ttl / 6
-        # For so long, a statement may keep the renewer from its connection.
-        self.stall: Final = min(ttl / 6, 1)
-        # Limit for a connection for a lease that is held, in whole seconds
-        self.connect: Final = math.ceil(min(max(ttl / 6, 2), 10))
-        # Limit for the answer to a try or a hand-over
-        self.answer: Final = min(ttl, 10)
-        # To learn whether a try got the lease, after its answer was lost
-        self.doubt: Final = min(ttl, 5)
+        # The lease is lost this long after the last successful request was sent.
+        self.loss_timeout: Final = ttl - self.margin - grace
+        # One renewal may fail without harm.
+        self.renewal_interval: Final = ttl / 3
+        # Without a response for this long, the renewer retries on another connection.
+        self.renewal_timeout: Final = ttl / 6
+        # Another statement may occupy the renewer's connection for this long.
+        self.stall_timeout: Final = min(ttl / 6, STALL_TIMEOUT)
+        # A held lease cannot wait long for one host. libpq accepts only whole seconds.
+        self.renewal_connect_timeout: Final = math.ceil(min(max(ttl / 6, 2), 10))
+        # A later response to an attempt or a hand-over would be of no use.
+        self.attempt_timeout: Final = min(ttl, 10)
+        # After the end of a wait, the library retries this long to learn the result of an attempt.
+        self.in_doubt_timeout: Final = min(ttl, 5)
 
     @classmethod
     @lru_cache(64)
     def checked(
         cls, ttl: Seconds, wait: Seconds | None, keep: Seconds | None, grace: Seconds | None
-    ) -> "Times":
-        """Converts the arguments of a caller. Raises ValueError. The server checks `keep`."""
-        limit = seconds(ttl)
-        if not 1 <= limit < math.inf:
+    ) -> "Timing":
+        """Validates a caller's options, or raises ValueError. The server validates `keep`."""
+        ttl = seconds(ttl)
+        if not 1 <= ttl < math.inf:
             raise ValueError("ttl must be at least one second")
-        early = min(2.0, limit / 4) if grace is None else seconds(grace)
-        if not 0 <= early <= limit / 2:
+        grace = min(2.0, ttl / 4) if grace is None else seconds(grace)
+        if not 0 <= grace <= ttl / 2:
             raise ValueError("grace must be between 0 and half of the ttl")
-        patience = math.inf if wait is None else seconds(wait)
-        if not patience >= 0:
+        wait = math.inf if wait is None else seconds(wait)
+        if not wait >= 0:
             raise ValueError("wait must not be negative")
-        patience = math.inf if patience > _LONGEST_WAIT else patience
-        return cls(limit, early, None if keep is None else seconds(keep), patience)
+        wait = math.inf if wait > _MAX_WAIT else wait
+        return cls(ttl, grace, None if keep is None else seconds(keep), wait)

@@ -10,17 +10,16 @@ import threading
 from functools import partial
 from itertools import islice
 
+from . import _timeouts as timeouts
 from ._calls import Call
-from ._clock import Latch
+from ._clock import Latch, clock
 from ._db.connections import Connections, Purpose
 from ._db.session import Session
 from ._log import Log
 from ._tenure import Tenure
-from ._timeouts import clock
 from ._workers import Workers
 
 _LEAST = 4
-_LOOK_TIME = 1  # between two questions whether a full server has room again
 
 _POLLED = (
     "the server's queue gets at most {limit:.0f} of the awaited names, and the others are polled,"
@@ -102,7 +101,7 @@ class Waits:
         with self._lock:
             is_due = self._is_server_full and clock() >= self._next_look
             if is_due:
-                self._next_look = clock() + _LOOK_TIME
+                self._next_look = clock() + timeouts.SLOT_CHECK_INTERVAL
             return is_due
 
     def look_for_room(self, answer_time: float, session: Session) -> None:
@@ -153,7 +152,7 @@ class Waits:
         count = self._connections.count_waits()
         if not self._adapts or count < _LEAST:
             return
-        has_room = session.has_room(clock() + call.times.answer)
+        has_room = session.has_room(clock() + call.timing.attempt_timeout)
         with self._lock:
             self._adapted = max(self._adapted, count + 1) if has_room else max(count - 1, _LEAST)
             self._is_server_full = not has_room

@@ -8,10 +8,8 @@ import queue
 import threading
 from collections import deque
 
-from ._clock import Clock, Job, run_safely, start_thread
-from ._timeouts import clock
-
-_IDLE_TIME = 5
+from . import _timeouts as timeouts
+from ._clock import Clock, Job, clock, run_safely, start_thread
 
 
 class Workers:
@@ -62,7 +60,7 @@ class Workers:
         self._sleepers.append(bell)
         try:
             if not self._jobs and not self._is_closed:
-                bell.get(timeout=_IDLE_TIME)
+                bell.get(timeout=timeouts.THREAD_IDLE_TIMEOUT)
                 return True
         except queue.Empty:
             pass

@@ -43,7 +43,7 @@ from ._leases import (
 from ._releases import Releases
 from ._runs import Run
 from ._tenure import Names, Tenure
-from ._timeouts import Seconds, Times
+from ._timeouts import Seconds, Timing
 
 __all__ = ["Error", "Event", "Lease", "Leases", "Lost", "NotAcquired"]
 
@@ -386,12 +386,12 @@ class Leases(BaseLeases):
         """Ends all waits and work, as `pg_lease.Leases.close`."""
         await asyncio.to_thread(self._close)
 
-    async def _take(self, name: Names, times: Times, run: Run | None) -> Lease | Tenure:
+    async def _take(self, name: Names, timing: Timing, run: Run | None) -> Lease | Tenure:
         """Returns the tenure if the lease was not acquired."""
         task = asyncio.current_task()
         if task and task.cancelling():
             await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
-        parts, acquisition = self._prepare(name, times, run, task)
+        parts, acquisition = self._prepare(name, timing, run, task)
         tenure = acquisition.tenure
         try:
             parts.start(acquisition, may_block=False)

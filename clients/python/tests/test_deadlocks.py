@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from helpers import DSN, nothing, sql, until
-from pg_lease import NotAcquired, _deadlocks, aio
+from pg_lease import NotAcquired, _timeouts, aio
 
 LONG_WAIT = 0.3
 WAIT = 1.5
@@ -14,7 +14,7 @@ WAIT = 1.5
 @pytest.fixture(autouse=True)
 def busy(empty_database, monkeypatch):
     """The conformance suite tests the real time of 10 s."""
-    monkeypatch.setattr(_deadlocks, "_LONG_WAIT", LONG_WAIT)
+    monkeypatch.setattr(_timeouts, "DEADLOCK_WARNING_DELAY", LONG_WAIT)
     sql("SELECT lease_try('busy', 'elsewhere', '10 min')")
 
 

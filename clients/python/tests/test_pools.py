@@ -12,8 +12,7 @@ import sqlalchemy
 from psycopg_pool import ConnectionPool
 
 from helpers import OURS, TESTED, nothing, program, sql, until
-from pg_lease import Leases
-from pg_lease._db import policy
+from pg_lease import Leases, _timeouts
 
 URL = "postgresql+psycopg:///?application_name=tested"
 
@@ -96,7 +95,7 @@ def test_waiter_moves_to_the_pool_when_others_have_made_the_limit_tight(
         stats = pool.get_stats()
         return stats["pool_available"] < stats["pool_size"] and sql(queued)
 
-    monkeypatch.setattr(policy, "_COUNT_TIME", 1)
+    monkeypatch.setattr(_timeouts, "LIMIT_CHECK_INTERVAL", 1)
     queued, dsn = "SELECT count(*) FROM lease_waiters", f"user={role('limited')}"
     with ExitStack() as stack:
         sql(f"ALTER {limited} CONNECTION LIMIT 30")

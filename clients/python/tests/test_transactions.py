@@ -15,7 +15,7 @@ from psycopg.rows import dict_row, scalar_row
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from helpers import DSN, fences, nothing, sql, state, until
-from pg_lease import _releases, aio
+from pg_lease import _timeouts, aio
 
 RUN = {"once": "key", "attempts": 2, "ttl": 600}
 TIME_AT_FENCE = 0.19  # for which a release awaits the fence of another session
@@ -150,8 +150,8 @@ def test_failure_is_recorded_quietly_after_the_open_transaction_of_finish(leases
 
 
 def test_commit_ends_the_pause_of_a_release(leases, pooled, monkeypatch):
-    monkeypatch.setattr(_releases, "_FIRST_PAUSE", 100)
-    monkeypatch.setattr(_releases, "_LONGEST_PAUSE", 100)
+    monkeypatch.setattr(_timeouts, "MIN_LOCK_BACKOFF", 100)
+    monkeypatch.setattr(_timeouts, "MAX_LOCK_BACKOFF", 100)
     leases.run("k", lambda lease: lease.fence(pooled), ttl=600)
     assert state("k") == "held"
     execute(pooled, "COMMIT")

@@ -186,10 +186,11 @@ def many() -> None:
 
 
 def numbers() -> str:
-    from pg_lease._timeouts import Times
+    from pg_lease._timeouts import Timing
 
-    times = Times.checked(ttl, None, None, None)
-    each = (times.grace, times.margin, times.renewal, times.silence, times.connect)
+    timing = Timing.checked(ttl, None, None, None)
+    renewal = (timing.renewal_interval, timing.renewal_timeout, timing.renewal_connect_timeout)
+    each = (timing.grace, timing.margin, *renewal)
     return " ".join(str(int(round(value * 1e6, 3))) for value in each)
 
 

@@ -13,19 +13,14 @@ from contextlib import suppress
 from enum import IntEnum
 from functools import partial
 
-from .._clock import Clock, Latch
+from .. import _timeouts as timeouts
+from .._clock import Clock, Latch, clock
 from .._errors import Unconnected
-from .._timeouts import LOGIN_TIME, clock
 from .._workers import Workers
 from .connector import Logins
-from .policy import SLOW_TIME, Scarcity, Way
+from .policy import Scarcity, Way
 from .session import Session
 from .sources import Source
-
-_IDLE_TIME = 60
-_IDLE_TIME_IN_TESTS = 1  # without a lease; DROP DATABASE waits five seconds for a session
-_MOMENT = 0.1  # a pool that takes longer has no free connection
-_SHORTAGE_TIME = 1
 
 
 class Purpose(IntEnum):
@@ -119,7 +114,7 @@ class Connections:
     def give_back(self, session: Session) -> None:
         is_dear = session.is_borrowed or self._scarcity.is_scarce
         if is_dear and self._scarcity.has_choice:
-            self._timer.ensure(self._watch_pool, clock() + _MOMENT)
+            self._timer.ensure(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
         with self._lock:
             self._renewing.discard(session)
             self._waiting.pop(session, None)
@@ -177,7 +172,7 @@ class Connections:
 
     def catch_up(self) -> None:
         """Precedes a call. The timer has stood still if the process was frozen."""
-        if clock() > self._tidied_at + _IDLE_TIME / 10:
+        if clock() > self._tidied_at + timeouts.IDLE_TIMEOUT / 10:
             self._close_unused()
 
     def close(self) -> None:
@@ -244,7 +239,7 @@ class Connections:
                 return
             for way in ways:
                 self._attempt(request, way)
-            request.changed.wait(min(limit, clock() + _MOMENT))
+            request.changed.wait(min(limit, clock() + timeouts.POOL_TIMEOUT))
 
     def _ways(self, request: _Request) -> list[Way]:
         """Returns how to get one more connection now, in the order of preference."""
@@ -259,7 +254,9 @@ class Connections:
             return [Way.CONNECT] if own < scarcity.room() else []
         first = scarcity.first_way(own, waited)
         other = Way.BORROW if first == Way.CONNECT else Way.CONNECT
-        if not request.errors and waited < (2 * _MOMENT if is_renewal else SLOW_TIME):
+        if not request.errors and waited < (
+            2 * timeouts.POOL_TIMEOUT if is_renewal else timeouts.FALLBACK_TIMEOUT
+        ):
             return [first]
         may_add = scarcity.has_choice and (
             is_renewal or scarcity.may_add(other, own, request.errors)
@@ -267,7 +264,7 @@ class Connections:
         return [first, other] if may_add else [first]
 
     def _is_queued_at_pool(self, request: _Request, ways: list[Way]) -> bool:
-        if ways[0] == Way.CONNECT or clock() < request.began + _MOMENT:
+        if ways[0] == Way.CONNECT or clock() < request.began + timeouts.POOL_TIMEOUT:
             return False
         return not self._source.connects or self._source.is_full()
 
@@ -278,7 +275,7 @@ class Connections:
     def _share(self, request: _Request) -> bool:
         """Returns whether the request has got the renewer's connection. Else ends a wait."""
         with self._lock:
-            self._shortage_until = clock() + _SHORTAGE_TIME
+            self._shortage_until = clock() + timeouts.SHORTAGE_WINDOW
             self._distribute()
             if not request.session and self._waiting:
                 next(reversed(self._waiting)).cancel()
@@ -292,7 +289,7 @@ class Connections:
                 self._add(request, way)
             except Exception as error:
                 self._trouble = request.errors[way] = error
-                request.not_before[way] = clock() + 2 * _MOMENT
+                request.not_before[way] = clock() + 2 * timeouts.POOL_TIMEOUT
             with self._lock:
                 attempts.remove(now)
             request.changed.set()
@@ -316,12 +313,15 @@ class Connections:
         session = self.logins.open(way, request.timeout)
         self._trouble = None
         if way == Way.BORROW:
-            is_slow = min(self._attempts[Way.CONNECT], default=math.inf) <= began - SLOW_TIME / 2
+            is_slow = (
+                min(self._attempts[Way.CONNECT], default=math.inf)
+                <= began - timeouts.FALLBACK_TIMEOUT / 2
+            )
             if is_slow or Way.CONNECT in request.errors:
                 scarcity.note_pool_has_served()
         if is_first_in_pool:
             scarcity.note_login_of_pool()
-        if is_trial and not scarcity.is_scarce and clock() < began + SLOW_TIME:
+        if is_trial and not scarcity.is_scarce and clock() < began + timeouts.FALLBACK_TIMEOUT:
             # The loan has only shown that the library may log in. The pool stays as it was.
             session.is_good = not is_first_in_pool
             session.close()
@@ -336,7 +336,7 @@ class Connections:
         for kept in self._idle[-1:]:
             if self.is_retired or not (kept.is_borrowed or self._scarcity.is_scarce):
                 return
-            self._timer.set(self._watch_pool, clock() + _MOMENT)
+            self._timer.set(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
             with self._lock:
                 own = self._count_own()
             way = self._scarcity.better_way(kept, own)
@@ -346,14 +346,14 @@ class Connections:
 
     def _replace(self, kept: Session, way: Way) -> None:
         with suppress(Exception):  # the connection stays
-            spare = new = self.logins.open(way, LOGIN_TIME)
+            spare = new = self.logins.open(way, timeouts.CONNECT_TIMEOUT)
             with self._lock:
                 if kept in self._idle and new.user == kept.user:  # the leases need their role
                     new.idle_since, spare = kept.idle_since, kept
                     self._idle[self._idle.index(kept)] = new
                     self._open.add(new)
             self._close(spare)
-        self._next_replacement = clock() + SLOW_TIME
+        self._next_replacement = clock() + timeouts.FALLBACK_TIMEOUT
 
     def _is_alive(self, session: Session) -> bool:
         """Closes a connection that has ended."""
@@ -383,12 +383,12 @@ class Connections:
         if session:
             idle_since = session.idle_since
             with suppress(Exception):  # the count stays due
-                self._scarcity.count(session, clock() + LOGIN_TIME)
+                self._scarcity.count(session, clock() + timeouts.CONNECT_TIMEOUT)
             self.give_back(session)
             session.idle_since = idle_since
         elif not self._scarcity.is_scarce:  # a wait can occupy the only connection for days
             try:
-                self.logins.open(Way.CONNECT, LOGIN_TIME).close()
+                self.logins.open(Way.CONNECT, timeouts.CONNECT_TIMEOUT).close()
             except Exception:
                 self._scarcity.note_failed_count()
         self._is_counting = False
@@ -404,7 +404,7 @@ class Connections:
 
     def _close_unused(self) -> None:
         is_brief = not self._tenures and self.logins.is_passing()
-        before = clock() - (_IDLE_TIME_IN_TESTS if is_brief else _IDLE_TIME)
+        before = clock() - (timeouts.TEST_IDLE_TIMEOUT if is_brief else timeouts.IDLE_TIMEOUT)
 
         def choose() -> list[Session]:
             spare = self._idle[:-1] if self._tenures else self._idle

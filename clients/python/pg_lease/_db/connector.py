@@ -4,15 +4,13 @@ Invariant: an error of a login says that the server was not asked, unless the fi
 refused for good.
 """
 
-from .._clock import Clock
+from .. import _timeouts as timeouts
+from .._clock import Clock, clock
 from .._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
-from .._timeouts import LOGIN_TIME, clock
 from .._workers import Workers
 from .policy import Scarcity, Way
 from .session import Server, Session
 from .sources import CONSTANT_LOGIN, Login, Source
-
-_DISTRUST_TIME = 60
 
 
 class Logins:
@@ -57,7 +55,7 @@ class Logins:
         only one or two. A new connection that works says nothing about them.
         """
         self._server_of_pool = Server()
-        self._distrusts_pool_until = clock() + _DISTRUST_TIME
+        self._distrusts_pool_until = clock() + timeouts.SUSPECT_WINDOW
 
     def silence(self) -> Unconnected:
         """Returns the error for a login that takes longer than its caller waits."""
@@ -91,7 +89,9 @@ class Logins:
 
     def _inspect(self, session: Session, timeout: int) -> None:
         is_suspect = session.is_borrowed and clock() < self._distrusts_pool_until
-        until = clock() + (min(timeout, LOGIN_TIME) if is_suspect else LOGIN_TIME)
+        until = clock() + (
+            min(timeout, timeouts.CONNECT_TIMEOUT) if is_suspect else timeouts.CONNECT_TIMEOUT
+        )
         try:
             if session.is_borrowed and not is_suspect:
                 session.server = self._server_of_pool

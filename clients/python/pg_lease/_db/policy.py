@@ -12,16 +12,10 @@ import math
 from collections.abc import Container
 from enum import Enum, auto
 
-from .._timeouts import clock
+from .. import _timeouts as timeouts
+from .._clock import clock
 from .session import Session
 from .sources import Source
-
-SLOW_TIME = 1  # after that time, the other way to a connection is tried, too
-
-_COUNT_TIME = 30  # between two counts of the open connections
-_SCARCE_TIME = 60  # after the pool has served instead of a login
-_REFUSAL_TIME = 5  # after a failed login, the pool comes first even if it is full
-_HEAD_START = 0.2  # of the logins of a pool, which counts as full before they have ended
 
 
 class Way(Enum):
@@ -107,7 +101,7 @@ class Scarcity:
         if not self.is_scarce:
             is_open = self._has_room(own) or not self._can_spare_loan()
         elif self._limit is None:
-            is_open = waited >= _HEAD_START and self._source.is_full()
+            is_open = waited >= timeouts.POOL_HEAD_START and self._source.is_full()
         else:
             is_open = self._has_room(own) and self._source.is_full()
         return Way.CONNECT if is_open else Way.BORROW
@@ -118,7 +112,7 @@ class Scarcity:
             return True
         source = self._source
         is_harmful = source.passes_refusals and source.is_full() and not self._has_room(own)
-        return not is_harmful and clock() >= self._failed_at + SLOW_TIME
+        return not is_harmful and clock() >= self._failed_at + timeouts.FALLBACK_TIMEOUT
 
     def better_way(self, kept: Session, own: int) -> Way | None:
         """Returns how to replace the connection that is kept for the leases, if it is in the way.
@@ -154,13 +148,13 @@ class Scarcity:
         return self.has_choice and self._source.capacity() >= 2
 
     def _is_count_old(self) -> bool:
-        return clock() >= self._counted_at + _COUNT_TIME
+        return clock() >= self._counted_at + timeouts.LIMIT_CHECK_INTERVAL
 
     def _was_refused(self) -> bool:
-        return clock() < self._failed_at + _REFUSAL_TIME
+        return clock() < self._failed_at + timeouts.REFUSAL_WINDOW
 
     def _has_login_trouble(self) -> bool:
-        return clock() < self._served_at + _SCARCE_TIME
+        return clock() < self._served_at + timeouts.CONNECT_FAILURE_WINDOW
 
     def _has_room(self, own: int) -> bool:
         """Returns whether the limit allows one more connection beside the whole pool."""

@@ -15,8 +15,9 @@ from collections.abc import Coroutine, Iterable
 from contextlib import suppress
 from typing import Any
 
+from .. import _timeouts as timeouts
+from .._clock import clock
 from .._errors import Error
-from .._timeouts import LOGIN_TIME, clock
 from .settings import parse, text_of, with_service
 from .sources import Django, Dsn, Function, Loan, Login, Source
 
@@ -199,7 +200,7 @@ class _Psycopg2Pool(_Pool):
         return Login(settings, self._newest_user((*pool._pool, *pool._used.values())))
 
     def borrow(self) -> Loan:
-        db = self._get(clock() + LOGIN_TIME)
+        db = self._get(clock() + timeouts.CONNECT_TIMEOUT)
         return db, lambda is_good: self.origin.putconn(db, close=not is_good)
 
     def _get(self, until: float) -> Any:

@@ -11,9 +11,9 @@ import time
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from .._clock import Clock, Latch
+from .. import _timeouts as timeouts
+from .._clock import Clock, Latch, clock
 from .._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
-from .._timeouts import CANCEL_TIME, clock
 from .._workers import Workers
 from .drivers import Arguments, driver_for, poller
 from .sources import Loan
@@ -160,7 +160,7 @@ class Session:
 
     def cancel(self) -> None:
         """Asks the server to end the current statement, from any thread."""
-        self.hurry(clock() + CANCEL_TIME)
+        self.hurry(clock() + timeouts.CANCEL_TIMEOUT)
         with self._lock:
             if self._until is not None:
                 self._request_cancel()
@@ -196,7 +196,7 @@ class Session:
                 self._until = None
                 self._clock.clear(self._cut_if_late)
             if self._cancel_request and self.is_good:  # it could hit the next statement
-                self.is_good = self._cancel_request.wait(clock() + 1)
+                self.is_good = self._cancel_request.wait(clock() + timeouts.FLUSH_TIMEOUT)
 
     def _note_failure(self, error: BaseException, sent: float) -> None:
         """Raises Unanswered if the connection has ended."""

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from .. import _timeouts as timeouts
 from .._errors import is_of_database
-from .._timeouts import LOGIN_TIME
 from .drivers import libpq_of
 from .settings import defaults, driver, make_dsn, parse, with_service
 
@@ -54,7 +54,9 @@ class Source:
         hosts = str(known.get("hostaddr") or known.get("host") or os.getenv("PGHOST", ""))
         each = str(known.get("connect_timeout") or os.getenv("PGCONNECT_TIMEOUT", ""))
         count = hosts.count(",") + 1
-        return max(LOGIN_TIME, count * int(each) if each.isdigit() else count * timeout - 1)
+        return max(
+            timeouts.CONNECT_TIMEOUT, count * int(each) if each.isdigit() else count * timeout - 1
+        )
 
     def capacity(self) -> float:
         """Returns how many connections the pool can have."""
