@@ -12,11 +12,19 @@ from typing import TypeVar
 
 from . import _timeouts as timeouts
 from ._batches import Batches
-from ._calls import Call, Change
+from ._calls import BatchItem, Call
 from ._clock import Clock, Latch, clock
 from ._db.session import CANCELED, CONFLICTS, LOCKED, Session
-from ._errors import Error, Unanswered, Unconnected, for_caller, is_final, is_of_database, sqlstate
-from ._log import Log, Outage
+from ._errors import (
+    Error,
+    Unanswered,
+    Unconnected,
+    for_caller,
+    is_database_error,
+    is_permanent,
+    sqlstate,
+)
+from ._log import Backoff, Log
 from ._releases import Releases
 from ._renewer import Renewer
 from ._steps import Pause, Step, Steps, run
@@ -56,10 +64,10 @@ class Acquisition:
         self._lock = threading.Lock()  # keeps the grant and the decision to give up apart
         self._step: Step | None = None
         self._is_checked = False
-        self._is_repeating = False  # the last try had no answer
+        self._is_retrying = False  # the last try had no answer
         self._not_before = 0.0  # the next attempt
         self._poll_until = 0.0  # because a wait has got no connection
-        self._shortage: Outage | None = None
+        self._shortage: Backoff | None = None
 
     def start(self, may_block: bool) -> None:
         """`done` tells the end. The lease is then held, or there may be an error."""
@@ -74,7 +82,7 @@ class Acquisition:
     def abandon(self, error: BaseException) -> None:
         """Cleans up after an error in the caller's thread, which may have ended the loop, too.
 
-        Takes no lock. `tenure.left` tells the end.
+        Takes no lock. `tenure.may_return` tells the end.
         """
 
         def clean_up() -> None:
@@ -101,7 +109,7 @@ class Acquisition:
         return step
 
     def _steps(self) -> Steps[None]:
-        tenure, outage = self.tenure, None
+        tenure, backoff = self.tenure, None
         if tenure.timing.wait and not tenure.run:
             self._waits.enter(tenure)
         while True:
@@ -110,13 +118,15 @@ class Acquisition:
                 yield from self._attempt()
                 break
             except Exception as error:
-                if not outage or (not tenure.trouble and clock() > began + 1):
-                    outage = Outage(self._log, "wait for" if tenure.timing.wait else "take")
-                tenure.trouble, limit = error, self._limit_after(error)
-                if is_final(error) or clock() >= limit or self.is_given_up:
+                if not backoff or (not tenure.last_error and clock() > began + 1):
+                    backoff = Backoff(self._log, "wait for" if tenure.timing.wait else "take")
+                tenure.last_error, deadline = error, self._retry_deadline(error)
+                if is_permanent(error) or clock() >= deadline or self.is_given_up:
                     self.error = None if self.is_given_up else for_caller(error)
                     break
-                self._not_before = min(outage.again(tenure.title, error, limit), limit)
+                self._not_before = min(
+                    backoff.next_attempt(tenure.title, error, deadline), deadline
+                )
         self._step = None  # it refers to this object
         self._end()
 
@@ -134,17 +144,17 @@ class Acquisition:
         if self.error:
             self.done.set()
         else:
-            tenure.left.then(self.done.set)
+            tenure.may_return.then(self.done.set)
 
-    def _limit_after(self, error: Exception) -> float:
+    def _retry_deadline(self, error: Exception) -> float:
         """Returns the time until which another attempt may begin."""
         is_unanswered = isinstance(error, Unanswered)
         is_in_doubt = is_unanswered or self.tenure.may_hold
-        limit = self._until + (self.tenure.timing.in_doubt_timeout if is_in_doubt else 0)
-        if is_unanswered and not self._is_repeating:  # the idle connection may have been dead
-            self._is_repeating = True
-            return max(limit, clock() + 1)
-        return limit
+        deadline = self._until + (self.tenure.timing.in_doubt_timeout if is_in_doubt else 0)
+        if is_unanswered and not self._is_retrying:  # the idle connection may have been dead
+            self._is_retrying = True
+            return max(deadline, clock() + 1)
+        return deadline
 
     def _attempt(self) -> Steps[None]:
         """Goes on until the outcome is known, or until an error."""
@@ -155,28 +165,30 @@ class Acquisition:
             if not (yield from self._call(self._check)):
                 return
             self._is_checked = True
-        if timing.wait and not (yield from self._await_turn()):
+        if timing.wait and not (yield from self._await_front()):
             return
         sent = yield from self._try()
         while not (sent and (yield from self._confirm(sent))) and clock() < self._until:
             if clock() >= self._poll_until and self._waits.may_use_server(tenure):
                 sent = yield from self._wait()
-            elif self._waits.claim_look():
-                yield from self._call(partial(self._waits.look_for_room, timing.attempt_timeout))
+            elif self._waits.claim_slot_check():
+                yield from self._call(
+                    partial(self._waits.check_spare_slots, timing.attempt_timeout)
+                )
             else:  # all polls of a moment share a statement
                 tick = (clock() // timeouts.POLL_INTERVAL + 1) * timeouts.POLL_INTERVAL
                 yield self._pause(min(tick, self._until))
                 sent = yield from self._try(is_poll=True)
 
-    def _await_turn(self) -> Steps[bool]:
+    def _await_front(self) -> Steps[bool]:
         """Returns false if the time to wait is up first."""
-        turn = self._waits.enter(self.tenure)
-        if not turn.is_set:
-            yield self._pause(self._until, turn)
-        trouble = None if turn.is_set else self._waits.first(self.tenure).trouble
-        if trouble and not self.is_given_up:  # in an outage, the lease is not known to be held
-            self.error = for_caller(trouble)
-        return turn.is_set
+        at_front = self._waits.enter(self.tenure)
+        if not at_front.is_set:
+            yield self._pause(self._until, at_front)
+        last_error = None if at_front.is_set else self._waits.first(self.tenure).last_error
+        if last_error and not self.is_given_up:  # in an outage, the lease is not known to be held
+            self.error = for_caller(last_error)
+        return at_front.is_set
 
     def _check(self, session: Session) -> str | None:
         """Has the server check the options. Returns None if the run is not due."""
@@ -185,69 +197,77 @@ class Acquisition:
         if tenure.timing.keep is not None:
             # This renews nothing. The server checks the time as it does for a release.
             arguments = tenure.parameters | {"ttl": interval(tenure.timing.keep)}
-            session.ask(tenure.statements.renew, arguments, until)
+            session.query(tenure.statements.renew, arguments, until)
         is_due = not tenure.run or tenure.run.is_due(session, tenure.parameters, until, tenure.warn)
         return "t" if is_due else None
 
     def _try(self, is_poll: bool = False) -> Steps[float | None]:
-        tenure, change = self.tenure, None
+        tenure, item = self.tenure, None
         if tenure.is_single and not tenure.may_hold:
-            change = Change(tenure.names[0], tenure.owner, tenure.parameters["ttl"], False, is_poll)
-        return self._claim(self._call(self._ask_to_try, change))
+            item = BatchItem(
+                tenure.names[0], tenure.owner, tenure.parameters["ttl"], False, is_poll
+            )
+        return self._request_lease(self._call(self._send_attempt, item))
 
-    def _ask_to_try(self, session: Session) -> str | None:
+    def _send_attempt(self, session: Session) -> str | None:
         tenure = self.tenure
         until = clock() + tenure.timing.attempt_timeout
         try:
-            return session.ask(tenure.statements.take, tenure.parameters, until)
+            return session.query(tenure.statements.attempt, tenure.parameters, until)
         except Exception as error:
             if not tenure.timing.wait or sqlstate(error) != "42501":
                 raise
         # A role may have the right to wait, but not to try.
-        return session.ask(tenure.statements.wait, tenure.parameters | {"wait": interval(0)}, until)
+        return session.query(
+            tenure.statements.wait, tenure.parameters | {"wait": interval(0)}, until
+        )
 
     def _wait(self) -> Steps[float | None]:
         """Waits on the server. Tries instead if it gets no connection, or is interrupted."""
         tenure = self.tenure
 
-        def ask(session: Session) -> str | None:
+        def query(session: Session) -> str | None:
             arguments = tenure.parameters | {"wait": interval(max(0, self._until - clock()))}
-            return session.ask(tenure.statements.wait, arguments, self._until + timeouts.WAIT_SLACK)
+            return session.query(
+                tenure.statements.wait, arguments, self._until + timeouts.WAIT_SLACK
+            )
 
-        call = Call(self._waits.send, ask, tenure.timing, patience=self._patience())
+        call = Call(self._waits.send, query, tenure.timing, queue_timeout=self._queue_timeout())
         try:
-            return (yield from self._claim(self._next(call)))
+            return (yield from self._request_lease(self._next(call)))
         except Exception as error:
             if sqlstate(error) in _INTERRUPTIONS:
                 self._shortage = None
                 yield self._pause(call.since + timeouts.POLL_INTERVAL)
             elif type(error) is Unconnected and not self.is_given_up:
-                self._shortage = self._shortage or Outage(self._log, "queue for")
-                self._poll_until = self._shortage.again(tenure.title, error, math.inf)
+                self._shortage = self._shortage or Backoff(self._log, "queue for")
+                self._poll_until = self._shortage.next_attempt(tenure.title, error, math.inf)
             else:
                 raise
         return (yield from self._try())
 
-    def _claim(self, call: Call) -> Steps[float | None]:
+    def _request_lease(self, call: Call) -> Steps[float | None]:
         """Returns when a call that has got the lease was sent, or else None."""
         tenure = self.tenure
         was_in_doubt = tenure.may_hold
-        tenure.begin_claim(call)
+        tenure.begin_attempt(call)
         yield call
         error = call.error
         if not isinstance(error, Unanswered):
-            tenure.unanswered.remove(call)
+            tenure.in_doubt.remove(call)
             # A hand-over can have reached a wait that is cancelled.
-            if error and (not call.sent or is_of_database(error) and sqlstate(error) != CANCELED):
+            if error and (
+                not call.sent or is_database_error(error) and sqlstate(error) != CANCELED
+            ):
                 if not was_in_doubt:
                     tenure.note_not_held()
         if error:
             raise error
-        tenure.trouble, self._is_repeating = None, False
-        if call.answer is None:
+        tenure.last_error, self._is_retrying = None, False
+        if call.result is None:
             tenure.note_not_held()
             return None
-        tenure.note_grant(call.answer, call.schema)
+        tenure.note_grant(call.result, call.schema)
         return call.sent
 
     def _confirm(self, sent: float) -> Steps[bool]:
@@ -279,26 +299,26 @@ class Acquisition:
 
     def _renew(self, session: Session) -> str | None:
         tenure, timing = self.tenure, self.tenure.timing
-        claim = tenure.parameters
-        if session.ask(tenure.statements.renew, claim, clock() + timing.ttl / 2) == "t":
+        params = tenure.parameters
+        if session.query(tenure.statements.renew, params, clock() + timing.ttl / 2) == "t":
             return "t"
         # Of several leases, some may be left.
         statement = tenure.statements.release_for(session.server.features)
-        session.ask(statement, claim | {"keep": None}, clock() + timing.attempt_timeout)
+        session.query(statement, params | {"keep": None}, clock() + timing.attempt_timeout)
         return None
 
     def _call(
         self,
         job: Callable[[Session], str | None],
-        change: Change | None = None,
+        item: BatchItem | None = None,
         is_holding: bool = False,
     ) -> Call:
         call = Call(
             self._batches.send,
             job,
             self.tenure.timing,
-            change=change,
-            patience=self._patience() if self.tenure.trouble else math.inf,
+            item=item,
+            queue_timeout=self._queue_timeout() if self.tenure.last_error else math.inf,
             is_urgent=is_holding,
             is_holding=is_holding,
         )
@@ -307,7 +327,7 @@ class Acquisition:
     def _pause(self, until: float, event: Latch | None = None) -> Pause:
         return self._next(Pause(self._timer, until, event))
 
-    def _patience(self) -> float:
+    def _queue_timeout(self) -> float:
         """A short wait must not turn the time for a connection into an error."""
         left = self._until - clock()
         return max(left, timeouts.MIN_QUEUE_TIMEOUT) if left > 0 else math.inf

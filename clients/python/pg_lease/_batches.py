@@ -10,7 +10,7 @@ from functools import partial
 from itertools import chain
 
 from . import _timeouts as timeouts
-from ._calls import Call, Change
+from ._calls import BatchItem, Call
 from ._clock import Clock, Latch, clock, run_round
 from ._db.connections import Connections, Purpose
 from ._db.session import Session
@@ -18,7 +18,7 @@ from ._db.statements import BATCH, POLLS, elements
 from ._errors import Unanswered, Unconnected, sqlstate
 from ._workers import Workers
 
-_LARGEST = 64  # a transaction's usual share of the server's lock table
+_MAX_BATCH = 64  # a transaction's usual share of the server's lock table
 
 
 class Batches:
@@ -43,46 +43,46 @@ class Batches:
         """Starts a call. It runs in this thread if it may block, and would wait for nothing."""
         if may_block and self._send_here(call):
             return
-        change = call.change
-        is_together = change and (change.is_poll or call.since >= self._alone_until)
+        item = call.item
+        is_together = item and (item.is_poll or call.since >= self._alone_until)
         queue = self._together if is_together else self._alone
         (queue.appendleft if call.is_urgent else queue.append)(call)
-        self._staff()
+        self._add_sender()
         self._timer.ensure(self._watch, call.since + timeouts.LATE_BATCH_TIMEOUT)
 
     def _send_here(self, call: Call) -> bool:
         me = threading.get_ident()
         try:
             with self._lock:
-                if self._together or self._alone or self._batch or not self._has_room():
+                if self._together or self._alone or self._batch or not self._has_capacity():
                     return False
                 self._sending[me] = []
-            session = self._connections.take_own()
+            session = self._connections.check_out_own()
             if not session:
                 return False
             try:
-                call.ask_alone(session, None)
+                call.run_alone(session, None)
             finally:
-                self._connections.give_back(session)
+                self._connections.check_in(session)
         finally:
             self._sending.pop(me, None)
         if self._together or self._alone:
-            self._staff()
+            self._add_sender()
         call.set()
         return True
 
-    def _has_room(self) -> bool:
+    def _has_capacity(self) -> bool:
         return len(self._sending) + self._is_starting < self._limit
 
     def _is_batch_due(self) -> bool:
         return bool(self._together) and (not self._batch or clock() >= self._late_at)
 
-    def _staff(self) -> None:
+    def _add_sender(self) -> None:
         """Starts one more sender if it would have work."""
         if self._is_starting or not (self._alone or self._is_batch_due()):
             return
         with self._lock:
-            if not self._is_starting and self._has_room():
+            if not self._is_starting and self._has_capacity():
                 self._threads.submit(self._serve)
                 self._is_starting = True
 
@@ -92,8 +92,8 @@ class Batches:
             calls = self._choose()
         while calls:
             if self._alone or self._together:
-                self._staff()
-            self._carry_out(calls)
+                self._add_sender()
+            self._execute(calls)
             with self._lock:
                 if self._batch is calls:
                     self._batch = None
@@ -107,7 +107,7 @@ class Batches:
                 queue.popleft()
         calls, single = [], self._alone[0] if self._alone else None
         if self._is_batch_due() and not (single and _precedes(single, self._together[0])):
-            calls = [self._together.popleft() for _ in range(min(len(self._together), _LARGEST))]
+            calls = [self._together.popleft() for _ in range(min(len(self._together), _MAX_BATCH))]
             self._batch, self._late_at = calls, clock() + timeouts.LATE_BATCH_TIMEOUT
         elif single:
             calls = [self._alone.popleft()]
@@ -115,56 +115,58 @@ class Batches:
             self._sending[threading.get_ident()] = calls
         return calls
 
-    def _carry_out(self, calls: list[Call]) -> None:
+    def _execute(self, calls: list[Call]) -> None:
         try:
-            session = self._connections.take(Purpose.CALL, max(call.login_time for call in calls))
+            session = self._connections.check_out(
+                Purpose.CALL, max(call.connect_timeout for call in calls)
+            )
         except Exception as error:
             run_round([partial(call.leave, error) for call in calls])
             return
-        flight = Latch()
+        completion = Latch()
         try:
             if len(calls) > 1:
-                calls = self._ask_together(session, calls, flight)
+                calls = self._run_batch(session, calls, completion)
             else:
-                calls[0].ask_alone(session, flight)
+                calls[0].run_alone(session, completion)
         finally:
-            self._connections.give_back(session)
+            self._connections.check_in(session)
         if calls and not calls[0].error:
             self._progress = clock()
-        run_round([*[call.set for call in calls], flight.set])
+        run_round([*[call.set for call in calls], completion.set])
 
-    def _ask_together(self, session: Session, calls: list[Call], flight: Latch) -> list[Call]:
+    def _run_batch(self, session: Session, calls: list[Call], completion: Latch) -> list[Call]:
         """Returns the calls that have an outcome. Puts the others first in the queue, alone."""
         if "batches" not in session.server.features:
             self._alone_until = clock() + timeouts.BATCH_RETRY_INTERVAL
         has_batches = clock() >= self._alone_until
-        changes = {
-            call: change
+        items = {
+            call: item
             for call in calls
-            if (change := call.change)
-            and (has_batches or change.is_poll)
-            and call.begin(session, flight, is_alone=False)
+            if (item := call.item)
+            and (has_batches or item.is_poll)
+            and call.begin(session, completion, is_alone=False)
         }
-        answered = []
+        completed = []
         try:
-            answers = _ask(session, BATCH if has_batches else POLLS, changes)
+            results = _query(session, BATCH if has_batches else POLLS, items)
         except Unanswered as error:
-            answered = list(changes)
-            for call in answered:
+            completed = list(items)
+            for call in completed:
                 call.note(None, error)
         except Exception as error:  # the cause may be one name, or a right that the role lacks
             if sqlstate(error).startswith("42"):
                 self._alone_until = clock() + timeouts.BATCH_RETRY_INTERVAL
         else:
-            answered = list(answers)
-            for call, answer in answers.items():
-                call.note(None if answer == "0" else answer)
-        if len(answered) < len(calls):
+            completed = list(results)
+            for call, result in results.items():
+                call.note(None if result == "0" else result)
+        if len(completed) < len(calls):
             for call in reversed(calls):
-                if call not in answered:
-                    call.sent = call.change = None
+                if call not in completed:
+                    call.sent = call.item = None
                     self._alone.appendleft(call)
-        return answered
+        return completed
 
     def _watch(self) -> None:
         """Ends the calls whose own limit has passed, and lets a batch follow a late one."""
@@ -178,9 +180,11 @@ class Batches:
                     self._connections.close_idle()  # its next try needs a new connection
             # A long queue is no error while it moves.
             elif (stalled := now - max(call.since, self._progress)) >= timeouts.STALL_TIMEOUT:
-                if stalled >= min(call.patience, self._connections.patience(call.login_time)):
-                    call.leave(self._connections.excuse())
-        self._staff()
+                if stalled >= min(
+                    call.queue_timeout, self._connections.total_timeout(call.connect_timeout)
+                ):
+                    call.leave(self._connections.timeout_error())
+        self._add_sender()
         if calls:
             self._timer.set(self._watch, now + timeouts.LATE_BATCH_TIMEOUT)
 
@@ -189,17 +193,17 @@ def _precedes(call: Call, other: Call) -> bool:
     return call.is_urgent or call.since < other.since
 
 
-def _ask(session: Session, statement: str, changes: dict[Call, Change]) -> dict[Call, str]:
+def _query(session: Session, statement: str, items: dict[Call, BatchItem]) -> dict[Call, str]:
     """Returns the answers of the calls that need not ask alone."""
-    if not changes:
+    if not items:
         return {}
-    releases = {call: change for call, change in changes.items() if change.is_release}
-    tries = {call: change for call, change in changes.items() if not change.is_release}
+    releases = {call: item for call, item in items.items() if item.is_release}
+    tries = {call: item for call, item in items.items() if not item.is_release}
     arrays = {
-        key: [change[place] for change in group.values()]
+        key: [item[index] for item in group.values()]
         for group, keys in ((releases, "released holder keep"), (tries, "name owner ttl"))
-        for place, key in enumerate(keys.split())
+        for index, key in enumerate(keys.split())
     }
-    until = clock() + max(call.timing.attempt_timeout for call in changes)
-    answers = elements(session.ask(statement, arrays, until))
-    return {call: each for call, each in zip([*releases, *tries], answers, strict=True) if each}
+    until = clock() + max(call.timing.attempt_timeout for call in items)
+    results = elements(session.query(statement, arrays, until))
+    return {call: each for call, each in zip([*releases, *tries], results, strict=True) if each}

@@ -16,7 +16,7 @@ from ._steps import Step, Steps
 from ._timeouts import Timing
 
 
-class Change(NamedTuple):
+class BatchItem(NamedTuple):
     """A try or release of one lease, as a batch needs it. Its answer is None for false."""
 
     name: str
@@ -35,8 +35,8 @@ class Call(Step):
         job: Callable[[Session], str | None],
         timing: Timing,
         *,
-        change: Change | None = None,
-        patience: float = math.inf,
+        item: BatchItem | None = None,
+        queue_timeout: float = math.inf,
         is_urgent: bool = False,
         is_holding: bool = False,
     ) -> None:
@@ -46,18 +46,18 @@ class Call(Step):
         """
         super().__init__()
         self.timing = timing
-        self.change = change
-        self.patience = patience
+        self.item = item
+        self.queue_timeout = queue_timeout
         self.is_urgent = is_urgent
         # The driver's limit for a login. libpq can end up to a second early.
-        self.login_time = (
+        self.connect_timeout = (
             timing.renewal_connect_timeout if is_holding else timeouts.CONNECT_TIMEOUT + 1
         )
         self.since = clock()
         self.sent: float | None = None
         self.schema = ""
-        self.flight: Latch | None = None  # the end of its statements in another thread
-        self.answer: str | None = None
+        self.completion: Latch | None = None  # the end of its statements in another thread
+        self.result: str | None = None
         self.error: Exception | None = None
         self._send = send
         self._job = job
@@ -69,7 +69,7 @@ class Call(Step):
         yield self
         if self.error:
             raise self.error
-        return self.answer
+        return self.result
 
     def start(self, may_block: bool) -> None:
         self._send(self, may_block)
@@ -91,28 +91,28 @@ class Call(Step):
         self.set()
         return True
 
-    def begin(self, session: Session, flight: Latch | None, is_alone: bool) -> bool:
+    def begin(self, session: Session, completion: Latch | None, is_alone: bool) -> bool:
         """Precedes the statements. Returns false if the call has ended."""
         with self._lock:
             if self._is_over:
                 return False
-            self.sent, self.schema, self.flight = clock(), session.server.schema, flight
+            self.sent, self.schema, self.completion = clock(), session.server.schema, completion
             self._session = session if is_alone else None
             return True
 
-    def ask_alone(self, session: Session, flight: Latch | None) -> None:
+    def run_alone(self, session: Session, completion: Latch | None) -> None:
         """Runs the job. The caller sets the latch when the connection is free again."""
         try:
-            if self.begin(session, flight, is_alone=True):
-                self.answer = self._job(session)
+            if self.begin(session, completion, is_alone=True):
+                self.result = self._job(session)
         except Exception as error:
             self.error = error
         finally:
             with self._lock:
                 self._session, self._is_over = None, True
 
-    def note(self, answer: str | None, error: Exception | None = None) -> None:
+    def note(self, result: str | None, error: Exception | None = None) -> None:
         """Notes the outcome of a batch. The caller then sets the latch."""
         with self._lock:
             if not self._is_over:
-                self.answer, self.error, self._is_over = answer, error, True
+                self.result, self.error, self._is_over = result, error, True

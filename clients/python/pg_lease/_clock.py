@@ -26,9 +26,9 @@ else:
     clock = time.monotonic
 
 
-def start_thread(work: Job) -> None:
+def start_thread(job: Job) -> None:
     """Starts it outside the caller's context, which tracing tools would copy to the thread."""
-    Context().run(threading.Thread(target=work, name="pg_lease", daemon=True).start)
+    Context().run(threading.Thread(target=job, name="pg_lease", daemon=True).start)
 
 
 def run_safely(job: Job) -> None:
@@ -105,7 +105,7 @@ class Clock:
         self._alarms: dict[Job, float] = {}
         self._next = math.inf  # the thread looks at the alarms by then
         # Its release wakes the thread. SimpleQueue.get() can miss a short timeout, and never end.
-        self._bell = threading.Lock()
+        self._wakeup = threading.Lock()
         self._is_stopped = False
         start_thread(self._run)
 
@@ -149,9 +149,9 @@ class Clock:
         """Has no call between its two steps, where a signal handler could raise."""
         with suppress(RuntimeError):  # the bell has rung already
             self._next = at
-            self._bell.release()
+            self._wakeup.release()
 
     def _sleep(self, until: float) -> None:
         while (left := until - clock()) > 0:
-            if self._bell.acquire(timeout=-1 if left == math.inf else min(left, 1)):
+            if self._wakeup.acquire(timeout=-1 if left == math.inf else min(left, 1)):
                 return

@@ -34,12 +34,12 @@ from ._waits import Waits
 from ._workers import Workers
 
 _all: set["weakref.ref[Parts]"] = set()
-_dismissed: set[int] = set()  # the threads that worked or waited when the exit began
+_exiting_threads: set[int] = set()  # the threads that worked or waited when the exit began
 
 
-def end_dismissed_thread() -> None:
+def stop_thread_if_exiting() -> None:
     """Ends a daemon thread without a message. A lease that it took now would outlast the exit."""
-    if threading.get_ident() in _dismissed:
+    if threading.get_ident() in _exiting_threads:
         raise SystemExit
 
 
@@ -48,11 +48,13 @@ def _run_all(jobs: list[Job]) -> None:
         job()
 
 
-def _here() -> "list[Parts]":
-    return [parts for ref in _all.copy() if (parts := ref()) and parts.pid == os.getpid()]
+def _local_components() -> "list[Parts]":
+    return [
+        components for ref in _all.copy() if (components := ref()) and components.pid == os.getpid()
+    ]
 
 
-class Parts:
+class Components:
     def __init__(
         self,
         source: Source,
@@ -79,12 +81,15 @@ class Parts:
         self._renewer = Renewer(self._connections, timer, threads, self._log)
         self.releases = Releases(self._batches, self._connections, self._renewer, timer, self._log)
         closable = (self._connections, self._renewer, threads, self._events)
-        ends: list[Job] = [self._log.sum_up, *(part.close for part in closable if part)]
+        ends: list[Job] = [
+            self._log.summarize,
+            *(component.close for component in closable if component),
+        ]
         self._has_ended = Latch()
         ends += [alarms.stop, timer.stop, self._has_ended.set]
         self._end = partial(_run_all, ends)
         weakref.finalize(self, timer.set, self._end, 0).atexit = False
-        for other in _here():  # a program may make an object for each request
+        for other in _local_components():  # a program may make an object for each request
             if other._origin == self._origin and not other._tenures:
                 other._connections.close_idle()
         _all.add(weakref.ref(self, _all.discard))
@@ -95,16 +100,23 @@ class Parts:
         The leases so far need the role that has taken them, so they keep their connections.
         """
         connections = self._connections
-        if self._process.has_other_role or connections.logins.has_changed():
+        if self._process.has_other_role or connections.connector.has_changed():
             connections.is_retired = True
         return connections.is_retired
 
-    def prepare(self, name: Names, timing: Timing, run: Run | None, taker: object) -> Acquisition:
-        tenure = Tenure(checked_names(name), timing, run, taker, self._process)
+    def prepare(self, name: Names, timing: Timing, run: Run | None, caller: object) -> Acquisition:
+        tenure = Tenure(checked_names(name), timing, run, caller, self._process)
         if not tenure.names:
             tenure.warn("the list of names is empty, so the work runs without a lease")
-        parts = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)
-        return Acquisition(tenure, *parts)
+        components = (
+            self._batches,
+            self._waits,
+            self._renewer,
+            self.releases,
+            self._timer,
+            self._log,
+        )
+        return Acquisition(tenure, *components)
 
     def start(self, acquisition: Acquisition, may_block: bool) -> None:
         tenure = acquisition.tenure
@@ -130,27 +142,27 @@ class Parts:
             self._calls.add(call)
             call.start(may_block=True)
             if not call.wait(until):
-                call.leave(self._connections.excuse())
+                call.leave(self._connections.timeout_error())
             if not call.wait(until + timeouts.CANCEL_TIMEOUT) or call.error:
                 raise call.error or Error("no answer in time")
-            return call.answer
+            return call.result
         finally:
             call.abort()
             self._calls.discard(call)
             self._end_if_closed()
 
-    def working(self) -> list[Tenure]:
+    def in_use(self) -> list[Tenure]:
         return [each for each in self._tenures.copy() if each.state.is_in_use]
 
-    def close(self, why: str) -> None:
+    def close(self, reason: str) -> None:
         """Ends the waits, and tells all work to stop. The parts end with the last release.
 
         Takes no lock, because a signal handler may call it.
         """
         self.releases.closed_at = clock()
         self._timer.set(self._give_up, 0)
-        for tenure in self.working():
-            tenure.lose(why)
+        for tenure in self.in_use():
+            tenure.lose(reason)
 
     def wait_after_close(self) -> None:
         self._wait_for_releases(self.releases.closed_at + timeouts.CLOSE_TIMEOUT)
@@ -181,34 +193,34 @@ class Parts:
         self._end_if_closed()
 
     def _end_if_closed(self) -> None:
-        self._connections.end_loans()
+        self._connections.return_borrowed()
         if self.releases.is_closed and not self._tenures and not self._calls:
             self._end()
 
 
 @atexit.register
-def _leave_all() -> None:
+def _release_at_exit() -> None:
     """Releases the leases that a program has forgotten, and waits for releases under way."""
-    began, here = clock(), _here()
+    began, here = clock(), _local_components()
     others = {*sys._current_frames(), *(thread.ident for thread in threading.enumerate())}
     others.discard(threading.get_ident())
-    for parts in here:
-        for tenure in parts._tenures.copy():
-            _dismissed.update(tenure.threads & others)
-        parts._give_up()
+    for components in here:
+        for tenure in components._tenures.copy():
+            _exiting_threads.update(tenure.threads & others)
+        components._give_up()
     running = []
-    for parts in here:
-        for tenure in parts.working():
+    for components in here:
+        for tenure in components.in_use():
             if tenure.threads & others:
                 tenure.lose("the program exits")
                 running.append(tenure)
             else:
                 tenure.fail(SystemExit("the program has exited"))
-                parts.releases.start(tenure)
+                components.releases.start(tenure)
     for tenure in running:
         tenure.ended.wait(began + timeouts.FLUSH_TIMEOUT)
-        for teller in tenure.tellers:
-            teller.wait(began + timeouts.FLUSH_TIMEOUT)
-    for parts in here:
-        parts._wait_for_releases(began + timeouts.CLOSE_TIMEOUT)
+        for notification in tenure.notifications:
+            notification.wait(began + timeouts.FLUSH_TIMEOUT)
+    for components in here:
+        components._wait_for_releases(began + timeouts.CLOSE_TIMEOUT)
     finish_cancel_requests(began + timeouts.FLUSH_TIMEOUT)  # of objects that are gone

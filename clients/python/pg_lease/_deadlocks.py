@@ -23,11 +23,16 @@ class Deadlocks:
     def note_wait(self, tenure: Tenure) -> None:
         for name in tenure.names:
             held, origin = _held.get(name, (None, None))
-            if held and held.taker is tenure.taker and _works(held) and origin == self._origin:
+            if (
+                held
+                and held.caller is tenure.caller
+                and _is_in_use(held)
+                and origin == self._origin
+            ):
                 tenure.warn(f'a thread or task waits for lease "{name}", which it holds itself')
                 return
         self._waiting[tenure] = at = clock() + timeouts.DEADLOCK_WARNING_DELAY
-        self._timer.ensure(self._look, at)
+        self._timer.ensure(self._check, at)
 
     def note_held(self, tenure: Tenure) -> None:
         self._waiting.pop(tenure, None)
@@ -40,20 +45,20 @@ class Deadlocks:
             if tenure in _held.get(name, ()):
                 _held.pop(name, None)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         now, waiting = clock(), self._waiting.copy()
         if long := [tenure for tenure, at in waiting.items() if at <= now]:
-            holders = _by_taker()
+            holders = _by_caller()
             for tenure in long:
                 is_waiting = self._waiting.pop(tenure, None) and not tenure.state.is_stopped
-                if is_waiting and (held := holders.get(tenure.taker)):
+                if is_waiting and (held := holders.get(tenure.caller)):
                     self._log.write(_warning(held, tenure))
         if later := [at for at in waiting.values() if at > now]:
-            self._timer.set(self._look, max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL))
+            self._timer.set(self._check, max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL))
 
 
-def _works(tenure: Tenure) -> bool:
-    return tenure.is_here and not tenure.state.is_stopped
+def _is_in_use(tenure: Tenure) -> bool:
+    return tenure.is_local and not tenure.state.is_stopped
 
 
 def _warning(held: Tenure, awaited: Tenure) -> str:
@@ -68,26 +73,26 @@ def _warning(held: Tenure, awaited: Tenure) -> str:
     return f"a thread or task holds {held.title}, and {wait}, take both with a list of names"
 
 
-def _by_taker() -> dict[object, Tenure]:
+def _by_caller() -> dict[object, Tenure]:
     """Returns the last lease that each thread or task still holds, or keeps by its fence.
 
     Only a long wait may rely on a fence, which the server has confirmed by then.
     """
     return {
-        taker: held
+        caller: held
         for held, _ in _held.copy().values()
-        if _works(held) or (held.is_here and held.may_have_open_fence())
-        for taker in _with_delegates(held.taker)
+        if _is_in_use(held) or (held.is_local and held.may_have_open_fence())
+        for caller in _with_delegates(held.caller)
     }
 
 
-def _with_delegates(taker: object) -> Iterator[object]:
+def _with_delegates(caller: object) -> Iterator[object]:
     """Adds the task that it awaits in `asyncio.wait_for`, which makes one in Python 3.11.
 
     A context variable would also reach the unrelated tasks of a server that a holder has started.
     """
-    yield taker
-    step = taker.get_coro() if hasattr(taker, "get_coro") else None
+    yield caller
+    step = caller.get_coro() if hasattr(caller, "get_coro") else None
     while step and (frame := getattr(step, "cr_frame", None)):
         if (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("asyncio.tasks", "wait_for"):
             yield from _with_delegates(frame.f_locals.get("fut"))

@@ -49,7 +49,7 @@ class Unsendable(Error):
     """The driver could not encode an argument, so the server was not asked."""
 
 
-def is_of_database(error: BaseException) -> bool:
+def is_database_error(error: BaseException) -> bool:
     """Returns false for errors of the application, such as that of a signal handler."""
     return isinstance(error, Error) or type(error).__module__.startswith(_DATABASE_MODULES)
 
@@ -78,14 +78,14 @@ def with_detail(error: BaseException) -> str:
     return f"{one_line(error)} ({detail})" if detail else one_line(error)
 
 
-def is_final(error: BaseException) -> bool:
+def is_permanent(error: BaseException) -> bool:
     """Returns whether the same statement would fail again.
 
     Without a SQLSTATE, the driver has refused it, for example because of a character in the name,
     or the server has refused the first connection.
     """
-    finals = ("", "22", "42", "0A", "28", "3D")
-    return not isinstance(error, Unconnected) and sqlstate(error)[:2] in finals
+    permanent = ("", "22", "42", "0A", "28", "3D")
+    return not isinstance(error, Unconnected) and sqlstate(error)[:2] in permanent
 
 
 def for_caller(error: BaseException) -> BaseException:
@@ -116,7 +116,7 @@ def mark_as_timeout(error: Exception) -> Exception:
 def _can_come_from_loss(error: BaseException) -> bool:
     if isinstance(error, ExceptionGroup):
         return all(isinstance(each, Lost) or _can_come_from_loss(each) for each in error.exceptions)
-    if isinstance(error, Error) or not is_of_database(error):
+    if isinstance(error, Error) or not is_database_error(error):
         return False
     if state := sqlstate(error):
         return state.startswith(_SIGNS_OF_LOSS)

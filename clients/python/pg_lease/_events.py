@@ -17,7 +17,7 @@ from ._log import Log
 Kind = Literal["grant", "release", "loss", "renewal"]
 
 _LAST = ("release", "loss")
-_LONGEST_QUEUE = 30_000  # a grant, a renewal and a release of 10,000 leases
+_MAX_QUEUE = 30_000  # a grant, a renewal and a release of 10,000 leases
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class Events:
         """Does not wait. A full queue drops renewals, and new grants with all their events."""
         if history.is_over:
             return
-        if kind in _LAST or self._queue.qsize() < _LONGEST_QUEUE:
+        if kind in _LAST or self._queue.qsize() < _MAX_QUEUE:
             self._queue.put(partial(self._deliver, history, kind, latency))
             return
         if kind == "grant":

@@ -12,14 +12,14 @@ from typing import Any, Protocol, Self
 
 from ._clock import clock
 from ._db.fence import (
+    AppConnection,
     FencedTransaction,
-    Link,
-    cutter,
-    link_for,
+    disconnector,
     require_autocommit,
     require_transaction,
+    wrap_connection,
 )
-from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_WORK
+from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP
 from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
 from ._releases import Releases
 from ._tenure import Tenure
@@ -64,7 +64,7 @@ class BaseLease:
 
     def __del__(self) -> None:
         tenure = getattr(self, "_tenure", None)  # a signal handler can prevent __init__
-        if not tenure or tenure.state.is_stopped or not tenure.is_here:
+        if not tenure or tenure.state.is_stopped or not tenure.is_local:
             return
         tenure.warn(f'{tenure.title} protects no work, because its object was dropped: use "with"')
         # The garbage collector can run while this thread has a lock that the release needs.
@@ -120,7 +120,7 @@ class BaseLease:
         """Whether the work has to stop. Reads the clock, and does not wait."""
         tenure = self._tenure
         tenure.threads.add(threading.get_ident())
-        return tenure.is_lost() or tenure.state.is_stopped or not tenure.is_here
+        return tenure.is_lost() or tenure.state.is_stopped or not tenure.is_local
 
     def check(self) -> None:
         """Raises Lost if the work has to stop. Reads the clock, and does not wait."""
@@ -141,10 +141,10 @@ class BaseLease:
     def _loss(self) -> Lost:
         tenure = self._tenure
         ended = "it was handed over" if tenure.state.is_handed_over else "it was released"
-        why = tenure.why or (ended if tenure.is_here else "another process holds it")
-        return Lost(f"lost {tenure.title}: {why}")
+        reason = tenure.loss_reason or (ended if tenure.is_local else "another process holds it")
+        return Lost(f"lost {tenure.title}: {reason}")
 
-    def _loss_of_claim(self) -> Lost:
+    def _lose_refused(self) -> Lost:
         self._tenure.lose("it has ended, or belongs to another role")
         return self._loss()
 
@@ -159,7 +159,7 @@ class BaseLease:
             raise Error(f"{self._tenure.title} is in use by another thread or task: {ONE_BLOCK}")
         self._is_entered = True
 
-    def _admit_work(self) -> None:
+    def _begin_callback(self) -> None:
         """Precedes the work of `run()`, which may have a block of its own in any thread or task."""
         self.check()
         self._block.clear()
@@ -167,7 +167,7 @@ class BaseLease:
     def _require_outcome(self) -> None:
         """Precedes an early release, which does not know whether the work will succeed."""
         run = self._tenure.run
-        if run and not run.is_finished_by_work and not self.lost:
+        if run and not run.is_finished_by_app and not self.lost:
             raise Error("release() would leave the run without an outcome: call finish() first")
 
     def _stop(self, error: BaseException | None, may_block: bool) -> None:
@@ -183,13 +183,13 @@ class BaseLease:
 
     def _report_loss(self, error: BaseException | None) -> None:
         """Raises Lost after a loss, unless the work has an error of its own."""
-        if self._tenure.why and self._tenure.is_here:
+        if self._tenure.loss_reason and self._tenure.is_local:
             if error is None:
                 raise self._loss()
             mark_as_loss(error)
 
     @contextmanager
-    def _asking(self) -> Iterator[None]:
+    def _guard_statement(self) -> Iterator[None]:
         """Surrounds a statement over a connection of the caller."""
         self.check()
         try:
@@ -200,53 +200,53 @@ class BaseLease:
             self._tenure.lose_at_fence(with_detail(error))
             raise self._loss() from error
 
-    def _ask(self, link: Link, statement: str, **arguments: object) -> str | None:
-        with self._asking():
-            return link.ask(statement, self._tenure.schema, self._tenure.parameters | arguments)
+    def _query(self, conn: AppConnection, statement: str, **arguments: object) -> str | None:
+        with self._guard_statement():
+            return conn.query(statement, self._tenure.schema, self._tenure.parameters | arguments)
 
     def _fence(self, db: Any) -> None:
-        link = link_for(db)
-        require_transaction(link.is_in_transaction(), "fence")
-        self._note_fence(link.of_driver, self._ask(link, self._tenure.statements.fence))
+        conn = wrap_connection(db)
+        require_transaction(conn.is_in_transaction(), "fence")
+        self._note_fence(conn.driver_connection, self._query(conn, self._tenure.statements.fence))
 
     def _finish(self, db: Any, detail: str | None) -> None:
-        link = link_for(db)
-        self._begin_finish(link.is_in_transaction())
-        transaction_id = self._ask(link, RUN_FINISH_BY_WORK, succeeded=True, detail=detail)
-        self._note_fence(link.of_driver, transaction_id)
+        conn = wrap_connection(db)
+        self._begin_finish(conn.is_in_transaction())
+        transaction_id = self._query(conn, RUN_FINISH_BY_APP, succeeded=True, detail=detail)
+        self._note_fence(conn.driver_connection, transaction_id)
 
     def _begin_finish(self, is_in_transaction: bool) -> None:
         if not self._tenure.run:
             raise Error("finish() needs a run with once or once_per")
         require_transaction(is_in_transaction, "finish")
-        self._tenure.run.is_finished_by_work = True
+        self._tenure.run.is_finished_by_app = True
 
     def _note_fence(self, db: Any, transaction_id: str | None) -> None:
         if transaction_id:  # an empty list of names has no fence
             self._tenure.fenced = FencedTransaction(db, transaction_id)
 
     def _set_note(self, db: Any, note: str | None) -> None:
-        if not self._ask(link_for(db), self._tenure.statements.set_note, note=note):
-            raise self._loss_of_claim()
+        if not self._query(wrap_connection(db), self._tenure.statements.set_note, note=note):
+            raise self._lose_refused()
 
     def _hand_over(self, db: Any, successor: str | None) -> bool:
-        link = link_for(db)
-        with self._time_limit(link.of_driver):
-            require_autocommit(link.is_in_transaction(), link.of_driver)
+        conn = wrap_connection(db)
+        with self._hand_over_timeout(conn.driver_connection):
+            require_autocommit(conn.is_in_transaction(), conn.driver_connection)
             with self._handing_over():
-                self._note_hand_over(self._ask(link, HAND_OVER, successor=successor))
-            if not self._tenure.state.is_handed_over and not self._ask(link, IS_HELD):
-                raise self._loss_of_claim()
+                self._note_hand_over(self._query(conn, HAND_OVER, successor=successor))
+            if not self._tenure.state.is_handed_over and not self._query(conn, IS_HELD):
+                raise self._lose_refused()
         return self._tenure.state.is_handed_over
 
-    def _note_hand_over(self, answer: str | None) -> None:
+    def _note_hand_over(self, result: str | None) -> None:
         """Ends the renewals without a release, unless the lease was lost before."""
-        if answer and not self._tenure.why:
+        if result and not self._tenure.loss_reason:
             self._tenure.note_hand_over()
             self._releases.start(self._tenure)
 
     @contextmanager
-    def _time_limit(self, db: Any) -> Iterator[None]:
+    def _hand_over_timeout(self, db: Any) -> Iterator[None]:
         """Surrounds a hand-over. If it takes too long, loses the lease and ends the connection."""
         tenure = self._tenure
         if not tenure.is_single:
@@ -255,13 +255,13 @@ class BaseLease:
 
         def give_up() -> None:
             tenure.lose("it may have been handed over: no answer in time")
-            cut()
+            disconnect()
 
-        with cutter(db) as cut, tenure.time_limit(give_up):
+        with disconnector(db) as disconnect, tenure.hand_over_timeout(give_up):
             try:
                 yield
             except Exception as error:
-                if tenure.why and not isinstance(error, Lost):
+                if tenure.loss_reason and not isinstance(error, Lost):
                     raise self._loss() from error
                 raise
 
@@ -310,7 +310,7 @@ class Lease(BaseLease):
         for example by a fence in SQL or by a cancel, `except Lost` catches it, too.
         """
         self._stop(error, may_block=True)
-        self._tenure.left.wait()
+        self._tenure.may_return.wait()
         self._report_loss(error)
 
     def release(self) -> None:

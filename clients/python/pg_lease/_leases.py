@@ -15,7 +15,7 @@ from typing import Any, ParamSpec, Self, TypedDict, TypeVar, Unpack
 from . import _timeouts as timeouts
 from ._acquisition import Acquisition
 from ._clock import clock
-from ._components import Parts, end_dismissed_thread
+from ._components import Components, stop_thread_if_exiting
 from ._db.pools import source_for
 from ._db.session import Session
 from ._db.statements import RELEASE_ALL
@@ -50,13 +50,15 @@ def checked(
     wait: Seconds | None,
     keep: Seconds | None = None,
     grace: Seconds | None = None,
-    **of_run: Any,
+    **run_options: Any,
 ) -> tuple[Timing, Run | None]:
-    for unknown in of_run.keys() - RunOptions.__optional_keys__ if of_run else ():
+    for unknown in run_options.keys() - RunOptions.__optional_keys__ if run_options else ():
         similar = difflib.get_close_matches(unknown, ["ttl", "wait", *RunOptions.__annotations__])
         hint = f": did you mean {similar[0]}?" if similar else ""
         raise TypeError(f"unknown option {unknown}{hint}")
-    return Timing.checked(ttl, wait, keep, grace), Run.checked(**of_run) if of_run else None
+    return Timing.checked(ttl, wait, keep, grace), Run.checked(
+        **run_options
+    ) if run_options else None
 
 
 def not_acquired(tenure: Tenure) -> NotAcquired:
@@ -74,7 +76,7 @@ def require_done(result: object) -> None:
         raise TypeError("the work has returned a generator, which would run without the lease")
 
 
-def as_work(result: object) -> object:
+def as_callback_result(result: object) -> object:
     """Returns what `require_done` has to check of the result of a decorated function."""
     return None if inspect.isgenerator(result) and result.__name__ == "<genexpr>" else result
 
@@ -128,75 +130,82 @@ class BaseLeases:
         self._source = source = source_for(dsn)
         if source.needs_loop and not self._has_loop:
             raise TypeError("an AsyncConnectionPool needs pg_lease.aio.Leases")
-        self._new_parts = functools.partial(Parts, source, connections, waits, on_event)
+        self._new_components = functools.partial(Components, source, connections, waits, on_event)
         self._is_closed = False
-        self._by_process: dict[int, Parts] = {}  # a child must not close those of its parent
-        self._retired: list[weakref.ref[Parts]] = []  # they serve the leases of an earlier login
+        self._by_process: dict[int, Components] = {}  # a child must not close those of its parent
+        self._retired: list[
+            weakref.ref[Components]
+        ] = []  # they serve the leases of an earlier login
 
-    def _parts(self) -> Parts:
+    def _components(self) -> Components:
         if self._is_closed:
             raise Error(_CLOSED)
         pid = os.getpid()
-        parts = self._by_process.get(pid)
-        if parts and not parts.retire_if_superseded():
-            return parts
+        components = self._by_process.get(pid)
+        if components and not components.retire_if_superseded():
+            return components
         with _starting.setdefault(pid, threading.RLock()):
-            if self._by_process.get(pid, parts) is parts:
-                if parts:
-                    self._retired = [*(ref for ref in self._retired if ref()), weakref.ref(parts)]
-                self._by_process[pid] = self._new_parts()
+            if self._by_process.get(pid, components) is components:
+                if components:
+                    self._retired = [
+                        *(ref for ref in self._retired if ref()),
+                        weakref.ref(components),
+                    ]
+                self._by_process[pid] = self._new_components()
             return self._by_process[pid]
 
-    def _all_parts(self) -> list[Parts]:
+    def _all_components(self) -> list[Components]:
         """Returns those of this process."""
         known = {self._by_process.get(os.getpid()), *(ref() for ref in self._retired)}
-        return [parts for parts in known if parts and parts.pid == os.getpid()]
+        return [components for components in known if components and components.pid == os.getpid()]
 
     def _prepare(
-        self, name: Names, timing: Timing, run: Run | None, taker: object
-    ) -> tuple[Parts, Acquisition]:
+        self, name: Names, timing: Timing, run: Run | None, caller: object
+    ) -> tuple[Components, Acquisition]:
         """Has no effect yet, so the caller can arrange for `abandon` first."""
-        end_dismissed_thread()
+        stop_thread_if_exiting()
         self._source.note_caller()
-        parts = self._parts()
-        return parts, parts.prepare(name, timing, run, taker)
+        components = self._components()
+        return components, components.prepare(name, timing, run, caller)
 
-    def _is_granted(self, parts: Parts, acquisition: Acquisition) -> bool:
+    def _is_granted(self, components: Components, acquisition: Acquisition) -> bool:
         """Returns the outcome of an acquisition that is done, or raises its error."""
         tenure = acquisition.tenure
         if acquisition.error:
             raise acquisition.error
         if tenure.state.is_held:
-            parts.note_held(tenure)
-            if parts.releases.is_closed:
+            components.note_held(tenure)
+            if components.releases.is_closed:
                 tenure.lose(_CLOSED)
         elif acquisition.is_given_up:
-            end_dismissed_thread()
+            stop_thread_if_exiting()
             raise Error(_CLOSED)
         return tenure.state.is_held
 
     def _call(self, job: Callable[[Session, float], str | None]) -> str | None:
         try:
-            return self._parts().call(job)
+            return self._components().call(job)
         except Error as error:
             raise for_caller(error) from None
 
     def _release_all(self, owner: str) -> list[str]:
         """Is not repeated after an error, because the second answer could miss released names."""
-        names = self._call(lambda session, until: session.ask(RELEASE_ALL, {"owner": owner}, until))
+        names = self._call(
+            lambda session, until: session.query(RELEASE_ALL, {"owner": owner}, until)
+        )
         return list(json.loads(names or "[]"))
 
     def _close(self) -> None:
         self._is_closed = True
-        self._end_parts(_CLOSED)
+        self._end_components(_CLOSED)
 
-    def _end_parts(self, why: str) -> None:
-        ending, self._retired = self._all_parts(), []
+    def _end_components(self, reason: str) -> None:
+        ending, self._retired = self._all_components(), []
         self._by_process.pop(os.getpid(), None)
-        for parts in ending:
-            parts.close(why)
-        for parts in ending:
-            parts.wait_after_close()
+        for components in ending:
+            components.close(reason)
+        for components in ending:
+            components.wait_after_close()
 
 
 def _require_plain(work: object) -> None:
@@ -243,9 +252,9 @@ class Leases(BaseLeases):
         attempts: So many runs may start for a key or period. The default is 1.
         """
 
-        def work_with(lease: Lease) -> bool:
+        def run_callback(lease: Lease) -> bool:
             with lease:
-                lease._admit_work()
+                lease._begin_callback()
                 outer = Lease._current.get(None)
                 try:
                     Lease._current.set(lease)
@@ -255,7 +264,7 @@ class Leases(BaseLeases):
             return True
 
         _require_plain(work)
-        return self._take(name, *checked(ttl, wait, **options), work_with) is True
+        return self._acquire(name, *checked(ttl, wait, **options), run_callback) is True
 
     def exclusive(
         self,
@@ -279,7 +288,7 @@ class Leases(BaseLeases):
             def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
                 def work(_: Lease) -> object:
                     results.append(function(*args, **kwargs))
-                    return as_work(results[0])
+                    return as_callback_result(results[0])
 
                 results: list[R] = []
                 has_run = self.run(name_of(*args, **kwargs), work, ttl, wait, **options)
@@ -301,7 +310,7 @@ class Leases(BaseLeases):
 
         Use the result in `with`. A lease whose object is dropped is released, with a warning.
         """
-        lease = self._take(name, *checked(ttl, 0, keep, grace), lambda lease: lease)
+        lease = self._acquire(name, *checked(ttl, 0, keep, grace), lambda lease: lease)
         return lease if isinstance(lease, Lease) else None
 
     def acquire(
@@ -327,7 +336,7 @@ class Leases(BaseLeases):
         stop: Is called every 0.1 s during the wait. If it returns true, the call raises
             NotAcquired, within about two seconds even if the server does not respond.
         """
-        lease = self._take(name, *checked(ttl, wait, keep, grace), lambda lease: lease, stop)
+        lease = self._acquire(name, *checked(ttl, wait, keep, grace), lambda lease: lease, stop)
         if isinstance(lease, Tenure):
             raise not_acquired(lease)
         return lease
@@ -347,7 +356,7 @@ class Leases(BaseLeases):
         """
         self._close()
 
-    def _take(
+    def _acquire(
         self,
         name: Names,
         timing: Timing,
@@ -359,18 +368,18 @@ class Leases(BaseLeases):
 
         A signal handler can raise between any two lines. That leaves no lease behind.
         """
-        parts, acquisition = self._prepare(name, timing, run, threading.current_thread())
+        components, acquisition = self._prepare(name, timing, run, threading.current_thread())
         tenure = acquisition.tenure
         try:
-            parts.start(acquisition, may_block=not stop)  # this thread has to poll `stop`
+            components.start(acquisition, may_block=not stop)  # this thread has to poll `stop`
             while not acquisition.done.wait(clock() + timeouts.POLL_INTERVAL if stop else math.inf):
                 if stop and stop():
                     raise not_acquired(tenure)
-            if not self._is_granted(parts, acquisition):
+            if not self._is_granted(components, acquisition):
                 return tenure
-            return use(Lease(tenure, parts.releases))
+            return use(Lease(tenure, components.releases))
         except BaseException as error:
-            if not tenure.is_releasing and tenure.is_here:
+            if not tenure.is_releasing and tenure.is_local:
                 acquisition.abandon(error)
-                tenure.left.wait(clock() + timeouts.CANCEL_TIMEOUT)
+                tenure.may_return.wait(clock() + timeouts.CANCEL_TIMEOUT)
             raise

@@ -37,20 +37,20 @@ class Log:
         if withheld is not empty:
             withheld.append(message)
             return None
-        self._timer.set(partial(self._sum_up, kind), clock() + timeouts.LOG_INTERVAL)
+        self._timer.set(partial(self._summarize, kind), clock() + timeouts.LOG_INTERVAL)
         return self.write(message, error)
 
-    def sum_up(self) -> None:
+    def summarize(self) -> None:
         for kind in list(self._withheld):
-            self._sum_up(kind)
+            self._summarize(kind)
 
     def flush(self, until: float) -> None:
         """Waits until the handlers have got all messages so far."""
-        self.sum_up()
+        self.summarize()
         if self._jobs:
             self._start_writing().wait(until)
 
-    def _sum_up(self, kind: str) -> None:
+    def _summarize(self, kind: str) -> None:
         if withheld := self._withheld.pop(kind, None):
             more = f" (and {len(withheld) - 1} more like this)" if len(withheld) > 1 else ""
             self.write(withheld[-1] + more)
@@ -69,32 +69,30 @@ class Log:
             self._writing.release()
 
 
-class Outage:
+class Backoff:
     """Decides when to repeat a statement after an error, and logs only the first error."""
 
-    __slots__ = ("_log", "_shortest_pause", "_since", "_verb")
+    __slots__ = ("_log", "_min_pause", "_since", "_verb")
 
-    def __init__(
-        self, log: Log, verb: str, shortest_pause: float = timeouts.ACQUIRE_BACKOFF
-    ) -> None:
+    def __init__(self, log: Log, verb: str, min_pause: float = timeouts.ACQUIRE_BACKOFF) -> None:
         self._log = log
         self._verb = verb
-        self._shortest_pause = shortest_pause
+        self._min_pause = min_pause
         self._since: float | None = None
 
     def end(self) -> None:
         self._since = None
 
-    def again(self, what: str, error: BaseException, limit: float) -> float:
+    def next_attempt(self, what: str, error: BaseException, deadline: float) -> float:
         """Returns when to try again.
 
         The first time, that is at once. Then the pauses get longer, but leave time for some more
-        tries before `limit`. They end at a tenth of a second, so that many calls try together.
+        tries before `deadline`. They end at a tenth of a second, so that many calls try together.
         """
         now = clock()
         if self._since is None:
             self._since = now
             self._log.warn(self._verb, f"could not {self._verb} {what}: {one_line(error)}")
             return now
-        pause = min((now - self._since) / 4, (limit - now) / 10, timeouts.MAX_BACKOFF)
-        return math.floor((now + max(pause, self._shortest_pause)) * 10) / 10
+        pause = min((now - self._since) / 4, (deadline - now) / 10, timeouts.MAX_BACKOFF)
+        return math.floor((now + max(pause, self._min_pause)) * 10) / 10

@@ -11,16 +11,24 @@ from functools import partial
 
 from . import _timeouts as timeouts
 from ._batches import Batches
-from ._calls import Call, Change
+from ._calls import BatchItem, Call
 from ._clock import Clock, clock
 from ._db.connections import Connections
 from ._db.session import CANCELED, LOCKED, Session
 from ._db.statements import RELEASE_EACH, elements
-from ._errors import Error, Unanswered, Unconnected, is_final, is_of_database, sqlstate, with_detail
-from ._log import Log, Outage
+from ._errors import (
+    Error,
+    Unanswered,
+    Unconnected,
+    is_database_error,
+    is_permanent,
+    sqlstate,
+    with_detail,
+)
+from ._log import Backoff, Log
 from ._renewer import Renewer
 from ._roles import changes_of_role
-from ._runs import RUN_IS_OVER, Ask, Run
+from ._runs import RUN_IS_OVER, Query, Run
 from ._steps import Pause, Steps, run
 from ._tenure import Tenure
 from ._timeouts import interval
@@ -43,15 +51,15 @@ class Releases:
         return self.closed_at < math.inf
 
     def start(self, tenure: Tenure, may_block: bool = False) -> None:
-        """Ends a tenure. `tenure.left` tells when the caller may go on.
+        """Ends a tenure. `tenure.may_return` tells when the caller may go on.
 
         A call that a signal handler has interrupted may be repeated.
         """
-        if not tenure.is_here:
-            tenure.left.set()
+        if not tenure.is_local:
+            tenure.may_return.set()
         elif not tenure.is_releasing:
             tenure.stop()
-            if tenure.state.is_held or tenure.may_hold or tenure.unanswered or tenure.tellers:
+            if tenure.state.is_held or tenure.may_hold or tenure.in_doubt or tenure.notifications:
                 _Release(tenure, self).start(may_block)
             else:
                 tenure.end()
@@ -70,13 +78,15 @@ class _Release:
         self._timer = releases.timer
         self._began = self._sent = clock()
         usual = timeouts.RELEASE_TIMEOUT if tenure.state.is_held else timeouts.CANCEL_TIMEOUT
-        self._patience = timeouts.LOST_RELEASE_TIMEOUT if tenure.why else usual  # of the caller
-        self._may_be_free = False  # although the lease was held until the work ended
+        self._caller_timeout = (
+            timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else usual
+        )  # of the caller
+        self._is_in_doubt = False  # although the lease was held until the work ended
         tenure.begin_release()
 
     def start(self, may_block: bool) -> None:
         tenure = self._tenure
-        if tenure.why and self._began >= tenure.renewed + tenure.timing.loss_timeout:
+        if tenure.loss_reason and self._began >= tenure.renewed + tenure.timing.loss_timeout:
             # The server has not answered the renewals, so the caller does not wait for it.
             self._let_caller_go()
             may_block = False
@@ -84,49 +94,55 @@ class _Release:
 
     def _steps(self) -> Steps[None]:
         tenure = self._tenure
-        is_own = tenure.state.is_held and not tenure.why and not tenure.state.is_handed_over
+        is_own = tenure.state.is_held and not tenure.loss_reason and not tenure.state.is_handed_over
         record = tenure.run if is_own else None
-        if record and record.failure is None and not record.is_finished_by_work:
+        if record and record.failure is None and not record.is_finished_by_app:
             yield from self._record(record)  # the caller waits, however long that takes
-            record, self._may_be_free, self._began = None, True, clock()
-        self._timer.set(self._let_caller_go, self._began + self._patience)
+            record, self._is_in_doubt, self._began = None, True, clock()
+        self._timer.set(self._let_caller_go, self._began + self._caller_timeout)
         tenure.awaited_until = self._began + (
-            timeouts.LOST_RELEASE_TIMEOUT if tenure.why else timeouts.RELEASE_TIMEOUT
+            timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeouts.RELEASE_TIMEOUT
         )
         if record and record.failure is not None:
             yield from self._record(record)
         self._releases.renewer.remove(tenure)
         if (yield from self._release()) and record and record.failure is None:
             yield from self._check(record)
-        if not tenure.why:
+        if not tenure.loss_reason:
             tenure.report("release", self._sent)
         self._timer.clear(self._let_caller_go)
-        if tenure.tellers:
-            yield from self._await_tellers()
+        if tenure.notifications:
+            yield from self._await_notifications()
         tenure.end()
 
     def _record(self, record: Run) -> Steps[None]:
         """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
         tenure, releases, began = self._tenure, self._releases, self._began
-        claim, late = tenure.parameters, began + tenure.timing.stall_timeout
+        params, late = tenure.parameters, began + tenure.timing.stall_timeout
         # The transaction of finish() rolls back as soon as the caller has got the work's error.
-        is_behind_work = record.is_finished_by_work and tenure.may_have_open_fence()
+        is_behind_app = record.is_finished_by_app and tenure.may_have_open_fence()
 
         def finish(session: Session, until: float) -> None:
-            ask = self._briefly(session, until)
-            if is_behind_work and self._must_be_quiet(session) and record.is_locked(ask, claim):
+            query = self._cancelling_query(session, until)
+            if (
+                is_behind_app
+                and self._must_avoid_error(session)
+                and record.is_locked(query, params)
+            ):
                 raise Error("the transaction of finish() has locked the run", LOCKED)
             may_wait = clock() < late and not releases.connections.is_needed_by_renewer()
-            record.finish(ask, claim, may_wait)
+            record.finish(query, params, may_wait)
 
-        def limit() -> float:
+        def deadline() -> float:
             closing = releases.closed_at + timeouts.CLOSING_RECORD_TIMEOUT
             return min(tenure.expiry, began + timeouts.RECORD_TIMEOUT, closing)
 
         releases.renewer.share(tenure, late)
         waits = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
-        at_lock = "" if is_behind_work else waits
-        call = yield from self._persist("record the run of", finish, limit, at_lock=at_lock)
+        lock_warning = "" if is_behind_app else waits
+        call = yield from self._retry(
+            "record the run of", finish, deadline, lock_warning=lock_warning
+        )
         if call.error:
             verb = "may not be" if isinstance(call.error, Unconnected) else "was not"
             role = (yield from self._change_of_role()) if sqlstate(call.error) == "LEASE" else None
@@ -134,97 +150,99 @@ class _Release:
 
     def _check(self, record: Run) -> Steps[None]:
         """Follows `finish()`, whose transaction has ended, because its fence has."""
-        tenure, limit = self._tenure, clock() + timeouts.RELEASE_TIMEOUT
+        tenure, deadline = self._tenure, clock() + timeouts.RELEASE_TIMEOUT
 
         def read(session: Session, until: float) -> str | None:
-            return record.state(self._briefly(session, until), tenure.parameters)
+            return record.state(self._cancelling_query(session, until), tenure.parameters)
 
-        call = yield from self._persist("read the run of", read, lambda: limit)
-        if call.answer == "lost":
+        call = yield from self._retry("read the run of", read, lambda: deadline)
+        if call.result == "lost":
             tenure.lose("the end of its run was not recorded: finish() was rolled back")
 
-    def _briefly(self, session: Session, until: float) -> Ask:
-        return partial(session.ask_briefly, until=until, patience=self._tenure.timing.stall_timeout)
+    def _cancelling_query(self, session: Session, until: float) -> Query:
+        return partial(
+            session.query_or_cancel, until=until, timeout=self._tenure.timing.stall_timeout
+        )
 
     def _release(self) -> Steps[bool]:
         """Returns whether the server has answered."""
         tenure = self._tenure
-        for call in tenure.unanswered.copy():
-            if call.flight:  # a release before its answer would miss a late grant
-                yield Pause(self._timer, math.inf, call.flight)
-        if not (tenure.may_hold or tenure.unanswered) or tenure.state.is_handed_over:
+        for call in tenure.in_doubt.copy():
+            if call.completion:  # a release before its answer would miss a late grant
+                yield Pause(self._timer, math.inf, call.completion)
+        if not (tenure.may_hold or tenure.in_doubt) or tenure.state.is_handed_over:
             return False
         keep = interval(tenure.timing.keep) if tenure.state.has_work else None
-        claim, limit = tenure.parameters, clock() + tenure.timing.ttl
+        params, deadline = tenure.parameters, clock() + tenure.timing.ttl
 
-        def ask(session: Session, until: float) -> str | None:
-            if self._must_be_quiet(session):
-                return self._release_quietly(session, keep, until)
-            token = None if tenure.unanswered else claim["token"]  # a late grant has another
+        def query(session: Session, until: float) -> str | None:
+            if self._must_avoid_error(session):
+                return self._release_or_skip(session, keep, until)
+            token = None if tenure.in_doubt else params["token"]  # a late grant has another
             statement = tenure.statements.release_for(session.server.features)
-            answer = session.ask(statement, {**claim, "keep": keep, "token": token}, until)
-            return None if answer == "f" else answer
+            result = session.query(statement, {**params, "keep": keep, "token": token}, until)
+            return None if result == "f" else result
 
-        change = Change(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
-        call = yield from self._persist("release", ask, lambda: limit, change)
+        item = BatchItem(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
+        call = yield from self._retry("release", query, lambda: deadline, item)
         self._sent = call.sent or self._sent
-        if not call.answer and not call.error and tenure.state.has_work and not self._may_be_free:
+        if not call.result and not call.error and tenure.state.has_work and not self._is_in_doubt:
             if tenure.releases == 1 and clock() < tenure.expiry:
                 tenure.lose((yield from self._change_of_role()) or "it had ended before the work")
         return not call.error
 
-    def _must_be_quiet(self, session: Session) -> bool:
+    def _must_avoid_error(self, session: Session) -> bool:
         """The caller's own fence is no reason for an error in the server's log."""
         return self._tenure.may_have_open_fence() and "batches" in session.server.features
 
-    def _release_quietly(self, session: Session, keep: str | None, until: float) -> str | None:
+    def _release_or_skip(self, session: Session, keep: str | None, until: float) -> str | None:
         names, owner = list(self._tenure.names), self._tenure.owner
         arrays = {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
-        answers = elements(session.ask(RELEASE_EACH, arrays, until))
-        if None in answers:
-            self._may_be_free |= "1" in answers
+        results = elements(session.query(RELEASE_EACH, arrays, until))
+        if None in results:
+            self._is_in_doubt |= "1" in results
             raise Error("a transaction has fenced the lease", LOCKED)
-        return None if "0" in answers else "t"
+        return None if "0" in results else "t"
 
     def _change_of_role(self) -> Steps[str | None]:
         """Follows a refusal. Returns its reason if that is another role of the login."""
         tenure = self._tenure
 
-        def ask(session: Session) -> str | None:
+        def query(session: Session) -> str | None:
             return changes_of_role(session, [tenure]).get(tenure)
 
         send = self._releases.batches.send
         call = Call(
             send,
-            ask,
+            query,
             tenure.timing,
-            patience=timeouts.STALL_TIMEOUT,
+            queue_timeout=timeouts.STALL_TIMEOUT,
             is_urgent=True,
             is_holding=True,
         )
         yield call
-        return call.answer
+        return call.result
 
-    def _persist(
+    def _retry(
         self,
         verb: str,
-        ask: Callable[[Session, float], str | None],
-        limit: Callable[[], float],
-        change: Change | None = None,
-        at_lock: str = "",
+        query: Callable[[Session, float], str | None],
+        deadline: Callable[[], float],
+        item: BatchItem | None = None,
+        lock_warning: str = "",
     ) -> Steps[Call]:
         """Repeats a statement until the limit, unless its error would recur. Returns the last.
 
         at_lock: Is logged once if the statement meets a lock.
         """
         tenure, releases = self._tenure, self._releases
-        outage, patience, pause = None, timeouts.RELEASE_TIMEOUT, 0.0
+        backoff, timeout, pause = None, timeouts.RELEASE_TIMEOUT, 0.0
 
         def job(session: Session) -> str | None:
             now = clock()  # half of the time is left for a try on a new connection
-            until = now + min(patience, max((limit() - now) / 2, 1))
+            until = now + min(timeout, max((deadline() - now) / 2, 1))
             try:
-                return ask(session, until)
+                return query(session, until)
             except Exception as error:
                 if sqlstate(error) == LOCKED and tenure.fenced:  # the lock may be another one's
                     tenure.fenced.verify(session, until)
@@ -235,8 +253,8 @@ class _Release:
                 releases.batches.send,
                 job,
                 tenure.timing,
-                change=change,
-                patience=limit() - clock(),
+                item=item,
+                queue_timeout=deadline() - clock(),
                 is_urgent=not pause,  # many at a lock must not stall others
                 is_holding=True,
             )
@@ -244,51 +262,49 @@ class _Release:
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:
                 return call
-            if not is_of_database(error):  # of a signal handler
+            if not is_database_error(error):  # of a signal handler
                 raise error
             if isinstance(error, Unanswered):
-                self._may_be_free, patience = True, 2 * patience
-            pause_at_lock = min(
-                max(2 * pause, timeouts.MIN_LOCK_BACKOFF), timeouts.MAX_LOCK_BACKOFF
-            )
-            is_locked = sqlstate(error) == LOCKED or (at_lock and sqlstate(error) == CANCELED)
-            if is_locked and clock() + pause_at_lock < limit():
-                if at_lock and not pause:
-                    releases.log.warn("lock", at_lock)
-                again, pause = clock() + pause_at_lock, pause_at_lock
-                self._note_lock(again)
+                self._is_in_doubt, timeout = True, 2 * timeout
+            lock_pause = min(max(2 * pause, timeouts.MIN_LOCK_BACKOFF), timeouts.MAX_LOCK_BACKOFF)
+            is_locked = sqlstate(error) == LOCKED or (lock_warning and sqlstate(error) == CANCELED)
+            if is_locked and clock() + lock_pause < deadline():
+                if lock_warning and not pause:
+                    releases.log.warn("lock", lock_warning)
+                retry_at, pause = clock() + lock_pause, lock_pause
+                self._defer(retry_at)
             else:
-                outage = outage or Outage(releases.log, verb, timeouts.RELEASE_BACKOFF)
-                again = outage.again(tenure.title, error, limit())
-            is_unwanted = releases.is_closed and again >= tenure.awaited_until
-            if is_final(error) or again >= limit() or is_unwanted:
+                backoff = backoff or Backoff(releases.log, verb, timeouts.RELEASE_BACKOFF)
+                retry_at = backoff.next_attempt(tenure.title, error, deadline())
+            is_unwanted = releases.is_closed and retry_at >= tenure.awaited_until
+            if is_permanent(error) or retry_at >= deadline() or is_unwanted:
                 return call
-            change = None
+            item = None
             if is_locked and tenure.may_have_open_fence():
-                yield from self._await_commit(again)
+                yield from self._await_commit(retry_at)
             else:
-                yield Pause(self._timer, again)
+                yield Pause(self._timer, retry_at)
 
     def _await_commit(self, until: float) -> Steps[None]:
         while self._tenure.may_have_open_fence() and clock() < until:
             yield Pause(self._timer, clock() + timeouts.COMMIT_POLL_INTERVAL)
 
-    def _note_lock(self, again: float) -> None:
+    def _defer(self, retry_at: float) -> None:
         """Lets the caller go, unless it awaits the record of its success. close() waits on."""
         if self._tenure.awaited_until < math.inf:
-            patience = 0 if self._tenure.may_have_open_fence() else timeouts.FENCE_TIMEOUT
-            self._timer.set(self._let_caller_go, self._began + patience)
-            self._tenure.awaited_until = again + timeouts.RELEASE_TIMEOUT
+            timeout = 0 if self._tenure.may_have_open_fence() else timeouts.FENCE_TIMEOUT
+            self._timer.set(self._let_caller_go, self._began + timeout)
+            self._tenure.awaited_until = retry_at + timeouts.RELEASE_TIMEOUT
 
     def _let_caller_go(self) -> None:
         def steps() -> Steps[None]:
-            yield from self._await_tellers()
-            self._tenure.left.set()
+            yield from self._await_notifications()
+            self._tenure.may_return.set()
 
         run(steps())
 
-    def _await_tellers(self) -> Steps[None]:
+    def _await_notifications(self) -> Steps[None]:
         """Waits briefly for the log, and for `on_lost`: what it uses may be gone afterwards."""
-        for teller in self._tenure.tellers:
-            if not teller.is_set:
-                yield Pause(self._timer, self._began + self._patience, teller)
+        for notification in self._tenure.notifications:
+            if not notification.is_set:
+                yield Pause(self._timer, self._began + self._caller_timeout, notification)

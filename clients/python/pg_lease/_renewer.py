@@ -17,7 +17,7 @@ from ._db.connections import Connections, Purpose
 from ._db.session import Session
 from ._db.statements import NO_WAIT, ONE, RENEW_EACH, elements
 from ._errors import sqlstate
-from ._log import Log, Outage
+from ._log import Backoff, Log
 from ._roles import changes_of_role
 from ._tenure import Tenure
 from ._timeouts import Timing
@@ -32,27 +32,27 @@ class Renewer:
         self._connections = connections
         self._timer = timer
         self._threads = threads
-        self._outage = Outage(log, "renew", timeouts.RENEWAL_BACKOFF)
+        self._backoff = Backoff(log, "renew", timeouts.RENEWAL_BACKOFF)
         self._rounds = Clock()  # a thread of its own, because a round waits for the server
         self._lock = threading.Lock()
         self._due: dict[Tenure, float] = {}  # the time of each next renewal
         self._locked: set[Tenure] = set()
         self._sharing: set[Tenure] = set()  # they reserve no connection until their renewal
         self._next = math.inf  # the next round
-        self._least_patience = 0.0  # for an answer; follows from the last one
+        self._min_timeout = 0.0  # for an answer; follows from the last one
         self._replacement: tuple[Job, float] | None = None  # the alarm of the current batch
 
     def add(self, tenure: Tenure) -> None:
         due = tenure.renewed + tenure.timing.renewal_interval
         with self._lock:
             if not self._due:
-                self._outage.end()
+                self._backoff.end()
             self._due[tenure] = due
             self._reserve()
             self._plan(due)
             if self._replacement:  # its time may come from a much longer ttl
                 job, at = self._replacement
-                self._replace_at(job, min(at, max(due, tenure.renewed + self._least_patience)))
+                self._replace_at(job, min(at, max(due, tenure.renewed + self._min_timeout)))
 
     def share(self, tenure: Tenure, until: float) -> None:
         """Leaves the connection to the record of a run, which usually ends before that time."""
@@ -102,19 +102,19 @@ class Renewer:
         """Renews the leases that are due. Returns the earliest time of the next round."""
         shortest = min((each.timing for each in tenures), key=lambda timing: timing.ttl)
         try:
-            session = self._connections.take(Purpose.RENEWAL, shortest.renewal_connect_timeout)
+            session = self._connections.check_out(Purpose.RENEWAL, shortest.renewal_connect_timeout)
             try:
                 while self._send_batch(session):
                     pass
             finally:
-                self._connections.give_back(session)
+                self._connections.check_in(session)
         except Exception as error:
             for tenure in tenures:
-                tenure.trouble = error
+                tenure.last_error = error
             what = tenures[0].title if len(tenures) == 1 else f"{len(tenures)} leases"
-            limit = min(min(each.stop_work_at, each.expiry) for each in tenures)
-            return self._outage.again(what, error, limit) if self._due else 0
-        self._outage.end()
+            deadline = min(min(each.deadline, each.expiry) for each in tenures)
+            return self._backoff.next_attempt(what, error, deadline) if self._due else 0
+        self._backoff.end()
         return 0
 
     def _send_batch(self, session: Session) -> bool:
@@ -126,14 +126,14 @@ class Renewer:
         if not batch:
             return False
         shortest = min((each.timing for each in due), key=lambda timing: timing.ttl)
-        patience, sent, end = max(shortest.renewal_timeout, self._least_patience), clock(), Latch()
+        timeout, sent, end = max(shortest.renewal_timeout, self._min_timeout), clock(), Latch()
         job = partial(self._threads.submit, partial(self._replace, session, shortest, end))
         with self._lock:
-            self._replace_at(job, sent + patience)
+            self._replace_at(job, sent + timeout)
         try:
-            answers = iter(_ask(session, batch, max(each.expiry for each in due)))
+            results = iter(_query(session, batch, max(each.expiry for each in due)))
         finally:
-            self._least_patience = 2 * min(clock() - sent, patience)
+            self._min_timeout = 2 * min(clock() - sent, timeout)
             with self._lock:
                 self._timer.clear(job)
                 self._replacement = None
@@ -141,10 +141,10 @@ class Renewer:
         refused = []
         with self._lock:
             for tenure in batch:
-                own = set(islice(answers, len(tenure.names)))
+                own = set(islice(results, len(tenure.names)))
                 if tenure in self._due:
                     self._note(tenure, own, sent)
-                    if "f" in own and not tenure.why:
+                    if "f" in own and not tenure.loss_reason:
                         refused.append(tenure)
         reasons = changes_of_role(session, [each for each in refused if not each.is_handing_over])
         for tenure in refused:
@@ -155,36 +155,38 @@ class Renewer:
         self._replacement = (job, at)
         self._timer.set(job, at)
 
-    def _replace(self, silent: Session, timing: Timing, end: Latch) -> None:
+    def _replace(self, unresponsive: Session, timing: Timing, end: Latch) -> None:
         """Gets another connection for the next round, and then ends a batch that is still open."""
-        self._connections.distrust_all()  # the others are probably as silent
+        self._connections.suspect_all()  # the others are probably as silent
         spare = None
         while not end.is_set:
             if not spare and self._due:
                 with suppress(Exception):
-                    spare = self._connections.take(Purpose.RENEWAL, timing.renewal_connect_timeout)
+                    spare = self._connections.check_out(
+                        Purpose.RENEWAL, timing.renewal_connect_timeout
+                    )
             with self._lock:
                 if not end.is_set and (spare or not self._due):
-                    silent.hurry(clock())
+                    unresponsive.shorten_deadline(clock())
             end.wait(clock() + timeouts.RENEWAL_BACKOFF)
         if spare:
-            self._connections.give_back(spare)
+            self._connections.check_in(spare)
 
-    def _note(self, tenure: Tenure, answers: set[str | None], sent: float) -> None:
+    def _note(self, tenure: Tenure, results: set[str | None], sent: float) -> None:
         self._sharing.discard(tenure)
         self._reserve()
         # Of several leases, the others are kept until the work ends.
-        if answers == {"f"}:
+        if results == {"f"}:
             tenure.note_not_held()
             self._forget(tenure)
-        elif None in answers:
+        elif None in results:
             self._locked.add(tenure)
             self._due[tenure] = clock() + timeouts.RENEWAL_BACKOFF
         else:
             tenure.count_from(sent)
             self._locked.discard(tenure)
             self._due[tenure] = sent + tenure.timing.renewal_interval
-            if "f" not in answers:
+            if "f" not in results:
                 tenure.report("renewal", sent)
 
 
@@ -192,34 +194,34 @@ def _choose(due: dict[Tenure, float], locked: set[Tenure], size: int) -> list[Te
     """Returns the most urgent leases, then locked ones, then those that will soon be due."""
     now = clock()
     soon = [t for t, at in due.items() if at <= now + t.timing.ttl / 12 and t not in locked]
-    soon.sort(key=lambda tenure: tenure.stop_work_at)
-    again = sorted((tenure for tenure in locked if due[tenure] <= now), key=due.__getitem__)
+    soon.sort(key=lambda tenure: tenure.deadline)
+    retries = sorted((tenure for tenure in locked if due[tenure] <= now), key=due.__getitem__)
     urgent = (tenure for tenure in soon if due[tenure] <= now)
     early = (tenure for tenure in soon if due[tenure] > now)
-    return list(islice(chain(urgent, again, early), size))
+    return list(islice(chain(urgent, retries, early), size))
 
 
-def _ask(session: Session, batch: list[Tenure], until: float) -> list[str | None]:
+def _query(session: Session, batch: list[Tenure], until: float) -> list[str | None]:
     """Returns an answer for each name: "t", "f", or None if the lease is unchanged."""
-    claims = [
+    requests = [
         tenure.parameters | {"name": name, "token": token}
         for tenure in batch
         for name, token in tenure.tokens.items()
     ]
     if "1.2" in session.server.features:
-        arrays = {key: [claim[key] for claim in claims] for key in batch[0].parameters}
+        arrays = {key: [params[key] for params in requests] for key in batch[0].parameters}
         try:
-            return elements(session.ask(RENEW_EACH, arrays, until))
+            return elements(session.query(RENEW_EACH, arrays, until))
         except Exception as error:
             # After an update, a session of a pooler can still have the library of version 1.1.
             if sqlstate(error) != "42883":
                 raise
-    return [_ask_before_1_2(session, claim, until) for claim in claims]
+    return [_query_before_1_2(session, params, until) for params in requests]
 
 
-def _ask_before_1_2(session: Session, claim: dict[str, object], until: float) -> str | None:
+def _query_before_1_2(session: Session, params: dict[str, object], until: float) -> str | None:
     try:
-        return session.ask(ONE.renew + NO_WAIT, claim, until)
+        return session.query(ONE.renew + NO_WAIT, params, until)
     except Exception as error:
         if sqlstate(error).startswith(("55P03", "22")):
             return None

@@ -19,12 +19,14 @@ def changes_of_role(session: Session, refused: list[Tenure]) -> dict[Tenure, str
     roles = {}
     if tokens:
         arguments = {"name": list(tokens), "token": list(tokens.values())}
-        until, patience = (
+        until, timeout = (
             clock() + refused[0].timing.attempt_timeout,
             refused[0].timing.stall_timeout,
         )
         with suppress(Exception):
-            roles = json.loads(session.ask_briefly(OTHER_ROLES, arguments, until, patience) or "{}")
+            roles = json.loads(
+                session.query_or_cancel(OTHER_ROLES, arguments, until, timeout) or "{}"
+            )
     return {
         tenure: f'it belongs to role "{roles[name]}", but the login has changed: {ONE_ROLE}'
         for tenure in refused

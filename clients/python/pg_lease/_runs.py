@@ -14,12 +14,12 @@ from ._errors import Error, Unsendable, sqlstate
 from ._timeouts import Seconds
 
 Period = Seconds | str
-Ask = Callable[[str, Arguments], str | None]
+Query = Callable[[str, Arguments], str | None]
 Warn = Callable[[str], None]
 
 RUN_IS_OVER = ("55000", "LEASE")  # it has an outcome, or its tenure has ended
 
-_LONGEST_DETAIL = 2000  # the server keeps less
+_MAX_DETAIL = 2000  # the server keeps less
 
 
 def _interval(period: Period) -> str:
@@ -34,7 +34,7 @@ class Run:
         self.key = key
         self.attempt: int | None = None
         self.failure: str | None = None
-        self.is_finished_by_work = False  # in a transaction that may be open, or rolled back
+        self.is_finished_by_app = False  # in a transaction that may be open, or rolled back
         self._period = period
         self._attempts = attempts
         self._overlap: str | None = None  # a warning for the process that starts the run
@@ -66,64 +66,66 @@ class Run:
         }
         return cls(period, once, 1 if attempts is None else attempts)
 
-    def is_due(self, session: Session, claim: Arguments, until: float, warn: Warn) -> bool:
+    def is_due(self, session: Session, params: Arguments, until: float, warn: Warn) -> bool:
         """Fixes the key. Returns false if it has succeeded, or its attempts are used up."""
         if "periods" in session.server.features:
-            check = json.loads(self._ask(session, sql.RUN_CHECK, claim, until) or "")
+            check = json.loads(self._query(session, sql.RUN_CHECK, params, until) or "")
             self.key, self._overlap = check["key"], check["overlap"]
             if check["warning"]:
                 warn(check["warning"])
             return bool(check["due"])
         try:
             if self.key is None:
-                self.key = session.ask(sql.PERIOD, self._period, until)
-            return self._ask(session, sql.RUN_DUE, claim, until) == "t"
+                self.key = session.query(sql.PERIOD, self._period, until)
+            return self._query(session, sql.RUN_DUE, params, until) == "t"
         except Exception as error:
             if sqlstate(error) != "42883":
                 raise
             how = "run ALTER EXTENSION lease UPDATE, or the current script lease-hosted.sql"
             raise Error(f"once and once_per need version 1.2 of lease: {how}", "42883") from error
 
-    def start(self, session: Session, claim: Arguments, until: float, warn: Warn) -> bool:
+    def start(self, session: Session, params: Arguments, until: float, warn: Warn) -> bool:
         """Returns false if the key is no longer due."""
         statement = sql.RUN_START_PER if "periods" in session.server.features else sql.RUN_START
-        answer = self._ask(session, statement, claim, until)
-        self.attempt = int(answer) if answer else None
-        if answer and self._overlap:
+        result = self._query(session, statement, params, until)
+        self.attempt = int(result) if result else None
+        if result and self._overlap:
             warn(self._overlap)
             self._overlap = None
-        return bool(answer)
+        return bool(result)
 
     def fail(self, error: BaseException) -> None:
-        text = (str(error) or type(error).__name__)[:_LONGEST_DETAIL].replace("\0", "\\0")
+        text = (str(error) or type(error).__name__)[:_MAX_DETAIL].replace("\0", "\\0")
         self.failure = text.encode(errors="backslashreplace").decode()
 
-    def finish(self, ask: Ask, claim: Arguments, may_wait: bool) -> None:
+    def finish(self, query: Query, params: Arguments, may_wait: bool) -> None:
         """Records the outcome. Raises the server's error unless a success is then on record."""
         # The transaction of finish() may be open until the caller has returned.
-        may_wait = may_wait and not self.is_finished_by_work
+        may_wait = may_wait and not self.is_finished_by_app
         statement = sql.RUN_FINISH if may_wait else sql.RUN_FINISH + sql.NO_WAIT
         try:
-            ask(statement, {**claim, "succeeded": self.failure is None, "detail": self.failure})
+            query(statement, {**params, "succeeded": self.failure is None, "detail": self.failure})
         except Exception as error:
             state = sqlstate(error)
             if self.failure is None:
                 # The work or an unanswered call may have finished the run.
-                if state not in RUN_IS_OVER or self.state(ask, claim) != "succeeded":
+                if state not in RUN_IS_OVER or self.state(query, params) != "succeeded":
                     raise
             elif (state == "22P05" or isinstance(error, Unsendable)) and not self.failure.isascii():
                 self.failure = self.failure.encode("ascii", "backslashreplace").decode()
-                self.finish(ask, claim, may_wait)
+                self.finish(query, params, may_wait)
             elif state != "55000":
                 raise
 
-    def is_locked(self, ask: Ask, claim: Arguments) -> bool:
+    def is_locked(self, query: Query, params: Arguments) -> bool:
         """Returns whether `finish` would fail at the lock of the run's row."""
-        return bool(ask(sql.RUN_IS_LOCKED, claim))
+        return bool(query(sql.RUN_IS_LOCKED, params))
 
-    def state(self, ask: Ask, claim: Arguments) -> str | None:
-        return ask(sql.RUN_STATE, {**claim, "key": self.key})
+    def state(self, query: Query, params: Arguments) -> str | None:
+        return query(sql.RUN_STATE, {**params, "key": self.key})
 
-    def _ask(self, session: Session, statement: str, claim: Arguments, until: float) -> str | None:
+    def _query(
+        self, session: Session, statement: str, params: Arguments, until: float
+    ) -> str | None:
         run = {"key": self.key, "attempts": self._attempts}
-        return session.ask(statement, {**claim, **self._period, **run}, until)
+        return session.query(statement, {**params, **self._period, **run}, until)

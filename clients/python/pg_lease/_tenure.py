@@ -91,7 +91,7 @@ class Tenure:
     names: tuple[str, ...]
     timing: Timing
     run: Run | None
-    taker: object  # the thread or task that has asked for the lease
+    caller: object  # the thread or task that has asked for the lease
     _process: Process
     is_single: bool = field(init=False)
     statements: Statements = field(init=False)
@@ -100,21 +100,23 @@ class Tenure:
     threads: set[int] = field(init=False)  # that have used the lease
     schema: str = ""
     fenced: FencedTransaction | None = None  # the last one
-    trouble: BaseException | None = None  # of the last try or renewal
+    last_error: BaseException | None = None  # of the last try or renewal
 
     state: State = _WANTED
     may_hold: bool = False  # for all that the server has answered
-    unanswered: list[Call] = field(default_factory=list)  # tries that may still get the lease
+    in_doubt: list[Call] = field(default_factory=list)  # tries that may still get the lease
     releases: int = 0  # that have begun; more than one after a signal
     is_releasing: bool = False  # one of them goes on without its caller
-    why: str = ""  # the lease was lost
+    loss_reason: str = ""  # the lease was lost
     renewed: float = math.inf  # when the last renewal that succeeded was sent
-    stop_work_at: float = math.inf
+    deadline: float = math.inf
     awaited_until: float = math.inf  # the release, by close() and at the exit
 
     lost: Latch = field(default_factory=Latch)
-    tellers: list[Latch] = field(default_factory=list)  # the ends of messages and of `on_lost`
-    left: Latch = field(default_factory=Latch)  # the caller need not wait for the release
+    notifications: list[Latch] = field(
+        default_factory=list
+    )  # the ends of messages and of `on_lost`
+    may_return: Latch = field(default_factory=Latch)  # the caller need not wait for the release
     ended: Latch = field(default_factory=Latch)  # the library sends no more statements
     on_end: Job | None = None
     _history: History | None = None
@@ -151,7 +153,7 @@ class Tenure:
         return self.renewed + self.timing.ttl
 
     @property
-    def is_here(self) -> bool:
+    def is_local(self) -> bool:
         """False in a child of fork(), which has a copy of the lease but no renewer."""
         return self._process.pid == os.getpid()
 
@@ -171,36 +173,36 @@ class Tenure:
 
     def warn(self, message: str) -> None:
         """Logs without waiting. The end of the tenure waits briefly for the log."""
-        self.tellers.append(self._process.log.write(message))
+        self.notifications.append(self._process.log.write(message))
 
     def is_lost(self) -> bool:
-        if not self.why and clock() >= self.stop_work_at:
-            trouble = self.trouble
-            self.lose(one_line(trouble) if trouble else "it was not renewed in time", True)
-        return bool(self.why)
+        if not self.loss_reason and clock() >= self.deadline:
+            last_error = self.last_error
+            self.lose(one_line(last_error) if last_error else "it was not renewed in time", True)
+        return bool(self.loss_reason)
 
-    def begin_claim(self, call: Call) -> None:
+    def begin_attempt(self, call: Call) -> None:
         """Precedes a call that can get the lease."""
         self.may_hold = True
         self.parameters["token"] = None
-        self.unanswered.append(call)
+        self.in_doubt.append(call)
 
     def note_not_held(self) -> None:
         """Notes that the server has no lease of this owner, as far as it has answered."""
         self.may_hold = False
 
-    def note_grant(self, answer: str, schema: str) -> None:
+    def note_grant(self, result: str, schema: str) -> None:
         self.schema = schema
         self.parameters["token"] = (
-            int(answer) if self.is_single else [int(each) for each in elements(answer) if each]
+            int(result) if self.is_single else [int(each) for each in elements(result) if each]
         )
 
     def count_from(self, sent: float) -> None:
         self.renewed = sent
         if not self.is_lost() and not self.state.is_stopped:
-            self.trouble = None
-            self.stop_work_at = sent + self.timing.loss_timeout
-            self._process.clock.set(self.is_lost, self.stop_work_at)
+            self.last_error = None
+            self.deadline = sent + self.timing.loss_timeout
+            self._process.clock.set(self.is_lost, self.deadline)
 
     def hold(self) -> None:
         """Follows the start of the renewals. The caller may just have given up."""
@@ -227,7 +229,7 @@ class Tenure:
             self.lost = Latch()  # a loss that the release finds calls no function of the work
             if self.state in _AFTER_STOP:  # unless another thread was faster
                 self.state = _AFTER_STOP[self.state]
-        self.stop_work_at = math.inf
+        self.deadline = math.inf
         self._process.clock.clear(self.is_lost)
 
     def begin_release(self) -> None:
@@ -240,29 +242,29 @@ class Tenure:
         """Follows the last statement. May be repeated."""
         if on_end := self.on_end:
             on_end()
-        self.on_end = self.taker = None
+        self.on_end = self.caller = None
         self.ended.set()
-        self.left.set()
+        self.may_return.set()
 
-    def lose(self, why: str, is_by_outage: bool = False) -> None:
+    def lose(self, reason: str, is_by_outage: bool = False) -> None:
         """Tells the work. Takes no lock, starts no thread, and does not wait for the log."""
-        if self.state.is_handed_over or not self.is_here:
+        if self.state.is_handed_over or not self.is_local:
             return
-        self.why = self.why or why
+        self.loss_reason = self.loss_reason or reason
         if self._once.pop("lose", False):
-            message = f"lost {self.title}: {self.why}"
+            message = f"lost {self.title}: {self.loss_reason}"
             if not is_by_outage:
                 self.warn(message)
             elif written := self._process.log.warn("lose", message):
-                self.tellers.append(written)
+                self.notifications.append(written)
             self.report("loss", self.renewed)
             self.lost.set()
 
     def on_lost(self, call: Job) -> None:
         if not self.state.is_stopped:
-            self.lost.then(lambda: self._tell(call))
+            self.lost.then(lambda: self._notify(call))
 
-    def _tell(self, call: Job) -> None:
+    def _notify(self, call: Job) -> None:
         def job() -> None:
             try:
                 call()
@@ -270,19 +272,19 @@ class Tenure:
                 done.set()
 
         done = Latch()
-        self.tellers.append(done)
+        self.notifications.append(done)
         self._process.threads.submit(job)
 
-    def lose_at_fence(self, why: str) -> None:
-        is_of_role = "whose privileges" in why  # in the server's detail
-        self._process.has_other_role |= is_of_role
-        self.lose(f"{why}: {ONE_ROLE}" if is_of_role else why)
+    def lose_at_fence(self, reason: str) -> None:
+        is_role_mismatch = "whose privileges" in reason  # in the server's detail
+        self._process.has_other_role |= is_role_mismatch
+        self.lose(f"{reason}: {ONE_ROLE}" if is_role_mismatch else reason)
 
-    def note_refusal(self, why: str) -> None:
+    def note_refusal(self, reason: str) -> None:
         """During a hand-over or a run's record, only its answer tells whether this is a loss."""
-        self._refusal = why
+        self._refusal = reason
         if not self.is_handing_over and not self.state.is_stopped:
-            self.lose(why)
+            self.lose(reason)
 
     def begin_hand_over(self) -> None:
         if not self._handing_over.acquire(blocking=False):
@@ -294,7 +296,7 @@ class Tenure:
             self.note_refusal(self._refusal)
 
     @contextmanager
-    def time_limit(self, alarm: Job) -> Iterator[None]:
+    def hand_over_timeout(self, alarm: Job) -> Iterator[None]:
         """Runs a job, which must not wait, if the block takes longer than an answer may."""
         self._process.clock.set(alarm, clock() + self.timing.attempt_timeout)
         try:

@@ -19,14 +19,14 @@ from ._log import Log
 from ._tenure import Tenure
 from ._workers import Workers
 
-_LEAST = 4
+_MIN_WAITS = 4
 
 _POLLED = (
     "the server's queue gets at most {limit:.0f} of the awaited names, and the others are polled,"
     " without a place in it"
 )
 _BY_DEFAULT = f"{_POLLED}: the option waits sets this limit"
-_BY_SCARCITY = f"{_POLLED}: the pool can lend no more, and there is no room for a login beside it"
+_BY_POLICY = f"{_POLLED}: the pool can lend no more, and there is no room for a login beside it"
 _BY_GREENLETS = (
     "psycopg2 blocks all greenlets of gevent or eventlet, so leases are polled instead of awaited:"
     " use psycogreen or psycopg 3"
@@ -49,9 +49,9 @@ class Waits:
         self._option = limit
         self._share_of_pool = (int(pool_size) - 1) // 2 if has_pool else None
         self._adapts = limit is None and not has_pool
-        self._adapted = _LEAST  # the limit, if it follows the room in the server
+        self._adapted = _MIN_WAITS  # the limit, if it follows the room in the server
         self._is_server_full = False
-        self._next_look = 0.0
+        self._next_check = 0.0
         self._has_warned = False
         self._lock = threading.Lock()
         self._queues: dict[tuple[str, ...], dict[Tenure, Latch]] = {}
@@ -60,10 +60,10 @@ class Waits:
         """Returns the event of its turn. May be repeated."""
         with self._lock:
             queue = self._queues.setdefault(tenure.names, {})
-            turn = queue.setdefault(tenure, Latch())
+            at_front = queue.setdefault(tenure, Latch())
             if len(queue) == 1:
-                turn.set()
-            return turn
+                at_front.set()
+            return at_front
 
     def leave(self, tenure: Tenure) -> None:
         """May be repeated, also after a signal handler has interrupted it."""
@@ -80,7 +80,7 @@ class Waits:
             else:
                 del self._queues[tenure.names]
             if self._adapts and len(self._queues) < self._adapted:  # the room may be gone later
-                self._adapted, self._is_server_full = max(len(self._queues) + 1, _LEAST), False
+                self._adapted, self._is_server_full = max(len(self._queues) + 1, _MIN_WAITS), False
 
     def first(self, tenure: Tenure) -> Tenure:
         with self._lock:
@@ -96,17 +96,17 @@ class Waits:
                 self._log.write(warning.format(limit=limit))
         return False
 
-    def claim_look(self) -> bool:
-        """Returns true for the one caller that has to send `look_for_room` now."""
+    def claim_slot_check(self) -> bool:
+        """Returns true for the one caller that has to send `check_spare_slots` now."""
         with self._lock:
-            is_due = self._is_server_full and clock() >= self._next_look
+            is_due = self._is_server_full and clock() >= self._next_check
             if is_due:
-                self._next_look = clock() + timeouts.SLOT_CHECK_INTERVAL
+                self._next_check = clock() + timeouts.SLOT_CHECK_INTERVAL
             return is_due
 
-    def look_for_room(self, answer_time: float, session: Session) -> None:
+    def check_spare_slots(self, timeout: float, session: Session) -> None:
         """Lets one more name wait if the server has emptied. Its wait then asks for the next."""
-        if session.has_room(clock() + answer_time):
+        if session.has_spare_slots(clock() + timeout):
             count = self._connections.count_waits()
             with self._lock:
                 self._adapted, self._is_server_full = max(self._adapted, count + 1), False
@@ -119,40 +119,42 @@ class Waits:
             wanted, warning = self._share_of_pool, _BY_DEFAULT
         else:
             wanted, warning = self._adapted, _BY_DEFAULT if self._is_server_full else ""
-        if wanted and self._connections.logins.blocks_process:
+        if wanted and self._connections.connector.blocks_process:
             return 0, _BY_GREENLETS
-        most = self._connections.most_waits()
-        return (most, _BY_SCARCITY) if most < wanted else (wanted, warning)
+        allowed = self._connections.max_waits()
+        return (allowed, _BY_POLICY) if allowed < wanted else (wanted, warning)
 
     def send(self, call: Call, may_block: bool) -> None:
         """Starts a call that waits on the server. A signal could not end psycopg2's wait here."""
-        self._threads.submit(partial(self._carry_out, call))
+        self._threads.submit(partial(self._execute, call))
 
-    def _carry_out(self, call: Call) -> None:
-        until = call.since + call.patience
+    def _execute(self, call: Call) -> None:
+        until = call.since + call.queue_timeout
         try:
-            session = self._connections.take(Purpose.WAIT, call.login_time, until)
+            session = self._connections.check_out(Purpose.WAIT, call.connect_timeout, until)
         except Exception as error:
             call.leave(error)
             return
-        flight = Latch()
+        completion = Latch()
         try:
             session.keep_alive()
             self._adapt(session, call)
-            call.ask_alone(session, flight)
+            call.run_alone(session, completion)
         except Exception as error:
             call.leave(error)
         finally:
-            self._connections.give_back(session)
+            self._connections.check_in(session)
         call.set()
-        flight.set()
+        completion.set()
 
     def _adapt(self, session: Session, call: Call) -> None:
         """Lets one more wait follow this one if the server has room, and else one less."""
         count = self._connections.count_waits()
-        if not self._adapts or count < _LEAST:
+        if not self._adapts or count < _MIN_WAITS:
             return
-        has_room = session.has_room(clock() + call.timing.attempt_timeout)
+        has_spare_slots = session.has_spare_slots(clock() + call.timing.attempt_timeout)
         with self._lock:
-            self._adapted = max(self._adapted, count + 1) if has_room else max(count - 1, _LEAST)
-            self._is_server_full = not has_room
+            self._adapted = (
+                max(self._adapted, count + 1) if has_spare_slots else max(count - 1, _MIN_WAITS)
+            )
+            self._is_server_full = not has_spare_slots

@@ -39,8 +39,8 @@ class Workers:
             sleeper.put(None)
 
     def _work(self) -> None:
-        bell: queue.SimpleQueue[None] = queue.SimpleQueue()
-        while self._do_next() or self._sleep(bell):
+        wakeup: queue.SimpleQueue[None] = queue.SimpleQueue()
+        while self._do_next() or self._sleep(wakeup):
             pass
 
     def _do_next(self) -> bool:
@@ -55,17 +55,17 @@ class Workers:
         self._count(1)
         return True
 
-    def _sleep(self, bell: "queue.SimpleQueue[None]") -> bool:
+    def _sleep(self, wakeup: "queue.SimpleQueue[None]") -> bool:
         """Returns false if this thread is no longer needed."""
-        self._sleepers.append(bell)
+        self._sleepers.append(wakeup)
         try:
             if not self._jobs and not self._is_closed:
-                bell.get(timeout=timeouts.THREAD_IDLE_TIMEOUT)
+                wakeup.get(timeout=timeouts.THREAD_IDLE_TIMEOUT)
                 return True
         except queue.Empty:
             pass
         finally:
-            self._sleepers.remove(bell)
+            self._sleepers.remove(wakeup)
         with self._lock:
             is_needed = bool(self._jobs) or (self._free == 1 and not self._is_closed)
             self._free -= not is_needed

@@ -19,13 +19,13 @@ from ._clock import Job, Latch, after_round
 from ._db.fence import (
     first_value,
     is_async,
+    is_django,
     is_in_transaction,
-    is_of_django,
     require_autocommit,
     require_transaction,
     unsuitable,
 )
-from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_WORK, numbered, qualified
+from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered, qualified
 from ._errors import Error, Lost, NotAcquired
 from ._events import Event
 from ._lease import ONE_BLOCK, BaseLease
@@ -34,7 +34,7 @@ from ._leases import (
     P,
     R,
     RunOptions,
-    as_work,
+    as_callback_result,
     checked,
     naming,
     not_acquired,
@@ -96,7 +96,7 @@ async def _wait(latch: Latch) -> None:
 
 def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
     """Returns how a framework runs a blocking function of `db`. Returns None for a driver."""
-    if is_of_django(db):
+    if is_django(db):
         to_async = sys.modules["asgiref.sync"].sync_to_async
         return lambda function, *arguments: to_async(function)(db, *arguments)
     if hasattr(db, "session_factory"):  # an async_scoped_session
@@ -165,7 +165,7 @@ class Lease(BaseLease):
             await bridge(self._fence)
         else:
             require_transaction(is_in_transaction(db), "fence")
-            self._note_fence(db, await self._ask_driver(db, self._tenure.statements.fence))
+            self._note_fence(db, await self._query_driver(db, self._tenure.statements.fence))
 
     async def finish(self, db: Any, detail: str | None = None) -> None:
         """Records the success of the run in the transaction, as `pg_lease.Lease.finish`."""
@@ -173,15 +173,15 @@ class Lease(BaseLease):
             await bridge(self._finish, detail)
         else:
             self._begin_finish(is_in_transaction(db))
-            answer = await self._ask_driver(db, RUN_FINISH_BY_WORK, succeeded=True, detail=detail)
-            self._note_fence(db, answer)
+            result = await self._query_driver(db, RUN_FINISH_BY_APP, succeeded=True, detail=detail)
+            self._note_fence(db, result)
 
     async def set_note(self, db: Any, note: str | None) -> None:
         """Sets a note, as `pg_lease.Lease.set_note`."""
         if bridge := _bridge(db):
             await bridge(self._set_note, note)
-        elif not await self._ask_driver(db, self._tenure.statements.set_note, note=note):
-            raise self._loss_of_claim()
+        elif not await self._query_driver(db, self._tenure.statements.set_note, note=note):
+            raise self._lose_refused()
 
     async def hand_over(self, db: Any, successor: str | None = None) -> bool:
         """Hands the lease over, as `pg_lease.Lease.hand_over`. A cancelled call loses the lease."""
@@ -196,16 +196,16 @@ class Lease(BaseLease):
         if bridge := _bridge(db):
             return bool(await bridge(self._hand_over, successor))
         require_autocommit(is_in_transaction(db), db)
-        with self._time_limit(db):
+        with self._hand_over_timeout(db):
             with self._handing_over():
-                self._note_hand_over(await self._ask_driver(db, HAND_OVER, successor=successor))
-            if not self._tenure.state.is_handed_over and not await self._ask_driver(db, IS_HELD):
-                raise self._loss_of_claim()
+                self._note_hand_over(await self._query_driver(db, HAND_OVER, successor=successor))
+            if not self._tenure.state.is_handed_over and not await self._query_driver(db, IS_HELD):
+                raise self._lose_refused()
         return self._tenure.state.is_handed_over
 
     async def _leave(self, error: BaseException | None) -> None:
         self._stop(error, may_block=False)
-        await _wait(self._tenure.left)
+        await _wait(self._tenure.may_return)
         self._report_loss(error)
 
     def _cancel(self) -> None:
@@ -224,10 +224,10 @@ class Lease(BaseLease):
                 self._task = None  # gets an error, so a cancel would only disturb its cleanup
         return super()._loss()
 
-    async def _ask_driver(self, db: Any, statement: str, **arguments: object) -> str | None:
+    async def _query_driver(self, db: Any, statement: str, **arguments: object) -> str | None:
         """Returns the first value of the answer, or None if it has no row."""
         arguments |= self._tenure.parameters
-        with self._asking():
+        with self._guard_statement():
             if hasattr(db, "fetch"):  # asyncpg
                 text, names = numbered(statement, self._tenure.schema)
                 # fetchrow() would stop the statement after the first of several leases.
@@ -302,11 +302,11 @@ class Leases(BaseLeases):
         """Runs `await work(lease)` while this process holds the lease, as `pg_lease.Leases.run`."""
         if not callable(work):
             raise TypeError(f"the work must be an async function, not {type(work).__name__}")
-        lease = await self._take(name, *checked(ttl, wait, **options))
+        lease = await self._acquire(name, *checked(ttl, wait, **options))
         if isinstance(lease, Tenure):
             return False
         async with lease:
-            lease._admit_work()
+            lease._begin_callback()
             outer = Lease._current.set(lease)
             try:
                 require_done(await work(lease))
@@ -335,7 +335,7 @@ class Leases(BaseLeases):
             async def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
                 async def work(_: Lease) -> object:
                     results.append(await function(*args, **kwargs))
-                    return as_work(results[0])
+                    return as_callback_result(results[0])
 
                 results: list[R] = []
                 has_run = await self.run(name_of(*args, **kwargs), work, ttl, wait, **options)
@@ -354,7 +354,7 @@ class Leases(BaseLeases):
         grace: Seconds | None = None,
     ) -> Lease | None:
         """Takes the lease if it is available now. Else returns None."""
-        lease = await self._take(name, *checked(ttl, 0, keep, grace))
+        lease = await self._acquire(name, *checked(ttl, 0, keep, grace))
         return lease if isinstance(lease, Lease) else None
 
     @_enterable
@@ -371,7 +371,7 @@ class Leases(BaseLeases):
 
         Await the result, or use it in `async with`.
         """
-        lease = await self._take(name, *checked(ttl, wait, keep, grace))
+        lease = await self._acquire(name, *checked(ttl, wait, keep, grace))
         if isinstance(lease, Tenure):
             raise not_acquired(lease)
         return lease
@@ -386,20 +386,24 @@ class Leases(BaseLeases):
         """Ends all waits and work, as `pg_lease.Leases.close`."""
         await asyncio.to_thread(self._close)
 
-    async def _take(self, name: Names, timing: Timing, run: Run | None) -> Lease | Tenure:
+    async def _acquire(self, name: Names, timing: Timing, run: Run | None) -> Lease | Tenure:
         """Returns the tenure if the lease was not acquired."""
         task = asyncio.current_task()
         if task and task.cancelling():
             await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
-        parts, acquisition = self._prepare(name, timing, run, task)
+        components, acquisition = self._prepare(name, timing, run, task)
         tenure = acquisition.tenure
         try:
-            parts.start(acquisition, may_block=False)
+            components.start(acquisition, may_block=False)
             await _wait(acquisition.done)
-            return Lease(tenure, parts.releases) if self._is_granted(parts, acquisition) else tenure
+            return (
+                Lease(tenure, components.releases)
+                if self._is_granted(components, acquisition)
+                else tenure
+            )
         except BaseException as error:
             if not tenure.is_releasing:
                 acquisition.abandon(error)
             if isinstance(error, asyncio.CancelledError):
-                await _wait(tenure.left)
+                await _wait(tenure.may_return)
             raise

@@ -32,19 +32,19 @@ def free_all(leases: BaseLeases) -> None:
     """
 
     def free(session: Session, until: float) -> None:
-        while session.ask(_FREE, {}, until) != "0":
+        while session.query(_FREE, {}, until) != "0":
             pass
         if "1.2" in session.server.features:
-            session.ask(_FORGET, {}, until)
+            session.query(_FORGET, {}, until)
 
     if leases._source.needs_loop:
         raise TypeError("free_all() cannot wait for an AsyncConnectionPool")
-    why = "a test has freed all leases"
-    leases._end_parts(why)
+    reason = "a test has freed all leases"
+    leases._end_components(reason)
     try:
         leases._call(free)
     finally:
-        leases._end_parts(why)
+        leases._end_components(reason)
 
 
 def lose(leases: BaseLeases, name: str) -> None:
@@ -52,8 +52,8 @@ def lose(leases: BaseLeases, name: str) -> None:
 
     The lease is released when the work ends. Raises Error if `leases` does not hold it.
     """
-    working = (tenure for parts in leases._all_parts() for tenure in parts.working())
-    tenures = [tenure for tenure in working if name in tenure.names]
+    in_use = (tenure for components in leases._all_components() for tenure in components.in_use())
+    tenures = [tenure for tenure in in_use if name in tenure.names]
     if not tenures:
         raise Error(f'lease "{name}" is not held through this Leases object')
     for tenure in tenures:

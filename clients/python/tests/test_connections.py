@@ -240,7 +240,7 @@ def test_function_that_connects_may_change_its_password():
 @pytest.mark.parametrize("first", ["library", "driver"])
 def test_timeout_of_a_login_is_an_error_of_library_and_driver(driver, first, monkeypatch):
     if first == "library":
-        monkeypatch.setattr(sources.Source, "patience", lambda *_: 0.2)
+        monkeypatch.setattr(sources.Source, "total_timeout", lambda *_: 0.2)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         dsn = f"host=127.0.0.1 port={silent.getsockname()[1]} connect_timeout=2"
         source = dsn if driver is psycopg else psycopg2.pool.ThreadedConnectionPool(0, 1, dsn)

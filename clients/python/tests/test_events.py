@@ -16,7 +16,7 @@ def test_function_that_hangs_or_fails_costs_no_lease_and_few_lines(caplog, monke
         raise RuntimeError("no exporter")
 
     goes_on = threading.Event()
-    monkeypatch.setattr(_events, "_LONGEST_QUEUE", 10)
+    monkeypatch.setattr(_events, "_MAX_QUEUE", 10)
     with Leases(DSN, on_event=on_event) as leases:
         with leases.acquire("k", ttl=3):
             assert all(leases.run("other", nothing) for _ in range(50))

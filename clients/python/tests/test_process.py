@@ -97,7 +97,7 @@ def test_signal_handler_that_raises_anywhere_in_run_leaves_no_lease(kind, is_run
             if not raised:
                 break
             assert errors, raised
-            until(lambda: is_free() and not leases._parts()._tenures)
+            until(lambda: is_free() and not leases._components()._tenures)
     gc.collect()
     assert point > 100
 

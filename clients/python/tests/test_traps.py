@@ -212,7 +212,7 @@ def test_work_does_not_begin_with_a_lease_that_is_lost():
             with Leases(DSN).acquire("k"):
                 run = asyncio.create_task(leases.run("k", pytest.fail, wait=None))
                 await asyncio.to_thread(until, "SELECT FROM lease_waiters")
-            until(leases._parts().working)  # blocks the event loop after the grant
+            until(leases._components().in_use)  # blocks the event loop after the grant
             lose(leases, "k")
             await run
 

@@ -17,8 +17,8 @@ from .. import _timeouts as timeouts
 from .._clock import Clock, Latch, clock
 from .._errors import Unconnected
 from .._workers import Workers
-from .connector import Logins
-from .policy import Scarcity, Way
+from .connector import Connector
+from .policy import Policy, Route
 from .session import Session
 from .sources import Source
 
@@ -38,8 +38,8 @@ class _Request:
         self.began = clock()
         self.session: Session | None = None
         self.changed = Latch()
-        self.errors: dict[Way, Exception] = {}
-        self.not_before = dict.fromkeys(Way, 0.0)
+        self.errors: dict[Route, Exception] = {}
+        self.not_before = dict.fromkeys(Route, 0.0)
 
 
 class Connections:
@@ -47,7 +47,7 @@ class Connections:
         self,
         source: Source,
         tenures: Sized,
-        most_idle: int,
+        max_idle: int,
         alarms: Clock,
         timer: Clock,
         threads: Workers,
@@ -56,10 +56,10 @@ class Connections:
         self.is_reserving = False  # the renewer has leases
         self.is_retired = False  # a new connection would have another user than the leases
         self._source = source
-        self._scarcity = Scarcity(source)
-        self.logins = Logins(source, self._scarcity, alarms, threads)
+        self._policy = Policy(source)
+        self.connector = Connector(source, self._policy, alarms, threads)
         self._tenures = tenures
-        self._most_idle = most_idle
+        self._max_idle = max_idle
         self._timer = timer
         self._threads = threads
         self._lock = threading.Lock()
@@ -68,31 +68,31 @@ class Connections:
         self._renewing: set[Session] = set()
         self._waiting: dict[Session, None] = {}  # the oldest first
         self._requests: list[_Request] = []
-        self._attempts: dict[Way, list[float]] = {way: [] for way in Way}  # when they began
+        self._attempts: dict[Route, list[float]] = {route: [] for route in Route}  # when they began
         self._shortage_until = 0.0
-        self._trouble: Exception | None = None  # of the last attempt
+        self._last_error: Exception | None = None  # of the last attempt
         self._next_replacement = 0.0
         self._is_counting = False
-        self._tidied_at = clock()
-        self._tidy()
+        self._maintained_at = clock()
+        self._maintain()
 
-    def take_own(self) -> Session | None:
+    def check_out_own(self) -> Session | None:
         """Takes an idle connection for a call in the caller's thread.
 
         A signal handler there can drop the connection, which would cost a pool its place.
         """
         with self._lock:
             is_own = self._idle and not self._idle[-1].is_borrowed
-            session = self._lend(Purpose.CALL) if is_own else None
+            session = self._take_idle(Purpose.CALL) if is_own else None
         return session if session and self._is_alive(session) else None
 
-    def take(self, purpose: Purpose, timeout: int, until: float = math.inf) -> Session:
-        """Raises Unconnected if there is no connection by that time, or within `patience`.
+    def check_out(self, purpose: Purpose, timeout: int, until: float = math.inf) -> Session:
+        """Raises Unconnected if there is no connection by that time, or within `total_timeout`.
 
         timeout: The driver's limit for a login, unless the application has set one.
         """
         with self._lock:
-            session = self._lend(purpose)
+            session = self._take_idle(purpose)
         if session and self._is_alive(session):
             return session
         began = clock()
@@ -111,25 +111,25 @@ class Connections:
             if request.session and self._is_alive(request.session):
                 return request.session
 
-    def give_back(self, session: Session) -> None:
-        is_dear = session.is_borrowed or self._scarcity.is_scarce
-        if is_dear and self._scarcity.has_choice:
+    def check_in(self, session: Session) -> None:
+        is_contended = session.is_borrowed or self._policy.prefers_pool
+        if is_contended and self._policy.has_choice:
             self._timer.ensure(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
         with self._lock:
             self._renewing.discard(session)
             self._waiting.pop(session, None)
-            if session.is_good:
+            if session.is_reusable:
                 session.idle_since = clock()
                 self._idle.append(session)
                 if self._requests:
                     self._distribute()
-                room = min(len(self._tenures), 1) if is_dear else self._most_idle
-                if len(self._idle) <= room or session not in self._idle:
+                max_idle = min(len(self._tenures), 1) if is_contended else self._max_idle
+                if len(self._idle) <= max_idle or session not in self._idle:
                     return
                 self._idle.remove(session)
         self._close(session)
         if session.is_outdated:
-            self.distrust_all()
+            self.suspect_all()
 
     def is_needed_by_renewer(self) -> bool:
         """Returns whether a call has taken the connection that was left to the renewer."""
@@ -138,64 +138,68 @@ class Connections:
     def count_waits(self) -> int:
         return len(self._waiting)
 
-    def most_waits(self) -> float:
+    def max_waits(self) -> float:
         """Waits that the pool cannot serve log in, as far as the CONNECTION LIMIT has room."""
-        return self._scarcity.loans_for_waits() + self._scarcity.room()
+        return self._policy.pool_slots_for_waits() + self._policy.spare_slots()
 
-    def patience(self, timeout: int) -> float:
-        return self._source.patience(timeout)
+    def total_timeout(self, timeout: int) -> float:
+        return self._source.total_timeout(timeout)
 
-    def excuse(self) -> Exception:
+    def timeout_error(self) -> Exception:
         """Returns the error for a call that has got no connection in time."""
-        trouble = self._trouble
-        if self._attempts[Way.CONNECT] and not trouble:
-            return self.logins.silence()
-        if self._attempts[Way.BORROW] and (not trouble or isinstance(trouble, Unconnected)):
-            why = "the pool has no free connection"
-            return Unconnected(f"{why}, and a new one has failed: {trouble}" if trouble else why)
-        return trouble or Unconnected("no connection in time: other calls occupy all of them")
+        last_error = self._last_error
+        if self._attempts[Route.CONNECT] and not last_error:
+            return self.connector.timeout_error()
+        if self._attempts[Route.BORROW] and (not last_error or isinstance(last_error, Unconnected)):
+            reason = "the pool has no free connection"
+            return Unconnected(
+                f"{reason}, and a new one has failed: {last_error}" if last_error else reason
+            )
+        return last_error or Unconnected("no connection in time: other calls occupy all of them")
 
     def close_idle(self) -> None:
         """Closes the idle connections, except that of the renewer."""
         self._close_idle(lambda: self._idle[: len(self._idle) - self._reserved()])
 
-    def distrust_all(self) -> None:
+    def suspect_all(self) -> None:
         """Follows a failure of one connection that the others, also the pool's, probably share."""
-        self.logins.forget_server()
+        self.connector.suspect_pool()
         self.close_idle()
 
-    def end_loans(self) -> None:
+    def return_borrowed(self) -> None:
         """Leaves the place of an idle connection to the pool, if no lease needs it."""
-        if self._source.lends and not self._tenures:
-            is_scarce = self._scarcity.is_scarce
-            self._close_idle(lambda: [each for each in self._idle if each.is_borrowed or is_scarce])
+        if self._source.can_borrow and not self._tenures:
+            prefers_pool = self._policy.prefers_pool
+            self._close_idle(
+                lambda: [each for each in self._idle if each.is_borrowed or prefers_pool]
+            )
 
     def catch_up(self) -> None:
         """Precedes a call. The timer has stood still if the process was frozen."""
-        if clock() > self._tidied_at + timeouts.IDLE_TIMEOUT / 10:
+        if clock() > self._maintained_at + timeouts.IDLE_TIMEOUT / 10:
             self._close_unused()
 
     def close(self) -> None:
         """Closes the idle connections, and the others when they come back."""
-        self._most_idle = 0
+        self._max_idle = 0
         self._close_idle(self._idle.copy)
 
     def _reserved(self) -> int:
         return self.is_reserving and not self._renewing
 
-    def _lend(self, purpose: Purpose) -> Session | None:
+    def _take_idle(self, purpose: Purpose) -> Session | None:
         """Takes an idle connection that no more urgent user needs. The caller has the lock."""
         is_renewal, is_wait = purpose is Purpose.RENEWAL, purpose is Purpose.WAIT
-        needs_login = is_wait and self._needs_login(purpose)
+        must_connect = is_wait and self._must_connect(purpose)
         if is_renewal:
             spare: float = 0
         elif clock() < self._shortage_until or (self.is_retired and not is_wait):
             spare = math.inf if is_wait else 0
-        elif needs_login and self._scarcity.is_scarce:  # releases have a place in the pool
+        elif must_connect and self._policy.prefers_pool:  # releases have a place in the pool
             spare = self._reserved()
         else:  # many waits can fill the server, so all but the first leave one for releases
             spare = self._reserved() or (is_wait and bool(self._waiting))
-        if len(self._idle) <= spare or (needs_login and self._idle[-1].is_borrowed):
+        if len(self._idle) <= spare or (must_connect and self._idle[-1].is_borrowed):
             return None
         session = self._idle.pop()
         if is_renewal:
@@ -204,16 +208,18 @@ class Connections:
             self._waiting[session] = None
         return session
 
-    def _needs_login(self, purpose: Purpose) -> bool:
+    def _must_connect(self, purpose: Purpose) -> bool:
         """Returns true for a wait that the pool must not serve. The caller has the lock."""
-        if purpose != Purpose.WAIT or not self._scarcity.has_choice:
+        if purpose != Purpose.WAIT or not self._policy.has_choice:
             return False
-        return sum(each.is_borrowed for each in self._waiting) >= self._scarcity.loans_for_waits()
+        return (
+            sum(each.is_borrowed for each in self._waiting) >= self._policy.pool_slots_for_waits()
+        )
 
     def _distribute(self) -> None:
         """Passes idle connections to the requests. The caller has the lock."""
         for request in sorted(self._requests, key=lambda request: request.purpose):
-            request.session = self._lend(request.purpose)
+            request.session = self._take_idle(request.purpose)
             if request.session:
                 self._requests.remove(request)
                 request.changed.set()
@@ -225,48 +231,48 @@ class Connections:
             request.changed = Latch()
             if request.session:
                 return
-            ways = self._ways(request)
-            is_short = bool(errors) or not ways or self._is_queued_at_pool(request, ways)
-            error = errors.get(Way.CONNECT) or errors.get(Way.BORROW)
+            routes = self._routes(request)
+            is_short = bool(errors) or not routes or self._is_queued_at_pool(request, routes)
+            error = errors.get(Route.CONNECT) or errors.get(Route.BORROW)
             if request.purpose == Purpose.WAIT and (is_short or clock() < self._shortage_until):
                 raise error or Unconnected("no connection is free, so it is polled")
-            if error and len(errors) >= source.connects + source.lends and not self._open:
+            if error and len(errors) >= source.can_connect + source.can_borrow and not self._open:
                 raise error
-            limit = min(until, began + self.patience(request.timeout))
-            if clock() >= limit:
-                raise self.excuse()
+            deadline = min(until, began + self.total_timeout(request.timeout))
+            if clock() >= deadline:
+                raise self.timeout_error()
             if is_short and self._share(request):
                 return
-            for way in ways:
-                self._attempt(request, way)
-            request.changed.wait(min(limit, clock() + timeouts.POOL_TIMEOUT))
+            for route in routes:
+                self._attempt(request, route)
+            request.changed.wait(min(deadline, clock() + timeouts.POOL_TIMEOUT))
 
-    def _ways(self, request: _Request) -> list[Way]:
+    def _routes(self, request: _Request) -> list[Route]:
         """Returns how to get one more connection now, in the order of preference."""
         is_renewal, waited = request.purpose == Purpose.RENEWAL, clock() - request.began
-        replaces_silent = is_renewal and bool(self._renewing)
-        if self.is_retired and self._open and not replaces_silent:
+        replaces_unresponsive = is_renewal and bool(self._renewing)
+        if self.is_retired and self._open and not replaces_unresponsive:
             return []
-        scarcity = self._scarcity
+        policy = self._policy
         with self._lock:
-            own, needs_login = self._count_own(), self._needs_login(request.purpose)
-        if needs_login:
-            return [Way.CONNECT] if own < scarcity.room() else []
-        first = scarcity.first_way(own, waited)
-        other = Way.BORROW if first == Way.CONNECT else Way.CONNECT
+            own, must_connect = self._count_own(), self._must_connect(request.purpose)
+        if must_connect:
+            return [Route.CONNECT] if own < policy.spare_slots() else []
+        first = policy.first_route(own, waited)
+        other = Route.BORROW if first == Route.CONNECT else Route.CONNECT
         if not request.errors and waited < (
             2 * timeouts.POOL_TIMEOUT if is_renewal else timeouts.FALLBACK_TIMEOUT
         ):
             return [first]
-        may_add = scarcity.has_choice and (
-            is_renewal or scarcity.may_add(other, own, request.errors)
+        may_fall_back = policy.has_choice and (
+            is_renewal or policy.may_fall_back(other, own, request.errors)
         )
-        return [first, other] if may_add else [first]
+        return [first, other] if may_fall_back else [first]
 
-    def _is_queued_at_pool(self, request: _Request, ways: list[Way]) -> bool:
-        if ways[0] == Way.CONNECT or clock() < request.began + timeouts.POOL_TIMEOUT:
+    def _is_queued_at_pool(self, request: _Request, routes: list[Route]) -> bool:
+        if routes[0] == Route.CONNECT or clock() < request.began + timeouts.POOL_TIMEOUT:
             return False
-        return not self._source.connects or self._source.is_full()
+        return not self._source.can_connect or self._source.is_full()
 
     def _count_own(self) -> int:
         """The caller has the lock."""
@@ -281,72 +287,72 @@ class Connections:
                 next(reversed(self._waiting)).cancel()
         return bool(request.session)
 
-    def _attempt(self, request: _Request, way: Way) -> None:
+    def _attempt(self, request: _Request, route: Route) -> None:
         """Connects in another thread, because nothing can end that call of a driver or pool."""
 
-        def work() -> None:
+        def job() -> None:
             try:
-                self._add(request, way)
+                self._add(request, route)
             except Exception as error:
-                self._trouble = request.errors[way] = error
-                request.not_before[way] = clock() + 2 * timeouts.POOL_TIMEOUT
+                self._last_error = request.errors[route] = error
+                request.not_before[route] = clock() + 2 * timeouts.POOL_TIMEOUT
             with self._lock:
                 attempts.remove(now)
             request.changed.set()
 
-        attempts, now = self._attempts[way], clock()
+        attempts, now = self._attempts[route], clock()
         with self._lock:
             recent = sum(began > now - request.timeout for began in attempts)
-            if recent >= len(self._requests) or now < request.not_before[way]:
+            if recent >= len(self._requests) or now < request.not_before[route]:
                 return
-            is_optional = way == Way.CONNECT and self._needs_login(request.purpose)
-            if is_optional and self._count_own() + recent >= self._scarcity.room():
+            is_optional = route == Route.CONNECT and self._must_connect(request.purpose)
+            if is_optional and self._count_own() + recent >= self._policy.spare_slots():
                 return
             attempts.append(now)
-        self._threads.submit(work)
+        self._threads.submit(job)
 
-    def _add(self, request: _Request, way: Way) -> None:
+    def _add(self, request: _Request, route: Route) -> None:
         """Makes a session for whichever request is the most urgent."""
-        scarcity, began = self._scarcity, clock()
-        is_trial = way == Way.BORROW and scarcity.is_unknown
-        is_first_in_pool = is_trial and self._source.is_empty()
-        session = self.logins.open(way, request.timeout)
-        self._trouble = None
-        if way == Way.BORROW:
+        policy, began = self._policy, clock()
+        is_probe = route == Route.BORROW and policy.is_unknown
+        is_first_in_pool = is_probe and self._source.is_empty()
+        session = self.connector.open(route, request.timeout)
+        self._last_error = None
+        if route == Route.BORROW:
             is_slow = (
-                min(self._attempts[Way.CONNECT], default=math.inf)
+                min(self._attempts[Route.CONNECT], default=math.inf)
                 <= began - timeouts.FALLBACK_TIMEOUT / 2
             )
-            if is_slow or Way.CONNECT in request.errors:
-                scarcity.note_pool_has_served()
+            if is_slow or Route.CONNECT in request.errors:
+                policy.note_fallback()
         if is_first_in_pool:
-            scarcity.note_login_of_pool()
-        if is_trial and not scarcity.is_scarce and clock() < began + timeouts.FALLBACK_TIMEOUT:
+            policy.note_pool_connected()
+        if is_probe and not policy.prefers_pool and clock() < began + timeouts.FALLBACK_TIMEOUT:
             # The loan has only shown that the library may log in. The pool stays as it was.
-            session.is_good = not is_first_in_pool
+            session.is_reusable = not is_first_in_pool
             session.close()
             return
-        session.assumes_spare_slots = way == Way.CONNECT and not scarcity.is_scarce
+        session.assumes_spare_slots = route == Route.CONNECT and not policy.prefers_pool
         with self._lock:
             self._open.add(session)
-        self.give_back(session)
+        self.check_in(session)
 
     def _watch_pool(self) -> None:
         """Replaces an idle connection whose place the application may need."""
         for kept in self._idle[-1:]:
-            if self.is_retired or not (kept.is_borrowed or self._scarcity.is_scarce):
+            if self.is_retired or not (kept.is_borrowed or self._policy.prefers_pool):
                 return
             self._timer.set(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
             with self._lock:
                 own = self._count_own()
-            way = self._scarcity.better_way(kept, own)
-            if way and clock() >= self._next_replacement:
+            route = self._policy.better_route(kept, own)
+            if route and clock() >= self._next_replacement:
                 self._next_replacement = math.inf
-                self._threads.submit(partial(self._replace, kept, way))
+                self._threads.submit(partial(self._replace, kept, route))
 
-    def _replace(self, kept: Session, way: Way) -> None:
+    def _replace(self, kept: Session, route: Route) -> None:
         with suppress(Exception):  # the connection stays
-            spare = new = self.logins.open(way, timeouts.CONNECT_TIMEOUT)
+            spare = new = self.connector.open(route, timeouts.CONNECT_TIMEOUT)
             with self._lock:
                 if kept in self._idle and new.user == kept.user:  # the leases need their role
                     new.idle_since, spare = kept.idle_since, kept
@@ -357,40 +363,40 @@ class Connections:
 
     def _is_alive(self, session: Session) -> bool:
         """Closes a connection that has ended."""
-        has_just_answered = not session.is_borrowed and clock() < session.idle_since + 0.001
-        if not has_just_answered and session.has_ended:
-            session.is_good = False
-            self.give_back(session)
-        return session.is_good
+        has_just_responded = not session.is_borrowed and clock() < session.idle_since + 0.001
+        if not has_just_responded and session.has_ended:
+            session.is_reusable = False
+            self.check_in(session)
+        return session.is_reusable
 
-    def _tidy(self) -> None:
+    def _maintain(self) -> None:
         if self._idle:
             self._threads.submit(self._close_unused)  # a pool may wait, or call a hook
         else:
-            self._tidied_at = clock()
+            self._maintained_at = clock()
         if self._open and not self.is_retired:
-            if self._scarcity.is_count_due and not self._is_counting:
+            if self._policy.is_count_due and not self._is_counting:
                 self._is_counting = True
                 self._threads.submit(self._count)
-            if self._scarcity.is_tight:
+            if self._policy.is_tight:
                 self._free_slots()
-        self._timer.set(self._tidy, clock() + 1)
+        self._timer.set(self._maintain, clock() + 1)
 
     def _count(self) -> None:
         """Counts the server's connections on an idle one, which does not count as its use."""
         with self._lock:
-            session = self._lend(Purpose.RENEWAL)
+            session = self._take_idle(Purpose.RENEWAL)
         if session:
             idle_since = session.idle_since
             with suppress(Exception):  # the count stays due
-                self._scarcity.count(session, clock() + timeouts.CONNECT_TIMEOUT)
-            self.give_back(session)
+                self._policy.count(session, clock() + timeouts.CONNECT_TIMEOUT)
+            self.check_in(session)
             session.idle_since = idle_since
-        elif not self._scarcity.is_scarce:  # a wait can occupy the only connection for days
+        elif not self._policy.prefers_pool:  # a wait can occupy the only connection for days
             try:
-                self.logins.open(Way.CONNECT, timeouts.CONNECT_TIMEOUT).close()
+                self.connector.open(Route.CONNECT, timeouts.CONNECT_TIMEOUT).close()
             except Exception:
-                self._scarcity.note_failed_count()
+                self._policy.note_failed_count()
         self._is_counting = False
 
     def _free_slots(self) -> None:
@@ -398,21 +404,21 @@ class Connections:
         self._timer.ensure(self._watch_pool, 0)
         with self._lock:
             waits = [each for each in self._waiting if each.assumes_spare_slots]
-            if waits and not self._needs_login(Purpose.WAIT) and not self._source.is_full():
-                waits[-1].is_good = False
+            if waits and not self._must_connect(Purpose.WAIT) and not self._source.is_full():
+                waits[-1].is_reusable = False
                 waits[-1].cancel()
 
     def _close_unused(self) -> None:
-        is_brief = not self._tenures and self.logins.is_passing()
-        before = clock() - (timeouts.TEST_IDLE_TIMEOUT if is_brief else timeouts.IDLE_TIMEOUT)
+        is_temporary = not self._tenures and self.connector.is_temporary()
+        before = clock() - (timeouts.TEST_IDLE_TIMEOUT if is_temporary else timeouts.IDLE_TIMEOUT)
 
         def choose() -> list[Session]:
             spare = self._idle[:-1] if self._tenures else self._idle
-            is_tight = self._scarcity.is_tight
+            is_tight = self._policy.is_tight
             return [each for each in spare if is_tight or each.idle_since < before]
 
         self._close_idle(choose)
-        self._tidied_at = clock()
+        self._maintained_at = clock()
 
     def _close_idle(self, choose: Callable[[], list[Session]]) -> None:
         with self._lock:

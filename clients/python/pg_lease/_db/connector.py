@@ -8,56 +8,56 @@ from .. import _timeouts as timeouts
 from .._clock import Clock, clock
 from .._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
 from .._workers import Workers
-from .policy import Scarcity, Way
+from .policy import Policy, Route
 from .session import Server, Session
-from .sources import CONSTANT_LOGIN, Login, Source
+from .sources import CONSTANT_IDENTITY, Identity, Source
 
 
-class Logins:
-    def __init__(self, source: Source, scarcity: Scarcity, alarms: Clock, threads: Workers) -> None:
+class Connector:
+    def __init__(self, source: Source, policy: Policy, alarms: Clock, threads: Workers) -> None:
         self.blocks_process = False  # see the driver
         self._source = source
-        self._scarcity = scarcity
+        self._policy = policy
         self._clock = alarms
         self._threads = threads
         self._server_of_pool = Server()  # to ask only once
-        self._distrusts_pool_until = 0.0
-        self._first: Login | None = None  # of the first connection that has succeeded
+        self._pool_suspect_until = 0.0
+        self._first: Identity | None = None  # of the first connection that has succeeded
         self._user = ""  # of that connection
 
-    def open(self, way: Way, timeout: int) -> Session:
+    def open(self, route: Route, timeout: int) -> Session:
         """Waits for the driver or the pool, which nothing can interrupt."""
         try:
-            session = self._log_in(way, timeout)
+            session = self._connect(route, timeout)
             self._inspect(session, timeout)
         except Exception:
-            if way == Way.CONNECT:
-                self._scarcity.note_failed_login()
+            if route == Route.CONNECT:
+                self._policy.note_failed_connect()
             raise
         return session
 
     def has_changed(self) -> bool:
         """Returns whether the application's connections may have another user than ours."""
         first = self._first
-        if not first or not self._source.connects:
+        if not first or not self._source.can_connect:
             return False
-        settings, user = self._source.login()
+        settings, user = self._source.identity()
         return settings != first.settings or user not in (first.user, self._user)
 
-    def is_passing(self) -> bool:
+    def is_temporary(self) -> bool:
         """Returns whether the application has left its database, or may drop it soon."""
-        return self._source.is_passing() or self.has_changed()
+        return self._source.is_temporary() or self.has_changed()
 
-    def forget_server(self) -> None:
+    def suspect_pool(self) -> None:
         """Lets each borrowed connection respond before its use, for a minute.
 
         After a failover, all idle connections of the pool can hang, and a renewal has time for
         only one or two. A new connection that works says nothing about them.
         """
         self._server_of_pool = Server()
-        self._distrusts_pool_until = clock() + timeouts.SUSPECT_WINDOW
+        self._pool_suspect_until = clock() + timeouts.SUSPECT_WINDOW
 
-    def silence(self) -> Unconnected:
+    def timeout_error(self) -> Unconnected:
         """Returns the error for a login that takes longer than its caller waits."""
         driver = self._source.driver
         kind = getattr(driver.errors, "ConnectionTimeout", driver.OperationalError)
@@ -68,12 +68,12 @@ class Logins:
     def _advice(self) -> str:
         return f" ({self._source.timeout_setting} sets the time for a login)"
 
-    def _log_in(self, way: Way, timeout: int) -> Session:
+    def _connect(self, route: Route, timeout: int) -> Session:
         began, source = clock(), self._source
         try:
-            login = source.login() if source.connects else CONSTANT_LOGIN
-            loan = source.borrow() if way == Way.BORROW else source.connect(timeout)
-            session = Session(loan, way == Way.BORROW, self._clock, self._threads)
+            identity = source.identity() if source.can_connect else CONSTANT_IDENTITY
+            handle = source.borrow() if route == Route.BORROW else source.connect(timeout)
+            session = Session(handle, route == Route.BORROW, self._clock, self._threads)
         except Exception as error:
             # A server that refuses a connection answers at once.
             if not self._first and clock() - began < 1 and source.is_refusal(error):
@@ -83,12 +83,12 @@ class Logins:
                 mark_as_timeout(error)
             raise Unconnected(one_line(error), sqlstate(error)) from error
         if not self._first:
-            self._user, self._first = session.user, login
+            self._user, self._first = session.user, identity
         self.blocks_process = session.driver.blocks_process
         return session
 
     def _inspect(self, session: Session, timeout: int) -> None:
-        is_suspect = session.is_borrowed and clock() < self._distrusts_pool_until
+        is_suspect = session.is_borrowed and clock() < self._pool_suspect_until
         until = clock() + (
             min(timeout, timeouts.CONNECT_TIMEOUT) if is_suspect else timeouts.CONNECT_TIMEOUT
         )
@@ -98,7 +98,7 @@ class Logins:
             if not session.server.schema:
                 session.find_schema(until)
                 self._server_of_pool = session.server
-            self._scarcity.inspect(session, until)
+            self._policy.inspect(session, until)
         except Exception as error:
             session.close()
             if isinstance(error, Unanswered):  # but no call is in doubt

@@ -99,7 +99,7 @@ class Psycopg:
         text, names = numbered(statement, schema)
         return text.encode(self._encoding), [self._encode(arguments[name]) for name in names]
 
-    def ask(self, request: Any) -> str | None:
+    def query(self, request: Any) -> str | None:
         self._pgconn.send_query_params(*request)
         while self._pgconn.flush():
             poller(self._socket, or_writable=True)(None)
@@ -118,7 +118,7 @@ class Psycopg:
         return None if value is None else str(value, self._encoding)
 
     def drain(self) -> None:
-        """Waits for the end of a statement whose `ask` was interrupted."""
+        """Waits for the end of a statement whose `query` was interrupted."""
         while self._next_result():
             pass
 
@@ -162,7 +162,7 @@ class Psycopg2:
         arrays = {key: _text(each) for key, each in arguments.items() if isinstance(each, list)}
         return self._cursor.mogrify(qualified(statement, schema), {**arguments, **arrays})
 
-    def ask(self, request: Any) -> str | None:
+    def query(self, request: Any) -> str | None:
         self._cursor.execute(request)
         row = self._cursor.fetchone()
         return None if not row or row[0] is None else _text(row[0])

@@ -13,7 +13,7 @@ from typing import Any
 from .._clock import Job
 from .._errors import Error
 from .drivers import Arguments
-from .session import Session, copy_of_socket, cut
+from .session import Session, copy_of_socket, disconnect
 from .statements import IS_OPEN, qualified, with_colons
 
 
@@ -54,7 +54,7 @@ class FencedTransaction:
     def verify(self, session: Session, until: float) -> None:
         """Corrects `seems_open` by the answer of the server."""
         if self.seems_open():
-            self._has_ended = not session.ask(IS_OPEN, {"id": self._id}, until)
+            self._has_ended = not session.query(IS_OPEN, {"id": self._id}, until)
 
 
 def first_value(cursor: Any, row: Any) -> str | None:
@@ -78,7 +78,7 @@ def require_autocommit(is_open: bool, db: Any) -> None:
 
 
 @contextmanager
-def cutter(db: Any) -> Iterator[Job]:
+def disconnector(db: Any) -> Iterator[Job]:
     """Gives a function with which another thread ends a driver's connection."""
     if hasattr(db, "is_in_transaction"):  # asyncpg
         loop = sys.modules["asyncio"].get_running_loop()
@@ -87,40 +87,42 @@ def cutter(db: Any) -> Iterator[Job]:
         # The protocol Connection has no fileno(). psycopg 3 has the socket in `info.pgconn`.
         fd = db.fileno() if hasattr(db, "fileno") else getattr(db.info, "pgconn", db.info).socket
         with copy_of_socket(fd) as copy:
-            yield lambda: cut(copy)
+            yield lambda: disconnect(copy)
 
 
-class Link:
+class AppConnection:
     """A connection of psycopg 3, psycopg2 or Django."""
 
-    def __init__(self, db: Any, of_driver: Any) -> None:
+    def __init__(self, db: Any, driver_connection: Any) -> None:
         self._db = db
-        self.of_driver = of_driver
+        self.driver_connection = driver_connection
 
     def is_in_transaction(self) -> bool:
-        if hasattr(self.of_driver, "pgconn_ptr") and not is_in_transaction(self.of_driver):
+        if hasattr(self.driver_connection, "pgconn_ptr") and not is_in_transaction(
+            self.driver_connection
+        ):
             # Inside `with db:`, psycopg2 ignores autocommit. That shows only after a statement.
-            self.ask("SELECT 1", "", {})
-        return is_in_transaction(self.of_driver)
+            self.query("SELECT 1", "", {})
+        return is_in_transaction(self.driver_connection)
 
-    def ask(self, statement: str, schema: str, arguments: Arguments) -> str | None:
+    def query(self, statement: str, schema: str, arguments: Arguments) -> str | None:
         """Returns the first value of the answer, or None if it has no row."""
         with self._db.cursor() as cursor:
             cursor.execute(qualified(statement, schema), arguments)
             return first_value(cursor, cursor.fetchone())
 
 
-class _AlchemyLink(Link):
+class _AlchemyConnection(AppConnection):
     def is_in_transaction(self) -> bool:
         return not self._db.connection.dbapi_connection.autocommit
 
-    def ask(self, statement: str, schema: str, arguments: Arguments) -> str | None:
+    def query(self, statement: str, schema: str, arguments: Arguments) -> str | None:
         text = sys.modules["sqlalchemy"].text(with_colons(statement, schema))
         rows = self._db.execute(text, arguments).all()
         return str(rows[0][0]) if rows else None
 
 
-def is_of_django(db: Any) -> bool:
+def is_django(db: Any) -> bool:
     return hasattr(db, "in_atomic_block")
 
 
@@ -132,17 +134,17 @@ def unsuitable(db: Any) -> Error:
     return Error(f"expected the connection or session of a transaction, not {type(db).__name__}")
 
 
-def link_for(db: Any) -> Link:
+def wrap_connection(db: Any) -> AppConnection:
     """Refuses pools and engines, which would run each statement on another connection."""
     if is_async(db):
         raise Error(f"{type(db).__name__} needs a lease of pg_lease.aio")
-    if is_of_django(db):
+    if is_django(db):
         db.ensure_connection()
-        return Link(db, db.connection)
+        return AppConnection(db, db.connection)
     if hasattr(db, "get_bind"):  # a Session
         db = db.connection()
     if hasattr(db, "exec_driver_sql"):
-        return _AlchemyLink(db, db.connection.driver_connection)
+        return _AlchemyConnection(db, db.connection.driver_connection)
     if hasattr(db, "cursor"):
-        return Link(db, getattr(db, "driver_connection", db))
+        return AppConnection(db, getattr(db, "driver_connection", db))
     raise unsuitable(db)

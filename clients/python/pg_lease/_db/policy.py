@@ -18,15 +18,15 @@ from .session import Session
 from .sources import Source
 
 
-class Way(Enum):
+class Route(Enum):
     CONNECT = auto()
     BORROW = auto()
 
 
-class Scarcity:
+class Policy:
     def __init__(self, source: Source) -> None:
         self._source = source
-        self.has_choice = source.connects and source.lends
+        self.has_choice = source.can_connect and source.can_borrow
         # The CONNECTION LIMIT of the role or the database. Until it is known, a login could take
         # the slot of one that the application needs.
         starts_with_loan = self.has_choice and source.passes_refusals
@@ -38,14 +38,14 @@ class Scarcity:
 
     @property
     def is_unknown(self) -> bool:
-        return self._limit is None and self.is_scarce
+        return self._limit is None and self.prefers_pool
 
     @property
     def is_tight(self) -> bool:
         return self._is_tight and self._can_spare_loan()
 
     @property
-    def is_scarce(self) -> bool:
+    def prefers_pool(self) -> bool:
         return (self._is_tight or self._has_login_trouble()) and self._can_spare_loan()
 
     @property
@@ -82,39 +82,39 @@ class Scarcity:
         """Assumes that the server has refused the connection for the count because it is full."""
         self._is_tight = True
 
-    def note_failed_login(self) -> None:
+    def note_failed_connect(self) -> None:
         self._failed_at = clock()
 
-    def note_login_of_pool(self) -> None:
+    def note_pool_connected(self) -> None:
         self._failed_at = -math.inf
 
-    def note_pool_has_served(self) -> None:
+    def note_fallback(self) -> None:
         """Follows a loan that has replaced a slow or failed login."""
         self._served_at = clock()
 
-    def first_way(self, own: int, waited: float = math.inf) -> Way:
+    def first_route(self, own: int, waited: float = math.inf) -> Route:
         """own: The number of the library's own connections."""
         if not self.has_choice:
-            return Way.CONNECT if self._source.connects else Way.BORROW
+            return Route.CONNECT if self._source.can_connect else Route.BORROW
         if self._was_refused():
-            return Way.BORROW
-        if not self.is_scarce:
-            is_open = self._has_room(own) or not self._can_spare_loan()
+            return Route.BORROW
+        if not self.prefers_pool:
+            is_open = self._has_capacity(own) or not self._can_spare_loan()
         elif self._limit is None:
             is_open = waited >= timeouts.POOL_HEAD_START and self._source.is_full()
         else:
-            is_open = self._has_room(own) and self._source.is_full()
-        return Way.CONNECT if is_open else Way.BORROW
+            is_open = self._has_capacity(own) and self._source.is_full()
+        return Route.CONNECT if is_open else Route.BORROW
 
-    def may_add(self, way: Way, own: int, failed: Container[Way]) -> bool:
+    def may_fall_back(self, route: Route, own: int, failed: Container[Route]) -> bool:
         """Returns whether this way may follow the first one, which is slow or has failed."""
-        if way == Way.BORROW or Way.BORROW in failed:
+        if route == Route.BORROW or Route.BORROW in failed:
             return True
         source = self._source
-        is_harmful = source.passes_refusals and source.is_full() and not self._has_room(own)
+        is_harmful = source.passes_refusals and source.is_full() and not self._has_capacity(own)
         return not is_harmful and clock() >= self._failed_at + timeouts.FALLBACK_TIMEOUT
 
-    def better_way(self, kept: Session, own: int) -> Way | None:
+    def better_route(self, kept: Session, own: int) -> Route | None:
         """Returns how to replace the connection that is kept for the leases, if it is in the way.
 
         A loan keeps the work from having the whole pool. A connection of the library can have the
@@ -122,17 +122,19 @@ class Scarcity:
         """
         is_full = self._source.is_full()
         if self._has_login_trouble() or kept.assumes_spare_slots:
-            return Way.BORROW if self.is_scarce and not is_full and not kept.is_borrowed else None
-        can_log_in = self.first_way(own) == Way.CONNECT
-        return Way.CONNECT if can_log_in and kept.is_borrowed and is_full else None
+            return (
+                Route.BORROW if self.prefers_pool and not is_full and not kept.is_borrowed else None
+            )
+        can_log_in = self.first_route(own) == Route.CONNECT
+        return Route.CONNECT if can_log_in and kept.is_borrowed and is_full else None
 
-    def loans_for_waits(self) -> float:
+    def pool_slots_for_waits(self) -> float:
         """Waits that borrow leave one connection of the pool to calls, and one to the work."""
-        return max(self._source.capacity() - 2, 0) if self._source.lends else 0
+        return max(self._source.capacity() - 2, 0) if self._source.can_borrow else 0
 
-    def room(self) -> float:
+    def spare_slots(self) -> float:
         """Returns how many connections of its own the library may have beside the whole pool."""
-        if not self._source.connects:
+        if not self._source.can_connect:
             return 0
         if not self._can_spare_loan():
             return math.inf
@@ -156,7 +158,7 @@ class Scarcity:
     def _has_login_trouble(self) -> bool:
         return clock() < self._served_at + timeouts.CONNECT_FAILURE_WINDOW
 
-    def _has_room(self, own: int) -> bool:
+    def _has_capacity(self, own: int) -> bool:
         """Returns whether the limit allows one more connection beside the whole pool."""
         limit = self._limit
         return limit is None or limit == math.inf or own + self._source.capacity() < limit

@@ -19,41 +19,41 @@ from .. import _timeouts as timeouts
 from .._clock import clock
 from .._errors import Error
 from .settings import parse, text_of, with_service
-from .sources import Django, Dsn, Function, Loan, Login, Source
+from .sources import Django, Dsn, Function, Handle, Identity, Source
 
 _pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
-_engines_that_lent: "weakref.WeakSet[Any]" = weakref.WeakSet()
+_borrowed_engines: "weakref.WeakSet[Any]" = weakref.WeakSet()
 
 
-def _stop_lending() -> None:
-    while _engines_that_lent:  # the application may not know of a connection in them
-        _engines_that_lent.pop().dispose(close=False)
+def _stop_borrowing() -> None:
+    while _borrowed_engines:  # the application may not know of a connection in them
+        _borrowed_engines.pop().dispose(close=False)
     for pool in _pools:
-        pool.lends = pool.lends and pool.is_empty()
+        pool.can_borrow = pool.can_borrow and pool.is_empty()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_stop_lending)
+    os.register_at_fork(after_in_child=_stop_borrowing)
 
 
 def _is_plain(pool: Any, module: str, *private: str) -> bool:
     """Returns false for a subclass or a proxy, which may connect in another way."""
-    is_of_module = type(pool).__module__.partition(".")[0] == module
-    return is_of_module and all(hasattr(pool, name) for name in private)
+    is_from_module = type(pool).__module__.partition(".")[0] == module
+    return is_from_module and all(hasattr(pool, name) for name in private)
 
 
 class _Pool(Source):
-    def __init__(self, pool: Any, size: float, connects: bool) -> None:
+    def __init__(self, pool: Any, size: float, can_connect: bool) -> None:
         super().__init__(pool)
         self.pool_size = size
-        self.connects = connects
-        self.lends = size > 0
+        self.can_connect = can_connect
+        self.can_borrow = size > 0
         self._seen: weakref.WeakSet[Any] = weakref.WeakSet()
         self._user: str | None = None
         _pools.add(self)
 
     def note_caller(self) -> None:
-        if not self.connects and not self.lends:
+        if not self.can_connect and not self.can_borrow:
             raise Error(
                 f"this {type(self.origin).__name__} has connections from before fork(): give"
                 " Leases a connection string, or make the pool and Leases after fork()"
@@ -62,7 +62,7 @@ class _Pool(Source):
     def is_empty(self) -> bool:
         return self._is_closed() or getattr(self.origin, "minconn", 1) == 0
 
-    def is_passing(self) -> bool:
+    def is_temporary(self) -> bool:
         return self._is_closed()
 
     def capacity(self) -> float:
@@ -92,13 +92,13 @@ class _PsycopgPool(_Pool):
     def is_full(self) -> bool:
         return not self.origin._pool and self.origin._nconns >= (self.origin.max_size or math.inf)
 
-    def login(self) -> Login:
+    def identity(self) -> Identity:
         pool = self.origin
         user = pool.kwargs.get("user") if isinstance(pool.kwargs, dict) else None
         settings = (pool.conninfo, user, getattr(pool, "_drained_at", None))
-        return Login(settings, self._newest_user(tuple(pool._pool)))
+        return Identity(settings, self._newest_user(tuple(pool._pool)))
 
-    def connect(self, timeout: int) -> Loan:
+    def connect(self, timeout: int) -> Handle:
         db = self._connect(timeout)
         try:
             if self.origin._configure:
@@ -108,9 +108,9 @@ class _PsycopgPool(_Pool):
             raise
         return db, lambda _: db.pgconn.finish()
 
-    def borrow(self) -> Loan:
-        def end(is_good: bool) -> None:
-            if not is_good:
+    def borrow(self) -> Handle:
+        def end(is_reusable: bool) -> None:
+            if not is_reusable:
                 db.pgconn.finish()
             self._put(db)
 
@@ -123,7 +123,7 @@ class _PsycopgPool(_Pool):
         The pool itself would repeat that hook until its timeout.
         """
         pool = self.origin
-        has_hook = self.connects and getattr(pool, "_check", None) and not self._is_closed()
+        has_hook = self.can_connect and getattr(pool, "_check", None) and not self._is_closed()
         if has_hook and hasattr(pool, "_getconn_unchecked"):
             db = self._call(pool._getconn_unchecked, pool.timeout)
             try:
@@ -194,14 +194,14 @@ class _Psycopg2Pool(_Pool):
     def is_full(self) -> bool:
         return bool(len(self.origin._used) >= self.origin.maxconn)
 
-    def login(self) -> Login:
+    def identity(self) -> Identity:
         pool = self.origin
         settings = (pool._args, pool._kwargs.get("dsn"), pool._kwargs.get("user"))
-        return Login(settings, self._newest_user((*pool._pool, *pool._used.values())))
+        return Identity(settings, self._newest_user((*pool._pool, *pool._used.values())))
 
-    def borrow(self) -> Loan:
+    def borrow(self) -> Handle:
         db = self._get(clock() + timeouts.CONNECT_TIMEOUT)
-        return db, lambda is_good: self.origin.putconn(db, close=not is_good)
+        return db, lambda is_reusable: self.origin.putconn(db, close=not is_reusable)
 
     def _get(self, until: float) -> Any:
         """Waits for a free connection, which this pool does not do itself."""
@@ -232,7 +232,7 @@ class _Engine(_Pool):
         if not isinstance(engine.pool, (pools.QueuePool, pools.NullPool)):
             raise TypeError("Leases needs an engine that lends each connection to one user")
         size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
-        super().__init__(engine, size, connects=True)
+        super().__init__(engine, size, can_connect=True)
         self.driver = engine.dialect.dbapi
         with suppress(AttributeError, KeyError, TypeError, ValueError):  # it has its own creator
             given = inspect.getclosurevars(engine.pool._creator).nonlocals["cparams"]
@@ -252,15 +252,18 @@ class _Engine(_Pool):
     def is_empty(self) -> bool:
         return not self.count_open()
 
-    def login(self) -> Login:
+    def identity(self) -> Identity:
         pool = self.origin.pool  # dispose() replaces it
         records = tuple(getattr(getattr(pool, "_pool", None), "queue", ()))
-        return Login(pool, self._newest_user(each.dbapi_connection for each in records))
+        return Identity(pool, self._newest_user(each.dbapi_connection for each in records))
 
-    def borrow(self) -> Loan:
-        _engines_that_lent.add(self.origin)
-        lent = self.origin.raw_connection()
-        return lent.driver_connection, lambda good: lent.close() if good else lent.invalidate()
+    def borrow(self) -> Handle:
+        _borrowed_engines.add(self.origin)
+        proxy = self.origin.raw_connection()
+        return (
+            proxy.driver_connection,
+            lambda is_reusable: proxy.close() if is_reusable else proxy.invalidate(),
+        )
 
     def _connect(self, timeout: int) -> Any:
         # The first connection initializes the dialect. Only the engine's own pool keeps the
@@ -269,9 +272,9 @@ class _Engine(_Pool):
         while self._is_new() and self.is_full() and clock() < until:
             time.sleep(0.01)
         pool = self.origin.pool
-        lent = (pool if self._is_new() else pool.recreate()).connect()  # with the same hooks
-        db = lent.driver_connection
-        lent.detach()
+        proxy = (pool if self._is_new() else pool.recreate()).connect()  # with the same hooks
+        db = proxy.driver_connection
+        proxy.detach()
         return db
 
     def _is_new(self) -> bool:

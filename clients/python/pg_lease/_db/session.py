@@ -13,15 +13,15 @@ from typing import Any, NamedTuple
 
 from .. import _timeouts as timeouts
 from .._clock import Clock, Latch, clock
-from .._errors import Error, Unanswered, Unsendable, is_of_database, one_line, sqlstate
+from .._errors import Error, Unanswered, Unsendable, is_database_error, one_line, sqlstate
 from .._workers import Workers
 from .drivers import Arguments, driver_for, poller
-from .sources import Loan
+from .sources import Handle
 from .statements import (
     CONNECTION_LIMIT,
     FEATURES,
     FIND_SCHEMA,
-    HAS_ROOM,
+    HAS_SPARE_SLOTS,
     SLOTS_UNTIL_HALF_FULL,
     elements,
 )
@@ -48,7 +48,7 @@ def copy_of_socket(descriptor: int) -> socket.socket:
     return socket.fromfd(descriptor, socket.AF_INET, socket.SOCK_STREAM)  # any family will do
 
 
-def cut(copy: socket.socket) -> None:
+def disconnect(copy: socket.socket) -> None:
     """Ends a connection and each wait for it, even if the server does not answer."""
     with suppress(OSError):  # it has ended already
         copy.shutdown(socket.SHUT_RDWR)
@@ -60,8 +60,8 @@ class Server(NamedTuple):
 
 
 class Session:
-    def __init__(self, loan: Loan, is_borrowed: bool, alarms: Clock, threads: Workers) -> None:
-        self._db, self._end = loan
+    def __init__(self, handle: Handle, is_borrowed: bool, alarms: Clock, threads: Workers) -> None:
+        self._db, self._end = handle
         try:
             self.driver = driver_for(self._db)
             self.user: str = self._db.info.user
@@ -73,7 +73,7 @@ class Session:
         self.is_borrowed = is_borrowed
         self.assumes_spare_slots = False  # it was opened while connections were not scarce
         self.server = Server()
-        self.is_good = True  # for another user
+        self.is_reusable = True  # for another user
         self.is_outdated = False  # and so are probably all connections to that server
         self.idle_since = 0.0
         self._clock = alarms
@@ -82,7 +82,7 @@ class Session:
         self._until: float | None = None  # limit of the current statement
         self._cancel_at = math.inf
         self._cancel_request: Latch | None = None
-        self._is_cut = False
+        self._has_timed_out = False
 
     @property
     def has_ended(self) -> bool:
@@ -98,26 +98,28 @@ class Session:
                 self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
 
     def find_schema(self, until: float) -> None:
-        answer = self.ask(FIND_SCHEMA, {}, until)
-        if not answer:
-            why = "run CREATE EXTENSION lease, or the script lease-hosted.sql"
-            raise Error(f"the database has no leases: {why}", "42704")
-        usable, _, schema = answer.partition(" ")
+        result = self.query(FIND_SCHEMA, {}, until)
+        if not result:
+            reason = "run CREATE EXTENSION lease, or the script lease-hosted.sql"
+            raise Error(f"the database has no leases: {reason}", "42704")
+        usable, _, schema = result.partition(" ")
         features = [name for name, needs in FEATURES.items() if needs.issubset(elements(usable))]
         self.server = Server(schema, frozenset(features))
 
     def connection_limit(self, until: float) -> float:
-        return float(self._ask_catalogs(CONNECTION_LIMIT, {}, until) or math.inf)
+        return float(self._query_catalogs(CONNECTION_LIMIT, {}, until) or math.inf)
 
     def slots_until_half_full(self, until: float) -> float:
         """Counts the open connections of all processes. If the role may not, no slot is free."""
-        return float(self._ask_catalogs(SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
+        return float(self._query_catalogs(SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
 
-    def has_room(self, until: float) -> bool:
+    def has_spare_slots(self, until: float) -> bool:
         """Returns whether the server can spare one more connection for a wait."""
-        return bool(self._ask_catalogs(HAS_ROOM, {"pid": self._db.info.backend_pid}, until))
+        return bool(
+            self._query_catalogs(HAS_SPARE_SLOTS, {"pid": self._db.info.backend_pid}, until)
+        )
 
-    def ask(self, statement: str, arguments: Arguments, until: float) -> str | None:
+    def query(self, statement: str, arguments: Arguments, until: float) -> str | None:
         """Returns the first value of the answer. Raises Unanswered if there is none in time.
 
         Repeats a statement that has lost a conflict, except a wait, whose time has gone on.
@@ -133,34 +135,34 @@ class Session:
             try:
                 return self._send(request, until)
             except Exception as error:
-                is_repeatable = sqlstate(error) in CONFLICTS and not statement.startswith("CALL")
-                if not is_repeatable or clock() + pause >= until:
+                is_retryable = sqlstate(error) in CONFLICTS and not statement.startswith("CALL")
+                if not is_retryable or clock() + pause >= until:
                     raise
             time.sleep(pause)
             pause += 0.001
 
-    def ask_briefly(
-        self, statement: str, arguments: Arguments, until: float, patience: float
+    def query_or_cancel(
+        self, statement: str, arguments: Arguments, until: float, timeout: float
     ) -> str | None:
-        """Cancels a statement that takes longer than `patience`. That keeps the connection."""
+        """Cancels a statement that takes longer than `timeout`. That keeps the connection."""
         try:
-            self._cancel_at = clock() + patience
+            self._cancel_at = clock() + timeout
             self._clock.set(self._cancel_if_late, self._cancel_at)
-            return self.ask(statement, arguments, until)
+            return self.query(statement, arguments, until)
         finally:
             self._cancel_at = math.inf
             self._clock.clear(self._cancel_if_late)
 
-    def hurry(self, until: float) -> None:
+    def shorten_deadline(self, until: float) -> None:
         """Shortens the limit of the current statement, from any thread."""
         with self._lock:
             if self._until is not None and until < self._until:
                 self._until = until
-                self._clock.set(self._cut_if_late, until)
+                self._clock.set(self._disconnect_if_late, until)
 
     def cancel(self) -> None:
         """Asks the server to end the current statement, from any thread."""
-        self.hurry(clock() + timeouts.CANCEL_TIMEOUT)
+        self.shorten_deadline(clock() + timeouts.CANCEL_TIMEOUT)
         with self._lock:
             if self._until is not None:
                 self._request_cancel()
@@ -169,14 +171,14 @@ class Session:
         """Ends the connection, or gives it back to its pool."""
         self._socket.close()
         with suppress(Exception):  # the application has closed its pool
-            if self.is_good:
+            if self.is_reusable:
                 self.driver.restore()
-            self._end(self.is_good)
+            self._end(self.is_reusable)
 
-    def _ask_catalogs(self, statement: str, arguments: Arguments, until: float) -> str | None:
+    def _query_catalogs(self, statement: str, arguments: Arguments, until: float) -> str | None:
         """Returns None also if the role may not read them."""
         try:
-            return self.ask(statement, arguments, until)
+            return self.query(statement, arguments, until)
         except Exception as error:
             if sqlstate(error) != "42501":
                 raise
@@ -186,22 +188,22 @@ class Session:
         sent = clock()
         try:
             self._until = until
-            self._clock.set(self._cut_if_late, until)
-            return self.driver.ask(request)
+            self._clock.set(self._disconnect_if_late, until)
+            return self.driver.query(request)
         except BaseException as error:
             self._note_failure(error, sent)
             raise
         finally:
             with self._lock:
                 self._until = None
-                self._clock.clear(self._cut_if_late)
-            if self._cancel_request and self.is_good:  # it could hit the next statement
-                self.is_good = self._cancel_request.wait(clock() + timeouts.FLUSH_TIMEOUT)
+                self._clock.clear(self._disconnect_if_late)
+            if self._cancel_request and self.is_reusable:  # it could hit the next statement
+                self.is_reusable = self._cancel_request.wait(clock() + timeouts.FLUSH_TIMEOUT)
 
     def _note_failure(self, error: BaseException, sent: float) -> None:
         """Raises Unanswered if the connection has ended."""
-        if not is_of_database(error):  # a signal handler has raised
-            self.is_good = False
+        if not is_database_error(error):  # a signal handler has raised
+            self.is_reusable = False
             if self._db.info.transaction_status:
                 self.cancel()
                 with suppress(self._db.Error):
@@ -209,10 +211,12 @@ class Session:
             return
         state = sqlstate(error)
         has_no_role = state == "42704" and "OID" in str(error)  # DROP ROLE ends no session
-        is_over = self._is_cut or self._db.closed or state.startswith(("57P", "08")) or has_no_role
+        is_over = (
+            self._has_timed_out or self._db.closed or state.startswith(("57P", "08")) or has_no_role
+        )
         if is_over or state in _OUTDATED:
-            self.is_good, self.is_outdated = False, True
-        if self._is_cut:
+            self.is_reusable, self.is_outdated = False, True
+        if self._has_timed_out:
             self.cancel()  # the statement may still wait for a lock
             raise Unanswered(f"no answer in time, after {clock() - sent:.1f} s") from None
         if is_over:
@@ -236,8 +240,8 @@ class Session:
             if self._until is not None and clock() >= self._cancel_at:
                 self._request_cancel()
 
-    def _cut_if_late(self) -> None:
+    def _disconnect_if_late(self) -> None:
         with self._lock:
             if clock() >= (self._until or math.inf):
-                self.is_good, self._is_cut = False, True
-                cut(self._socket)
+                self.is_reusable, self._has_timed_out = False, True
+                disconnect(self._socket)

@@ -15,11 +15,11 @@ from urllib.parse import quote, urlencode
 try:
     driver = importlib.import_module("psycopg")
     _parse, make_dsn = driver.conninfo.conninfo_to_dict, driver.conninfo.make_conninfo
-except ImportError as lack:
+except ImportError as missing:
     try:
         driver = importlib.import_module("psycopg2")
     except ImportError as other:
-        how = f"pip install 'psycopg[binary]' ({lack}; {other})"
+        how = f"pip install 'psycopg[binary]' ({missing}; {other})"
         raise type(other)(f"pg_lease needs psycopg or psycopg2: {how}") from None
     _parse, make_dsn = driver.extensions.parse_dsn, driver.extensions.make_dsn
 
@@ -49,11 +49,11 @@ def text_of(url: Any) -> str:
 def parse(dsn: str) -> dict[str, Any]:
     """Reads a connection string of libpq, or a URL of SQLAlchemy. Raises the driver's error."""
     if url := _URL_WITH_DRIVER.match(dsn):
-        login = "" if url[1] is None else f"{quote(url[1], safe='%')}:{quote(url[2], safe='%')}@"
+        userinfo = "" if url[1] is None else f"{quote(url[1], safe='%')}:{quote(url[2], safe='%')}@"
         rest = dsn[url.end() :].replace(" ", "%20")
         rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", rest)  # of asyncpg
         rest = re.sub(r"(?<=[?&])(prepared_)?statement_cache_size=\d+&?", "", rest)
-        dsn = f"postgresql://{login}{rest.rstrip('?&')}"
+        dsn = f"postgresql://{userinfo}{rest.rstrip('?&')}"
     is_url = _URL.match(dsn)
     if is_url:
         dsn = _OPTIONS_WITH_PLUS.sub(lambda options: options[0].replace("+", "%20"), dsn)

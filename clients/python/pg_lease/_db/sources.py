@@ -11,29 +11,29 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from .. import _timeouts as timeouts
-from .._errors import is_of_database
+from .._errors import is_database_error
 from .drivers import libpq_of
 from .settings import defaults, driver, make_dsn, parse, with_service
 
 _REFUSAL = re.compile("authentication failed|no password|pg_hba|not permitted|does not exist")
 
 # A connection, and a function that ends its use. The argument tells whether it is still good.
-Loan = tuple[Any, Callable[[bool], object]]
+Handle = tuple[Any, Callable[[bool], object]]
 
 
-class Login(NamedTuple):
+class Identity(NamedTuple):
     """What tells, without a call of the application, that it may have got another user."""
 
     settings: object = None
     user: str | None = None  # of the newest connection that was seen in the pool
 
 
-CONSTANT_LOGIN = Login()  # of a source that shows no change
+CONSTANT_IDENTITY = Identity()  # of a source that shows no change
 
 
 class Source:
-    connects = True  # it opens connections for the library alone
-    lends = False  # it has connections that the application uses, too
+    can_connect = True  # it opens connections for the library alone
+    can_borrow = False  # it has connections that the application uses, too
     has_queue = True  # a request of the application waits while the pool is full
     passes_refusals = False  # a login that the server refuses is an error for the application
     pool_size: float = 0
@@ -48,7 +48,7 @@ class Source:
     def note_caller(self) -> None:
         """Runs in the caller's thread, before each call of the library."""
 
-    def patience(self, timeout: int) -> float:
+    def total_timeout(self, timeout: int) -> float:
         """Returns how long a call waits for a connection. Leaves libpq the time for each host."""
         known = self._known
         hosts = str(known.get("hostaddr") or known.get("host") or os.getenv("PGHOST", ""))
@@ -74,23 +74,23 @@ class Source:
         """Returns true if the pool certainly keeps no connection."""
         return True
 
-    def is_passing(self) -> bool:
+    def is_temporary(self) -> bool:
         """Returns whether the database may be dropped soon, as after tests."""
         return False
 
-    def login(self) -> Login:
-        return CONSTANT_LOGIN
+    def identity(self) -> Identity:
+        return CONSTANT_IDENTITY
 
-    def connect(self, timeout: int) -> Loan:
+    def connect(self, timeout: int) -> Handle:
         db = self._connect(timeout)
         return db, lambda _: db.close()
 
-    def borrow(self) -> Loan:
+    def borrow(self) -> Handle:
         raise NotImplementedError
 
     def is_refusal(self, error: Exception) -> bool:
         """Returns whether a connection has failed because of the configuration."""
-        is_outage = isinstance(error, OSError) or is_of_database(error)
+        is_outage = isinstance(error, OSError) or is_database_error(error)
         return not is_outage or bool(_REFUSAL.search(str(error)))
 
     def _connect(self, timeout: int) -> Any:
@@ -143,12 +143,12 @@ class Dsn(Source):
 class Django(Source):
     """Connects with the current settings of Django, which name another database during tests."""
 
-    def is_passing(self) -> bool:
+    def is_temporary(self) -> bool:
         name, test = self._settings["NAME"] or "", self._settings.get("TEST", {})
         return bool(name.startswith(test.get("NAME") or "test_"))
 
-    def login(self) -> Login:
-        return Login([self._settings.get(key) for key in ("NAME", "USER", "HOST", "PORT")])
+    def identity(self) -> Identity:
+        return Identity([self._settings.get(key) for key in ("NAME", "USER", "HOST", "PORT")])
 
     @cached_property
     def _settings(self) -> Any:

@@ -55,7 +55,7 @@ SLOTS_UNTIL_HALF_FULL = (
 SLOTS_UNTIL_HALF_FULL = re.sub(" (>?=|[-/]) ", r" OPERATOR(pg_catalog.\1) ", SLOTS_UNTIL_HALF_FULL)
 # Returns a row if the server is less than half full, and no other limit counts. A pooler has a
 # limit that the server does not know. It announces a process ID of its own.
-HAS_ROOM = (
+HAS_SPARE_SLOTS = (
     f"SELECT 1 {_LIMITS} AND {_LIMIT} IS NULL"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) %(pid)s::pg_catalog.int8"
     " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
@@ -80,7 +80,7 @@ class Statements(NamedTuple):
     `fence` answers the ID of its transaction. `set_note` returns a row if it succeeds.
     """
 
-    take: str
+    attempt: str
     wait: str
     renew: str
     release: str
@@ -94,7 +94,7 @@ class Statements(NamedTuple):
 
 
 ONE = Statements(
-    take="SELECT @.lease_token(%(name)s, %(owner)s)"
+    attempt="SELECT @.lease_token(%(name)s, %(owner)s)"
     f" WHERE @.lease_try(%(name)s, %(owner)s, {_TTL})",
     wait=f"CALL @.lease_acquire(%(name)s, %(owner)s, {_TTL}, {_WAIT}, NULL)",
     renew=f"SELECT @.lease_renew(%(name)s, %(owner)s, {_TTL}, %(token)s)",
@@ -105,7 +105,7 @@ ONE = Statements(
 # The parser qualifies UNNEST itself.
 _EACH = f"FROM UNNEST({_NAMES}, {_TOKENS}) AS l (name, token)"
 SEVERAL = Statements(
-    take=f"SELECT @.lease_try_all({_NAMES}, %(owner)s, {_TTL})",
+    attempt=f"SELECT @.lease_try_all({_NAMES}, %(owner)s, {_TTL})",
     wait=f"CALL @.lease_acquire_all({_NAMES}, %(owner)s, {_TTL}, {_WAIT}, NULL)",
     renew=f"SELECT {_NAMES} OPERATOR(pg_catalog.<@) @.lease_renew_all({_NAMES}, %(owner)s, {_TTL})",
     release="SELECT pg_catalog.bool_and("
@@ -116,18 +116,18 @@ SEVERAL = Statements(
 )
 
 # For leases of many owners. Each answers an array.
-_CLAIMS = f"{_NAMES}, %(owner)s::pg_catalog.text[], {_TTL}[]"
-RENEW_EACH = f"SELECT @.lease_renew_each({_CLAIMS}, {_TOKENS})"
+_REQUESTS = f"{_NAMES}, %(owner)s::pg_catalog.text[], {_TTL}[]"
+RENEW_EACH = f"SELECT @.lease_renew_each({_REQUESTS}, {_TOKENS})"
 # Releases, then tries. An answer is a token or 1, 0 for false, or NULL for "ask alone".
 BATCH = (
     "SELECT pg_catalog.array_cat(@.lease_release_each(%(released)s::pg_catalog.text[],"
-    f" %(holder)s::pg_catalog.text[], {_KEEP}[]), @.lease_try_each({_CLAIMS}))"
+    f" %(holder)s::pg_catalog.text[], {_KEEP}[]), @.lease_try_each({_REQUESTS}))"
 )
 # Only tries, for a server without batches. It can wait for a lock while it keeps others.
 POLLS = (
     "SELECT pg_catalog.array_agg(CASE WHEN @.lease_try(l.name, l.owner, l.ttl)"
     " THEN @.lease_token(l.name, l.owner) ELSE 0 END ORDER BY l.place)"
-    f" FROM UNNEST({_CLAIMS}) WITH ORDINALITY AS l (name, owner, ttl, place)"
+    f" FROM UNNEST({_REQUESTS}) WITH ORDINALITY AS l (name, owner, ttl, place)"
 )
 RELEASE_EACH = f"SELECT @.lease_release_each({_NAMES}, %(owner)s::pg_catalog.text[], {_KEEP}[])"
 # Answers a JSON object with the role of each lease that is held, but not for the caller's role.
@@ -160,7 +160,7 @@ RUN_START_PER = (
 )
 _FINISH = "@.lease_run_finish(%(name)s, %(token)s, %(succeeded)s, %(detail)s)"
 RUN_FINISH = f"SELECT {_FINISH}"
-RUN_FINISH_BY_WORK = f"SELECT {_TRANSACTION} FROM {_FINISH}"
+RUN_FINISH_BY_APP = f"SELECT {_TRANSACTION} FROM {_FINISH}"
 # Returns a row if a transaction has locked the run. lease_run_finish writes through this view.
 _HELD_RUN = (
     "SELECT 1 FROM @.dist_lock_held_run AS r"
