@@ -15,15 +15,7 @@ from ._batches import Batches
 from ._calls import BatchItem, Call
 from ._clock import Clock, Latch, clock
 from ._db.session import CANCELED, CONFLICTS, LOCKED, Session
-from ._errors import (
-    Error,
-    Unanswered,
-    Unconnected,
-    for_caller,
-    is_database_error,
-    is_permanent,
-    sqlstate,
-)
+from ._errors import Error, Unanswered, Unconnected, for_caller, is_db_error, is_permanent, sqlstate
 from ._log import Backoff, Log
 from ._releases import Releases
 from ._renewer import Renewer
@@ -124,9 +116,8 @@ class Acquisition:
                 if is_permanent(error) or clock() >= deadline or self.is_given_up:
                     self.error = None if self.is_given_up else for_caller(error)
                     break
-                self._not_before = min(
-                    backoff.next_attempt(tenure.title, error, deadline), deadline
-                )
+                retry_at = backoff.next_attempt(tenure.title, error, deadline)
+                self._not_before = min(retry_at, deadline)
         self._step = None  # it refers to this object
         self._end()
 
@@ -172,9 +163,7 @@ class Acquisition:
             if clock() >= self._poll_until and self._waits.may_use_server(tenure):
                 sent = yield from self._wait()
             elif self._waits.claim_slot_check():
-                yield from self._call(
-                    partial(self._waits.check_spare_slots, timing.attempt_timeout)
-                )
+                yield from self._call(partial(self._waits.check_spare_slots, timing))
             else:  # all polls of a moment share a statement
                 tick = (clock() // timeouts.POLL_INTERVAL + 1) * timeouts.POLL_INTERVAL
                 yield self._pause(min(tick, self._until))
@@ -202,11 +191,9 @@ class Acquisition:
         return "t" if is_due else None
 
     def _try(self, is_poll: bool = False) -> Steps[float | None]:
-        tenure, item = self.tenure, None
+        tenure, params, item = self.tenure, self.tenure.parameters, None
         if tenure.is_single and not tenure.may_hold:
-            item = BatchItem(
-                tenure.names[0], tenure.owner, tenure.parameters["ttl"], False, is_poll
-            )
+            item = BatchItem(tenure.names[0], tenure.owner, params["ttl"], False, is_poll)
         return self._request_lease(self._call(self._send_attempt, item))
 
     def _send_attempt(self, session: Session) -> str | None:
@@ -218,9 +205,8 @@ class Acquisition:
             if not tenure.timing.wait or sqlstate(error) != "42501":
                 raise
         # A role may have the right to wait, but not to try.
-        return session.query(
-            tenure.statements.wait, tenure.parameters | {"wait": interval(0)}, until
-        )
+        arguments = tenure.parameters | {"wait": interval(0)}
+        return session.query(tenure.statements.wait, arguments, until)
 
     def _wait(self) -> Steps[float | None]:
         """Waits on the server. Tries instead if it gets no connection, or is interrupted."""
@@ -228,9 +214,8 @@ class Acquisition:
 
         def query(session: Session) -> str | None:
             arguments = tenure.parameters | {"wait": interval(max(0, self._until - clock()))}
-            return session.query(
-                tenure.statements.wait, arguments, self._until + timeouts.WAIT_SLACK
-            )
+            until = self._until + timeouts.WAIT_SLACK
+            return session.query(tenure.statements.wait, arguments, until)
 
         call = Call(self._waits.send, query, tenure.timing, queue_timeout=self._queue_timeout())
         try:
@@ -256,11 +241,9 @@ class Acquisition:
         if not isinstance(error, Unanswered):
             tenure.in_doubt.remove(call)
             # A hand-over can have reached a wait that is cancelled.
-            if error and (
-                not call.sent or is_database_error(error) and sqlstate(error) != CANCELED
-            ):
-                if not was_in_doubt:
-                    tenure.note_not_held()
+            is_refused = error and is_db_error(error) and sqlstate(error) != CANCELED
+            if not was_in_doubt and (is_refused or (error and not call.sent)):
+                tenure.note_not_held()
         if error:
             raise error
         tenure.last_error, self._is_retrying = None, False

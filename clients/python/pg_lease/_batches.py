@@ -117,9 +117,8 @@ class Batches:
 
     def _execute(self, calls: list[Call]) -> None:
         try:
-            session = self._connections.check_out(
-                Purpose.CALL, max(call.connect_timeout for call in calls)
-            )
+            timeout = max(call.connect_timeout for call in calls)
+            session = self._connections.check_out(Purpose.CALL, timeout)
         except Exception as error:
             run_round([partial(call.leave, error) for call in calls])
             return
@@ -180,9 +179,8 @@ class Batches:
                     self._connections.close_idle()  # its next try needs a new connection
             # A long queue is no error while it moves.
             elif (stalled := now - max(call.since, self._progress)) >= timeouts.STALL_TIMEOUT:
-                if stalled >= min(
-                    call.queue_timeout, self._connections.total_timeout(call.connect_timeout)
-                ):
+                timeout = self._connections.total_timeout(call.connect_timeout)
+                if stalled >= min(call.queue_timeout, timeout):
                     call.leave(self._connections.timeout_error())
         self._add_sender()
         if calls:

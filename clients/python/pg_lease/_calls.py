@@ -50,9 +50,8 @@ class Call(Step):
         self.queue_timeout = queue_timeout
         self.is_urgent = is_urgent
         # The driver's limit for a login. libpq can end up to a second early.
-        self.connect_timeout = (
-            timing.renewal_connect_timeout if is_holding else timeouts.CONNECT_TIMEOUT + 1
-        )
+        usual = timeouts.CONNECT_TIMEOUT + 1
+        self.connect_timeout = timing.renewal_connect_timeout if is_holding else usual
         self.since = clock()
         self.sent: float | None = None
         self.schema = ""

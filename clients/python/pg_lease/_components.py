@@ -33,7 +33,7 @@ from ._timeouts import Timing
 from ._waits import Waits
 from ._workers import Workers
 
-_all: set["weakref.ref[Parts]"] = set()
+_all: set["weakref.ref[Components]"] = set()
 _exiting_threads: set[int] = set()  # the threads that worked or waited when the exit began
 
 
@@ -48,10 +48,8 @@ def _run_all(jobs: list[Job]) -> None:
         job()
 
 
-def _local_components() -> "list[Parts]":
-    return [
-        components for ref in _all.copy() if (components := ref()) and components.pid == os.getpid()
-    ]
+def _local_components() -> "list[Components]":
+    return [each for ref in _all.copy() if (each := ref()) and each.pid == os.getpid()]
 
 
 class Components:
@@ -72,19 +70,15 @@ class Components:
         self._log = Log(timer, threads)
         self._events = Events(on_event, self._log) if on_event else None
         self._process = Process(alarms, threads, self._log, self._events)
-        self._connections = Connections(
-            source, self._tenures, 2 * connections + 1, alarms, timer, threads
-        )
+        max_idle = 2 * connections + 1
+        self._connections = Connections(source, self._tenures, max_idle, alarms, timer, threads)
         self._batches = Batches(self._connections, connections, timer, threads)
         self._waits = Waits(self._connections, waits, source.pool_size, threads, self._log)
         self._deadlocks = Deadlocks(source.origin, timer, self._log)
         self._renewer = Renewer(self._connections, timer, threads, self._log)
         self.releases = Releases(self._batches, self._connections, self._renewer, timer, self._log)
         closable = (self._connections, self._renewer, threads, self._events)
-        ends: list[Job] = [
-            self._log.summarize,
-            *(component.close for component in closable if component),
-        ]
+        ends: list[Job] = [self._log.summarize, *(each.close for each in closable if each)]
         self._has_ended = Latch()
         ends += [alarms.stop, timer.stop, self._has_ended.set]
         self._end = partial(_run_all, ends)
@@ -108,15 +102,8 @@ class Components:
         tenure = Tenure(checked_names(name), timing, run, caller, self._process)
         if not tenure.names:
             tenure.warn("the list of names is empty, so the work runs without a lease")
-        components = (
-            self._batches,
-            self._waits,
-            self._renewer,
-            self.releases,
-            self._timer,
-            self._log,
-        )
-        return Acquisition(tenure, *components)
+        shared = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)
+        return Acquisition(tenure, *shared)
 
     def start(self, acquisition: Acquisition, may_block: bool) -> None:
         tenure = acquisition.tenure
@@ -183,9 +170,8 @@ class Components:
         finish_cancel_requests(clock() + timeouts.FLUSH_TIMEOUT)
         if self._events:
             self._events.flush(clock() + timeouts.FLUSH_TIMEOUT)
-        self._log.flush(
-            clock() + timeouts.FLUSH_TIMEOUT
-        )  # last, because a failure of `on_event` is logged
+        # The log comes last, because a failure of `on_event` is logged.
+        self._log.flush(clock() + timeouts.FLUSH_TIMEOUT)
 
     def _forget(self, tenure: Tenure) -> None:
         self._deadlocks.forget(tenure)

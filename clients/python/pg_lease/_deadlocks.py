@@ -23,12 +23,7 @@ class Deadlocks:
     def note_wait(self, tenure: Tenure) -> None:
         for name in tenure.names:
             held, origin = _held.get(name, (None, None))
-            if (
-                held
-                and held.caller is tenure.caller
-                and _is_in_use(held)
-                and origin == self._origin
-            ):
+            if held and held.caller is tenure.caller and _holds(held) and origin == self._origin:
                 tenure.warn(f'a thread or task waits for lease "{name}", which it holds itself')
                 return
         self._waiting[tenure] = at = clock() + timeouts.DEADLOCK_WARNING_DELAY
@@ -57,14 +52,13 @@ class Deadlocks:
             self._timer.set(self._check, max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL))
 
 
-def _is_in_use(tenure: Tenure) -> bool:
+def _holds(tenure: Tenure) -> bool:
     return tenure.is_local and not tenure.state.is_stopped
 
 
 def _warning(held: Tenure, awaited: Tenure) -> str:
-    wait = (
-        f"has waited {timeouts.DEADLOCK_WARNING_DELAY} s for {awaited.title}: if this is a deadlock"
-    )
+    delay = timeouts.DEADLOCK_WARNING_DELAY
+    wait = f"has waited {delay} s for {awaited.title}: if this is a deadlock"
     if held.state.is_stopped:
         return (
             f"a thread or task keeps {held.title} by the fence of its open transaction, and {wait},"
@@ -81,7 +75,7 @@ def _by_caller() -> dict[object, Tenure]:
     return {
         caller: held
         for held, _ in _held.copy().values()
-        if _is_in_use(held) or (held.is_local and held.may_have_open_fence())
+        if _holds(held) or (held.is_local and held.may_have_open_fence())
         for caller in _with_delegates(held.caller)
     }
 

@@ -49,7 +49,7 @@ class Unsendable(Error):
     """The driver could not encode an argument, so the server was not asked."""
 
 
-def is_database_error(error: BaseException) -> bool:
+def is_db_error(error: BaseException) -> bool:
     """Returns false for errors of the application, such as that of a signal handler."""
     return isinstance(error, Error) or type(error).__module__.startswith(_DATABASE_MODULES)
 
@@ -116,7 +116,7 @@ def mark_as_timeout(error: Exception) -> Exception:
 def _can_come_from_loss(error: BaseException) -> bool:
     if isinstance(error, ExceptionGroup):
         return all(isinstance(each, Lost) or _can_come_from_loss(each) for each in error.exceptions)
-    if isinstance(error, Error) or not is_database_error(error):
+    if isinstance(error, Error) or not is_db_error(error):
         return False
     if state := sqlstate(error):
         return state.startswith(_SIGNS_OF_LOSS)

@@ -11,14 +11,7 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 from ._clock import clock
-from ._db.fence import (
-    AppConnection,
-    FencedTransaction,
-    disconnector,
-    require_autocommit,
-    require_transaction,
-    wrap_connection,
-)
+from ._db import fence
 from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP
 from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
 from ._releases import Releases
@@ -200,39 +193,39 @@ class BaseLease:
             self._tenure.lose_at_fence(with_detail(error))
             raise self._loss() from error
 
-    def _query(self, conn: AppConnection, statement: str, **arguments: object) -> str | None:
+    def _query(self, conn: fence.AppConnection, statement: str, **arguments: object) -> str | None:
         with self._guard_statement():
             return conn.query(statement, self._tenure.schema, self._tenure.parameters | arguments)
 
     def _fence(self, db: Any) -> None:
-        conn = wrap_connection(db)
-        require_transaction(conn.is_in_transaction(), "fence")
-        self._note_fence(conn.driver_connection, self._query(conn, self._tenure.statements.fence))
+        conn = fence.wrap_connection(db)
+        fence.require_transaction(conn.is_in_transaction(), "fence")
+        self._note_fence(conn.raw, self._query(conn, self._tenure.statements.fence))
 
     def _finish(self, db: Any, detail: str | None) -> None:
-        conn = wrap_connection(db)
+        conn = fence.wrap_connection(db)
         self._begin_finish(conn.is_in_transaction())
         transaction_id = self._query(conn, RUN_FINISH_BY_APP, succeeded=True, detail=detail)
-        self._note_fence(conn.driver_connection, transaction_id)
+        self._note_fence(conn.raw, transaction_id)
 
     def _begin_finish(self, is_in_transaction: bool) -> None:
         if not self._tenure.run:
             raise Error("finish() needs a run with once or once_per")
-        require_transaction(is_in_transaction, "finish")
+        fence.require_transaction(is_in_transaction, "finish")
         self._tenure.run.is_finished_by_app = True
 
     def _note_fence(self, db: Any, transaction_id: str | None) -> None:
         if transaction_id:  # an empty list of names has no fence
-            self._tenure.fenced = FencedTransaction(db, transaction_id)
+            self._tenure.fenced = fence.FencedTransaction(db, transaction_id)
 
     def _set_note(self, db: Any, note: str | None) -> None:
-        if not self._query(wrap_connection(db), self._tenure.statements.set_note, note=note):
+        if not self._query(fence.wrap_connection(db), self._tenure.statements.set_note, note=note):
             raise self._lose_refused()
 
     def _hand_over(self, db: Any, successor: str | None) -> bool:
-        conn = wrap_connection(db)
-        with self._hand_over_timeout(conn.driver_connection):
-            require_autocommit(conn.is_in_transaction(), conn.driver_connection)
+        conn = fence.wrap_connection(db)
+        with self._hand_over_timeout(conn.raw):
+            fence.require_autocommit(conn.is_in_transaction(), conn.raw)
             with self._handing_over():
                 self._note_hand_over(self._query(conn, HAND_OVER, successor=successor))
             if not self._tenure.state.is_handed_over and not self._query(conn, IS_HELD):
@@ -257,7 +250,7 @@ class BaseLease:
             tenure.lose("it may have been handed over: no answer in time")
             disconnect()
 
-        with disconnector(db) as disconnect, tenure.hand_over_timeout(give_up):
+        with fence.disconnector(db) as disconnect, tenure.hand_over_timeout(give_up):
             try:
                 yield
             except Exception as error:

@@ -50,15 +50,13 @@ def checked(
     wait: Seconds | None,
     keep: Seconds | None = None,
     grace: Seconds | None = None,
-    **run_options: Any,
+    **options: Any,
 ) -> tuple[Timing, Run | None]:
-    for unknown in run_options.keys() - RunOptions.__optional_keys__ if run_options else ():
+    for unknown in options.keys() - RunOptions.__optional_keys__ if options else ():
         similar = difflib.get_close_matches(unknown, ["ttl", "wait", *RunOptions.__annotations__])
         hint = f": did you mean {similar[0]}?" if similar else ""
         raise TypeError(f"unknown option {unknown}{hint}")
-    return Timing.checked(ttl, wait, keep, grace), Run.checked(
-        **run_options
-    ) if run_options else None
+    return Timing.checked(ttl, wait, keep, grace), Run.checked(**options) if options else None
 
 
 def not_acquired(tenure: Tenure) -> NotAcquired:
@@ -76,7 +74,7 @@ def require_done(result: object) -> None:
         raise TypeError("the work has returned a generator, which would run without the lease")
 
 
-def as_callback_result(result: object) -> object:
+def deferred_body(result: object) -> object:
     """Returns what `require_done` has to check of the result of a decorated function."""
     return None if inspect.isgenerator(result) and result.__name__ == "<genexpr>" else result
 
@@ -133,9 +131,8 @@ class BaseLeases:
         self._new_components = functools.partial(Components, source, connections, waits, on_event)
         self._is_closed = False
         self._by_process: dict[int, Components] = {}  # a child must not close those of its parent
-        self._retired: list[
-            weakref.ref[Components]
-        ] = []  # they serve the leases of an earlier login
+        # These components still serve the leases of an earlier role.
+        self._retired: list[weakref.ref[Components]] = []
 
     def _components(self) -> Components:
         if self._is_closed:
@@ -147,10 +144,8 @@ class BaseLeases:
         with _starting.setdefault(pid, threading.RLock()):
             if self._by_process.get(pid, components) is components:
                 if components:
-                    self._retired = [
-                        *(ref for ref in self._retired if ref()),
-                        weakref.ref(components),
-                    ]
+                    alive = [ref for ref in self._retired if ref()]
+                    self._retired = [*alive, weakref.ref(components)]
                 self._by_process[pid] = self._new_components()
             return self._by_process[pid]
 
@@ -190,9 +185,8 @@ class BaseLeases:
 
     def _release_all(self, owner: str) -> list[str]:
         """Is not repeated after an error, because the second answer could miss released names."""
-        names = self._call(
-            lambda session, until: session.query(RELEASE_ALL, {"owner": owner}, until)
-        )
+        params = {"owner": owner}
+        names = self._call(lambda session, until: session.query(RELEASE_ALL, params, until))
         return list(json.loads(names or "[]"))
 
     def _close(self) -> None:
@@ -288,7 +282,7 @@ class Leases(BaseLeases):
             def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
                 def work(_: Lease) -> object:
                     results.append(function(*args, **kwargs))
-                    return as_callback_result(results[0])
+                    return deferred_body(results[0])
 
                 results: list[R] = []
                 has_run = self.run(name_of(*args, **kwargs), work, ttl, wait, **options)

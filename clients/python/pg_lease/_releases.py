@@ -20,14 +20,13 @@ from ._errors import (
     Error,
     Unanswered,
     Unconnected,
-    is_database_error,
+    is_db_error,
     is_permanent,
     sqlstate,
     with_detail,
 )
 from ._log import Backoff, Log
-from ._renewer import Renewer
-from ._roles import changes_of_role
+from ._renewer import Renewer, changes_of_role
 from ._runs import RUN_IS_OVER, Query, Run
 from ._steps import Pause, Steps, run
 from ._tenure import Tenure
@@ -262,7 +261,7 @@ class _Release:
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:
                 return call
-            if not is_database_error(error):  # of a signal handler
+            if not is_db_error(error):  # of a signal handler
                 raise error
             if isinstance(error, Unanswered):
                 self._is_in_doubt, timeout = True, 2 * timeout

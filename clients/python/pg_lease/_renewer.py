@@ -5,6 +5,7 @@ other lease. A silent connection is given up only when another one is at hand.
 Renewals go on after a loss by the clock, so no other owner starts beside work that stops slowly.
 """
 
+import json
 import math
 import threading
 from contextlib import suppress
@@ -15,12 +16,10 @@ from . import _timeouts as timeouts
 from ._clock import Clock, Job, Latch, clock
 from ._db.connections import Connections, Purpose
 from ._db.session import Session
-from ._db.statements import NO_WAIT, ONE, RENEW_EACH, elements
-from ._errors import sqlstate
+from ._db.statements import NO_WAIT, ONE, OTHER_ROLES, RENEW_EACH, elements
+from ._errors import ONE_ROLE, sqlstate
 from ._log import Backoff, Log
-from ._roles import changes_of_role
 from ._tenure import Tenure
-from ._timeouts import Timing
 from ._workers import Workers
 
 _BATCH = 250
@@ -127,7 +126,8 @@ class Renewer:
             return False
         shortest = min((each.timing for each in due), key=lambda timing: timing.ttl)
         timeout, sent, end = max(shortest.renewal_timeout, self._min_timeout), clock(), Latch()
-        job = partial(self._threads.submit, partial(self._replace, session, shortest, end))
+        replace = partial(self._replace, session, shortest.renewal_connect_timeout, end)
+        job = partial(self._threads.submit, replace)
         with self._lock:
             self._replace_at(job, sent + timeout)
         try:
@@ -155,16 +155,14 @@ class Renewer:
         self._replacement = (job, at)
         self._timer.set(job, at)
 
-    def _replace(self, unresponsive: Session, timing: Timing, end: Latch) -> None:
+    def _replace(self, unresponsive: Session, timeout: int, end: Latch) -> None:
         """Gets another connection for the next round, and then ends a batch that is still open."""
         self._connections.suspect_all()  # the others are probably as silent
         spare = None
         while not end.is_set:
             if not spare and self._due:
                 with suppress(Exception):
-                    spare = self._connections.check_out(
-                        Purpose.RENEWAL, timing.renewal_connect_timeout
-                    )
+                    spare = self._connections.check_out(Purpose.RENEWAL, timeout)
             with self._lock:
                 if not end.is_set and (spare or not self._due):
                     unresponsive.shorten_deadline(clock())
@@ -226,3 +224,22 @@ def _query_before_1_2(session: Session, params: dict[str, object], until: float)
         if sqlstate(error).startswith(("55P03", "22")):
             return None
         raise
+
+
+def changes_of_role(session: Session, refused: list[Tenure]) -> dict[Tenure, str]:
+    """Returns the reason for the loss of each tenure that belongs to another role."""
+    tokens = {name: token for tenure in refused for name, token in tenure.tokens.items()}
+    roles = {}
+    if tokens:
+        arguments = {"name": list(tokens), "token": list(tokens.values())}
+        timing = refused[0].timing
+        until = clock() + timing.attempt_timeout
+        with suppress(Exception):
+            result = session.query_or_cancel(OTHER_ROLES, arguments, until, timing.stall_timeout)
+            roles = json.loads(result or "{}")
+    return {
+        tenure: f'it belongs to role "{roles[name]}", but the login has changed: {ONE_ROLE}'
+        for tenure in refused
+        for name in map(str, tenure.names)
+        if name in roles
+    }

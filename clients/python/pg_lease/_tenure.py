@@ -113,9 +113,7 @@ class Tenure:
     awaited_until: float = math.inf  # the release, by close() and at the exit
 
     lost: Latch = field(default_factory=Latch)
-    notifications: list[Latch] = field(
-        default_factory=list
-    )  # the ends of messages and of `on_lost`
+    notifications: list[Latch] = field(default_factory=list)
     may_return: Latch = field(default_factory=Latch)  # the caller need not wait for the release
     ended: Latch = field(default_factory=Latch)  # the library sends no more statements
     on_end: Job | None = None

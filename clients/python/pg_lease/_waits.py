@@ -17,6 +17,7 @@ from ._db.connections import Connections, Purpose
 from ._db.session import Session
 from ._log import Log
 from ._tenure import Tenure
+from ._timeouts import Timing
 from ._workers import Workers
 
 _MIN_WAITS = 4
@@ -49,7 +50,7 @@ class Waits:
         self._option = limit
         self._share_of_pool = (int(pool_size) - 1) // 2 if has_pool else None
         self._adapts = limit is None and not has_pool
-        self._adapted = _MIN_WAITS  # the limit, if it follows the room in the server
+        self._adaptive = _MIN_WAITS  # the limit, if it follows the room in the server
         self._is_server_full = False
         self._next_check = 0.0
         self._has_warned = False
@@ -79,8 +80,8 @@ class Waits:
                 next(iter(queue.values())).set()
             else:
                 del self._queues[tenure.names]
-            if self._adapts and len(self._queues) < self._adapted:  # the room may be gone later
-                self._adapted, self._is_server_full = max(len(self._queues) + 1, _MIN_WAITS), False
+            if self._adapts and len(self._queues) < self._adaptive:  # the room may be gone later
+                self._adaptive, self._is_server_full = max(len(self._queues) + 1, _MIN_WAITS), False
 
     def first(self, tenure: Tenure) -> Tenure:
         with self._lock:
@@ -104,12 +105,12 @@ class Waits:
                 self._next_check = clock() + timeouts.SLOT_CHECK_INTERVAL
             return is_due
 
-    def check_spare_slots(self, timeout: float, session: Session) -> None:
+    def check_spare_slots(self, timing: Timing, session: Session) -> None:
         """Lets one more name wait if the server has emptied. Its wait then asks for the next."""
-        if session.has_spare_slots(clock() + timeout):
+        if session.has_spare_slots(clock() + timing.attempt_timeout):
             count = self._connections.count_waits()
             with self._lock:
-                self._adapted, self._is_server_full = max(self._adapted, count + 1), False
+                self._adaptive, self._is_server_full = max(self._adaptive, count + 1), False
 
     def _limit(self) -> tuple[float, str]:
         """Returns how many names may wait on the server, and the warning about further ones."""
@@ -118,7 +119,7 @@ class Waits:
         elif self._share_of_pool is not None:
             wanted, warning = self._share_of_pool, _BY_DEFAULT
         else:
-            wanted, warning = self._adapted, _BY_DEFAULT if self._is_server_full else ""
+            wanted, warning = self._adaptive, _BY_DEFAULT if self._is_server_full else ""
         if wanted and self._connections.connector.blocks_process:
             return 0, _BY_GREENLETS
         allowed = self._connections.max_waits()
@@ -152,9 +153,9 @@ class Waits:
         count = self._connections.count_waits()
         if not self._adapts or count < _MIN_WAITS:
             return
-        has_spare_slots = session.has_spare_slots(clock() + call.timing.attempt_timeout)
+        has_slot = session.has_spare_slots(clock() + call.timing.attempt_timeout)
         with self._lock:
-            self._adapted = (
-                max(self._adapted, count + 1) if has_spare_slots else max(count - 1, _MIN_WAITS)
+            self._adaptive = (
+                max(self._adaptive, count + 1) if has_slot else max(count - 1, _MIN_WAITS)
             )
-            self._is_server_full = not has_spare_slots
+            self._is_server_full = not has_slot

@@ -16,15 +16,7 @@ from typing import Any, Self, Unpack
 from weakref import WeakKeyDictionary
 
 from ._clock import Job, Latch, after_round
-from ._db.fence import (
-    first_value,
-    is_async,
-    is_django,
-    is_in_transaction,
-    require_autocommit,
-    require_transaction,
-    unsuitable,
-)
+from ._db import fence
 from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered, qualified
 from ._errors import Error, Lost, NotAcquired
 from ._events import Event
@@ -34,8 +26,8 @@ from ._leases import (
     P,
     R,
     RunOptions,
-    as_callback_result,
     checked,
+    deferred_body,
     naming,
     not_acquired,
     require_done,
@@ -96,16 +88,16 @@ async def _wait(latch: Latch) -> None:
 
 def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
     """Returns how a framework runs a blocking function of `db`. Returns None for a driver."""
-    if is_django(db):
+    if fence.is_django(db):
         to_async = sys.modules["asgiref.sync"].sync_to_async
         return lambda function, *arguments: to_async(function)(db, *arguments)
     if hasattr(db, "session_factory"):  # an async_scoped_session
         db = db()
     if hasattr(db, "run_sync"):
         return functools.partial(db.run_sync)
-    if hasattr(db, "is_in_transaction") or is_async(db):
+    if hasattr(db, "is_in_transaction") or fence.is_async(db):
         return None
-    raise unsuitable(db)
+    raise fence.unsuitable(db)
 
 
 class Lease(BaseLease):
@@ -164,7 +156,7 @@ class Lease(BaseLease):
         if bridge := _bridge(db):
             await bridge(self._fence)
         else:
-            require_transaction(is_in_transaction(db), "fence")
+            fence.require_transaction(fence.is_in_transaction(db), "fence")
             self._note_fence(db, await self._query_driver(db, self._tenure.statements.fence))
 
     async def finish(self, db: Any, detail: str | None = None) -> None:
@@ -172,7 +164,7 @@ class Lease(BaseLease):
         if bridge := _bridge(db):
             await bridge(self._finish, detail)
         else:
-            self._begin_finish(is_in_transaction(db))
+            self._begin_finish(fence.is_in_transaction(db))
             result = await self._query_driver(db, RUN_FINISH_BY_APP, succeeded=True, detail=detail)
             self._note_fence(db, result)
 
@@ -195,7 +187,7 @@ class Lease(BaseLease):
     async def _try_hand_over(self, db: Any, successor: str | None) -> bool:
         if bridge := _bridge(db):
             return bool(await bridge(self._hand_over, successor))
-        require_autocommit(is_in_transaction(db), db)
+        fence.require_autocommit(fence.is_in_transaction(db), db)
         with self._hand_over_timeout(db):
             with self._handing_over():
                 self._note_hand_over(await self._query_driver(db, HAND_OVER, successor=successor))
@@ -234,7 +226,7 @@ class Lease(BaseLease):
                 rows = await db.fetch(text, *(arguments[name] for name in names))
                 return str(rows[0][0]) if rows else None
             cursor = await db.execute(qualified(statement, self._tenure.schema), arguments)
-            return first_value(cursor, await cursor.fetchone())
+            return fence.first_value(cursor, await cursor.fetchone())
 
 
 class Acquiring(Coroutine[Any, Any, Lease]):
@@ -335,7 +327,7 @@ class Leases(BaseLeases):
             async def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
                 async def work(_: Lease) -> object:
                     results.append(await function(*args, **kwargs))
-                    return as_callback_result(results[0])
+                    return deferred_body(results[0])
 
                 results: list[R] = []
                 has_run = await self.run(name_of(*args, **kwargs), work, ttl, wait, **options)
@@ -396,11 +388,8 @@ class Leases(BaseLeases):
         try:
             components.start(acquisition, may_block=False)
             await _wait(acquisition.done)
-            return (
-                Lease(tenure, components.releases)
-                if self._is_granted(components, acquisition)
-                else tenure
-            )
+            is_granted = self._is_granted(components, acquisition)
+            return Lease(tenure, components.releases) if is_granted else tenure
         except BaseException as error:
             if not tenure.is_releasing:
                 acquisition.abandon(error)

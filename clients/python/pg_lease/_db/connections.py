@@ -147,15 +147,13 @@ class Connections:
 
     def timeout_error(self) -> Exception:
         """Returns the error for a call that has got no connection in time."""
-        last_error = self._last_error
-        if self._attempts[Route.CONNECT] and not last_error:
+        error = self._last_error
+        if self._attempts[Route.CONNECT] and not error:
             return self.connector.timeout_error()
-        if self._attempts[Route.BORROW] and (not last_error or isinstance(last_error, Unconnected)):
+        if self._attempts[Route.BORROW] and (not error or isinstance(error, Unconnected)):
             reason = "the pool has no free connection"
-            return Unconnected(
-                f"{reason}, and a new one has failed: {last_error}" if last_error else reason
-            )
-        return last_error or Unconnected("no connection in time: other calls occupy all of them")
+            return Unconnected(f"{reason}, and a new one has failed: {error}" if error else reason)
+        return error or Unconnected("no connection in time: other calls occupy all of them")
 
     def close_idle(self) -> None:
         """Closes the idle connections, except that of the renewer."""
@@ -169,10 +167,8 @@ class Connections:
     def return_borrowed(self) -> None:
         """Leaves the place of an idle connection to the pool, if no lease needs it."""
         if self._source.can_borrow and not self._tenures:
-            prefers_pool = self._policy.prefers_pool
-            self._close_idle(
-                lambda: [each for each in self._idle if each.is_borrowed or prefers_pool]
-            )
+            close_own = self._policy.prefers_pool
+            self._close_idle(lambda: [each for each in self._idle if close_own or each.is_borrowed])
 
     def catch_up(self) -> None:
         """Precedes a call. The timer has stood still if the process was frozen."""
@@ -212,9 +208,8 @@ class Connections:
         """Returns true for a wait that the pool must not serve. The caller has the lock."""
         if purpose != Purpose.WAIT or not self._policy.has_choice:
             return False
-        return (
-            sum(each.is_borrowed for each in self._waiting) >= self._policy.pool_slots_for_waits()
-        )
+        borrowed = sum(each.is_borrowed for each in self._waiting)
+        return borrowed >= self._policy.pool_slots_for_waits()
 
     def _distribute(self) -> None:
         """Passes idle connections to the requests. The caller has the lock."""
@@ -260,13 +255,10 @@ class Connections:
             return [Route.CONNECT] if own < policy.spare_slots() else []
         first = policy.first_route(own, waited)
         other = Route.BORROW if first == Route.CONNECT else Route.CONNECT
-        if not request.errors and waited < (
-            2 * timeouts.POOL_TIMEOUT if is_renewal else timeouts.FALLBACK_TIMEOUT
-        ):
+        timeout = 2 * timeouts.POOL_TIMEOUT if is_renewal else timeouts.FALLBACK_TIMEOUT
+        if not policy.has_choice or (not request.errors and waited < timeout):
             return [first]
-        may_fall_back = policy.has_choice and (
-            is_renewal or policy.may_fall_back(other, own, request.errors)
-        )
+        may_fall_back = is_renewal or policy.may_fall_back(other, own, request.errors)
         return [first, other] if may_fall_back else [first]
 
     def _is_queued_at_pool(self, request: _Request, routes: list[Route]) -> bool:
@@ -319,11 +311,8 @@ class Connections:
         session = self.connector.open(route, request.timeout)
         self._last_error = None
         if route == Route.BORROW:
-            is_slow = (
-                min(self._attempts[Route.CONNECT], default=math.inf)
-                <= began - timeouts.FALLBACK_TIMEOUT / 2
-            )
-            if is_slow or Route.CONNECT in request.errors:
+            oldest = min(self._attempts[Route.CONNECT], default=math.inf)
+            if oldest <= began - timeouts.FALLBACK_TIMEOUT / 2 or Route.CONNECT in request.errors:
                 policy.note_fallback()
         if is_first_in_pool:
             policy.note_pool_connected()

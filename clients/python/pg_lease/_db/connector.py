@@ -4,6 +4,8 @@ Invariant: an error of a login says that the server was not asked, unless the fi
 refused for good.
 """
 
+import math
+
 from .. import _timeouts as timeouts
 from .._clock import Clock, clock
 from .._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
@@ -89,9 +91,7 @@ class Connector:
 
     def _inspect(self, session: Session, timeout: int) -> None:
         is_suspect = session.is_borrowed and clock() < self._pool_suspect_until
-        until = clock() + (
-            min(timeout, timeouts.CONNECT_TIMEOUT) if is_suspect else timeouts.CONNECT_TIMEOUT
-        )
+        until = clock() + min(timeouts.CONNECT_TIMEOUT, timeout if is_suspect else math.inf)
         try:
             if session.is_borrowed and not is_suspect:
                 session.server = self._server_of_pool

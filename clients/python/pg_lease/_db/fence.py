@@ -93,17 +93,15 @@ def disconnector(db: Any) -> Iterator[Job]:
 class AppConnection:
     """A connection of psycopg 3, psycopg2 or Django."""
 
-    def __init__(self, db: Any, driver_connection: Any) -> None:
+    def __init__(self, db: Any, raw: Any) -> None:
         self._db = db
-        self.driver_connection = driver_connection
+        self.raw = raw
 
     def is_in_transaction(self) -> bool:
-        if hasattr(self.driver_connection, "pgconn_ptr") and not is_in_transaction(
-            self.driver_connection
-        ):
+        if hasattr(self.raw, "pgconn_ptr") and not is_in_transaction(self.raw):
             # Inside `with db:`, psycopg2 ignores autocommit. That shows only after a statement.
             self.query("SELECT 1", "", {})
-        return is_in_transaction(self.driver_connection)
+        return is_in_transaction(self.raw)
 
     def query(self, statement: str, schema: str, arguments: Arguments) -> str | None:
         """Returns the first value of the answer, or None if it has no row."""

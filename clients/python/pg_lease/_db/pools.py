@@ -260,10 +260,7 @@ class _Engine(_Pool):
     def borrow(self) -> Handle:
         _borrowed_engines.add(self.origin)
         proxy = self.origin.raw_connection()
-        return (
-            proxy.driver_connection,
-            lambda is_reusable: proxy.close() if is_reusable else proxy.invalidate(),
-        )
+        return proxy.driver_connection, lambda reuse: proxy.close() if reuse else proxy.invalidate()
 
     def _connect(self, timeout: int) -> Any:
         # The first connection initializes the dialect. Only the engine's own pool keeps the

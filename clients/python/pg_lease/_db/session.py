@@ -13,18 +13,11 @@ from typing import Any, NamedTuple
 
 from .. import _timeouts as timeouts
 from .._clock import Clock, Latch, clock
-from .._errors import Error, Unanswered, Unsendable, is_database_error, one_line, sqlstate
+from .._errors import Error, Unanswered, Unsendable, is_db_error, one_line, sqlstate
 from .._workers import Workers
+from . import statements as sql
 from .drivers import Arguments, driver_for, poller
 from .sources import Handle
-from .statements import (
-    CONNECTION_LIMIT,
-    FEATURES,
-    FIND_SCHEMA,
-    HAS_SPARE_SLOTS,
-    SLOTS_UNTIL_HALF_FULL,
-    elements,
-)
 
 # The server is a standby now, or the functions have moved.
 _OUTDATED = ("25006", "42883", "3F000")
@@ -98,26 +91,26 @@ class Session:
                 self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
 
     def find_schema(self, until: float) -> None:
-        result = self.query(FIND_SCHEMA, {}, until)
+        result = self.query(sql.FIND_SCHEMA, {}, until)
         if not result:
             reason = "run CREATE EXTENSION lease, or the script lease-hosted.sql"
             raise Error(f"the database has no leases: {reason}", "42704")
-        usable, _, schema = result.partition(" ")
-        features = [name for name, needs in FEATURES.items() if needs.issubset(elements(usable))]
+        functions, _, schema = result.partition(" ")
+        usable = sql.elements(functions)
+        features = [name for name, needs in sql.FEATURES.items() if needs.issubset(usable)]
         self.server = Server(schema, frozenset(features))
 
     def connection_limit(self, until: float) -> float:
-        return float(self._query_catalogs(CONNECTION_LIMIT, {}, until) or math.inf)
+        return float(self._query_catalogs(sql.CONNECTION_LIMIT, {}, until) or math.inf)
 
     def slots_until_half_full(self, until: float) -> float:
         """Counts the open connections of all processes. If the role may not, no slot is free."""
-        return float(self._query_catalogs(SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
+        return float(self._query_catalogs(sql.SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
 
     def has_spare_slots(self, until: float) -> bool:
         """Returns whether the server can spare one more connection for a wait."""
-        return bool(
-            self._query_catalogs(HAS_SPARE_SLOTS, {"pid": self._db.info.backend_pid}, until)
-        )
+        pid = self._db.info.backend_pid
+        return bool(self._query_catalogs(sql.HAS_SPARE_SLOTS, {"pid": pid}, until))
 
     def query(self, statement: str, arguments: Arguments, until: float) -> str | None:
         """Returns the first value of the answer. Raises Unanswered if there is none in time.
@@ -202,7 +195,7 @@ class Session:
 
     def _note_failure(self, error: BaseException, sent: float) -> None:
         """Raises Unanswered if the connection has ended."""
-        if not is_database_error(error):  # a signal handler has raised
+        if not is_db_error(error):  # a signal handler has raised
             self.is_reusable = False
             if self._db.info.transaction_status:
                 self.cancel()
@@ -211,10 +204,8 @@ class Session:
             return
         state = sqlstate(error)
         has_no_role = state == "42704" and "OID" in str(error)  # DROP ROLE ends no session
-        is_over = (
-            self._has_timed_out or self._db.closed or state.startswith(("57P", "08")) or has_no_role
-        )
-        if is_over or state in _OUTDATED:
+        is_over = self._db.closed or state.startswith(("57P", "08")) or has_no_role
+        if self._has_timed_out or is_over or state in _OUTDATED:
             self.is_reusable, self.is_outdated = False, True
         if self._has_timed_out:
             self.cancel()  # the statement may still wait for a lock

@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from .. import _timeouts as timeouts
-from .._errors import is_database_error
+from .._errors import is_db_error
 from .drivers import libpq_of
 from .settings import defaults, driver, make_dsn, parse, with_service
 
@@ -54,9 +54,8 @@ class Source:
         hosts = str(known.get("hostaddr") or known.get("host") or os.getenv("PGHOST", ""))
         each = str(known.get("connect_timeout") or os.getenv("PGCONNECT_TIMEOUT", ""))
         count = hosts.count(",") + 1
-        return max(
-            timeouts.CONNECT_TIMEOUT, count * int(each) if each.isdigit() else count * timeout - 1
-        )
+        total = count * int(each) if each.isdigit() else count * timeout - 1
+        return max(timeouts.CONNECT_TIMEOUT, total)
 
     def capacity(self) -> float:
         """Returns how many connections the pool can have."""
@@ -90,7 +89,7 @@ class Source:
 
     def is_refusal(self, error: Exception) -> bool:
         """Returns whether a connection has failed because of the configuration."""
-        is_outage = isinstance(error, OSError) or is_database_error(error)
+        is_outage = isinstance(error, OSError) or is_db_error(error)
         return not is_outage or bool(_REFUSAL.search(str(error)))
 
     def _connect(self, timeout: int) -> Any:
