@@ -68,7 +68,7 @@ class Acquisition:
     def give_up(self) -> None:
         """Ends the loop early, unless it has got the lease."""
         with self._lock:
-            self.is_given_up = self.is_given_up or not self.tenure.state.is_held
+            self.is_given_up = self.is_given_up or not self.tenure.was_held
         self._abort()
 
     def abandon(self, error: BaseException) -> None:
@@ -126,7 +126,7 @@ class Acquisition:
         tenure = self.tenure
         if tenure.timing.wait:
             self._waits.leave(tenure)
-        if tenure.state.is_held and not self.error and not self.is_given_up:
+        if tenure.was_held and not self.error and not self.is_given_up:
             self.done.set()
             return
         if self.error:
@@ -243,12 +243,12 @@ class Acquisition:
             # A hand-over can have reached a wait that is cancelled.
             is_refused = error and is_db_error(error) and sqlstate(error) != CANCELED
             if not was_in_doubt and (is_refused or (error and not call.sent)):
-                tenure.note_not_held()
+                tenure.may_hold = False
         if error:
             raise error
         tenure.last_error, self._is_retrying = None, False
         if call.result is None:
-            tenure.note_not_held()
+            tenure.may_hold = False
             return None
         tenure.note_grant(call.result, call.schema)
         return call.sent
@@ -262,7 +262,7 @@ class Acquisition:
             # The grant came at an unknown time since then. A renewal has a better one.
             renewal = self._call(self._renew, is_holding=True)
             if not (yield from renewal) or not renewal.sent:
-                tenure.note_not_held()
+                tenure.may_hold = False
                 return False
             sent = renewal.sent
         with self._lock:

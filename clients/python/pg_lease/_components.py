@@ -28,7 +28,7 @@ from ._log import Log
 from ._releases import Releases
 from ._renewer import Renewer
 from ._runs import Run
-from ._tenure import Names, Process, Tenure, checked_names
+from ._tenure import IN_USE, Names, Process, Tenure, checked_names
 from ._timeouts import Timing
 from ._waits import Waits
 from ._workers import Workers
@@ -139,7 +139,7 @@ class Components:
             self._end_if_closed()
 
     def in_use(self) -> list[Tenure]:
-        return [each for each in self._tenures.copy() if each.state.is_in_use]
+        return [each for each in self._tenures.copy() if each.state in IN_USE]
 
     def close(self, reason: str) -> None:
         """Ends the waits, and tells all work to stop. The parts end with the last release.
@@ -163,7 +163,7 @@ class Components:
 
     def _wait_for_releases(self, until: float) -> None:
         for tenure in self._tenures.copy():
-            while not tenure.ended.is_set and not tenure.state.is_in_use:
+            while not tenure.ended.is_set and tenure.state not in IN_USE:
                 if clock() >= min(until, tenure.awaited_until):
                     break
                 tenure.ended.wait(min(until, clock() + 0.05))

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from . import _timeouts as timeouts
 from ._clock import Clock, clock
 from ._log import Log
-from ._tenure import Tenure
+from ._tenure import STOPPED, Tenure
 
 _held: dict[str, tuple[Tenure, object]] = {}  # by any Leases object, with its origin
 
@@ -45,7 +45,7 @@ class Deadlocks:
         if long := [tenure for tenure, at in waiting.items() if at <= now]:
             holders = _by_caller()
             for tenure in long:
-                is_waiting = self._waiting.pop(tenure, None) and not tenure.state.is_stopped
+                is_waiting = self._waiting.pop(tenure, None) and tenure.state not in STOPPED
                 if is_waiting and (held := holders.get(tenure.caller)):
                     self._log.write(_warning(held, tenure))
         if later := [at for at in waiting.values() if at > now]:
@@ -53,13 +53,13 @@ class Deadlocks:
 
 
 def _holds(tenure: Tenure) -> bool:
-    return tenure.is_local and not tenure.state.is_stopped
+    return tenure.is_local and tenure.state not in STOPPED
 
 
 def _warning(held: Tenure, awaited: Tenure) -> str:
     delay = timeouts.DEADLOCK_WARNING_DELAY
     wait = f"has waited {delay} s for {awaited.title}: if this is a deadlock"
-    if held.state.is_stopped:
+    if held.state in STOPPED:
         return (
             f"a thread or task keeps {held.title} by the fence of its open transaction, and {wait},"
             " take all leases of the transaction once, with a list of names"

@@ -15,7 +15,7 @@ from ._db import fence
 from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP
 from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
 from ._releases import Releases
-from ._tenure import Tenure
+from ._tenure import STOPPED, Tenure
 from ._timeouts import Seconds, seconds
 
 # After these SQLSTATEs a statement has certainly changed nothing. Other errors can follow a commit.
@@ -53,11 +53,11 @@ class BaseLease:
         self._is_entered = False
         self._is_left = False
         self._block: dict[str, tuple[int, int | None]] = {}  # setdefault() is atomic
-        tenure.begin_work()
+        tenure.was_used = True
 
     def __del__(self) -> None:
         tenure = getattr(self, "_tenure", None)  # a signal handler can prevent __init__
-        if not tenure or tenure.state.is_stopped or not tenure.is_local:
+        if not tenure or tenure.state in STOPPED or not tenure.is_local:
             return
         tenure.warn(f'{tenure.title} protects no work, because its object was dropped: use "with"')
         # The garbage collector can run while this thread has a lock that the release needs.
@@ -113,7 +113,7 @@ class BaseLease:
         """Whether the work has to stop. Reads the clock, and does not wait."""
         tenure = self._tenure
         tenure.threads.add(threading.get_ident())
-        return tenure.is_lost() or tenure.state.is_stopped or not tenure.is_local
+        return tenure.is_lost() or tenure.state in STOPPED or not tenure.is_local
 
     def check(self) -> None:
         """Raises Lost if the work has to stop. Reads the clock, and does not wait."""
@@ -133,7 +133,7 @@ class BaseLease:
 
     def _loss(self) -> Lost:
         tenure = self._tenure
-        ended = "it was handed over" if tenure.state.is_handed_over else "it was released"
+        ended = "it was handed over" if tenure.is_handed_over else "it was released"
         reason = tenure.loss_reason or (ended if tenure.is_local else "another process holds it")
         return Lost(f"lost {tenure.title}: {reason}")
 
@@ -228,9 +228,9 @@ class BaseLease:
             fence.require_autocommit(conn.is_in_transaction(), conn.raw)
             with self._handing_over():
                 self._note_hand_over(self._query(conn, HAND_OVER, successor=successor))
-            if not self._tenure.state.is_handed_over and not self._query(conn, IS_HELD):
+            if not self._tenure.is_handed_over and not self._query(conn, IS_HELD):
                 raise self._lose_refused()
-        return self._tenure.state.is_handed_over
+        return self._tenure.is_handed_over
 
     def _note_hand_over(self, result: str | None) -> None:
         """Ends the renewals without a release, unless the lease was lost before."""

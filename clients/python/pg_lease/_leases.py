@@ -168,14 +168,14 @@ class BaseLeases:
         tenure = acquisition.tenure
         if acquisition.error:
             raise acquisition.error
-        if tenure.state.is_held:
+        if tenure.was_held:
             components.note_held(tenure)
             if components.releases.is_closed:
                 tenure.lose(_CLOSED)
         elif acquisition.is_given_up:
             stop_thread_if_exiting()
             raise Error(_CLOSED)
-        return tenure.state.is_held
+        return tenure.was_held
 
     def _call(self, job: Callable[[Session, float], str | None]) -> str | None:
         try:
@@ -373,7 +373,7 @@ class Leases(BaseLeases):
                 return tenure
             return use(Lease(tenure, components.releases))
         except BaseException as error:
-            if not tenure.is_releasing and tenure.is_local:
+            if not tenure.release_is_running and tenure.is_local:
                 acquisition.abandon(error)
                 tenure.may_return.wait(clock() + timeouts.CANCEL_TIMEOUT)
             raise

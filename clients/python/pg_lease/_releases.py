@@ -56,13 +56,13 @@ class Releases:
         """
         if not tenure.is_local:
             tenure.may_return.set()
-        elif not tenure.is_releasing:
+        elif not tenure.release_is_running:
             tenure.stop()
-            if tenure.state.is_held or tenure.may_hold or tenure.in_doubt or tenure.notifications:
+            if tenure.was_held or tenure.may_hold or tenure.in_doubt or tenure.notifications:
                 _Release(tenure, self).start(may_block)
             else:
                 tenure.end()
-            tenure.note_releasing()
+            tenure.release_is_running = True
 
     def start_soon(self, tenure: Tenure) -> None:
         """Does the same in another thread, so it takes no lock."""
@@ -76,12 +76,12 @@ class _Release:
         self._releases = releases
         self._timer = releases.timer
         self._began = self._sent = clock()
-        usual = timeouts.RELEASE_TIMEOUT if tenure.state.is_held else timeouts.CANCEL_TIMEOUT
+        usual = timeouts.RELEASE_TIMEOUT if tenure.was_held else timeouts.CANCEL_TIMEOUT
         self._caller_timeout = (
             timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else usual
         )  # of the caller
         self._is_in_doubt = False  # although the lease was held until the work ended
-        tenure.begin_release()
+        tenure.releases += 1
 
     def start(self, may_block: bool) -> None:
         tenure = self._tenure
@@ -93,7 +93,7 @@ class _Release:
 
     def _steps(self) -> Steps[None]:
         tenure = self._tenure
-        is_own = tenure.state.is_held and not tenure.loss_reason and not tenure.state.is_handed_over
+        is_own = tenure.was_held and not tenure.loss_reason and not tenure.is_handed_over
         record = tenure.run if is_own else None
         if record and record.failure is None and not record.is_finished_by_app:
             yield from self._record(record)  # the caller waits, however long that takes
@@ -169,9 +169,9 @@ class _Release:
         for call in tenure.in_doubt.copy():
             if call.completion:  # a release before its answer would miss a late grant
                 yield Pause(self._timer, math.inf, call.completion)
-        if not (tenure.may_hold or tenure.in_doubt) or tenure.state.is_handed_over:
+        if not (tenure.may_hold or tenure.in_doubt) or tenure.is_handed_over:
             return False
-        keep = interval(tenure.timing.keep) if tenure.state.has_work else None
+        keep = interval(tenure.timing.keep) if tenure.was_used else None
         params, deadline = tenure.parameters, clock() + tenure.timing.ttl
 
         def query(session: Session, until: float) -> str | None:
@@ -185,7 +185,7 @@ class _Release:
         item = BatchItem(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
         call = yield from self._retry("release", query, lambda: deadline, item)
         self._sent = call.sent or self._sent
-        if not call.result and not call.error and tenure.state.has_work and not self._is_in_doubt:
+        if not call.result and not call.error and tenure.was_used and not self._is_in_doubt:
             if tenure.releases == 1 and clock() < tenure.expiry:
                 tenure.lose((yield from self._change_of_role()) or "it had ended before the work")
         return not call.error

@@ -87,7 +87,7 @@ class Renewer:
             self._next = math.inf
             now = clock()
             for tenure in [each for each in self._due if each.expiry <= now]:
-                tenure.note_not_held()
+                tenure.may_hold = False
                 self._forget(tenure)
             due = self._due.copy()
         not_before = now + timeouts.RENEWAL_BACKOFF
@@ -175,7 +175,7 @@ class Renewer:
         self._reserve()
         # Of several leases, the others are kept until the work ends.
         if results == {"f"}:
-            tenure.note_not_held()
+            tenure.may_hold = False
             self._forget(tenure)
         elif None in results:
             self._locked.add(tenure)

@@ -14,8 +14,8 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Any, Literal
 from uuid import UUID
 
 from ._calls import Call
@@ -32,25 +32,10 @@ from ._workers import Workers
 Names = str | Iterable[str]
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class State:
-    """How far a tenure has come. A loss is no state, because the work goes on until it notices."""
-
-    is_held: bool = False  # stays true after the stop
-    has_work: bool = False  # the caller has got the lease; stays true, too
-    is_stopped: bool = False
-    is_handed_over: bool = False
-
-    @property
-    def is_in_use(self) -> bool:
-        return self.is_held and not self.is_stopped
-
-
-_WANTED = State()
-_HELD = State(is_held=True)
-_WORKING = State(is_held=True, has_work=True)
-_HANDED_OVER = State(is_held=True, has_work=True, is_stopped=True, is_handed_over=True)
-_AFTER_STOP = {state: replace(state, is_stopped=True) for state in (_WANTED, _HELD, _WORKING)}
+# The states are strings because the members of an Enum are slow to look up.
+State = Literal["acquiring", "held", "lost", "releasing", "ended"]
+IN_USE = ("held", "lost")  # The application may be running under the lease.
+STOPPED = ("releasing", "ended")  # The application has stopped, or never got the lease.
 
 
 def checked_names(name: Names) -> tuple[str, ...]:
@@ -102,11 +87,14 @@ class Tenure:
     fenced: FencedTransaction | None = None  # the last one
     last_error: BaseException | None = None  # of the last try or renewal
 
-    state: State = _WANTED
+    state: State = "acquiring"
+    was_held: bool = False  # The lease was granted, and its renewals started.
+    was_used: bool = False  # The application received the lease.
+    is_handed_over: bool = False
     may_hold: bool = False  # for all that the server has answered
     in_doubt: list[Call] = field(default_factory=list)  # tries that may still get the lease
     releases: int = 0  # that have begun; more than one after a signal
-    is_releasing: bool = False  # one of them goes on without its caller
+    release_is_running: bool = False  # one of them goes on without its caller
     loss_reason: str = ""  # the lease was lost
     renewed: float = math.inf  # when the last renewal that succeeded was sent
     deadline: float = math.inf
@@ -185,10 +173,6 @@ class Tenure:
         self.parameters["token"] = None
         self.in_doubt.append(call)
 
-    def note_not_held(self) -> None:
-        """Notes that the server has no lease of this owner, as far as it has answered."""
-        self.may_hold = False
-
     def note_grant(self, result: str, schema: str) -> None:
         self.schema = schema
         self.parameters["token"] = (
@@ -197,58 +181,54 @@ class Tenure:
 
     def count_from(self, sent: float) -> None:
         self.renewed = sent
-        if not self.is_lost() and not self.state.is_stopped:
+        if not self.is_lost() and self.state not in STOPPED:
             self.last_error = None
             self.deadline = sent + self.timing.loss_timeout
             self._process.clock.set(self.is_lost, self.deadline)
 
     def hold(self) -> None:
         """Follows the start of the renewals. The caller may just have given up."""
-        self.state = _HELD if self.state is _WANTED else _AFTER_STOP[_HELD]
-
-    def begin_work(self) -> None:
-        """The program's exit may just have stopped the tenure."""
-        self.state = _WORKING if self.state is _HELD else _AFTER_STOP[_WORKING]
+        self.was_held = True
+        if self.state == "acquiring":
+            self.state = "lost" if self.loss_reason else "held"
 
     def note_hand_over(self) -> None:
-        self.state = _HANDED_OVER
+        self.is_handed_over = True
+        if self.state in IN_USE:
+            self.state = "releasing"
         self.lost = Latch()
 
     def fail(self, error: BaseException) -> None:
         """Notes why the work has not ended normally, for the record of its run."""
-        if self.run and not self.state.is_stopped:
+        if self.run and self.state not in STOPPED:
             self.run.fail(error)
 
     def stop(self) -> None:
         """Notes the end of the work. Takes no lock, and may be repeated."""
-        if not self.state.is_stopped:
+        if self.state not in STOPPED:
             if self.is_lost():
                 self.lost.set()  # the thread that has noticed the loss may not be that far
             self.lost = Latch()  # a loss that the release finds calls no function of the work
-            if self.state in _AFTER_STOP:  # unless another thread was faster
-                self.state = _AFTER_STOP[self.state]
+            if self.state not in STOPPED:  # Another thread may have been faster.
+                self.state = "releasing"
         self.deadline = math.inf
         self._process.clock.clear(self.is_lost)
-
-    def begin_release(self) -> None:
-        self.releases += 1
-
-    def note_releasing(self) -> None:
-        self.is_releasing = True
 
     def end(self) -> None:
         """Follows the last statement. May be repeated."""
         if on_end := self.on_end:
             on_end()
-        self.on_end = self.caller = None
+        self.state, self.on_end, self.caller = "ended", None, None
         self.ended.set()
         self.may_return.set()
 
     def lose(self, reason: str, is_by_outage: bool = False) -> None:
         """Tells the work. Takes no lock, starts no thread, and does not wait for the log."""
-        if self.state.is_handed_over or not self.is_local:
+        if self.is_handed_over or not self.is_local:
             return
         self.loss_reason = self.loss_reason or reason
+        if self.state == "held":
+            self.state = "lost"
         if self._once.pop("lose", False):
             message = f"lost {self.title}: {self.loss_reason}"
             if not is_by_outage:
@@ -259,7 +239,7 @@ class Tenure:
             self.lost.set()
 
     def on_lost(self, call: Job) -> None:
-        if not self.state.is_stopped:
+        if self.state not in STOPPED:
             self.lost.then(lambda: self._notify(call))
 
     def _notify(self, call: Job) -> None:
@@ -281,7 +261,7 @@ class Tenure:
     def note_refusal(self, reason: str) -> None:
         """During a hand-over or a run's record, only its answer tells whether this is a loss."""
         self._refusal = reason
-        if not self.is_handing_over and not self.state.is_stopped:
+        if not self.is_handing_over and self.state not in STOPPED:
             self.lose(reason)
 
     def begin_hand_over(self) -> None:

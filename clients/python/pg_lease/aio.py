@@ -191,9 +191,9 @@ class Lease(BaseLease):
         with self._hand_over_timeout(db):
             with self._handing_over():
                 self._note_hand_over(await self._query_driver(db, HAND_OVER, successor=successor))
-            if not self._tenure.state.is_handed_over and not await self._query_driver(db, IS_HELD):
+            if not self._tenure.is_handed_over and not await self._query_driver(db, IS_HELD):
                 raise self._lose_refused()
-        return self._tenure.state.is_handed_over
+        return self._tenure.is_handed_over
 
     async def _leave(self, error: BaseException | None) -> None:
         self._stop(error, may_block=False)
@@ -391,7 +391,7 @@ class Leases(BaseLeases):
             is_granted = self._is_granted(components, acquisition)
             return Lease(tenure, components.releases) if is_granted else tenure
         except BaseException as error:
-            if not tenure.is_releasing:
+            if not tenure.release_is_running:
                 acquisition.abandon(error)
             if isinstance(error, asyncio.CancelledError):
                 await _wait(tenure.may_return)
