@@ -296,15 +296,9 @@ class Acquisition:
         item: BatchItem | None = None,
         is_holding: bool = False,
     ) -> Call:
-        call = Call(
-            self._batches.send,
-            job,
-            self.tenure.timing,
-            item=item,
-            queue_timeout=self._queue_timeout() if self.tenure.last_error else math.inf,
-            is_urgent=is_holding,
-            is_holding=is_holding,
-        )
+        timeout = self._queue_timeout() if self.tenure.last_error else math.inf
+        send, timing = self._batches.send, self.tenure.timing
+        call = Call(send, job, timing, timeout, item, is_urgent=is_holding, is_holding=is_holding)
         return self._next(call)
 
     def _pause(self, until: float, event: Latch | None = None) -> Pause:

@@ -34,9 +34,9 @@ class Call(Step):
         send: "Callable[[Call, bool], object]",
         job: Callable[[Session], str | None],
         timing: Timing,
-        *,
-        item: BatchItem | None = None,
         queue_timeout: float = math.inf,
+        item: BatchItem | None = None,
+        *,
         is_urgent: bool = False,
         is_holding: bool = False,
     ) -> None:

@@ -8,6 +8,7 @@ thread. A release goes on in the background, because it may wait for a fence of 
 import math
 from collections.abc import Callable
 from functools import partial
+from typing import Literal
 
 from . import _timeouts as timeouts
 from ._batches import Batches
@@ -31,6 +32,8 @@ from ._runs import RUN_IS_OVER, Query, Run
 from ._steps import Pause, Steps, run
 from ._tenure import Tenure
 from ._timeouts import interval
+
+Result = Literal["released", "not held", "unknown"]
 
 
 class Releases:
@@ -76,11 +79,10 @@ class _Release:
         self._releases = releases
         self._timer = releases.timer
         self._began = self._sent = clock()
-        usual = timeouts.RELEASE_TIMEOUT if tenure.was_held else timeouts.CANCEL_TIMEOUT
-        self._caller_timeout = (
-            timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else usual
-        )  # of the caller
-        self._is_in_doubt = False  # although the lease was held until the work ended
+        timeout = timeouts.RELEASE_TIMEOUT if tenure.was_held else timeouts.CANCEL_TIMEOUT
+        self._caller_timeout = timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeout
+        # One of our own statements may already have freed the lease.
+        self._is_in_doubt = False
         tenure.releases += 1
 
     def start(self, may_block: bool) -> None:
@@ -95,18 +97,26 @@ class _Release:
         tenure = self._tenure
         is_own = tenure.was_held and not tenure.loss_reason and not tenure.is_handed_over
         record = tenure.run if is_own else None
+
+        # The caller waits for the record of a success, because the job would otherwise run again.
         if record and record.failure is None and not record.is_finished_by_app:
-            yield from self._record(record)  # the caller waits, however long that takes
+            yield from self._record(record)
             record, self._is_in_doubt, self._began = None, True, clock()
+
+        # Immediate: the caller waits until this alarm fires, and then the release is retrying.
         self._timer.set(self._let_caller_go, self._began + self._caller_timeout)
-        tenure.awaited_until = self._began + (
-            timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeouts.RELEASE_TIMEOUT
-        )
+        timeout = timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeouts.RELEASE_TIMEOUT
+        tenure.awaited_until = self._began + timeout
         if record and record.failure is not None:
             yield from self._record(record)
         self._releases.renewer.remove(tenure)
-        if (yield from self._release()) and record and record.failure is None:
-            yield from self._check(record)
+        if call := (yield from self._release()):
+            if self._result(call) == "not held" and tenure.was_used:
+                tenure.lose((yield from self._change_of_role()) or "it had ended before the work")
+            if not call.error and record and record.failure is None:
+                yield from self._verify_record(record)
+
+        # Done: a loss has already emitted the last event.
         if not tenure.loss_reason:
             tenure.report("release", self._sent)
         self._timer.clear(self._let_caller_go)
@@ -114,68 +124,19 @@ class _Release:
             yield from self._await_notifications()
         tenure.end()
 
-    def _record(self, record: Run) -> Steps[None]:
-        """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
-        tenure, releases, began = self._tenure, self._releases, self._began
-        params, late = tenure.parameters, began + tenure.timing.stall_timeout
-        # The transaction of finish() rolls back as soon as the caller has got the work's error.
-        is_behind_app = record.is_finished_by_app and tenure.may_have_open_fence()
-
-        def finish(session: Session, until: float) -> None:
-            query = self._cancelling_query(session, until)
-            if (
-                is_behind_app
-                and self._must_avoid_error(session)
-                and record.is_locked(query, params)
-            ):
-                raise Error("the transaction of finish() has locked the run", LOCKED)
-            may_wait = clock() < late and not releases.connections.is_needed_by_renewer()
-            record.finish(query, params, may_wait)
-
-        def deadline() -> float:
-            closing = releases.closed_at + timeouts.CLOSING_RECORD_TIMEOUT
-            return min(tenure.expiry, began + timeouts.RECORD_TIMEOUT, closing)
-
-        releases.renewer.share(tenure, late)
-        waits = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
-        lock_warning = "" if is_behind_app else waits
-        call = yield from self._retry(
-            "record the run of", finish, deadline, lock_warning=lock_warning
-        )
-        if call.error:
-            verb = "may not be" if isinstance(call.error, Unconnected) else "was not"
-            role = (yield from self._change_of_role()) if sqlstate(call.error) == "LEASE" else None
-            tenure.lose(f"the end of its run {verb} recorded: {role or with_detail(call.error)}")
-
-    def _check(self, record: Run) -> Steps[None]:
-        """Follows `finish()`, whose transaction has ended, because its fence has."""
-        tenure, deadline = self._tenure, clock() + timeouts.RELEASE_TIMEOUT
-
-        def read(session: Session, until: float) -> str | None:
-            return record.state(self._cancelling_query(session, until), tenure.parameters)
-
-        call = yield from self._retry("read the run of", read, lambda: deadline)
-        if call.result == "lost":
-            tenure.lose("the end of its run was not recorded: finish() was rolled back")
-
-    def _cancelling_query(self, session: Session, until: float) -> Query:
-        return partial(
-            session.query_or_cancel, until=until, timeout=self._tenure.timing.stall_timeout
-        )
-
-    def _release(self) -> Steps[bool]:
+    def _release(self) -> Steps[Call | None]:
         """Returns whether the server has answered."""
         tenure = self._tenure
         for call in tenure.in_doubt.copy():
             if call.completion:  # a release before its answer would miss a late grant
                 yield Pause(self._timer, math.inf, call.completion)
         if not (tenure.may_hold or tenure.in_doubt) or tenure.is_handed_over:
-            return False
+            return None
         keep = interval(tenure.timing.keep) if tenure.was_used else None
         params, deadline = tenure.parameters, clock() + tenure.timing.ttl
 
         def query(session: Session, until: float) -> str | None:
-            if self._must_avoid_error(session):
+            if self._expects_lock(session):
                 return self._release_or_skip(session, keep, until)
             token = None if tenure.in_doubt else params["token"]  # a late grant has another
             statement = tenure.statements.release_for(session.server.features)
@@ -185,42 +146,14 @@ class _Release:
         item = BatchItem(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
         call = yield from self._retry("release", query, lambda: deadline, item)
         self._sent = call.sent or self._sent
-        if not call.result and not call.error and tenure.was_used and not self._is_in_doubt:
-            if tenure.releases == 1 and clock() < tenure.expiry:
-                tenure.lose((yield from self._change_of_role()) or "it had ended before the work")
-        return not call.error
+        return call
 
-    def _must_avoid_error(self, session: Session) -> bool:
-        """The caller's own fence is no reason for an error in the server's log."""
-        return self._tenure.may_have_open_fence() and "batches" in session.server.features
-
-    def _release_or_skip(self, session: Session, keep: str | None, until: float) -> str | None:
-        names, owner = list(self._tenure.names), self._tenure.owner
-        arrays = {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
-        results = elements(session.query(RELEASE_EACH, arrays, until))
-        if None in results:
-            self._is_in_doubt |= "1" in results
-            raise Error("a transaction has fenced the lease", LOCKED)
-        return None if "0" in results else "t"
-
-    def _change_of_role(self) -> Steps[str | None]:
-        """Follows a refusal. Returns its reason if that is another role of the login."""
-        tenure = self._tenure
-
-        def query(session: Session) -> str | None:
-            return changes_of_role(session, [tenure]).get(tenure)
-
-        send = self._releases.batches.send
-        call = Call(
-            send,
-            query,
-            tenure.timing,
-            queue_timeout=timeouts.STALL_TIMEOUT,
-            is_urgent=True,
-            is_holding=True,
-        )
-        yield call
-        return call.result
+    def _result(self, call: Call) -> Result:
+        """Interprets the last attempt. "Not held" is certain only if nothing of ours explains it."""
+        if call.result:
+            return "released"
+        is_certain = not call.error and not self._is_in_doubt and self._tenure.releases == 1
+        return "not held" if is_certain and clock() < self._tenure.expiry else "unknown"
 
     def _retry(
         self,
@@ -248,15 +181,9 @@ class _Release:
                 raise
 
         while True:
-            call = Call(
-                releases.batches.send,
-                job,
-                tenure.timing,
-                item=item,
-                queue_timeout=deadline() - clock(),
-                is_urgent=not pause,  # many at a lock must not stall others
-                is_holding=True,
-            )
+            # Releases that wait at a lock must not stall other calls, so they are not urgent.
+            send, left = releases.batches.send, deadline() - clock()
+            call = Call(send, job, tenure.timing, left, item, is_urgent=not pause, is_holding=True)
             yield call
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:
@@ -284,16 +211,16 @@ class _Release:
             else:
                 yield Pause(self._timer, retry_at)
 
-    def _await_commit(self, until: float) -> Steps[None]:
-        while self._tenure.may_have_open_fence() and clock() < until:
-            yield Pause(self._timer, clock() + timeouts.COMMIT_POLL_INTERVAL)
-
     def _defer(self, retry_at: float) -> None:
         """Lets the caller go, unless it awaits the record of its success. close() waits on."""
         if self._tenure.awaited_until < math.inf:
             timeout = 0 if self._tenure.may_have_open_fence() else timeouts.FENCE_TIMEOUT
             self._timer.set(self._let_caller_go, self._began + timeout)
             self._tenure.awaited_until = retry_at + timeouts.RELEASE_TIMEOUT
+
+    def _await_commit(self, until: float) -> Steps[None]:
+        while self._tenure.may_have_open_fence() and clock() < until:
+            yield Pause(self._timer, clock() + timeouts.COMMIT_POLL_INTERVAL)
 
     def _let_caller_go(self) -> None:
         def steps() -> Steps[None]:
@@ -307,3 +234,70 @@ class _Release:
         for notification in self._tenure.notifications:
             if not notification.is_set:
                 yield Pause(self._timer, self._began + self._caller_timeout, notification)
+
+    def _expects_lock(self, session: Session) -> bool:
+        """The caller's own fence is no reason for an error in the server's log."""
+        return self._tenure.may_have_open_fence() and "batches" in session.server.features
+
+    def _release_or_skip(self, session: Session, keep: str | None, until: float) -> str | None:
+        names, owner = list(self._tenure.names), self._tenure.owner
+        arrays = {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
+        results = elements(session.query(RELEASE_EACH, arrays, until))
+        if None in results:
+            self._is_in_doubt |= "1" in results
+            raise Error("a transaction has fenced the lease", LOCKED)
+        return None if "0" in results else "t"
+
+    def _record(self, record: Run) -> Steps[None]:
+        """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
+        tenure, releases, began = self._tenure, self._releases, self._began
+        params, late = tenure.parameters, began + tenure.timing.stall_timeout
+        # The transaction of finish() rolls back as soon as the caller has got the work's error.
+        is_behind_app = record.is_finished_by_app and tenure.may_have_open_fence()
+
+        def finish(session: Session, until: float) -> None:
+            query = self._brief_query(session, until)
+            if is_behind_app and self._expects_lock(session) and record.is_locked(query, params):
+                raise Error("the transaction of finish() has locked the run", LOCKED)
+            may_wait = clock() < late and not releases.connections.is_needed_by_renewer()
+            record.finish(query, params, may_wait)
+
+        def deadline() -> float:
+            closing = releases.closed_at + timeouts.CLOSING_RECORD_TIMEOUT
+            return min(tenure.expiry, began + timeouts.RECORD_TIMEOUT, closing)
+
+        releases.renewer.share(tenure, late)
+        waits = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
+        warning = "" if is_behind_app else waits
+        call = yield from self._retry("record the run of", finish, deadline, lock_warning=warning)
+        if call.error:
+            verb = "may not be" if isinstance(call.error, Unconnected) else "was not"
+            role = (yield from self._change_of_role()) if sqlstate(call.error) == "LEASE" else None
+            tenure.lose(f"the end of its run {verb} recorded: {role or with_detail(call.error)}")
+
+    def _verify_record(self, record: Run) -> Steps[None]:
+        """Follows `finish()`, whose transaction has ended, because its fence has."""
+        tenure, deadline = self._tenure, clock() + timeouts.RELEASE_TIMEOUT
+
+        def read(session: Session, until: float) -> str | None:
+            return record.state(self._brief_query(session, until), tenure.parameters)
+
+        call = yield from self._retry("read the run of", read, lambda: deadline)
+        if call.result == "lost":
+            tenure.lose("the end of its run was not recorded: finish() was rolled back")
+
+    def _brief_query(self, session: Session, until: float) -> Query:
+        timeout = self._tenure.timing.stall_timeout
+        return partial(session.query_or_cancel, until=until, timeout=timeout)
+
+    def _change_of_role(self) -> Steps[str | None]:
+        """Follows a refusal. Returns its reason if that is another role of the login."""
+        tenure = self._tenure
+
+        def query(session: Session) -> str | None:
+            return changes_of_role(session, [tenure]).get(tenure)
+
+        send, timeout = self._releases.batches.send, timeouts.STALL_TIMEOUT
+        call = Call(send, query, tenure.timing, timeout, is_urgent=True, is_holding=True)
+        yield call
+        return call.result
