@@ -306,7 +306,7 @@ class Connections:
     def _add(self, request: _Request, route: Route) -> None:
         """Makes a session for whichever request is the most urgent."""
         policy, began = self._policy, clock()
-        is_probe = route == Route.BORROW and policy.is_unknown
+        is_probe = route == Route.BORROW and policy.is_limit_unknown
         is_first_in_pool = is_probe and self._source.is_empty()
         session = self.connector.open(route, request.timeout)
         self._last_error = None
