@@ -1,7 +1,10 @@
-"""Distributed leases in PostgreSQL, for threads. `pg_lease.aio` is for asyncio.
+"""Distributed leases in PostgreSQL. For asyncio, use `pg_lease.aio`.
 
-The library renews a lease while the work runs, and tells the work to stop before the lease expires.
-Its messages go to the logger `pg_lease`. `pg_lease.testing` helps to test applications.
+Create one `Leases` object for your program, and use `with leases.acquire(name):` or
+`leases.run(name, callback)`. The library renews the lease in the background while your code runs,
+and tells your code to stop before the lease can expire.
+
+Warnings go to the logger `pg_lease`. `pg_lease.testing` has helpers for your tests.
 """
 
 from ._errors import Error, Lost, NotAcquired

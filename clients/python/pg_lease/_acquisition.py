@@ -1,7 +1,7 @@
-"""The loop that takes a lease: a try, and then waits on the server or more tries.
+"""Acquires a lease: a first attempt, then waiting on the server or polling, with retries.
 
-Invariant: `may_hold` of the tenure is true from before a statement that can grant the lease until
-the server has refused. So a caller that fails or gives up leaves no grant behind.
+Invariant: the tenure's `may_hold` is true from before any statement that can grant the lease until
+the server has refused it. A caller that fails or gives up therefore leaves no lease behind.
 """
 
 import math
@@ -26,11 +26,18 @@ from ._waits import Waits
 
 AnyStep = TypeVar("AnyStep", bound=Step)
 
-# A wait that ends with one of these queues again. They include the three kinds of timeout.
+# A waiter that gets one of these errors queues again. They include the server's statement, lock and
+# transaction timeouts.
 _INTERRUPTIONS = (CANCELED, LOCKED, "25P04", *CONFLICTS)
 
 
 class Acquisition:
+    """The acquiring state of one tenure.
+
+    The steps run in the caller's thread or in the library's threads, one at a time. Any thread may
+    give up, so `_lock` makes that decision and the change to the held state exclude each other.
+    """
+
     def __init__(
         self,
         tenure: Tenure,
@@ -53,28 +60,31 @@ class Acquisition:
         self._log = log
         self._began = clock()
         self._until = self._began + tenure.timing.wait
-        self._lock = threading.Lock()  # keeps the grant and the decision to give up apart
+        self._lock = threading.Lock()
         self._step: Step | None = None
         self._is_checked = False
-        self._is_retrying = False  # the last try had no answer
-        self._not_before = 0.0  # the next attempt
-        self._poll_until = 0.0  # because a wait has got no connection
+        self._is_retrying = False  # The last attempt got no response.
+        self._not_before = 0.0  # The next attempt has to wait until this time.
+        self._poll_until = 0.0  # The waiter polls until then, because it got no connection.
         self._shortage: Backoff | None = None
 
     def start(self, may_block: bool) -> None:
-        """`done` tells the end. The lease is then held, or there may be an error."""
+        """Starts acquiring.
+
+        When `done` is set, the lease is held, unavailable, or `error` is set.
+        """
         run(self._steps(), may_block)
 
     def give_up(self) -> None:
-        """Ends the loop early, unless it has got the lease."""
+        """Stops acquiring, unless the lease is already held."""
         with self._lock:
             self.is_given_up = self.is_given_up or not self.tenure.was_held
         self._abort()
 
     def abandon(self, error: BaseException) -> None:
-        """Cleans up after an error in the caller's thread, which may have ended the loop, too.
+        """Cleans up after an error in the caller's thread, which may have interrupted the steps.
 
-        Takes no lock. `tenure.may_return` tells the end.
+        It takes no lock. `tenure.may_return` is set when the caller need not wait any longer.
         """
 
         def clean_up() -> None:
@@ -87,14 +97,14 @@ class Acquisition:
         self._timer.set(clean_up, 0)
 
     def _abort(self) -> None:
-        """Is repeated, because a cancel request can overtake its statement."""
+        """Aborts the current step repeatedly, because a cancel can overtake its statement."""
         step = self._step
         if self.is_given_up and step and not step.is_set and not self.tenure.ended.is_set:
             step.abort()
             self._timer.set(self._abort, clock() + timeouts.CANCEL_RETRY_INTERVAL)
 
     def _next(self, step: AnyStep) -> AnyStep:
-        """Precedes each step, so that the caller can end it."""
+        """Registers the next step, so that `give_up` can abort it."""
         self._step = step
         if self.is_given_up:
             raise Error("the call was given up")
@@ -118,11 +128,11 @@ class Acquisition:
                     break
                 retry_at = backoff.next_attempt(tenure.title, error, deadline)
                 self._not_before = min(retry_at, deadline)
-        self._step = None  # it refers to this object
+        self._step = None  # This breaks a reference cycle.
         self._end()
 
     def _end(self) -> None:
-        """Lets the caller go on, and releases a grant that the caller does not get."""
+        """Lets the caller continue, and releases a lease that the caller will not receive."""
         tenure = self.tenure
         if tenure.timing.wait:
             self._waits.leave(tenure)
@@ -138,17 +148,19 @@ class Acquisition:
             tenure.may_return.then(self.done.set)
 
     def _retry_deadline(self, error: Exception) -> float:
-        """Returns the time until which another attempt may begin."""
-        is_unanswered = isinstance(error, Unanswered)
-        is_in_doubt = is_unanswered or self.tenure.may_hold
+        """Returns the latest time at which another attempt may start."""
+        has_no_response = isinstance(error, Unanswered)
+        is_in_doubt = has_no_response or self.tenure.may_hold
         deadline = self._until + (self.tenure.timing.in_doubt_timeout if is_in_doubt else 0)
-        if is_unanswered and not self._is_retrying:  # the idle connection may have been dead
+        # The idle connection may have been dead, so even a caller that does not wait gets one
+        # retry.
+        if has_no_response and not self._is_retrying:
             self._is_retrying = True
             return max(deadline, clock() + 1)
         return deadline
 
     def _attempt(self) -> Steps[None]:
-        """Goes on until the outcome is known, or until an error."""
+        """Continues until the lease is held or unavailable, or until an error occurs."""
         tenure, timing = self.tenure, self.tenure.timing
         if self._not_before:
             yield self._pause(self._not_before)
@@ -164,27 +176,28 @@ class Acquisition:
                 sent = yield from self._wait()
             elif self._waits.claim_slot_check():
                 yield from self._call(partial(self._waits.check_spare_slots, timing))
-            else:  # all polls of a moment share a statement
+            else:  # Polls happen on common ticks, so that they share a batch.
                 tick = (clock() // timeouts.POLL_INTERVAL + 1) * timeouts.POLL_INTERVAL
                 yield self._pause(min(tick, self._until))
                 sent = yield from self._try(is_poll=True)
 
     def _await_front(self) -> Steps[bool]:
-        """Returns false if the time to wait is up first."""
+        """Waits in the queue inside the process. Returns false if the wait ends first."""
         at_front = self._waits.enter(self.tenure)
         if not at_front.is_set:
             yield self._pause(self._until, at_front)
         last_error = None if at_front.is_set else self._waits.first(self.tenure).last_error
-        if last_error and not self.is_given_up:  # in an outage, the lease is not known to be held
+        # During an outage, nobody knows whether the lease is unavailable.
+        if last_error and not self.is_given_up:
             self.error = for_caller(last_error)
         return at_front.is_set
 
     def _check(self, session: Session) -> str | None:
-        """Has the server check the options. Returns None if the run is not due."""
+        """Lets the server validate the options. Returns None if the run is not due."""
         tenure = self.tenure
         until = clock() + tenure.timing.attempt_timeout
         if tenure.timing.keep is not None:
-            # This renews nothing. The server checks the time as it does for a release.
+            # This renews nothing, but the server validates `keep` as it would for a release.
             arguments = tenure.parameters | {"ttl": interval(tenure.timing.keep)}
             session.query(tenure.statements.renew, arguments, until)
         is_due = not tenure.run or tenure.run.is_due(session, tenure.parameters, until, tenure.warn)
@@ -204,12 +217,12 @@ class Acquisition:
         except Exception as error:
             if not tenure.timing.wait or sqlstate(error) != "42501":
                 raise
-        # A role may have the right to wait, but not to try.
+        # A role may have the privilege to wait, but not to call lease_try.
         arguments = tenure.parameters | {"wait": interval(0)}
         return session.query(tenure.statements.wait, arguments, until)
 
     def _wait(self) -> Steps[float | None]:
-        """Waits on the server. Tries instead if it gets no connection, or is interrupted."""
+        """Waits on the server. Makes a plain attempt instead if that fails or is interrupted."""
         tenure = self.tenure
 
         def query(session: Session) -> str | None:
@@ -232,7 +245,7 @@ class Acquisition:
         return (yield from self._try())
 
     def _request_lease(self, call: Call) -> Steps[float | None]:
-        """Returns when a call that has got the lease was sent, or else None."""
+        """Sends a call that can grant the lease. If it does, returns when it was sent."""
         tenure = self.tenure
         was_in_doubt = tenure.may_hold
         tenure.begin_attempt(call)
@@ -240,7 +253,7 @@ class Acquisition:
         error = call.error
         if not isinstance(error, Unanswered):
             tenure.in_doubt.remove(call)
-            # A hand-over can have reached a wait that is cancelled.
+            # A cancelled wait is no refusal, because a hand-over may already have reached it.
             is_refused = error and is_db_error(error) and sqlstate(error) != CANCELED
             if not was_in_doubt and (is_refused or (error and not call.sent)):
                 tenure.may_hold = False
@@ -254,12 +267,13 @@ class Acquisition:
         return call.sent
 
     def _confirm(self, sent: float) -> Steps[bool]:
-        """Follows a grant. Returns false if the lease has expired already."""
+        """Starts the run and the renewals after a grant. Returns false if the lease has expired."""
         tenure, timing = self.tenure, self.tenure.timing
         if tenure.run and not (yield from self._call(self._start_run, is_holding=True)):
             return True
         if clock() - sent > timing.renewal_interval:
-            # The grant came at an unknown time since then. A renewal has a better one.
+            # The grant happened at some unknown time during the wait, so a renewal restarts the
+            # TTL.
             renewal = self._call(self._renew, is_holding=True)
             if not (yield from renewal) or not renewal.sent:
                 tenure.may_hold = False
@@ -285,7 +299,7 @@ class Acquisition:
         params = tenure.parameters
         if session.query(tenure.statements.renew, params, clock() + timing.ttl / 2) == "t":
             return "t"
-        # Of several leases, some may be left.
+        # If only some of several leases have expired, the others have to be released.
         statement = tenure.statements.release_for(session.server.features)
         session.query(statement, params | {"keep": None}, clock() + timing.attempt_timeout)
         return None
@@ -305,6 +319,6 @@ class Acquisition:
         return self._next(Pause(self._timer, until, event))
 
     def _queue_timeout(self) -> float:
-        """A short wait must not turn the time for a connection into an error."""
+        """Returns how long a call may queue. A short wait must not make connecting fail."""
         left = self._until - clock()
         return max(left, timeouts.MIN_QUEUE_TIMEOUT) if left > 0 else math.inf

@@ -1,7 +1,7 @@
-"""Shares a few connections among calls. Tries and releases that wait share a statement, too.
+"""Shares a few connections among calls, and combines queued attempts and releases into batches.
 
-Invariant: a call gets the answer that it would have got alone. Only threads of the library send
-calls of other callers, so a caller's signal or cancellation costs no other call its answer.
+Invariant: a call gets the result that it would have had alone. Only the library's threads send the
+calls of other callers, so one caller's signal or cancellation never affects another.
 """
 
 import threading
@@ -18,10 +18,16 @@ from ._db.statements import BATCH, POLLS, elements
 from ._errors import Unanswered, Unconnected, sqlstate
 from ._workers import Workers
 
-_MAX_BATCH = 64  # a transaction's usual share of the server's lock table
+_MAX_BATCH = 64  # This is a transaction's usual share of the server's lock table.
 
 
 class Batches:
+    """Queues calls, and sends them from at most `limit` threads at a time.
+
+    Any thread may call `send`, and appends to the queues without a lock. `_lock` protects removal
+    from the queues, the set of senders and the current batch.
+    """
+
     def __init__(
         self, connections: Connections, limit: int, timer: Clock, threads: Workers
     ) -> None:
@@ -32,15 +38,15 @@ class Batches:
         self._lock = threading.Lock()
         self._together: deque[Call] = deque()
         self._alone: deque[Call] = deque()
-        self._sending: dict[int, list[Call]] = {}  # by the thread
-        self._is_starting = False  # a thread is about to send
-        self._batch: list[Call] | None = None  # the last one, while it is under way
+        self._sending: dict[int, list[Call]] = {}  # The key is the ID of the sending thread.
+        self._is_starting = False  # A worker has been asked to send, but has not started yet.
+        self._batch: list[Call] | None = None  # This is the latest batch, while it is in flight.
         self._late_at = 0.0
-        self._progress = 0.0  # when a call has last succeeded
+        self._progress = 0.0  # A call last succeeded at this time.
         self._alone_until = 0.0
 
     def send(self, call: Call, may_block: bool) -> None:
-        """Starts a call. It runs in this thread if it may block, and would wait for nothing."""
+        """Starts a call. It runs in this thread if it may block and nothing is queued before it."""
         if may_block and self._send_here(call):
             return
         item = call.item
@@ -78,7 +84,7 @@ class Batches:
         return bool(self._together) and (not self._batch or clock() >= self._late_at)
 
     def _add_sender(self) -> None:
-        """Starts one more sender if it would have work."""
+        """Starts another sender if it would have something to send."""
         if self._is_starting or not (self._alone or self._is_batch_due()):
             return
         with self._lock:
@@ -101,7 +107,7 @@ class Batches:
                 calls = self._choose()
 
     def _choose(self) -> list[Call]:
-        """Returns the next batch, or a single call, for this thread. The caller has the lock."""
+        """Returns the next batch or single call for this thread. The caller holds the lock."""
         for queue in (self._together, self._alone):
             while queue and queue[0].is_set:
                 queue.popleft()
@@ -135,7 +141,7 @@ class Batches:
         run_round([*[call.set for call in calls], completion.set])
 
     def _run_batch(self, session: Session, calls: list[Call], completion: Latch) -> list[Call]:
-        """Returns the calls that have an outcome. Puts the others first in the queue, alone."""
+        """Returns the calls that have an outcome, and queues the others to be sent alone."""
         if "batches" not in session.server.features:
             self._alone_until = clock() + timeouts.BATCH_RETRY_INTERVAL
         has_batches = clock() >= self._alone_until
@@ -153,7 +159,8 @@ class Batches:
             completed = list(items)
             for call in completed:
                 call.note(None, error)
-        except Exception as error:  # the cause may be one name, or a right that the role lacks
+        # The cause may be a single name, or a privilege that the role lacks.
+        except Exception as error:
             if sqlstate(error).startswith("42"):
                 self._alone_until = clock() + timeouts.BATCH_RETRY_INTERVAL
         else:
@@ -168,7 +175,10 @@ class Batches:
         return completed
 
     def _watch(self) -> None:
-        """Ends the calls whose own limit has passed, and lets a batch follow a late one."""
+        """Runs on the timer.
+
+        Fails calls that have timed out, and lets a batch follow a late one.
+        """
         with self._lock:
             calls = list(chain(self._together.copy(), self._alone.copy(), *self._sending.values()))
         now = clock()
@@ -176,7 +186,7 @@ class Batches:
             if call.sent is not None:
                 is_late = now >= call.sent + call.timing.attempt_timeout
                 if is_late and call.leave(Unconnected("no answer in time")):
-                    self._connections.close_idle()  # its next try needs a new connection
+                    self._connections.close_idle()  # The next attempt needs a new connection.
             # A long queue is no error while it moves.
             elif (stalled := now - max(call.since, self._progress)) >= timeouts.STALL_TIMEOUT:
                 timeout = self._connections.total_timeout(call.connect_timeout)
@@ -192,16 +202,16 @@ def _precedes(call: Call, other: Call) -> bool:
 
 
 def _query(session: Session, statement: str, items: dict[Call, BatchItem]) -> dict[Call, str]:
-    """Returns the answers of the calls that need not ask alone."""
+    """Sends a batch, and returns the results of the calls that need not be sent again alone."""
     if not items:
         return {}
     releases = {call: item for call, item in items.items() if item.is_release}
-    tries = {call: item for call, item in items.items() if not item.is_release}
+    attempts = {call: item for call, item in items.items() if not item.is_release}
     arrays = {
         key: [item[index] for item in group.values()]
-        for group, keys in ((releases, "released holder keep"), (tries, "name owner ttl"))
+        for group, keys in ((releases, "released holder keep"), (attempts, "name owner ttl"))
         for index, key in enumerate(keys.split())
     }
     until = clock() + max(call.timing.attempt_timeout for call in items)
     results = elements(session.query(statement, arrays, until))
-    return {call: each for call, each in zip([*releases, *tries], results, strict=True) if each}
+    return {call: each for call, each in zip([*releases, *attempts], results, strict=True) if each}

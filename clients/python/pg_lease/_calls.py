@@ -1,6 +1,6 @@
-"""A call: statements that need a connection, as a step of a generator.
+"""A call: one or more statements that need a connection, packaged as a step of a generator.
 
-Invariant: a call ends once. If it ends before it was sent, it is never sent.
+Invariant: a call ends exactly once, and if it ends before it was sent, it is never sent.
 """
 
 import math
@@ -17,17 +17,22 @@ from ._timeouts import Timing
 
 
 class BatchItem(NamedTuple):
-    """A try or release of one lease, as a batch needs it. Its answer is None for false."""
+    """An attempt or release of one lease, in the form that a batch needs."""
 
     name: str
     owner: str
-    time: str | None  # the ttl, or the time to keep
+    time: str | None  # This is the TTL of an attempt, or the `keep` of a release.
     is_release: bool = False
     is_poll: bool = False
 
 
 class Call(Step):
-    """`yield from call` returns the answer, or raises the error."""
+    """A job that is waiting for a connection or running on one.
+
+    `yield from call` returns the result, which is None for false, or raises the error. The sending
+    thread and any thread that aborts the call race to end it, so `_lock` protects `_session`,
+    `_is_over` and the outcome.
+    """
 
     def __init__(
         self,
@@ -40,28 +45,32 @@ class Call(Step):
         is_urgent: bool = False,
         is_holding: bool = False,
     ) -> None:
-        """change: May replace the job. patience: Shortens the wait for a connection.
+        """Prepares a call without sending it.
 
-        is_holding: The lease is held, so a login that hangs is soon replaced.
+        queue_timeout: Shortens the wait for a connection.
+        item: Lets a batch do the same as `job`.
+        is_urgent: Puts the call at the front of the queue.
+        is_holding: The lease is held, so a connect that hangs has to time out sooner.
         """
         super().__init__()
         self.timing = timing
         self.item = item
         self.queue_timeout = queue_timeout
         self.is_urgent = is_urgent
-        # The driver's limit for a login. libpq can end up to a second early.
+        # The driver gets an extra second, because libpq can time out up to a second early.
         usual = timeouts.CONNECT_TIMEOUT + 1
         self.connect_timeout = timing.renewal_connect_timeout if is_holding else usual
         self.since = clock()
         self.sent: float | None = None
         self.schema = ""
-        self.completion: Latch | None = None  # the end of its statements in another thread
+        # This latch is set when another thread has finished the call's statements.
+        self.completion: Latch | None = None
         self.result: str | None = None
         self.error: Exception | None = None
         self._send = send
         self._job = job
         self._lock = threading.Lock()
-        self._session: Session | None = None  # while the job runs
+        self._session: Session | None = None  # This is set only while the job runs alone.
         self._is_over = False
 
     def __iter__(self) -> Steps[str | None]:
@@ -74,14 +83,14 @@ class Call(Step):
         self._send(self, may_block)
 
     def abort(self) -> None:
-        """Cancels the job. Leaves a batch at once, because other calls need its answer."""
+        """Cancels the job. A batch continues without the call, because others need its response."""
         with self._lock:
             if self._session:
                 self._session.cancel()
         self.leave(Unconnected("the call was given up"))
 
     def leave(self, error: Exception) -> bool:
-        """Ends a call that waits for a connection or for a batch. Returns false for others."""
+        """Fails a call that is waiting for a connection or a batch. Returns false for any other."""
         with self._lock:
             if self._session or self._is_over:
                 return False
@@ -91,7 +100,7 @@ class Call(Step):
         return True
 
     def begin(self, session: Session, completion: Latch | None, is_alone: bool) -> bool:
-        """Precedes the statements. Returns false if the call has ended."""
+        """Marks the call as sent. Returns false if it has already ended."""
         with self._lock:
             if self._is_over:
                 return False
@@ -100,7 +109,7 @@ class Call(Step):
             return True
 
     def run_alone(self, session: Session, completion: Latch | None) -> None:
-        """Runs the job. The caller sets the latch when the connection is free again."""
+        """Runs the job. The sender sets the latch afterwards, when the connection is free again."""
         try:
             if self.begin(session, completion, is_alone=True):
                 self.result = self._job(session)
@@ -111,7 +120,7 @@ class Call(Step):
                 self._session, self._is_over = None, True
 
     def note(self, result: str | None, error: Exception | None = None) -> None:
-        """Notes the outcome of a batch. The caller then sets the latch."""
+        """Stores the call's outcome from a batch. The sender then sets the latch."""
         with self._lock:
             if not self._is_over:
                 self.result, self.error, self._is_over = result, error, True

@@ -1,7 +1,7 @@
-"""Runs functions at given times, and lets threads wait for events.
+"""The local clock, timer threads, and a latch that threads can wait on.
 
-Invariant: only a sleeper waits for a lock, so signal handlers and `__del__` may use all this.
-Timers stand still while the machine is suspended, so no wait is longer than a second.
+Invariant: nothing here blocks except a wait itself, so signal handlers and `__del__` may use it.
+Waits last at most a second at a time, because their timers stop while the machine is suspended.
 """
 
 import math
@@ -27,12 +27,12 @@ else:
 
 
 def start_thread(job: Job) -> None:
-    """Starts it outside the caller's context, which tracing tools would copy to the thread."""
+    """Starts a daemon thread outside the caller's context, which tracing tools would copy."""
     Context().run(threading.Thread(target=job, name="pg_lease", daemon=True).start)
 
 
 def run_safely(job: Job) -> None:
-    """Runs a job in a thread that no error may end."""
+    """Runs a job and logs its error, so that the background thread survives."""
     try:
         job()
     except BaseException:
@@ -40,7 +40,7 @@ def run_safely(job: Job) -> None:
 
 
 def run_round(jobs: Iterable[Job]) -> None:
-    """Runs jobs that belong together, and then those that they have given to `after_round`."""
+    """Runs a group of jobs, and then the jobs that they have passed to `after_round`."""
     later: list[Job] = []
     _round.jobs = later
     for job in jobs:
@@ -51,7 +51,7 @@ def run_round(jobs: Iterable[Job]) -> None:
 
 
 def after_round(job: Job) -> None:
-    """Runs a system call. Each one can cost 5 ms, to get the interpreter's lock back."""
+    """Postpones a system call until the round ends, because regaining the GIL can take 5 ms."""
     jobs = getattr(_round, "jobs", None)
     if jobs is None:
         job()
@@ -60,7 +60,7 @@ def after_round(job: Job) -> None:
 
 
 class Latch:
-    """An event that happens once."""
+    """An event that happens once. Any thread may use it, and it needs no lock."""
 
     __slots__ = ("_jobs", "is_set")
 
@@ -73,18 +73,18 @@ class Latch:
         while self._jobs:
             try:
                 job = self._jobs.pop(0)
-            except IndexError:  # another thread has taken it
+            except IndexError:  # Another thread has taken the last job.
                 return
             job()
 
     def then(self, job: Job) -> None:
-        """Runs a job at the event, or at once after it. The job must not wait."""
+        """Runs a job when the latch is set, or immediately if it is. The job must not block."""
         self._jobs.append(job)
         if self.is_set:
             self.set()
 
     def wait(self, until: float = math.inf) -> bool:
-        """Returns false if that time has come first."""
+        """Waits for the latch. Returns false if the deadline passes first."""
         if self.is_set:
             return True
         gate = threading.Lock()
@@ -99,12 +99,17 @@ class Latch:
 
 
 class Clock:
-    """A thread with alarms. An alarm can ring although it was cleared or moved at that moment."""
+    """A timer thread that runs jobs at given times.
+
+    Any thread may set and clear alarms. There is no lock, so an alarm can still fire at the moment
+    when it is cleared or moved, and its job has to tolerate that.
+    """
 
     def __init__(self) -> None:
         self._alarms: dict[Job, float] = {}
-        self._next = math.inf  # the thread looks at the alarms by then
-        # Its release wakes the thread. SimpleQueue.get() can miss a short timeout, and never end.
+        self._next = math.inf  # The thread checks the alarms no later than this.
+        # Releasing this lock wakes the thread. SimpleQueue.get() would not do, because it can miss
+        # a short timeout and then block forever.
         self._wakeup = threading.Lock()
         self._is_stopped = False
         start_thread(self._run)
@@ -131,7 +136,8 @@ class Clock:
         while not self._is_stopped:
             wanted, self._next = self._next, math.inf
             run_round(self._due())
-            # Most alarms are cleared early. Keeping their time saves a wake-up for the next ones.
+            # Most alarms are cleared before they fire. Keeping the planned time saves a wake-up
+            # when the next alarm is set.
             wanted = wanted if wanted > clock() else math.inf
             self._next = until = min([wanted, *self._alarms.copy().values()])
             self._sleep(until)
@@ -146,8 +152,8 @@ class Clock:
                 self._alarms.setdefault(job, at)
 
     def _wake(self, at: float) -> None:
-        """Has no call between its two steps, where a signal handler could raise."""
-        with suppress(RuntimeError):  # the bell has rung already
+        """Makes no call between its two steps, because a signal handler could raise there."""
+        with suppress(RuntimeError):  # The thread has already been woken.
             self._next = at
             self._wakeup.release()
 

@@ -1,8 +1,8 @@
-"""Makes the parts of a Leases object in one process, and ends them.
+"""Creates the components of a Leases object in one process, and ends them.
 
-Invariant: no lease is released under running work, neither by close() nor at the program's exit.
-A tenure refers to this object until it ends, and no part does. So the threads and connections end
-when the Leases object and its last lease are gone.
+Invariant: a lease is never released under running code, neither by close() nor at exit. Tenures
+refer to this object until they end, and components never do, so the threads and connections go away
+with the Leases object and its last lease.
 """
 
 import atexit
@@ -34,11 +34,12 @@ from ._waits import Waits
 from ._workers import Workers
 
 _all: set["weakref.ref[Components]"] = set()
-_exiting_threads: set[int] = set()  # the threads that worked or waited when the exit began
+# These threads were holding or awaiting a lease when the exit began.
+_exiting_threads: set[int] = set()
 
 
 def stop_thread_if_exiting() -> None:
-    """Ends a daemon thread without a message. A lease that it took now would outlast the exit."""
+    """Ends a daemon thread quietly, because a new lease would outlive the process."""
     if threading.get_ident() in _exiting_threads:
         raise SystemExit
 
@@ -53,6 +54,12 @@ def _local_components() -> "list[Components]":
 
 
 class Components:
+    """Owns the threads, connections and tenures of a Leases object.
+
+    Any thread may call it. It has no lock, because a signal handler may call `close`, so it
+    iterates over copies of its collections.
+    """
+
     def __init__(
         self,
         source: Source,
@@ -63,8 +70,9 @@ class Components:
         self.pid = os.getpid()
         self._origin = source.origin
         self._tenures: dict[Tenure, Acquisition | None] = {}
-        self._calls: set[Call] = set()  # that belong to no tenure
-        alarms = Clock()  # only tells of losses and cuts connections, so that nothing delays it
+        self._calls: set[Call] = set()  # These calls belong to no tenure.
+        # This clock only signals losses and times statements out, so that nothing can delay it.
+        alarms = Clock()
         self._timer = timer = Clock()
         threads = Workers(timer)
         self._log = Log(timer, threads)
@@ -83,15 +91,17 @@ class Components:
         ends += [alarms.stop, timer.stop, self._has_ended.set]
         self._end = partial(_run_all, ends)
         weakref.finalize(self, timer.set, self._end, 0).atexit = False
-        for other in _local_components():  # a program may make an object for each request
+        # A program that creates an object for each request must not pile up idle connections.
+        for other in _local_components():
             if other._origin == self._origin and not other._tenures:
                 other._connections.close_idle()
         _all.add(weakref.ref(self, _all.discard))
 
     def retire_if_superseded(self) -> bool:
-        """Returns true if the application has got another login, which new leases must follow.
+        """Returns true if the application has switched roles, so new leases need new components.
 
-        The leases so far need the role that has taken them, so they keep their connections.
+        Existing leases keep their connections, because only the role that acquired them can renew
+        them.
         """
         connections = self._connections
         if self._process.has_other_role or connections.connector.has_changed():
@@ -121,7 +131,7 @@ class Components:
         self._deadlocks.note_held(tenure)
 
     def call(self, job: Callable[[Session, float], str | None]) -> str | None:
-        """Runs statements that belong to no tenure. The job gets the limit for their answers."""
+        """Runs statements that belong to no tenure. The job receives their deadline."""
         until, timing = clock() + timeouts.RELEASE_TIMEOUT, Timing.checked(30, 0, None, None)
         call = Call(self._batches.send, lambda session: job(session, until), timing)
         try:
@@ -142,9 +152,9 @@ class Components:
         return [each for each in self._tenures.copy() if each.state in IN_USE]
 
     def close(self, reason: str) -> None:
-        """Ends the waits, and tells all work to stop. The parts end with the last release.
+        """Aborts the waits, and signals a loss to all holders. It takes no lock and never blocks.
 
-        Takes no lock, because a signal handler may call it.
+        The components end after the last release.
         """
         self.releases.closed_at = clock()
         self._timer.set(self._give_up, 0)
@@ -152,6 +162,11 @@ class Components:
             tenure.lose(reason)
 
     def wait_after_close(self) -> None:
+        """Blocks because a process that exits next would abandon the background work.
+
+        It waits up to CLOSE_TIMEOUT for releases, but not for a lease that is still in use. It then
+        waits up to FLUSH_TIMEOUT each for cancel requests, events, the log and the components' end.
+        """
         self._wait_for_releases(self.releases.closed_at + timeouts.CLOSE_TIMEOUT)
         self._timer.set(self._end_if_closed, 0)
         self._has_ended.wait(clock() + timeouts.FLUSH_TIMEOUT * (not self._tenures))
@@ -186,7 +201,7 @@ class Components:
 
 @atexit.register
 def _release_at_exit() -> None:
-    """Releases the leases that a program has forgotten, and waits for releases under way."""
+    """Releases the leases that the program has forgotten, and waits for pending releases."""
     began, here = clock(), _local_components()
     others = {*sys._current_frames(), *(thread.ident for thread in threading.enumerate())}
     others.discard(threading.get_ident())
@@ -209,4 +224,5 @@ def _release_at_exit() -> None:
             notification.wait(began + timeouts.FLUSH_TIMEOUT)
     for components in here:
         components._wait_for_releases(began + timeouts.CLOSE_TIMEOUT)
-    finish_cancel_requests(began + timeouts.FLUSH_TIMEOUT)  # of objects that are gone
+    # Objects that are already gone may have sent some.
+    finish_cancel_requests(began + timeouts.FLUSH_TIMEOUT)

@@ -1,6 +1,6 @@
-"""Warns of a thread or task that waits for a lease while it holds one.
+"""Warns about a thread or task that waits for a lease while it holds one.
 
-Invariant: this only warns, because another thread can release what the waiting one has taken.
+Invariant: this only warns, because another thread may yet release the lease that the waiter holds.
 """
 
 from collections.abc import Iterator
@@ -10,15 +10,18 @@ from ._clock import Clock, clock
 from ._log import Log
 from ._tenure import STOPPED, Tenure
 
-_held: dict[str, tuple[Tenure, object]] = {}  # by any Leases object, with its origin
+# This maps each name that the process holds to its tenure and to the origin of its Leases object.
+_held: dict[str, tuple[Tenure, object]] = {}
 
 
 class Deadlocks:
+    """Tracks waiters. Any thread calls it without a lock, and the timer checks a copy."""
+
     def __init__(self, origin: object, timer: Clock, log: Log) -> None:
         self._origin = origin
         self._timer = timer
         self._log = log
-        self._waiting: dict[Tenure, float] = {}  # with the time at which the wait is long
+        self._waiting: dict[Tenure, float] = {}  # Each wait counts as long from this time on.
 
     def note_wait(self, tenure: Tenure) -> None:
         for name in tenure.names:
@@ -70,7 +73,7 @@ def _warning(held: Tenure, awaited: Tenure) -> str:
 def _by_caller() -> dict[object, Tenure]:
     """Returns the last lease that each thread or task still holds, or keeps by its fence.
 
-    Only a long wait may rely on a fence, which the server has confirmed by then.
+    A fence counts only for a long wait, because the server has confirmed it by then.
     """
     return {
         caller: held
@@ -81,9 +84,10 @@ def _by_caller() -> dict[object, Tenure]:
 
 
 def _with_delegates(caller: object) -> Iterator[object]:
-    """Adds the task that it awaits in `asyncio.wait_for`, which makes one in Python 3.11.
+    """Yields the caller, and any task that `asyncio.wait_for` has created for it.
 
-    A context variable would also reach the unrelated tasks of a server that a holder has started.
+    Python 3.11 creates such a task. A context variable would also find it, but would include the
+    unrelated tasks of a server that a holder has started.
     """
     yield caller
     step = caller.get_coro() if hasattr(caller, "get_coro") else None

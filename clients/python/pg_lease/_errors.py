@@ -1,4 +1,7 @@
-"""The errors of the library, and what those of drivers and frameworks mean."""
+"""The library's exceptions, and functions that classify those of drivers and frameworks.
+
+Pickled errors refer to this module and its names, so they must stay as they are.
+"""
 
 import logging
 from contextlib import suppress
@@ -10,12 +13,12 @@ log = logging.getLogger("pg_lease")
 ONE_ROLE = "let all logins of the application use one role, by ALTER ROLE .. SET role"
 
 _DATABASE_MODULES = ("psycopg", "asyncpg", "django.db", "sqlalchemy")
-# A fence, a cancel, a statement after these, and the end of a connection
+# A loss can cause a refused fence, a cancel, an aborted transaction or a closed connection.
 _SIGNS_OF_LOSS = ("LEASE", "57014", "25P02", "57P", "08")
 
 
 class Error(Exception):
-    """An error of this library. Errors of the server are those of the driver."""
+    """The base class of this library's errors. Server errors are raised as the driver's own."""
 
     __module__ = "pg_lease"
     sqlstate = ""
@@ -26,43 +29,43 @@ class Error(Exception):
 
 
 class Lost(Error):
-    """The lease is lost. The work has to stop, because another owner can take the lease."""
+    """The lease is lost. Stop working, because another owner can now acquire it."""
 
     __module__ = "pg_lease"
 
 
 class NotAcquired(Error):
-    """The lease was not available within the wait."""
+    """The lease did not become available within `wait`."""
 
     __module__ = "pg_lease"
 
 
 class Unconnected(Error):
-    """There is no connection, so the server was not asked."""
+    """No connection was available, so the statement was not sent."""
 
 
 class Unanswered(Unconnected):
-    """The connection was lost before the answer. The server may have done what it was asked."""
+    """No response arrived, so the statement is in doubt: it may have taken effect."""
 
 
 class Unsendable(Error):
-    """The driver could not encode an argument, so the server was not asked."""
+    """The driver could not encode an argument, so the statement was not sent."""
 
 
 def is_db_error(error: BaseException) -> bool:
-    """Returns false for errors of the application, such as that of a signal handler."""
+    """Returns false for the application's own errors, such as one from a signal handler."""
     return isinstance(error, Error) or type(error).__module__.startswith(_DATABASE_MODULES)
 
 
 def _fields(error: BaseException) -> Any:
-    """Returns the object with the fields of the server's message. Frameworks wrap that."""
+    """Unwraps a framework's error, and returns the object with the server's error fields."""
     while type(error).__module__.startswith(("django.db", "sqlalchemy")) and error.__cause__:
         error = error.__cause__
     return getattr(error, "diag", error)
 
 
 def sqlstate(error: BaseException) -> str:
-    """Returns the SQLSTATE of an error of any driver, or an empty text."""
+    """Returns the SQLSTATE of any driver's error, or an empty string."""
     return getattr(_fields(error), "sqlstate", None) or ""
 
 
@@ -79,10 +82,10 @@ def with_detail(error: BaseException) -> str:
 
 
 def is_permanent(error: BaseException) -> bool:
-    """Returns whether the same statement would fail again.
+    """Returns whether retrying the statement would fail in the same way.
 
-    Without a SQLSTATE, the driver has refused it, for example because of a character in the name,
-    or the server has refused the first connection.
+    An error without a SQLSTATE is permanent, because it means that the driver rejected an argument
+    or that the server refused the very first connection.
     """
     permanent = ("", "22", "42", "0A", "28", "3D")
     return not isinstance(error, Unconnected) and sqlstate(error)[:2] in permanent
@@ -105,10 +108,10 @@ def _with_error(kind: type[Exception]) -> type[Exception]:
 
 
 def mark_as_timeout(error: Exception) -> Exception:
-    """Makes a driver's error a kind of Error, too, because programs catch either. Returns it."""
+    """Makes a driver's timeout an instance of Error too, because programs catch either."""
     kind: Any = type(error)
     if kind.__module__.startswith("psycopg") and not isinstance(error, Error):
-        with suppress(TypeError):  # a class that is written in C stays as it is
+        with suppress(TypeError):  # A class that is written in C cannot be changed.
             error.__class__ = _with_error(kind)
     return error
 
@@ -134,8 +137,11 @@ def _with_lost(kind: type[BaseException]) -> type[BaseException]:
 
 
 def mark_as_loss(error: BaseException) -> None:
-    """Makes the error a kind of Lost, too, if a loss can cause it. Old handlers still match."""
+    """Makes the error an instance of Lost too, if a loss can cause it.
+
+    It keeps its original class as a base, so existing `except` clauses still match.
+    """
     if not isinstance(error, Lost) and _can_come_from_loss(error):
         kind: Any = type(error)
-        with suppress(TypeError):  # a class that is written in C stays as it is
+        with suppress(TypeError):  # A class that is written in C cannot be changed.
             error.__class__ = _with_lost(kind)

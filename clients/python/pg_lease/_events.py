@@ -1,7 +1,6 @@
-"""Passes grants, releases, losses and renewals to the application's function `on_event`.
+"""Delivers grants, releases, losses and renewals to the application's `on_event` callback.
 
-Invariant: the function has its own thread and a bounded queue, so it delays no other part.
-Each grant that it gets is followed by exactly one last event, a release or a loss.
+Invariant: each grant that is delivered is followed by exactly one last event, a release or a loss.
 """
 
 import queue
@@ -17,18 +16,18 @@ from ._log import Log
 Kind = Literal["grant", "release", "loss", "renewal"]
 
 _LAST = ("release", "loss")
-_MAX_QUEUE = 30_000  # a grant, a renewal and a release of 10,000 leases
+_MAX_QUEUE = 30_000  # This is enough for a grant, a renewal and a release of 10,000 leases.
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """What has happened to one lease.
+    """Describes what happened to one lease. `on_event` receives these, for example for metrics.
 
-    Each grant has exactly one last event: `release`, also for a hand-over, or `loss`.
+    Each `grant` is followed by exactly one `release` or `loss`. A hand-over counts as a release.
 
-    `latency` is in seconds. For a grant, it counts from the call, with its wait. For a release or
-    a renewal, it is the time of the statement. For a loss, it counts from the last renewal that
-    succeeded, or from the grant.
+    `latency` is in seconds. For a grant it is the duration of the call, including any wait. For a
+    release or a renewal it is the duration of the statement. For a loss it is the time since the
+    last successful renewal, or since the grant.
     """
 
     kind: Kind
@@ -39,13 +38,18 @@ class Event:
 
 @dataclass(slots=True)
 class History:
-    """The leases of one grant."""
+    """The leases of one acquisition, and whether their events have ended."""
 
     tokens: Mapping[str, int]
-    is_over: bool = False  # the function has got the last event, or will get none
+    is_over: bool = False  # The last event was delivered, or the grant was dropped.
 
 
 class Events:
+    """Calls `on_event` in its own thread, behind a bounded queue, so that it delays nothing.
+
+    Any thread may report an event. The queue is thread-safe, so there is no lock.
+    """
+
     def __init__(self, on_event: Callable[[Event], object], log: Log) -> None:
         self._on_event = on_event
         self._log = log
@@ -53,7 +57,7 @@ class Events:
         start_thread(self._serve)
 
     def report(self, history: History, kind: Kind, latency: float) -> None:
-        """Does not wait. A full queue drops renewals, and new grants with all their events."""
+        """Queues an event. A full queue drops renewals, and new grants with all their events."""
         if history.is_over:
             return
         if kind in _LAST or self._queue.qsize() < _MAX_QUEUE:
@@ -64,7 +68,7 @@ class Events:
         self._log.warn("drop", "events are dropped, because on_event is too slow")
 
     def flush(self, until: float) -> None:
-        """Waits until the function has got all events so far."""
+        """Waits until all events reported so far have been delivered."""
         done = Latch()
         self._queue.put(done.set)
         done.wait(until)
@@ -77,7 +81,7 @@ class Events:
             job()
 
     def _deliver(self, history: History, kind: Kind, latency: float) -> None:
-        """Decides here what is last, because several threads report without a lock."""
+        """Decides here which event is the last, because threads report without a lock."""
         if history.is_over:
             return
         history.is_over = kind in _LAST

@@ -1,4 +1,4 @@
-"""A lease as the work sees it: the form for threads, and what asyncio shares with it."""
+"""The public `Lease` for threads, and the base class that it shares with `aio.Lease`."""
 
 import inspect
 import sys
@@ -18,7 +18,8 @@ from ._releases import Releases
 from ._tenure import STOPPED, Tenure
 from ._timeouts import Seconds, seconds
 
-# After these SQLSTATEs a statement has certainly changed nothing. Other errors can follow a commit.
+# After these SQLSTATEs, a statement has certainly changed nothing. Other errors can follow a
+# commit.
 _ROLLED_BACK = ("22", "42", "0A", "25006", "40001", "40P01", "55P03")
 
 ONE_BLOCK = 'call acquire() for each "with" block'
@@ -39,12 +40,15 @@ class Connection(Protocol):
 def _thread_and_task() -> tuple[int, int | None]:
     task = None
     if asyncio := sys.modules.get("asyncio"):
-        with suppress(RuntimeError, AttributeError):  # it has no loop here, or is being imported
+        # This thread has no event loop, or asyncio is still being imported.
+        with suppress(RuntimeError, AttributeError):
             task = asyncio.current_task()
     return threading.get_ident(), id(task) if task else None
 
 
 class BaseLease:
+    """The application's handle on a tenure. Any thread may use it, and it has no lock."""
+
     _current: ContextVar[Any]
 
     def __init__(self, tenure: Tenure, releases: Releases) -> None:
@@ -52,22 +56,23 @@ class BaseLease:
         self._releases = releases
         self._is_entered = False
         self._is_left = False
-        self._block: dict[str, tuple[int, int | None]] = {}  # setdefault() is atomic
+        # The first block records its thread and task here, with an atomic setdefault().
+        self._block: dict[str, tuple[int, int | None]] = {}
         tenure.was_used = True
 
     def __del__(self) -> None:
-        tenure = getattr(self, "_tenure", None)  # a signal handler can prevent __init__
+        tenure = getattr(self, "_tenure", None)  # A signal handler can interrupt __init__.
         if not tenure or tenure.state in STOPPED or not tenure.is_local:
             return
         tenure.warn(f'{tenure.title} protects no work, because its object was dropped: use "with"')
-        # The garbage collector can run while this thread has a lock that the release needs.
+        # The garbage collector can run while this thread holds a lock that the release needs.
         self._releases.start_soon(tenure)
         message = f'{tenure.title} was not released: use "with"'
         warnings.warn(message, ResourceWarning, stacklevel=1, source=self)
 
     @classmethod
     def current(cls) -> Self:
-        """Returns the lease of the innermost `run()` or decorated function that is running."""
+        """Returns the lease of the innermost `run()` callback or `exclusive` function."""
         lease: Self | None = cls._current.get(None)
         if not lease:
             raise Error("current() needs to be called inside run() or a decorated function")
@@ -75,21 +80,22 @@ class BaseLease:
 
     @property
     def name(self) -> str:
+        """The name of the lease. Raises Error if this object stands for several leases."""
         return self._single()[0]
 
     @property
     def owner(self) -> str:
-        """The owner in the view `leases`. Each lease that is taken has its own."""
+        """The owner, as shown in the `leases` view. Each acquisition has a unique one."""
         return self._tenure.owner
 
     @property
     def token(self) -> int:
-        """The fencing token, which is larger than all earlier ones of this lease."""
+        """The fencing token, which is larger than that of every earlier holder of this lease."""
         return self._single()[1]
 
     @property
     def tokens(self) -> dict[str, int]:
-        """The fencing token of each lease, by its name."""
+        """The fencing token of each lease, by name."""
         return self._tenure.tokens
 
     def _single(self) -> tuple[str, int]:
@@ -100,32 +106,32 @@ class BaseLease:
 
     @property
     def run_key(self) -> str | None:
-        """The key of the run, with `once` or `once_per`."""
+        """The key of the run if you passed `once` or `once_per`, and otherwise None."""
         return self._tenure.run.key if self._tenure.run else None
 
     @property
     def run_attempt(self) -> int | None:
-        """The number of the run for its key, from 1."""
+        """Which attempt at its key this run is, starting from 1. None if there is no run."""
         return self._tenure.run.attempt if self._tenure.run else None
 
     @property
     def lost(self) -> bool:
-        """Whether the work has to stop. Reads the clock, and does not wait."""
+        """Whether your code has to stop. This only reads the local clock, so it never blocks."""
         tenure = self._tenure
         tenure.threads.add(threading.get_ident())
         return tenure.is_lost() or tenure.state in STOPPED or not tenure.is_local
 
     def check(self) -> None:
-        """Raises Lost if the work has to stop. Reads the clock, and does not wait."""
+        """Raises Lost if your code has to stop. Call it between steps: it never blocks."""
         if self.lost:
             raise self._loss()
 
     def on_lost(self, call: Callable[[], object]) -> None:
-        """Runs `call` once, in a thread of its own, if the lease is lost before the work ends.
+        """Calls `call` once, in a separate thread, if the lease is lost while you are using it.
 
-        This can end a long statement: `lease.on_lost(db.cancel_safe)`. Before psycopg 3.2 there is
-        only `db.cancel`. In psycopg2 and `psycopg[c]`, that stops all threads until the server
-        answers.
+        Use it to interrupt a long statement: `lease.on_lost(db.cancel_safe)`. Before psycopg 3.2,
+        use `db.cancel`, but note that in psycopg2 and `psycopg[c]` it blocks all threads until the
+        server responds.
         """
         if not callable(call) or inspect.iscoroutinefunction(call):
             raise TypeError("on_lost() needs a plain function")
@@ -142,8 +148,9 @@ class BaseLease:
         return self._loss()
 
     def _enter(self) -> None:
-        """Refuses a block that the lease would not protect. The end of any block releases it."""
-        if self._tenure.run and self._is_entered:  # its end would record a success too early
+        """Rejects a block that the lease would not protect. The end of any block releases it."""
+        # The end of a nested block would record the success too early.
+        if self._tenure.run and self._is_entered:
             raise Error('run() ends a run with once or once_per, so its work must not use "with"')
         if self._is_left:
             raise Error(f"{self._tenure.title} was already released: {ONE_BLOCK}")
@@ -153,29 +160,29 @@ class BaseLease:
         self._is_entered = True
 
     def _begin_callback(self) -> None:
-        """Precedes the work of `run()`, which may have a block of its own in any thread or task."""
+        """Lets the callback of `run()` have a block of its own, in any thread or task."""
         self.check()
         self._block.clear()
 
     def _require_outcome(self) -> None:
-        """Precedes an early release, which does not know whether the work will succeed."""
+        """Rejects an early release of a run, because its outcome is not known yet."""
         run = self._tenure.run
         if run and not run.is_finished_by_app and not self.lost:
             raise Error("release() would leave the run without an outcome: call finish() first")
 
     def _stop(self, error: BaseException | None, may_block: bool) -> None:
-        """Begins the release, after work that has ended with that error or normally."""
+        """Starts the release. `error` is what the application raised, if anything."""
         tenure, self._is_left = self._tenure, True
         if error:
             tenure.fail(error)
         try:
             self._releases.start(tenure, may_block)
-        except BaseException:  # of a signal handler
+        except BaseException:  # A signal handler has raised.
             self._releases.start_soon(tenure)
             raise
 
     def _report_loss(self, error: BaseException | None) -> None:
-        """Raises Lost after a loss, unless the work has an error of its own."""
+        """Raises Lost after a loss, unless the application has raised an error of its own."""
         if self._tenure.loss_reason and self._tenure.is_local:
             if error is None:
                 raise self._loss()
@@ -183,7 +190,7 @@ class BaseLease:
 
     @contextmanager
     def _guard_statement(self) -> Iterator[None]:
-        """Surrounds a statement over a connection of the caller."""
+        """Checks the lease before a statement, and turns a refused fence into Lost."""
         self.check()
         try:
             yield
@@ -215,7 +222,7 @@ class BaseLease:
         self._tenure.run.is_finished_by_app = True
 
     def _note_fence(self, db: Any, transaction_id: str | None) -> None:
-        if transaction_id:  # an empty list of names has no fence
+        if transaction_id:  # An empty list of names has no fence.
             self._tenure.fenced = fence.FencedTransaction(db, transaction_id)
 
     def _set_note(self, db: Any, note: str | None) -> None:
@@ -233,14 +240,14 @@ class BaseLease:
         return self._tenure.is_handed_over
 
     def _note_hand_over(self, result: str | None) -> None:
-        """Ends the renewals without a release, unless the lease was lost before."""
+        """Stops the renewals without a release, unless the lease was already lost."""
         if result and not self._tenure.loss_reason:
             self._tenure.note_hand_over()
             self._releases.start(self._tenure)
 
     @contextmanager
     def _hand_over_timeout(self, db: Any) -> Iterator[None]:
-        """Surrounds a hand-over. If it takes too long, loses the lease and ends the connection."""
+        """Loses the lease and closes the connection if the hand-over takes too long."""
         tenure = self._tenure
         if not tenure.is_single:
             raise Error("hand_over() needs a single lease")
@@ -260,7 +267,7 @@ class BaseLease:
 
     @contextmanager
     def _handing_over(self) -> Iterator[None]:
-        """Surrounds the statement of a hand-over. An unknown outcome is a loss."""
+        """Wraps the statement of a hand-over, and treats an unknown result as a loss."""
         tenure = self._tenure
         tenure.begin_hand_over()
         try:
@@ -274,13 +281,13 @@ class BaseLease:
 
 
 class Lease(BaseLease):
-    """A lease that is held, or several. `with lease:` releases them at the end.
+    """A lease that you hold, or several acquired together. Use `with lease:` to release it.
 
-    The object stands for one acquisition. `with` raises Error after the release, and while another
-    thread or task is inside a block.
+    The object stands for one acquisition, so you cannot reuse or share it: `with` raises Error
+    after the release, and while another thread or task is inside a block.
 
-    The argument `db` of its methods is a connection of psycopg 3 or psycopg2,
-    `django.db.connection`, or a Session or Connection of SQLAlchemy.
+    Where a method takes `db`, pass a psycopg 3 or psycopg2 connection, `django.db.connection`, or a
+    SQLAlchemy Session or Connection.
     """
 
     __module__ = "pg_lease"
@@ -297,27 +304,30 @@ class Lease(BaseLease):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        """Releases the lease. Raises Lost if it was lost and the work has raised no error.
+        """Releases the lease. Raises Lost if it was lost, unless the block raised an error.
 
-        An error of the work passes through. If the loss has caused it in a driver or framework,
-        for example by a fence in SQL or by a cancel, `except Lost` catches it, too.
+        An error from the block passes through. If it is a database error that the loss has caused,
+        for example through a fence in SQL or a cancel, `except Lost` catches it too.
         """
         self._stop(error, may_block=True)
         self._tenure.may_return.wait()
         self._report_loss(error)
 
     def release(self) -> None:
-        """Releases the lease, as the normal end of `with` does. A second call releases nothing.
+        """Releases the lease, like the end of a `with` block. Calling it again is harmless.
 
-        If a fenced transaction is still open, the lease is released after it, in the background.
-        The call then returns at once if `fence` or `finish` has got that transaction last, and
-        else after 0.2 s. In a run, call `finish` first.
+        If a fenced transaction is still open, the lease is released in the background when that
+        transaction ends. The call then returns immediately if you last passed that transaction to
+        `fence` or `finish`, and otherwise after 200 ms. In a run, call `finish` first.
         """
         self._require_outcome()
         self.__exit__(None, None, None)
 
     def sleep(self, time: Seconds) -> None:
-        """Waits for that time, in seconds. Raises Lost as soon as the lease is lost."""
+        """Sleeps for `time`, in seconds or as a timedelta.
+
+        Raises Lost as soon as the lease is lost.
+        """
         until = clock() + seconds(time)
         self.check()
         while clock() < until:
@@ -325,35 +335,37 @@ class Lease(BaseLease):
             self.check()
 
     def fence(self, db: Any) -> None:
-        """Lets the transaction of `db` commit only before the next owner gets the lease.
+        """Guarantees that the transaction of `db` can commit only before the lease changes owner.
 
-        Call it first in the transaction that writes. Raises Lost if the lease is lost, and Error
-        if `db` has no transaction.
+        Call it at the start of each transaction that writes. Raises Lost if the lease is lost, and
+        Error if `db` is not in a transaction.
         """
         self._fence(db)
 
     def finish(self, db: Any, detail: str | None = None) -> None:
         """Fences the transaction of `db`, and records the success of the run in it.
 
-        So the writes of that transaction commit at most once for the key. If the transaction is
-        rolled back, the run does not count as a success.
+        The transaction's writes therefore commit at most once for each key. If it is rolled back,
+        the run does not count as a success.
         """
         self._finish(db, detail)
 
     def set_note(self, db: Any, note: str | None) -> None:
-        """Sets a text of at most 1000 bytes that all roles can read until the lease ends.
+        """Publishes a note of up to 1000 bytes in the `leases` view, until the lease ends.
 
-        It is in the view `leases`. None removes it. `db` needs the role that has taken the lease.
-        Raises Lost if the lease is lost.
+        All roles can read the note, and None removes it. `db` must use the role that acquired the
+        lease. Raises Lost if the lease is lost.
         """
         self._set_note(db, note)
 
     def hand_over(self, db: Any, successor: str | None = None) -> bool:
-        """Gives the lease to the successor, or to the first in the queue.
+        """Hands the lease to `successor`, or by default to the first waiter in the queue.
 
-        Call it between two steps of the work. `db` needs autocommit mode, and the role that has
-        taken the lease. Returns true if the tenure is over, which is no loss. Returns false if the
-        lease is still held. Raises Lost if the tenure had ended, or if the outcome is unknown.
-        Without an answer for the ttl, or at most 10 s, the call ends the connection of `db`.
+        Call it between two steps of your job. `db` must be in autocommit mode, and use the role
+        that acquired the lease.
+
+        Returns true if the lease was handed over, which does not count as a loss, and false if you
+        still hold it. Raises Lost if the lease had already ended or the result is unknown. If the
+        server does not respond within the TTL, or at most 10 seconds, the call closes `db`.
         """
         return self._hand_over(db, successor)

@@ -1,4 +1,4 @@
-"""The object that takes leases: the form for threads, and what asyncio shares with it."""
+"""The public `Leases` for threads, and the base class that it shares with `aio.Leases`."""
 
 import difflib
 import functools
@@ -30,7 +30,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _CLOSED = "the Leases object is closed"
-_starting: dict[int, Any] = {}  # a lock for each process, because fork() can copy a locked one
+# Each process has its own lock, because fork() can copy a lock while it is held.
+_starting: dict[int, Any] = {}
 
 
 class RunOptions(TypedDict, total=False):
@@ -64,7 +65,7 @@ def not_acquired(tenure: Tenure) -> NotAcquired:
 
 
 def require_done(result: object) -> None:
-    """Refuses the result of work whose body has not run, and would run after the release."""
+    """Rejects a callback's result if its body has not run, and would run after the release."""
     if isinstance(result, CoroutineType):
         result.close()
         raise TypeError("the work has returned a coroutine, which needs await and pg_lease.aio")
@@ -75,7 +76,7 @@ def require_done(result: object) -> None:
 
 
 def deferred_body(result: object) -> object:
-    """Returns what `require_done` has to check of the result of a decorated function."""
+    """Returns what `require_done` has to check. A generator expression is an ordinary result."""
     return None if inspect.isgenerator(result) and result.__name__ == "<genexpr>" else result
 
 
@@ -83,11 +84,13 @@ def naming(name: Names | Callable[..., Names]) -> Callable[..., Names]:
     """Returns the function that names the leases for each call of a decorated function."""
     if callable(name):
         return name
-    names = checked_names(name)  # an iterator would be empty at the second call
+    names = checked_names(name)  # An iterator would be empty on the second call.
     return lambda *args, **kwargs: names
 
 
 class BaseLeases:
+    """Finds the components for this process and role. `_starting` serializes their creation."""
+
     _has_loop = False
 
     def __init__(
@@ -98,26 +101,30 @@ class BaseLeases:
         waits: int | None = None,
         on_event: Callable[[Event], object] | None = None,
     ) -> None:
-        """Connects at the first call, and again in a child of fork().
+        """Prepares to use a database. It connects on the first call, and again after fork().
 
-        dsn: One of these:
-            - A connection string of libpq, or a URL of SQLAlchemy. Without one, PGHOST,
-              PGDATABASE and so on count.
-            - A function that returns a new connection of psycopg 3 or psycopg2.
-            - `django.db.connection`, or another of `connections`.
-            - A pool of psycopg_pool, or a ThreadedConnectionPool of psycopg2.
-            - An engine from `create_engine()` of SQLAlchemy.
-            The library opens its own connections, with the settings and hooks of a pool. It
-            borrows from a subclass or proxy of a pool, for a minute after a login has failed or
-            was slow, and under a tight CONNECTION LIMIT: one of which less than half would be
-            free with the pool fully connected. Hooks run outside the context of a request.
-        connections: At most so many tries and releases run at a time. Renewals use one more.
-        waits: At most so many names are awaited on the server, each with a connection. Others
-            are tried every 0.1 s, without a place in the queue of the server. With a pool, the
-            default is less than half of its size. Else it is 4, and more while the server is less
-            than half full, except behind a pooler or under a CONNECTION LIMIT.
-        on_event: Gets an `Event` for each grant, release, loss and renewal, in a thread of its
-            own. Beyond 30,000 events that wait, new ones are dropped with a warning.
+        dsn: Where to get connections. Pass one of these:
+            - A libpq connection string or a SQLAlchemy URL. The default uses PGHOST, PGDATABASE and
+              so on.
+            - A function that returns a new psycopg 3 or psycopg2 connection.
+            - `django.db.connection`, or another entry of `django.db.connections`.
+            - A psycopg_pool pool, or psycopg2's ThreadedConnectionPool.
+            - An engine from SQLAlchemy's `create_engine()`.
+        connections: The maximum number of concurrent attempts and releases. Renewals use one more
+            connection.
+        waits: The maximum number of names that wait in the server's queue, with one connection
+            each. Waiters beyond this limit poll every 100 ms. With a pool, the default is just
+            under half of its size. Otherwise it is 4, and grows while the server is less than half
+            full, except behind a pooler or under a CONNECTION LIMIT.
+        on_event: Is called with an `Event` for each grant, release, loss and renewal, in a separate
+            thread. If 30,000 events are queued, new ones are dropped with a warning.
+
+        With a pool, the library normally opens its own connections, using the pool's settings and
+        hooks. The hooks run outside any request's context. The library borrows from the pool only
+        if the pool is a subclass or proxy, if connecting failed or was slow in the last minute, or
+        if a CONNECTION LIMIT is tight, which means that less than half of it would be free with the
+        pool fully connected. For an engine, any limit is tight until it has opened `pool_size`
+        connections.
         """
         if not isinstance(connections, int) or connections < 1:
             raise ValueError("connections must be a whole number, at least 1")
@@ -130,7 +137,8 @@ class BaseLeases:
             raise TypeError("an AsyncConnectionPool needs pg_lease.aio.Leases")
         self._new_components = functools.partial(Components, source, connections, waits, on_event)
         self._is_closed = False
-        self._by_process: dict[int, Components] = {}  # a child must not close those of its parent
+        # A child process must not close its parent's components.
+        self._by_process: dict[int, Components] = {}
         # These components still serve the leases of an earlier role.
         self._retired: list[weakref.ref[Components]] = []
 
@@ -150,21 +158,21 @@ class BaseLeases:
             return self._by_process[pid]
 
     def _all_components(self) -> list[Components]:
-        """Returns those of this process."""
+        """Returns the current and retired components of this process."""
         known = {self._by_process.get(os.getpid()), *(ref() for ref in self._retired)}
         return [components for components in known if components and components.pid == os.getpid()]
 
     def _prepare(
         self, name: Names, timing: Timing, run: Run | None, caller: object
     ) -> tuple[Components, Acquisition]:
-        """Has no effect yet, so the caller can arrange for `abandon` first."""
+        """Prepares an acquisition but does not start it, so the caller can arrange `abandon`."""
         stop_thread_if_exiting()
         self._source.note_caller()
         components = self._components()
         return components, components.prepare(name, timing, run, caller)
 
     def _is_granted(self, components: Components, acquisition: Acquisition) -> bool:
-        """Returns the outcome of an acquisition that is done, or raises its error."""
+        """Returns the result of a finished acquisition, or raises its error."""
         tenure = acquisition.tenure
         if acquisition.error:
             raise acquisition.error
@@ -184,7 +192,7 @@ class BaseLeases:
             raise for_caller(error) from None
 
     def _release_all(self, owner: str) -> list[str]:
-        """Is not repeated after an error, because the second answer could miss released names."""
+        """Is never retried, because a second response would omit the names already released."""
         params = {"owner": owner}
         names = self._call(lambda session, until: session.query(RELEASE_ALL, params, until))
         return list(json.loads(names or "[]"))
@@ -203,7 +211,7 @@ class BaseLeases:
 
 
 def _require_plain(work: object) -> None:
-    """Refuses a function whose body would run after the release."""
+    """Rejects a function whose body would run after the release."""
     if not callable(work):
         raise TypeError(f"the work must be a function, not {type(work).__name__}")
     flags = getattr(getattr(work, "__code__", None), "co_flags", 0)
@@ -212,7 +220,7 @@ def _require_plain(work: object) -> None:
 
 
 class Leases(BaseLeases):
-    """Takes leases in one database. One object serves all threads of a program."""
+    """Acquires leases in one database. Create one object, and share it among your threads."""
 
     __module__ = "pg_lease"
 
@@ -230,20 +238,21 @@ class Leases(BaseLeases):
         wait: Seconds | None = 0,
         **options: Unpack[RunOptions],
     ) -> bool:
-        """Runs `work(lease)` while this process holds the lease.
+        """Acquires the lease, calls `work(lease)`, and releases the lease.
 
-        Returns false if the lease was not available within `wait`, else true. Raises Lost if the
-        lease was lost before the work ended. `acquire` describes `ttl`, `wait`, `keep` and `grace`.
+        Returns true if `work` ran, and false if the lease was not available within `wait`. Raises
+        Lost if the lease was lost before `work` returned. See `acquire` for `ttl`, `wait`, `keep`
+        and `grace`.
 
-        With `once_per` or `once`, the call also returns false if the work is done, or if its
-        attempts are used up. The view `lease_runs` shows each run. An error of the work is a
-        failed run, with its text as the detail.
+        Pass `once_per` or `once` to run a job only once across all processes. The call then also
+        returns false if the job has already succeeded or has no attempts left. Each run appears in
+        the `lease_runs` view, and an exception is recorded there as a failure, with its message.
 
         once_per: The length of a period: seconds, a timedelta, or an interval such as "1 month".
-        zone: The time zone of periods over an hour, such as "Europe/Berlin".
-        start: Moves the beginning of the periods, for example by "3 hours".
-        once: The key of work that is done only once, such as "release-42".
-        attempts: So many runs may start for a key or period. The default is 1.
+        zone: The time zone for periods longer than an hour, such as "Europe/Berlin".
+        start: Shifts the start of each period, for example by "3 hours".
+        once: The key of a job that should succeed only once, such as "release-42".
+        attempts: How many runs may start for one key or period. The default is 1.
         """
 
         def run_callback(lease: Lease) -> bool:
@@ -267,10 +276,11 @@ class Leases(BaseLeases):
         wait: Seconds | None = 0,
         **options: Unpack[RunOptions],
     ) -> Callable[[Callable[P, R]], Callable[P, R | None]]:
-        """Decorates a function, so that each call goes through `run`.
+        """Decorates a function so that each call runs under the lease, with the options of `run`.
 
-        The call returns the result of the function, or None if the function has not run. `name`
-        may be a function of the same arguments. `Lease.current()` returns the lease.
+        A call returns the function's result, or None if the function did not run. `name` may be a
+        function that computes the name from the same arguments. Inside the decorated function,
+        `Lease.current()` returns the lease.
         """
         name_of = naming(name)
         checked(ttl, wait, **options)
@@ -300,9 +310,10 @@ class Leases(BaseLeases):
         keep: Seconds | None = None,
         grace: Seconds | None = None,
     ) -> Lease | None:
-        """Takes the lease if it is available now. Else returns None.
+        """Acquires the lease if it is available now, and otherwise returns None.
 
-        Use the result in `with`. A lease whose object is dropped is released, with a warning.
+        Use the result in a `with` block. If you drop it instead, the lease is released with a
+        warning. See `acquire` for the arguments.
         """
         lease = self._acquire(name, *checked(ttl, 0, keep, grace), lambda lease: lease)
         return lease if isinstance(lease, Lease) else None
@@ -317,18 +328,19 @@ class Leases(BaseLeases):
         grace: Seconds | None = None,
         stop: Callable[[], object] | None = None,
     ) -> Lease:
-        """Waits in the queue for the lease. Raises NotAcquired after `wait`.
+        """Waits for the lease, and returns it. Raises NotAcquired if `wait` passes first.
 
-        All times are in seconds or a timedelta.
+        Use the result in a `with` block. Durations are seconds or a timedelta.
 
-        name: With several names, the call takes all of these leases, or none.
-        ttl: If this process dies, the lease expires after that time.
-        wait: None waits without limit, also while the server restarts. An exception of a signal
-            handler ends the wait.
-        keep: No other owner gets the lease until that time after the grant.
-        grace: The time that a step of the work needs to end. The loss is told so much earlier.
-        stop: Is called every 0.1 s during the wait. If it returns true, the call raises
-            NotAcquired, within about two seconds even if the server does not respond.
+        name: The name of the lease. With a list of names, you get all of the leases or none.
+        ttl: The time to live. If this process dies, the lease expires after this long. It need not
+            cover the whole job, because the library keeps renewing the lease.
+        wait: How long to wait. None waits indefinitely, even across server restarts. An exception
+            from a signal handler ends the wait.
+        keep: No other owner gets the lease until this long after it was acquired.
+        grace: How long your code needs to stop. A loss is signalled this much before the expiry.
+        stop: Is called every 100 ms while waiting. If it returns true, the call raises NotAcquired,
+            within about two seconds even if the server does not respond.
         """
         lease = self._acquire(name, *checked(ttl, wait, keep, grace), lambda lease: lease, stop)
         if isinstance(lease, Tenure):
@@ -338,15 +350,16 @@ class Leases(BaseLeases):
     def release_all(self, owner: str) -> list[str]:
         """Releases all leases of an owner, and returns their names.
 
-        This does not stop the work of that owner. Fails after five seconds without an answer.
+        This does not stop that owner's code. It fails if the server does not respond in five
+        seconds.
         """
         return self._release_all(owner)
 
     def close(self) -> None:
-        """Refuses new calls, ends the waits with Error, and tells running work of a loss.
+        """Rejects new calls, fails waiting calls with Error, and signals a loss to all holders.
 
-        Waits at most five seconds for releases in the background. A lease stays held until its
-        work has ended. After the last release, the object has no thread and no connection.
+        It waits up to five seconds for background releases. A lease stays held until the code that
+        uses it has stopped. After the last release, the object has no threads or connections left.
         """
         self._close()
 
@@ -360,12 +373,13 @@ class Leases(BaseLeases):
     ) -> R | Tenure:
         """Returns the result of `use`, or the tenure if the lease was not acquired.
 
-        A signal handler can raise between any two lines. That leaves no lease behind.
+        A signal handler may raise between any two lines without leaving a lease behind.
         """
         components, acquisition = self._prepare(name, timing, run, threading.current_thread())
         tenure = acquisition.tenure
         try:
-            components.start(acquisition, may_block=not stop)  # this thread has to poll `stop`
+            # This thread must stay free to poll `stop`.
+            components.start(acquisition, may_block=not stop)
             while not acquisition.done.wait(clock() + timeouts.POLL_INTERVAL if stop else math.inf):
                 if stop and stop():
                     raise not_acquired(tenure)

@@ -1,7 +1,7 @@
-"""Writes the library's messages to the log.
+"""Writes the library's warnings, and paces retries after errors.
 
-Invariant: only a thread that has no other job calls the log, because a handler may block.
-An outage has few lines, however many leases it hits and however often they try.
+Invariant: log handlers run only in a thread that has no other job, because they may block. An
+outage produces only a few lines, however many leases it affects and however often they retry.
 """
 
 import math
@@ -16,7 +16,11 @@ from ._workers import Workers
 
 
 class Log:
-    """Only `flush` waits. The other methods take no lock, so the clock may call them."""
+    """A queue of messages in front of the `pg_lease` logger.
+
+    Any thread may call it, including the clock, because only `flush` blocks. The worker that is
+    writing holds `_writing`, which keeps the messages in order.
+    """
 
     def __init__(self, timer: Clock, threads: Workers) -> None:
         self._timer = timer
@@ -26,12 +30,12 @@ class Log:
         self._withheld: dict[str, list[str]] = {}
 
     def write(self, message: str, error: BaseException | None = None) -> Latch:
-        """Returns the event that the handlers have got the message."""
+        """Queues a message. The returned latch is set when the handlers have received it."""
         self._jobs.append(partial(log.warning, "%s", message, exc_info=error))
         return self._start_writing()
 
     def warn(self, kind: str, message: str, error: BaseException | None = None) -> Latch | None:
-        """Writes one message of each kind in ten seconds, and then sums up the others."""
+        """Writes one message of each kind per LOG_INTERVAL, and then summarizes the others."""
         empty: list[str] = []
         withheld = self._withheld.setdefault(kind, empty)
         if withheld is not empty:
@@ -45,7 +49,7 @@ class Log:
             self._summarize(kind)
 
     def flush(self, until: float) -> None:
-        """Waits until the handlers have got all messages so far."""
+        """Waits until the handlers have received all messages so far."""
         self.summarize()
         if self._jobs:
             self._start_writing().wait(until)
@@ -62,7 +66,7 @@ class Log:
         return written
 
     def _write_all(self) -> None:
-        """Leaves the messages to a thread that writes already, so that their order stays."""
+        """Writes the queued messages, unless another thread is already doing so."""
         while self._jobs and self._writing.acquire(blocking=False):
             if self._jobs:
                 run_safely(self._jobs.popleft())
@@ -70,7 +74,7 @@ class Log:
 
 
 class Backoff:
-    """Decides when to repeat a statement after an error, and logs only the first error."""
+    """Decides when to retry a failed statement, and logs only the first error of an outage."""
 
     __slots__ = ("_log", "_min_pause", "_since", "_verb")
 
@@ -84,10 +88,10 @@ class Backoff:
         self._since = None
 
     def next_attempt(self, what: str, error: BaseException, deadline: float) -> float:
-        """Returns when to try again.
+        """Returns the time of the next attempt.
 
-        The first time, that is at once. Then the pauses get longer, but leave time for some more
-        tries before `deadline`. They end at a tenth of a second, so that many calls try together.
+        The first retry is immediate. The pauses then grow, but leave time for several more attempts
+        before `deadline`. They end on a multiple of 100 ms, so that many calls can share a batch.
         """
         now = clock()
         if self._since is None:

@@ -1,8 +1,19 @@
-"""Records the end of a run, and releases a lease.
+"""Records the outcome of a run, and releases a lease.
 
-Invariant: the caller of a successful run returns normally only after its success is on record.
-The renewals go on until then. A record or release that has to wait occupies no connection and no
-thread. A release goes on in the background, because it may wait for a fence of its own caller.
+A release goes through these states:
+
+- immediate: The caller waits while the release is sent (`_steps`, `_release`).
+- deferred: An open transaction has fenced the lease. The caller returns, because that transaction
+  may be its own, and the release continues in the background (`_defer`).
+- retrying: The release timeout has passed without a response. The caller returns
+  (`_let_caller_go`), and the release continues in the background (`_retry`).
+- done: The server has responded, the error is permanent, or the lease has expired (`_result`).
+
+If a response is lost, the release is in doubt. It is sent again, and "not held" then counts as
+"unknown", because the first release may have been what freed the lease.
+
+Invariant: the caller of a successful run returns normally only after the success is recorded, and
+renewals continue until then. Between attempts, a release holds no connection and no thread.
 """
 
 import math
@@ -37,6 +48,8 @@ Result = Literal["released", "not held", "unknown"]
 
 
 class Releases:
+    """Starts releases, from any thread. It has no lock, because each release is independent."""
+
     def __init__(
         self, batches: Batches, connections: Connections, renewer: Renewer, timer: Clock, log: Log
     ) -> None:
@@ -49,13 +62,13 @@ class Releases:
 
     @property
     def is_closed(self) -> bool:
-        """If so, no release outlasts the patience of its caller."""
+        """After close(), a release is retried only while close() is waiting for it."""
         return self.closed_at < math.inf
 
     def start(self, tenure: Tenure, may_block: bool = False) -> None:
-        """Ends a tenure. `tenure.may_return` tells when the caller may go on.
+        """Starts to end a tenure. `tenure.may_return` is set when the caller may continue.
 
-        A call that a signal handler has interrupted may be repeated.
+        It is safe to call again after a signal handler has interrupted it.
         """
         if not tenure.is_local:
             tenure.may_return.set()
@@ -68,12 +81,14 @@ class Releases:
             tenure.release_is_running = True
 
     def start_soon(self, tenure: Tenure) -> None:
-        """Does the same in another thread, so it takes no lock."""
+        """Starts the release in the timer thread, for callers that must not take a lock."""
         tenure.stop()
         self.timer.set(partial(self.start, tenure), 0)
 
 
 class _Release:
+    """One release. Its steps run one at a time, in the caller's thread or the library's."""
+
     def __init__(self, tenure: Tenure, releases: Releases) -> None:
         self._tenure = tenure
         self._releases = releases
@@ -88,7 +103,7 @@ class _Release:
     def start(self, may_block: bool) -> None:
         tenure = self._tenure
         if tenure.loss_reason and self._began >= tenure.renewed + tenure.timing.loss_timeout:
-            # The server has not answered the renewals, so the caller does not wait for it.
+            # The server did not respond to the renewals, so the caller does not wait for it now.
             self._let_caller_go()
             may_block = False
         run(self._steps(), may_block)
@@ -125,10 +140,10 @@ class _Release:
         tenure.end()
 
     def _release(self) -> Steps[Call | None]:
-        """Returns whether the server has answered."""
+        """Sends the release, and returns the last call, or None if there is nothing to release."""
         tenure = self._tenure
         for call in tenure.in_doubt.copy():
-            if call.completion:  # a release before its answer would miss a late grant
+            if call.completion:  # A release that overtook this attempt would miss a late grant.
                 yield Pause(self._timer, math.inf, call.completion)
         if not (tenure.may_hold or tenure.in_doubt) or tenure.is_handed_over:
             return None
@@ -138,7 +153,7 @@ class _Release:
         def query(session: Session, until: float) -> str | None:
             if self._expects_lock(session):
                 return self._release_or_skip(session, keep, until)
-            token = None if tenure.in_doubt else params["token"]  # a late grant has another
+            token = None if tenure.in_doubt else params["token"]  # A late grant has another token.
             statement = tenure.statements.release_for(session.server.features)
             result = session.query(statement, {**params, "keep": keep, "token": token}, until)
             return None if result == "f" else result
@@ -149,7 +164,7 @@ class _Release:
         return call
 
     def _result(self, call: Call) -> Result:
-        """Interprets the last attempt. "Not held" is certain only if nothing of ours explains it."""
+        """Interprets the last call. "Not held" counts only if the library did not cause it."""
         if call.result:
             return "released"
         is_certain = not call.error and not self._is_in_doubt and self._tenure.releases == 1
@@ -163,20 +178,21 @@ class _Release:
         item: BatchItem | None = None,
         lock_warning: str = "",
     ) -> Steps[Call]:
-        """Repeats a statement until the limit, unless its error would recur. Returns the last.
+        """Sends a statement until it succeeds, fails permanently, or reaches the deadline.
 
-        at_lock: Is logged once if the statement meets a lock.
+        It returns the last call. `lock_warning` is logged once if the statement meets a lock.
         """
         tenure, releases = self._tenure, self._releases
         backoff, timeout, pause = None, timeouts.RELEASE_TIMEOUT, 0.0
 
         def job(session: Session) -> str | None:
-            now = clock()  # half of the time is left for a try on a new connection
+            now = clock()  # Half of the remaining time is left for a retry on a new connection.
             until = now + min(timeout, max((deadline() - now) / 2, 1))
             try:
                 return query(session, until)
             except Exception as error:
-                if sqlstate(error) == LOCKED and tenure.fenced:  # the lock may be another one's
+                # The lock may belong to another transaction.
+                if sqlstate(error) == LOCKED and tenure.fenced:
                     tenure.fenced.verify(session, until)
                 raise
 
@@ -188,7 +204,7 @@ class _Release:
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:
                 return call
-            if not is_db_error(error):  # of a signal handler
+            if not is_db_error(error):  # A signal handler has raised it.
                 raise error
             if isinstance(error, Unanswered):
                 self._is_in_doubt, timeout = True, 2 * timeout
@@ -212,13 +228,18 @@ class _Release:
                 yield Pause(self._timer, retry_at)
 
     def _defer(self, retry_at: float) -> None:
-        """Lets the caller go, unless it awaits the record of its success. close() waits on."""
+        """Enters the deferred state, unless the caller is waiting for the record of a success.
+
+        The caller returns immediately if the fenced transaction is visibly open, and otherwise
+        after the fence timeout. close() keeps waiting for the release.
+        """
         if self._tenure.awaited_until < math.inf:
             timeout = 0 if self._tenure.may_have_open_fence() else timeouts.FENCE_TIMEOUT
             self._timer.set(self._let_caller_go, self._began + timeout)
             self._tenure.awaited_until = retry_at + timeouts.RELEASE_TIMEOUT
 
     def _await_commit(self, until: float) -> Steps[None]:
+        """Polls the driver, so that a deferred release follows the commit without delay."""
         while self._tenure.may_have_open_fence() and clock() < until:
             yield Pause(self._timer, clock() + timeouts.COMMIT_POLL_INTERVAL)
 
@@ -230,16 +251,17 @@ class _Release:
         run(steps())
 
     def _await_notifications(self) -> Steps[None]:
-        """Waits briefly for the log, and for `on_lost`: what it uses may be gone afterwards."""
+        """Waits briefly for the log and `on_lost`, whose resources the caller may free."""
         for notification in self._tenure.notifications:
             if not notification.is_set:
                 yield Pause(self._timer, self._began + self._caller_timeout, notification)
 
     def _expects_lock(self, session: Session) -> bool:
-        """The caller's own fence is no reason for an error in the server's log."""
+        """Whether to avoid a lock error, which the caller's own fence would put in the log."""
         return self._tenure.may_have_open_fence() and "batches" in session.server.features
 
     def _release_or_skip(self, session: Session, keep: str | None, until: float) -> str | None:
+        """Releases with the batch function, which skips a fenced lease without an error."""
         names, owner = list(self._tenure.names), self._tenure.owner
         arrays = {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
         results = elements(session.query(RELEASE_EACH, arrays, until))
@@ -249,10 +271,13 @@ class _Release:
         return None if "0" in results else "t"
 
     def _record(self, record: Run) -> Steps[None]:
-        """Only a prompt first try may wait for a lock. That spares the usual run a set_config."""
+        """Records the outcome of a run, and loses the lease if that fails.
+
+        Only a prompt first attempt may wait for a lock, which saves the usual run a `set_config`.
+        """
         tenure, releases, began = self._tenure, self._releases, self._began
         params, late = tenure.parameters, began + tenure.timing.stall_timeout
-        # The transaction of finish() rolls back as soon as the caller has got the work's error.
+        # The transaction of finish() rolls back as soon as the caller receives its own error.
         is_behind_app = record.is_finished_by_app and tenure.may_have_open_fence()
 
         def finish(session: Session, until: float) -> None:
@@ -276,7 +301,7 @@ class _Release:
             tenure.lose(f"the end of its run {verb} recorded: {role or with_detail(call.error)}")
 
     def _verify_record(self, record: Run) -> Steps[None]:
-        """Follows `finish()`, whose transaction has ended, because its fence has."""
+        """Checks that `finish()` was committed. The release proves that its transaction ended."""
         tenure, deadline = self._tenure, clock() + timeouts.RELEASE_TIMEOUT
 
         def read(session: Session, until: float) -> str | None:
@@ -287,11 +312,12 @@ class _Release:
             tenure.lose("the end of its run was not recorded: finish() was rolled back")
 
     def _brief_query(self, session: Session, until: float) -> Query:
+        """Returns a query function that cancels a statement before it delays the renewer."""
         timeout = self._tenure.timing.stall_timeout
         return partial(session.query_or_cancel, until=until, timeout=timeout)
 
     def _change_of_role(self) -> Steps[str | None]:
-        """Follows a refusal. Returns its reason if that is another role of the login."""
+        """Returns the reason for a refusal if the library now connects as another role."""
         tenure = self._tenure
 
         def query(session: Session) -> str | None:

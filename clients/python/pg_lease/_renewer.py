@@ -1,8 +1,8 @@
-"""Renews all leases of a Leases object in batches, in one thread and over one connection.
+"""Renews all leases of a Leases object in batches, over one connection.
 
-Invariant: a lease whose row is locked, whose ttl is short, or that the server refuses, costs no
-other lease. A silent connection is given up only when another one is at hand.
-Renewals go on after a loss by the clock, so no other owner starts beside work that stops slowly.
+Invariant: a lease whose row is locked, whose TTL is short, or that the server refuses never
+endangers another lease. An unresponsive connection is abandoned only when a replacement is ready.
+Renewals continue after the deadline, so that no other owner starts while this one is stopping.
 """
 
 import json
@@ -23,23 +23,32 @@ from ._tenure import Tenure
 from ._workers import Workers
 
 _BATCH = 250
-_BATCH_BEFORE_1_2 = 10  # each lease has its own statement there
+_BATCH_BEFORE_1_2 = 10  # Those servers need one statement for each lease.
 
 
 class Renewer:
+    """Schedules and sends the renewals.
+
+    Acquisitions and releases add and remove tenures from any thread. The rounds run in the
+    renewer's own thread, and a worker replaces a connection that does not respond. `_lock` protects
+    the schedule and the replacement alarm, and is never held during a statement.
+    """
+
     def __init__(self, connections: Connections, timer: Clock, threads: Workers, log: Log) -> None:
         self._connections = connections
         self._timer = timer
         self._threads = threads
         self._backoff = Backoff(log, "renew", timeouts.RENEWAL_BACKOFF)
-        self._rounds = Clock()  # a thread of its own, because a round waits for the server
+        self._rounds = Clock()  # Rounds have their own thread, because they wait for the server.
         self._lock = threading.Lock()
-        self._due: dict[Tenure, float] = {}  # the time of each next renewal
+        self._due: dict[Tenure, float] = {}  # Each tenure's next renewal is due at this time.
         self._locked: set[Tenure] = set()
-        self._sharing: set[Tenure] = set()  # they reserve no connection until their renewal
-        self._next = math.inf  # the next round
-        self._min_timeout = 0.0  # for an answer; follows from the last one
-        self._replacement: tuple[Job, float] | None = None  # the alarm of the current batch
+        # These tenures reserve no connection until their next renewal.
+        self._sharing: set[Tenure] = set()
+        self._next = math.inf  # The next round starts at this time.
+        self._min_timeout = 0.0  # The renewal timeout is at least twice the last response time.
+        # This alarm fires if the current batch times out.
+        self._replacement: tuple[Job, float] | None = None
 
     def add(self, tenure: Tenure) -> None:
         due = tenure.renewed + tenure.timing.renewal_interval
@@ -49,12 +58,12 @@ class Renewer:
             self._due[tenure] = due
             self._reserve()
             self._plan(due)
-            if self._replacement:  # its time may come from a much longer ttl
+            if self._replacement:  # The alarm may have been set for a much longer TTL.
                 job, at = self._replacement
                 self._replace_at(job, min(at, max(due, tenure.renewed + self._min_timeout)))
 
     def share(self, tenure: Tenure, until: float) -> None:
-        """Leaves the connection to the record of a run, which usually ends before that time."""
+        """Leaves the reserved connection to the record of a run, which usually ends by `until`."""
         with self._lock:
             if tenure in self._due:
                 self._due[tenure] = max(self._due[tenure], until)
@@ -156,8 +165,8 @@ class Renewer:
         self._timer.set(job, at)
 
     def _replace(self, unresponsive: Session, timeout: int, end: Latch) -> None:
-        """Gets another connection for the next round, and then ends a batch that is still open."""
-        self._connections.suspect_all()  # the others are probably as silent
+        """Gets another connection for the next round, and then aborts the batch that timed out."""
+        self._connections.suspect_all()  # The other connections probably hang too.
         spare = None
         while not end.is_set:
             if not spare and self._due:
@@ -173,7 +182,7 @@ class Renewer:
     def _note(self, tenure: Tenure, results: set[str | None], sent: float) -> None:
         self._sharing.discard(tenure)
         self._reserve()
-        # Of several leases, the others are kept until the work ends.
+        # If only some of several leases were refused, the others are still renewed.
         if results == {"f"}:
             tenure.may_hold = False
             self._forget(tenure)
@@ -200,7 +209,7 @@ def _choose(due: dict[Tenure, float], locked: set[Tenure], size: int) -> list[Te
 
 
 def _query(session: Session, batch: list[Tenure], until: float) -> list[str | None]:
-    """Returns an answer for each name: "t", "f", or None if the lease is unchanged."""
+    """Returns a result for each name: "t", "f", or None if its row was locked."""
     requests = [
         tenure.parameters | {"name": name, "token": token}
         for tenure in batch
@@ -211,7 +220,8 @@ def _query(session: Session, batch: list[Tenure], until: float) -> list[str | No
         try:
             return elements(session.query(RENEW_EACH, arrays, until))
         except Exception as error:
-            # After an update, a session of a pooler can still have the library of version 1.1.
+            # After an update, a pooler's session may still have version 1.1 of the extension
+            # loaded.
             if sqlstate(error) != "42883":
                 raise
     return [_query_before_1_2(session, params, until) for params in requests]
@@ -227,7 +237,10 @@ def _query_before_1_2(session: Session, params: dict[str, object], until: float)
 
 
 def changes_of_role(session: Session, refused: list[Tenure]) -> dict[Tenure, str]:
-    """Returns the reason for the loss of each tenure that belongs to another role."""
+    """Explains the refusal of each tenure that belongs to another role than the session.
+
+    This only improves the error message, so a failure is ignored.
+    """
     tokens = {name: token for tenure in refused for name, token in tenure.tokens.items()}
     roles = {}
     if tokens:

@@ -1,6 +1,6 @@
-"""A run: one attempt at work that is done once for each key.
+"""A run: one attempt at a job that should succeed once for each key.
 
-Invariant: the library records a success only for work that has ended normally with its lease.
+Invariant: the library records a success only if the callback returned while the lease was held.
 """
 
 import json
@@ -17,9 +17,9 @@ Period = Seconds | str
 Query = Callable[[str, Arguments], str | None]
 Warn = Callable[[str], None]
 
-RUN_IS_OVER = ("55000", "LEASE")  # it has an outcome, or its tenure has ended
+RUN_IS_OVER = ("55000", "LEASE")  # The run already has an outcome, or its tenure has ended.
 
-_MAX_DETAIL = 2000  # the server keeps less
+_MAX_DETAIL = 2000  # The server truncates the detail further.
 
 
 def _interval(period: Period) -> str:
@@ -34,10 +34,11 @@ class Run:
         self.key = key
         self.attempt: int | None = None
         self.failure: str | None = None
-        self.is_finished_by_app = False  # in a transaction that may be open, or rolled back
+        # The application called finish(), in a transaction that may still be open or rolled back.
+        self.is_finished_by_app = False
         self._period = period
         self._attempts = attempts
-        self._overlap: str | None = None  # a warning for the process that starts the run
+        self._overlap: str | None = None  # The process that starts the run logs this warning.
 
     @classmethod
     def checked(
@@ -48,7 +49,7 @@ class Run:
         once: str | None = None,
         attempts: int | None = None,
     ) -> "Run | None":
-        """Converts the options of a caller. Raises ValueError. The server checks their values."""
+        """Validates a caller's options, or raises ValueError. The server checks their values."""
         if once_per is None and (zone is not None or start is not None):
             raise ValueError("zone and start need once_per")
         if once_per is None and once is None:
@@ -61,13 +62,13 @@ class Run:
             raise TypeError("once must be a str, and attempts an int")
         period = {
             "every": None if once_per is None else _interval(once_per),
-            "zone": zone and str(zone),  # it may be a ZoneInfo
+            "zone": zone and str(zone),  # The zone may be a ZoneInfo.
             "start": _interval(start or 0),
         }
         return cls(period, once, 1 if attempts is None else attempts)
 
     def is_due(self, session: Session, params: Arguments, until: float, warn: Warn) -> bool:
-        """Fixes the key. Returns false if it has succeeded, or its attempts are used up."""
+        """Determines the key. Returns false if it has succeeded or has no attempts left."""
         if "periods" in session.server.features:
             check = json.loads(self._query(session, sql.RUN_CHECK, params, until) or "")
             self.key, self._overlap = check["key"], check["overlap"]
@@ -99,7 +100,7 @@ class Run:
         self.failure = text.encode(errors="backslashreplace").decode()
 
     def finish(self, query: Query, params: Arguments, may_wait: bool) -> None:
-        """Records the outcome. Raises the server's error unless a success is then on record."""
+        """Records the outcome. An error is ignored if the outcome turns out to be recorded."""
         # The transaction of finish() may be open until the caller has returned.
         may_wait = may_wait and not self.is_finished_by_app
         statement = sql.RUN_FINISH if may_wait else sql.RUN_FINISH + sql.NO_WAIT
@@ -108,7 +109,7 @@ class Run:
         except Exception as error:
             state = sqlstate(error)
             if self.failure is None:
-                # The work or an unanswered call may have finished the run.
+                # The application, or a call that is in doubt, may already have finished the run.
                 if state not in RUN_IS_OVER or self.state(query, params) != "succeeded":
                     raise
             elif (state == "22P05" or isinstance(error, Unsendable)) and not self.failure.isascii():

@@ -1,7 +1,7 @@
-"""Runs a generator of steps, so that a loop with waits needs no thread of its own.
+"""Runs a generator of steps, so that an acquisition or release needs no thread while it waits.
 
-Invariant: the code between two steps never waits. It runs in the thread that has ended the last
-step, which is a thread of the library or that of the generator's own caller.
+Invariant: the code between two steps never blocks. It runs in whichever thread completed the
+previous step, which is a thread of the library or that of the generator's own caller.
 """
 
 from collections.abc import Generator
@@ -14,12 +14,12 @@ T = TypeVar("T")
 
 
 class Step(Latch):
-    """What a generator waits for. The latch tells its end."""
+    """Something that a generator waits for. The latch is set when the step is complete."""
 
     __slots__ = ()
 
     def start(self, may_block: bool) -> None:
-        """may_block: The step may do its work in this thread."""
+        """Starts the step. With `may_block`, it may run in the calling thread."""
 
     def abort(self) -> None:
         """Ends the step early, from any thread."""
@@ -29,7 +29,7 @@ Steps = Generator[Step, None, T]
 
 
 def run(steps: Steps[None], may_block: bool = False) -> None:
-    """Runs the steps until one has to be awaited. The others follow in the background."""
+    """Runs steps until one is incomplete. The remaining steps continue in the background."""
     for step in steps:
         step.start(may_block)
         if not step.is_set:
@@ -38,7 +38,7 @@ def run(steps: Steps[None], may_block: bool = False) -> None:
 
 
 class Pause(Step):
-    """Lasts until a time, or until an earlier event."""
+    """A step that lasts until a deadline, or until an event if that comes first."""
 
     __slots__ = ("_event", "_timer", "_until")
 
@@ -52,7 +52,7 @@ class Pause(Step):
         self._timer.set(self.set, self._until)
         if self._event:
             self._event.then(self.abort)
-        if self._until == 0:  # another thread has called abort() meanwhile
+        if self._until == 0:  # Another thread has called abort() in the meantime.
             self.abort()
 
     def abort(self) -> None:

@@ -1,9 +1,7 @@
-"""The state of one owner of a lease, or of several, from the first try to the release.
+"""The state and deadline of one tenure, from the first attempt to the release.
 
-Invariant: `is_lost` is true before the lease expires, on clocks that run at the same rate. The time
-counts from when the last renewal that succeeded was sent. A lease that is lost stays lost.
-Only the methods of a tenure change its state. They take no lock, because a signal handler may stop
-the tenure. They call nothing between reading and writing the state, so no other thread runs there.
+Invariant: `is_lost` is true before the lease expires, provided that the clocks run at the same
+rate. The TTL counts from when the last successful request was sent. A loss is final.
 """
 
 import math
@@ -45,13 +43,13 @@ def checked_names(name: Names) -> tuple[str, ...]:
         raise TypeError(f"the name of a lease must be a str, not {type(name).__name__}")
     names = set(name)
     for each in names:
-        if not isinstance(each, (str, int, UUID)):  # the server makes texts of these
+        if not isinstance(each, (str, int, UUID)):  # The server converts these types to text.
             raise TypeError(f"the name of a lease must be a str, not {type(each).__name__}")
     return tuple(sorted(names))
 
 
 class Process:
-    """What all tenures of a Leases object in one process need."""
+    """What all tenures of one Leases object share within a process."""
 
     def __init__(self, alarms: Clock, threads: Workers, log: Log, events: Events | None) -> None:
         self.pid = os.getpid()
@@ -59,56 +57,69 @@ class Process:
         self.threads = threads
         self.log = log
         self.events = events
-        self.has_other_role = False  # than the application's connections, as a fence has shown
+        # A fence has shown that the application's connections use another role than ours.
+        self.has_other_role = False
         self._name = f"{socket.gethostname()}:{self.pid}"
-        # os.urandom lets go of the interpreter's lock so briefly that no other thread gets it,
-        # but all begin their wait anew. A burst of calls would starve the clock and the renewer.
+        # os.urandom releases the GIL so briefly that no other thread gets it, yet all of them
+        # restart their wait for it. A burst of calls would then starve the clock and the renewer.
         self._random = random.Random()
 
     def new_owner(self) -> str:
-        """The time keeps apart the copies of a process that were restored from one snapshot."""
+        """Includes the time, because processes restored from one snapshot share a random state."""
         return f"{self._name}:{self._random.getrandbits(64) ^ time.time_ns():016x}"
 
 
-# Without slots, so many attributes make each access slow.
+# Slots keep attribute access fast, despite the number of attributes.
 @dataclass(slots=True, eq=False, repr=False)
 class Tenure:
+    """One owner's hold on a lease, or on several leases that were acquired together.
+
+    The application's threads, the clock, the renewer and signal handlers all use it, so it cannot
+    have a lock. Instead, only its own methods change `state`, and they call nothing between reading
+    and writing it, so the interpreter cannot switch threads there.
+    """
+
     names: tuple[str, ...]
     timing: Timing
     run: Run | None
-    caller: object  # the thread or task that has asked for the lease
+    caller: object  # This thread or task requested the lease.
     _process: Process
     is_single: bool = field(init=False)
     statements: Statements = field(init=False)
     owner: str = field(init=False)
-    parameters: dict[str, Any] = field(init=False)  # that the statements have in common
-    threads: set[int] = field(init=False)  # that have used the lease
+    parameters: dict[str, Any] = field(init=False)  # All statements take these parameters.
+    threads: set[int] = field(init=False)  # These threads have used the lease.
     schema: str = ""
-    fenced: FencedTransaction | None = None  # the last one
-    last_error: BaseException | None = None  # of the last try or renewal
+    fenced: FencedTransaction | None = None  # This transaction was fenced most recently.
+    last_error: BaseException | None = None  # The last attempt or renewal failed with this.
 
     state: State = "acquiring"
     was_held: bool = False  # The lease was granted, and its renewals started.
     was_used: bool = False  # The application received the lease.
     is_handed_over: bool = False
-    may_hold: bool = False  # for all that the server has answered
-    in_doubt: list[Call] = field(default_factory=list)  # tries that may still get the lease
-    releases: int = 0  # that have begun; more than one after a signal
-    release_is_running: bool = False  # one of them goes on without its caller
-    loss_reason: str = ""  # the lease was lost
-    renewed: float = math.inf  # when the last renewal that succeeded was sent
-    deadline: float = math.inf
-    awaited_until: float = math.inf  # the release, by close() and at the exit
+    may_hold: bool = False  # The server may have a lease for this owner.
+    in_doubt: list[Call] = field(default_factory=list)  # These attempts may still be granted.
+    releases: int = 0  # This many releases have started. A signal can cause more than one.
+    release_is_running: bool = False  # A release has started, and will finish without its caller.
+    loss_reason: str = ""  # This is empty unless the lease was lost, in whatever state.
+    renewed: float = math.inf  # The last successful request was sent at this time.
+    deadline: float = math.inf  # The lease is lost at this time, unless it is renewed.
+    # close() and the program's exit wait for the release until then.
+    awaited_until: float = math.inf
 
     lost: Latch = field(default_factory=Latch)
+    # Each of these latches is set when a log message or an `on_lost` callback has finished.
     notifications: list[Latch] = field(default_factory=list)
-    may_return: Latch = field(default_factory=Latch)  # the caller need not wait for the release
-    ended: Latch = field(default_factory=Latch)  # the library sends no more statements
+    # This latch is set when the caller need not wait for the release any longer.
+    may_return: Latch = field(default_factory=Latch)
+    ended: Latch = field(default_factory=Latch)  # This latch is set after the last statement.
     on_end: Job | None = None
     _history: History | None = None
-    _once: dict[str, bool] = field(default_factory={"lose": True}.copy)  # pop() is atomic
-    _handing_over: threading.Lock = field(default_factory=threading.Lock)  # until its outcome
-    _refusal: str = ""  # why a renewal has returned false
+    # Only one thread can pop the key, and that thread reports the loss.
+    _once: dict[str, bool] = field(default_factory={"lose": True}.copy)
+    # This lock is held until a hand-over has its result.
+    _handing_over: threading.Lock = field(default_factory=threading.Lock)
+    _refusal: str = ""  # A renewal was refused for this reason.
 
     def __post_init__(self) -> None:
         self.is_single = len(self.names) == 1
@@ -120,7 +131,7 @@ class Tenure:
             "name": self.names[0] if self.is_single else list(self.names),
             "owner": self.owner,
             "ttl": interval(self.timing.ttl),
-            "token": None,  # or a list of tokens
+            "token": None,  # Several leases have a list of tokens.
         }
         self.threads = {threading.get_ident()}
 
@@ -140,7 +151,7 @@ class Tenure:
 
     @property
     def is_local(self) -> bool:
-        """False in a child of fork(), which has a copy of the lease but no renewer."""
+        """Is false in a child of fork(), which has a copy of the lease but no renewer."""
         return self._process.pid == os.getpid()
 
     @property
@@ -158,7 +169,7 @@ class Tenure:
                 events.report(self._history, kind, clock() - since)
 
     def warn(self, message: str) -> None:
-        """Logs without waiting. The end of the tenure waits briefly for the log."""
+        """Logs without blocking. The release later waits briefly for the message to be written."""
         self.notifications.append(self._process.log.write(message))
 
     def is_lost(self) -> bool:
@@ -168,7 +179,7 @@ class Tenure:
         return bool(self.loss_reason)
 
     def begin_attempt(self, call: Call) -> None:
-        """Precedes a call that can get the lease."""
+        """Must be called before any statement that can grant the lease."""
         self.may_hold = True
         self.parameters["token"] = None
         self.in_doubt.append(call)
@@ -180,6 +191,7 @@ class Tenure:
         )
 
     def count_from(self, sent: float) -> None:
+        """Restarts the TTL from the time when a successful request was sent."""
         self.renewed = sent
         if not self.is_lost() and self.state not in STOPPED:
             self.last_error = None
@@ -187,7 +199,7 @@ class Tenure:
             self._process.clock.set(self.is_lost, self.deadline)
 
     def hold(self) -> None:
-        """Follows the start of the renewals. The caller may just have given up."""
+        """Enters the held state, unless the caller has just given up."""
         self.was_held = True
         if self.state == "acquiring":
             self.state = "lost" if self.loss_reason else "held"
@@ -199,23 +211,23 @@ class Tenure:
         self.lost = Latch()
 
     def fail(self, error: BaseException) -> None:
-        """Notes why the work has not ended normally, for the record of its run."""
+        """Stores the application's error for the record of its run."""
         if self.run and self.state not in STOPPED:
             self.run.fail(error)
 
     def stop(self) -> None:
-        """Notes the end of the work. Takes no lock, and may be repeated."""
+        """Enters the releasing state, because the application has stopped. It is safe to repeat."""
         if self.state not in STOPPED:
             if self.is_lost():
-                self.lost.set()  # the thread that has noticed the loss may not be that far
-            self.lost = Latch()  # a loss that the release finds calls no function of the work
+                self.lost.set()  # The thread that noticed the loss may not have signalled it yet.
+            self.lost = Latch()  # A loss that the release discovers must not call `on_lost`.
             if self.state not in STOPPED:  # Another thread may have been faster.
                 self.state = "releasing"
         self.deadline = math.inf
         self._process.clock.clear(self.is_lost)
 
     def end(self) -> None:
-        """Follows the last statement. May be repeated."""
+        """Enters the ended state, after the last statement. It is safe to repeat."""
         if on_end := self.on_end:
             on_end()
         self.state, self.on_end, self.caller = "ended", None, None
@@ -223,7 +235,7 @@ class Tenure:
         self.may_return.set()
 
     def lose(self, reason: str, is_by_outage: bool = False) -> None:
-        """Tells the work. Takes no lock, starts no thread, and does not wait for the log."""
+        """Signals a loss. The clock calls this, so it never blocks and starts no thread."""
         if self.is_handed_over or not self.is_local:
             return
         self.loss_reason = self.loss_reason or reason
@@ -254,12 +266,12 @@ class Tenure:
         self._process.threads.submit(job)
 
     def lose_at_fence(self, reason: str) -> None:
-        is_role_mismatch = "whose privileges" in reason  # in the server's detail
+        is_role_mismatch = "whose privileges" in reason  # The server's error detail says so.
         self._process.has_other_role |= is_role_mismatch
         self.lose(f"{reason}: {ONE_ROLE}" if is_role_mismatch else reason)
 
     def note_refusal(self, reason: str) -> None:
-        """During a hand-over or a run's record, only its answer tells whether this is a loss."""
+        """Handles a refused renewal. During a hand-over or record, it may not be a loss."""
         self._refusal = reason
         if not self.is_handing_over and self.state not in STOPPED:
             self.lose(reason)
@@ -275,7 +287,7 @@ class Tenure:
 
     @contextmanager
     def hand_over_timeout(self, alarm: Job) -> Iterator[None]:
-        """Runs a job, which must not wait, if the block takes longer than an answer may."""
+        """Runs `alarm`, which must not block, if the block exceeds the attempt timeout."""
         self._process.clock.set(alarm, clock() + self.timing.attempt_timeout)
         try:
             yield

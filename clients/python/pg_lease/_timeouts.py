@@ -32,8 +32,8 @@ RELEASE_TIMEOUT = 5  # The caller should not wait long for a lease that expires 
 LOST_RELEASE_TIMEOUT = 1  # After a loss, the server is probably unreachable.
 FENCE_TIMEOUT = 0.2  # The fence that blocks a release may belong to the caller.
 RELEASE_BACKOFF = 0.3  # A release or record pauses at least this long after a repeated error.
-MIN_LOCK_BACKOFF = 0.02  # A release or record that meets a lock doubles its pause from this value,
-MAX_LOCK_BACKOFF = 0.5  # up to this one.
+MIN_LOCK_BACKOFF = 0.02  # A release or record that meets a lock first pauses this long.
+MAX_LOCK_BACKOFF = 0.5  # The pause doubles up to this value.
 COMMIT_POLL_INTERVAL = 0.01  # A deferred release checks the driver's transaction status this often.
 
 # Connections

@@ -1,8 +1,8 @@
-"""Orders the callers that wait for a lease, and runs their waits on the server.
+"""Queues the callers that wait for a lease, and runs their waits on the server.
 
-Invariant: callers that wait for the same names form a queue, and only the first one asks the
-server. The oldest of these queues may each occupy a connection. Unless the application or its
-pool sets a limit, that is four of them, and one more at a time while the server has room.
+Invariant: callers that wait for the same names form a queue, and only the first of them contacts
+the server. The oldest queues each get a connection, and the others poll. Unless the application or
+its pool sets a limit, four queues get one, and more while the server has spare slots.
 """
 
 import math
@@ -35,6 +35,12 @@ _BY_GREENLETS = (
 
 
 class Waits:
+    """The queues inside the process, and the limit on waiters with a connection.
+
+    Acquisitions call it from any thread, and each wait on the server runs in a worker. `_lock`
+    protects the queues and the adaptive limit.
+    """
+
     def __init__(
         self,
         connections: Connections,
@@ -50,7 +56,7 @@ class Waits:
         self._option = limit
         self._share_of_pool = (int(pool_size) - 1) // 2 if has_pool else None
         self._adapts = limit is None and not has_pool
-        self._adaptive = _MIN_WAITS  # the limit, if it follows the room in the server
+        self._adaptive = _MIN_WAITS  # This limit follows the server's spare slots.
         self._is_server_full = False
         self._next_check = 0.0
         self._has_warned = False
@@ -58,7 +64,10 @@ class Waits:
         self._queues: dict[tuple[str, ...], dict[Tenure, Latch]] = {}
 
     def enter(self, tenure: Tenure) -> Latch:
-        """Returns the event of its turn. May be repeated."""
+        """Joins the queue if necessary.
+
+        The returned latch is set when the tenure is at the front.
+        """
         with self._lock:
             queue = self._queues.setdefault(tenure.names, {})
             at_front = queue.setdefault(tenure, Latch())
@@ -67,12 +76,13 @@ class Waits:
             return at_front
 
     def leave(self, tenure: Tenure) -> None:
-        """May be repeated, also after a signal handler has interrupted it."""
+        """Leaves the queue. It is safe to call again, even after a signal has interrupted it."""
         with self._lock:
             queue = self._queues.get(tenure.names)
             if queue is None:
                 return
-            if next(iter(queue), tenure) is tenure:  # the others count as the youngest queue
+            # The remaining waiters become the youngest queue.
+            if next(iter(queue), tenure) is tenure:
                 del self._queues[tenure.names]
                 self._queues[tenure.names] = queue
             queue.pop(tenure, None)
@@ -80,7 +90,8 @@ class Waits:
                 next(iter(queue.values())).set()
             else:
                 del self._queues[tenure.names]
-            if self._adapts and len(self._queues) < self._adaptive:  # the room may be gone later
+            # The spare slots may be gone by the time they are needed again.
+            if self._adapts and len(self._queues) < self._adaptive:
                 self._adaptive, self._is_server_full = max(len(self._queues) + 1, _MIN_WAITS), False
 
     def first(self, tenure: Tenure) -> Tenure:
@@ -98,7 +109,7 @@ class Waits:
         return False
 
     def claim_slot_check(self) -> bool:
-        """Returns true for the one caller that has to send `check_spare_slots` now."""
+        """Returns true for the one waiter that has to send `check_spare_slots` now."""
         with self._lock:
             is_due = self._is_server_full and clock() >= self._next_check
             if is_due:
@@ -106,14 +117,14 @@ class Waits:
             return is_due
 
     def check_spare_slots(self, timing: Timing, session: Session) -> None:
-        """Lets one more name wait if the server has emptied. Its wait then asks for the next."""
+        """Lets one more name wait on the server if slots have become free there."""
         if session.has_spare_slots(clock() + timing.attempt_timeout):
             count = self._connections.count_waits()
             with self._lock:
                 self._adaptive, self._is_server_full = max(self._adaptive, count + 1), False
 
     def _limit(self) -> tuple[float, str]:
-        """Returns how many names may wait on the server, and the warning about further ones."""
+        """Returns how many names may wait on the server, and the warning for additional ones."""
         if self._option is not None:
             wanted, warning = self._option, ""
         elif self._share_of_pool is not None:
@@ -126,7 +137,7 @@ class Waits:
         return (allowed, _BY_POLICY) if allowed < wanted else (wanted, warning)
 
     def send(self, call: Call, may_block: bool) -> None:
-        """Starts a call that waits on the server. A signal could not end psycopg2's wait here."""
+        """Runs a wait in a worker, because a signal could not interrupt psycopg2 in this thread."""
         self._threads.submit(partial(self._execute, call))
 
     def _execute(self, call: Call) -> None:
@@ -149,7 +160,7 @@ class Waits:
         completion.set()
 
     def _adapt(self, session: Session, call: Call) -> None:
-        """Lets one more wait follow this one if the server has room, and else one less."""
+        """Raises the limit by one if the server has spare slots, and lowers it by one otherwise."""
         count = self._connections.count_waits()
         if not self._adapts or count < _MIN_WAITS:
             return

@@ -1,7 +1,7 @@
-"""Threads for jobs that may wait.
+"""Threads for background jobs that may block.
 
-Invariant: no job waits for another one, because the last free thread starts its successor before
-it runs a job. So `submit` starts no thread and takes no lock, and the clock may call it.
+Invariant: no job waits for another, because the last free thread starts a successor before it runs
+a job. `submit` therefore starts no thread and takes no lock, and the clock may call it.
 """
 
 import queue
@@ -13,12 +13,16 @@ from ._clock import Clock, Job, clock, run_safely, start_thread
 
 
 class Workers:
-    """Unlike a ThreadPoolExecutor, lets idle threads end, and does not delay the program's exit."""
+    """A thread pool whose idle threads exit, and which never delays the program's exit.
+
+    Any thread may submit a job. `_lock` protects the count of free threads and the removal of jobs.
+    """
 
     def __init__(self, timer: Clock) -> None:
         self._timer = timer
         self._jobs: deque[Job] = deque()
-        self._sleepers: list[queue.SimpleQueue[None]] = []  # one queue for all would wake two
+        # Each sleeping thread has its own queue, because a shared one would wake two threads.
+        self._sleepers: list[queue.SimpleQueue[None]] = []
         self._lock = threading.Lock()
         self._free = 1
         self._is_closed = False
@@ -29,7 +33,7 @@ class Workers:
         self._wake()
 
     def close(self) -> None:
-        """Ends each thread as soon as it finds no job."""
+        """Lets each thread exit as soon as no job is left."""
         self._is_closed = True
         for sleeper in self._sleepers.copy():
             sleeper.put(None)
@@ -72,7 +76,7 @@ class Workers:
         return is_needed
 
     def _count(self, threads: int = 0) -> None:
-        """Notes a change of the free threads, and starts one if none is left."""
+        """Adjusts the count of free threads, and starts a thread if none is left."""
         with self._lock:
             self._free += threads
             if self._free:
@@ -80,7 +84,7 @@ class Workers:
             self._free = 1
         try:
             start_thread(self._work)
-        except RuntimeError:  # the process may have no more threads at the moment
+        except RuntimeError:  # The process has reached its thread limit for now.
             with self._lock:
                 self._free -= 1
             self._timer.set(self._count, clock() + 0.05)

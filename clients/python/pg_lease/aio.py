@@ -1,6 +1,6 @@
-"""Leases for asyncio. A task that has lost its lease is cancelled.
+"""Leases for asyncio. When a lease is lost, the task that holds it is cancelled.
 
-Threads renew the leases, so an event loop that is busy does not lose them.
+Renewals run in threads, so a busy event loop does not cause a loss.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ __all__ = ["Error", "Event", "Lease", "Leases", "Lost", "NotAcquired"]
 
 
 class _Inbox:
-    """The jobs of other threads for one event loop. Many of them need only one wake-up."""
+    """Passes jobs from any thread to one event loop, with one wake-up for many jobs and no lock."""
 
     def __init__(self) -> None:
         self._jobs: deque[Job] = deque()
@@ -53,13 +53,13 @@ class _Inbox:
             after_round(functools.partial(self._wake, loop))
 
     def _wake(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Sets the flag only now, so that no thread relies on the round of another one."""
+        """Sets the flag only now, so that no thread depends on the round of another one."""
         if self._is_due or not self._jobs:
             return
         self._is_due = True
         try:
             loop.call_soon_threadsafe(self._run)
-        except RuntimeError:  # the loop is closed
+        except RuntimeError:  # The loop is closed.
             self._is_due = False
             self._jobs.clear()
 
@@ -73,7 +73,7 @@ _inboxes: WeakKeyDictionary[asyncio.AbstractEventLoop, _Inbox] = WeakKeyDictiona
 
 
 def _in_loop(job: Job) -> Job:
-    """Returns a function with which any thread runs the job in the current event loop."""
+    """Returns a function that any thread can call to run the job in the current event loop."""
     loop = asyncio.get_running_loop()
     inbox = _inboxes.get(loop) or _inboxes.setdefault(loop, _Inbox())
     return functools.partial(inbox.put, loop, job)
@@ -87,11 +87,11 @@ async def _wait(latch: Latch) -> None:
 
 
 def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
-    """Returns how a framework runs a blocking function of `db`. Returns None for a driver."""
+    """Returns the framework's way to run a blocking function on `db`, or None for a driver."""
     if fence.is_django(db):
         to_async = sys.modules["asgiref.sync"].sync_to_async
         return lambda function, *arguments: to_async(function)(db, *arguments)
-    if hasattr(db, "session_factory"):  # an async_scoped_session
+    if hasattr(db, "session_factory"):  # This is an async_scoped_session.
         db = db()
     if hasattr(db, "run_sync"):
         return functools.partial(db.run_sync)
@@ -101,13 +101,14 @@ def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
 
 
 class Lease(BaseLease):
-    """A lease that is held, or several. `async with lease:` releases them at the end.
+    """A lease that you hold, or several. Use `async with lease:` to release it.
 
-    If the lease is lost meanwhile, the body is cancelled, and the statement raises Lost.
+    If the lease is lost, the block is cancelled and `async with` raises Lost.
 
-    The methods are those of `pg_lease.Lease`. Their argument `db` is an AsyncConnection of psycopg,
-    a connection of asyncpg, or an AsyncSession or AsyncConnection of SQLAlchemy. Django has
-    transactions only in plain functions. There, call `async_to_sync(lease.fence)(connection)`.
+    The methods match those of `pg_lease.Lease`. For `db`, pass a psycopg AsyncConnection, an
+    asyncpg connection, or a SQLAlchemy AsyncSession or AsyncConnection. Django supports
+    transactions only in synchronous functions, so call `async_to_sync(lease.fence)(connection)`
+    there.
     """
 
     _current = ContextVar("pg_lease.aio.Lease")
@@ -115,7 +116,7 @@ class Lease(BaseLease):
     def __init__(self, tenure: Tenure, releases: Releases) -> None:
         super().__init__(tenure, releases)
         self._task: asyncio.Task[Any] | None = None
-        self._cancels = 0  # requests to cancel the task that are not ours
+        self._cancels = 0  # This many cancellations were pending when the block began.
         self._cancelled: asyncio.Task[Any] | None = None
 
     async def __aenter__(self) -> "Lease":
@@ -136,22 +137,23 @@ class Lease(BaseLease):
         if self._withdraw_cancel() and kind is asyncio.CancelledError:
             error = None
             try:
-                await asyncio.sleep(0)  # all tasks of an outage stop before their releases begin
+                # In an outage, this lets all tasks stop before their releases begin.
+                await asyncio.sleep(0)
             except BaseException:
                 self._stop(None, may_block=False)
                 raise
         await self._leave(error)
 
     async def release(self) -> None:
-        """Releases the lease, as `pg_lease.Lease.release`."""
+        """Releases the lease. See `pg_lease.Lease.release`."""
         self._require_outcome()
         self._task = None
         await self._leave(None)
 
     async def fence(self, db: Any) -> None:
-        """Lets the transaction of `db` commit only before the next owner gets the lease.
+        """Guarantees that the transaction of `db` can commit only before the lease changes owner.
 
-        Call it first in the transaction that writes. Raises Lost if the lease is lost.
+        Await it at the start of each transaction that writes. Raises Lost if the lease is lost.
         """
         if bridge := _bridge(db):
             await bridge(self._fence)
@@ -160,7 +162,10 @@ class Lease(BaseLease):
             self._note_fence(db, await self._query_driver(db, self._tenure.statements.fence))
 
     async def finish(self, db: Any, detail: str | None = None) -> None:
-        """Records the success of the run in the transaction, as `pg_lease.Lease.finish`."""
+        """Records the success of the run in the transaction of `db`.
+
+        See `pg_lease.Lease.finish`.
+        """
         if bridge := _bridge(db):
             await bridge(self._finish, detail)
         else:
@@ -169,14 +174,14 @@ class Lease(BaseLease):
             self._note_fence(db, result)
 
     async def set_note(self, db: Any, note: str | None) -> None:
-        """Sets a note, as `pg_lease.Lease.set_note`."""
+        """Publishes a note in the `leases` view. See `pg_lease.Lease.set_note`."""
         if bridge := _bridge(db):
             await bridge(self._set_note, note)
         elif not await self._query_driver(db, self._tenure.statements.set_note, note=note):
             raise self._lose_refused()
 
     async def hand_over(self, db: Any, successor: str | None = None) -> bool:
-        """Hands the lease over, as `pg_lease.Lease.hand_over`. A cancelled call loses the lease."""
+        """Hands the lease over. See `pg_lease.Lease.hand_over`. Cancelling it loses the lease."""
         try:
             return await self._try_hand_over(db, successor)
         except asyncio.CancelledError:
@@ -206,18 +211,19 @@ class Lease(BaseLease):
             self._task.cancel()
 
     def _withdraw_cancel(self) -> bool:
-        """Returns whether the loss has cancelled the task, and nothing else has."""
+        """Undoes the cancellation for a loss. Returns true if it was the only one."""
         task, self._cancelled = self._cancelled, None
         return bool(task and task.uncancel() <= self._cancels)
 
     def _loss(self) -> Lost:
-        with suppress(RuntimeError):  # called by a thread without an event loop
+        with suppress(RuntimeError):  # The calling thread may have no event loop.
             if asyncio.current_task() is self._task:
-                self._task = None  # gets an error, so a cancel would only disturb its cleanup
+                # The task is about to get Lost, so cancelling it would only disturb its cleanup.
+                self._task = None
         return super()._loss()
 
     async def _query_driver(self, db: Any, statement: str, **arguments: object) -> str | None:
-        """Returns the first value of the answer, or None if it has no row."""
+        """Returns the first value of the result, or None if it has no row."""
         arguments |= self._tenure.parameters
         with self._guard_statement():
             if hasattr(db, "fetch"):  # asyncpg
@@ -273,7 +279,10 @@ def _enterable(function: Callable[P, Coroutine[Any, Any, Lease]]) -> Callable[P,
 
 
 class Leases(BaseLeases):
-    """Takes leases in one database, as `pg_lease.Leases`. Also takes an AsyncConnectionPool."""
+    """Acquires leases for asyncio.
+
+    See `pg_lease.Leases`. It also accepts an AsyncConnectionPool.
+    """
 
     _has_loop = True
 
@@ -291,7 +300,7 @@ class Leases(BaseLeases):
         wait: Seconds | None = 0,
         **options: Unpack[RunOptions],
     ) -> bool:
-        """Runs `await work(lease)` while this process holds the lease, as `pg_lease.Leases.run`."""
+        """Acquires the lease, awaits `work(lease)`, and releases it. See `pg_lease.Leases.run`."""
         if not callable(work):
             raise TypeError(f"the work must be an async function, not {type(work).__name__}")
         lease = await self._acquire(name, *checked(ttl, wait, **options))
@@ -313,7 +322,7 @@ class Leases(BaseLeases):
         wait: Seconds | None = 0,
         **options: Unpack[RunOptions],
     ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Coroutine[Any, Any, R | None]]]:
-        """Decorates an async function, as `pg_lease.Leases.exclusive`."""
+        """Decorates an async function to run under the lease. See `pg_lease.Leases.exclusive`."""
         name_of = naming(name)
         checked(ttl, wait, **options)
 
@@ -345,7 +354,7 @@ class Leases(BaseLeases):
         keep: Seconds | None = None,
         grace: Seconds | None = None,
     ) -> Lease | None:
-        """Takes the lease if it is available now. Else returns None."""
+        """Acquires the lease if it is available now, and otherwise returns None."""
         lease = await self._acquire(name, *checked(ttl, 0, keep, grace))
         return lease if isinstance(lease, Lease) else None
 
@@ -359,9 +368,9 @@ class Leases(BaseLeases):
         keep: Seconds | None = None,
         grace: Seconds | None = None,
     ) -> Lease:
-        """Waits in the queue for the lease, as `pg_lease.Leases.acquire`. A cancel ends it.
+        """Waits for the lease. See `pg_lease.Leases.acquire`.
 
-        Await the result, or use it in `async with`.
+        Await the result, or use it in `async with`. To stop waiting, cancel the task.
         """
         lease = await self._acquire(name, *checked(ttl, wait, keep, grace))
         if isinstance(lease, Tenure):
@@ -369,20 +378,20 @@ class Leases(BaseLeases):
         return lease
 
     async def release_all(self, owner: str) -> list[str]:
-        """Releases all leases of an owner, as `pg_lease.Leases.release_all`."""
-        await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
+        """Releases all leases of an owner. See `pg_lease.Leases.release_all`."""
+        await asyncio.sleep(0)  # A pending cancellation must arrive before anything is sent.
         self._source.note_caller()
         return await asyncio.to_thread(self._release_all, owner)
 
     async def close(self) -> None:
-        """Ends all waits and work, as `pg_lease.Leases.close`."""
+        """Fails waiting calls, and cancels all holders. See `pg_lease.Leases.close`."""
         await asyncio.to_thread(self._close)
 
     async def _acquire(self, name: Names, timing: Timing, run: Run | None) -> Lease | Tenure:
-        """Returns the tenure if the lease was not acquired."""
+        """Returns the lease, or the tenure if the lease was not acquired."""
         task = asyncio.current_task()
         if task and task.cancelling():
-            await asyncio.sleep(0)  # delivers an earlier cancel before the server is asked
+            await asyncio.sleep(0)  # A pending cancellation must arrive before anything is sent.
         components, acquisition = self._prepare(name, timing, run, task)
         tenure = acquisition.tenure
         try:

@@ -1,6 +1,6 @@
-"""Aids for the tests of an application.
+"""Helpers for your application's tests.
 
-The library commits on its own connections, so the ROLLBACK of a test frees no lease.
+The library commits on its own connections, so rolling back a test's transaction frees no lease.
 """
 
 from ._db.session import Session
@@ -22,13 +22,13 @@ _FORGET = (
 
 
 def free_all(leases: BaseLeases) -> None:
-    """Frees all held and cooling leases of the role in the database, and forgets its runs.
+    """Frees all of the role's held and cooling leases in the database, and forgets its runs.
 
-    This includes the leases of other processes, so use it only in a test database. Work of `leases`
-    that still runs is told of its loss. Then `leases` has no idle connection, so a test runner can
-    drop the database. The next call connects again.
+    This includes the leases of other processes, so use it only in a test database. Code that still
+    holds a lease through `leases` sees a loss. Afterwards `leases` has no idle connection, so that
+    your test runner can drop the database. The next call connects again.
 
-    With an AsyncConnectionPool, give this function a `Leases` with a connection string.
+    If you use an AsyncConnectionPool, pass a separate `Leases` with a connection string.
     """
 
     def free(session: Session, until: float) -> None:
@@ -48,9 +48,9 @@ def free_all(leases: BaseLeases) -> None:
 
 
 def lose(leases: BaseLeases, name: str) -> None:
-    """Tells the work that holds this lease through `leases` of a loss, as a silent server would.
+    """Simulates the loss of a lease that is held through `leases`, as in a network partition.
 
-    The lease is released when the work ends. Raises Error if `leases` does not hold it.
+    The lease is released when its holder stops. Raises Error if `leases` does not hold it.
     """
     in_use = (tenure for components in leases._all_components() for tenure in components.in_use())
     tenures = [tenure for tenure in in_use if name in tenure.names]

@@ -1,8 +1,8 @@
-"""Opens connections, and keeps the idle ones for the renewer, the calls and the waits.
+"""Hands out connections to the renewer, calls and waiters, and keeps the idle ones.
 
-Invariant: while a lease is held, the last idle connection is left to the renewer. That is the
-connection of the grant, so one lease needs one connection, and a full server costs no lease.
-In a shortage, calls share that connection with the renewer, and waits give theirs up.
+Invariant: while a lease is held, the last idle connection is reserved for the renewer. It is the
+one that acquired the lease, so one lease needs one connection, and a full server causes no loss. In
+a shortage, calls share that connection with the renewer, and waiters give theirs up.
 """
 
 import math
@@ -24,7 +24,7 @@ from .sources import Source
 
 
 class Purpose(IntEnum):
-    """The user of a connection, in the order of urgency."""
+    """What a connection is needed for, in order of urgency."""
 
     RENEWAL = 0
     CALL = 1
@@ -32,6 +32,8 @@ class Purpose(IntEnum):
 
 
 class _Request:
+    """A thread that is waiting for a connection, with the errors of its attempts so far."""
+
     def __init__(self, purpose: Purpose, timeout: int) -> None:
         self.purpose = purpose
         self.timeout = timeout
@@ -43,6 +45,13 @@ class _Request:
 
 
 class Connections:
+    """The library's own small pool. It asks `Policy` whether to connect or to borrow.
+
+    Any thread checks sessions out and in. Workers do the connecting, and the timer schedules the
+    maintenance. `_lock` protects the collections of sessions, requests and attempts, and is never
+    held while connecting or during a statement.
+    """
+
     def __init__(
         self,
         source: Source,
@@ -52,9 +61,9 @@ class Connections:
         timer: Clock,
         threads: Workers,
     ) -> None:
-        """tenures: The leases that are held or awaited. They keep one borrowed connection."""
-        self.is_reserving = False  # the renewer has leases
-        self.is_retired = False  # a new connection would have another user than the leases
+        """`tenures` are the held or awaited leases. While any exist, one connection is kept."""
+        self.is_reserving = False  # The renewer has leases, so it needs a reserved connection.
+        self.is_retired = False  # A new connection would have another role than the leases.
         self._source = source
         self._policy = Policy(source)
         self.connector = Connector(source, self._policy, alarms, threads)
@@ -64,22 +73,23 @@ class Connections:
         self._threads = threads
         self._lock = threading.Lock()
         self._open: weakref.WeakSet[Session] = weakref.WeakSet()
-        self._idle: list[Session] = []  # the one that was used last is at the end
+        self._idle: list[Session] = []  # The most recently used session is at the end.
         self._renewing: set[Session] = set()
-        self._waiting: dict[Session, None] = {}  # the oldest first
+        self._waiting: dict[Session, None] = {}  # The sessions of waiters are ordered oldest first.
         self._requests: list[_Request] = []
-        self._attempts: dict[Route, list[float]] = {route: [] for route in Route}  # when they began
+        # These are the start times of the attempts in progress.
+        self._attempts: dict[Route, list[float]] = {route: [] for route in Route}
         self._shortage_until = 0.0
-        self._last_error: Exception | None = None  # of the last attempt
+        self._last_error: Exception | None = None  # The last attempt failed with this.
         self._next_replacement = 0.0
         self._is_counting = False
         self._maintained_at = clock()
         self._maintain()
 
     def check_out_own(self) -> Session | None:
-        """Takes an idle connection for a call in the caller's thread.
+        """Checks out an idle own connection for a call in the caller's thread.
 
-        A signal handler there can drop the connection, which would cost a pool its place.
+        It never returns a borrowed one, because a signal handler could make the pool lose it.
         """
         with self._lock:
             is_own = self._idle and not self._idle[-1].is_borrowed
@@ -87,9 +97,9 @@ class Connections:
         return session if session and self._is_alive(session) else None
 
     def check_out(self, purpose: Purpose, timeout: int, until: float = math.inf) -> Session:
-        """Raises Unconnected if there is no connection by that time, or within `total_timeout`.
+        """Returns a connection, or raises Unconnected at `until` or after `total_timeout`.
 
-        timeout: The driver's limit for a login, unless the application has set one.
+        `timeout` is the driver's connect timeout, unless the application has set its own.
         """
         with self._lock:
             session = self._take_idle(purpose)
@@ -112,6 +122,7 @@ class Connections:
                 return request.session
 
     def check_in(self, session: Session) -> None:
+        """Keeps a session as idle, or closes it if it is broken or the pool may need its slot."""
         is_contended = session.is_borrowed or self._policy.prefers_pool
         if is_contended and self._policy.has_choice:
             self._timer.ensure(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
@@ -139,14 +150,14 @@ class Connections:
         return len(self._waiting)
 
     def max_waits(self) -> float:
-        """Waits that the pool cannot serve log in, as far as the CONNECTION LIMIT has room."""
+        """Waiters borrow what the pool can spare, and then connect as far as the limit allows."""
         return self._policy.pool_slots_for_waits() + self._policy.spare_slots()
 
     def total_timeout(self, timeout: int) -> float:
         return self._source.total_timeout(timeout)
 
     def timeout_error(self) -> Exception:
-        """Returns the error for a call that has got no connection in time."""
+        """Returns the error for a call that got no connection in time."""
         error = self._last_error
         if self._attempts[Route.CONNECT] and not error:
             return self.connector.timeout_error()
@@ -156,27 +167,27 @@ class Connections:
         return error or Unconnected("no connection in time: other calls occupy all of them")
 
     def close_idle(self) -> None:
-        """Closes the idle connections, except that of the renewer."""
+        """Closes the idle connections, except the one reserved for the renewer."""
         self._close_idle(lambda: self._idle[: len(self._idle) - self._reserved()])
 
     def suspect_all(self) -> None:
-        """Follows a failure of one connection that the others, also the pool's, probably share."""
+        """Handles a failure that all idle connections probably share, including the pool's."""
         self.connector.suspect_pool()
         self.close_idle()
 
     def return_borrowed(self) -> None:
-        """Leaves the place of an idle connection to the pool, if no lease needs it."""
+        """Frees the idle connections that the pool may need, unless a lease needs them."""
         if self._source.can_borrow and not self._tenures:
             close_own = self._policy.prefers_pool
             self._close_idle(lambda: [each for each in self._idle if close_own or each.is_borrowed])
 
     def catch_up(self) -> None:
-        """Precedes a call. The timer has stood still if the process was frozen."""
+        """Closes expired connections before a call, in case the process was frozen."""
         if clock() > self._maintained_at + timeouts.IDLE_TIMEOUT / 10:
             self._close_unused()
 
     def close(self) -> None:
-        """Closes the idle connections, and the others when they come back."""
+        """Closes the idle connections now, and the others when they are checked in."""
         self._max_idle = 0
         self._close_idle(self._idle.copy)
 
@@ -184,16 +195,19 @@ class Connections:
         return self.is_reserving and not self._renewing
 
     def _take_idle(self, purpose: Purpose) -> Session | None:
-        """Takes an idle connection that no more urgent user needs. The caller has the lock."""
+        """Takes an idle connection unless a more urgent user needs it.
+
+        The caller holds the lock.
+        """
         is_renewal, is_wait = purpose is Purpose.RENEWAL, purpose is Purpose.WAIT
         must_connect = is_wait and self._must_connect(purpose)
         if is_renewal:
             spare: float = 0
         elif clock() < self._shortage_until or (self.is_retired and not is_wait):
             spare = math.inf if is_wait else 0
-        elif must_connect and self._policy.prefers_pool:  # releases have a place in the pool
+        elif must_connect and self._policy.prefers_pool:  # Releases can borrow from the pool.
             spare = self._reserved()
-        else:  # many waits can fill the server, so all but the first leave one for releases
+        else:  # Waiters can fill the server, so all but the first leave one for releases.
             spare = self._reserved() or (is_wait and bool(self._waiting))
         if len(self._idle) <= spare or (must_connect and self._idle[-1].is_borrowed):
             return None
@@ -205,14 +219,14 @@ class Connections:
         return session
 
     def _must_connect(self, purpose: Purpose) -> bool:
-        """Returns true for a wait that the pool must not serve. The caller has the lock."""
+        """Returns true for a waiter that must not borrow. The caller holds the lock."""
         if purpose != Purpose.WAIT or not self._policy.has_choice:
             return False
         borrowed = sum(each.is_borrowed for each in self._waiting)
         return borrowed >= self._policy.pool_slots_for_waits()
 
     def _distribute(self) -> None:
-        """Passes idle connections to the requests. The caller has the lock."""
+        """Gives idle connections to the most urgent requests. The caller holds the lock."""
         for request in sorted(self._requests, key=lambda request: request.purpose):
             request.session = self._take_idle(request.purpose)
             if request.session:
@@ -220,7 +234,7 @@ class Connections:
                 request.changed.set()
 
     def _supply(self, request: _Request, began: float, until: float) -> None:
-        """Starts attempts until the request has a connection, from them or from another user."""
+        """Starts attempts until the request has a connection, either a new or a returned one."""
         source, errors = self._source, request.errors
         while True:
             request.changed = Latch()
@@ -243,7 +257,7 @@ class Connections:
             request.changed.wait(min(deadline, clock() + timeouts.POOL_TIMEOUT))
 
     def _routes(self, request: _Request) -> list[Route]:
-        """Returns how to get one more connection now, in the order of preference."""
+        """Returns the routes by which to get another connection now, in order of preference."""
         is_renewal, waited = request.purpose == Purpose.RENEWAL, clock() - request.began
         replaces_unresponsive = is_renewal and bool(self._renewing)
         if self.is_retired and self._open and not replaces_unresponsive:
@@ -267,11 +281,11 @@ class Connections:
         return not self._source.can_connect or self._source.is_full()
 
     def _count_own(self) -> int:
-        """The caller has the lock."""
+        """The caller holds the lock."""
         return sum(not session.is_borrowed for session in self._open)
 
     def _share(self, request: _Request) -> bool:
-        """Returns whether the request has got the renewer's connection. Else ends a wait."""
+        """Starts a shortage. Gives the request the renewer's connection, or else cancels a wait."""
         with self._lock:
             self._shortage_until = clock() + timeouts.SHORTAGE_WINDOW
             self._distribute()
@@ -280,7 +294,7 @@ class Connections:
         return bool(request.session)
 
     def _attempt(self, request: _Request, route: Route) -> None:
-        """Connects in another thread, because nothing can end that call of a driver or pool."""
+        """Connects or borrows in a worker, because nothing can interrupt the driver or the pool."""
 
         def job() -> None:
             try:
@@ -304,7 +318,7 @@ class Connections:
         self._threads.submit(job)
 
     def _add(self, request: _Request, route: Route) -> None:
-        """Makes a session for whichever request is the most urgent."""
+        """Opens a session, which goes to whichever request is then the most urgent."""
         policy, began = self._policy, clock()
         is_probe = route == Route.BORROW and policy.is_limit_unknown
         is_first_in_pool = is_probe and self._source.is_empty()
@@ -317,7 +331,7 @@ class Connections:
         if is_first_in_pool:
             policy.note_pool_connected()
         if is_probe and not policy.prefers_pool and clock() < began + timeouts.FALLBACK_TIMEOUT:
-            # The loan has only shown that the library may log in. The pool stays as it was.
+            # This connection was borrowed only to read the limit, so the pool is left as it was.
             session.is_reusable = not is_first_in_pool
             session.close()
             return
@@ -327,7 +341,7 @@ class Connections:
         self.check_in(session)
 
     def _watch_pool(self) -> None:
-        """Replaces an idle connection whose place the application may need."""
+        """Replaces an idle connection whose slot the application may need."""
         for kept in self._idle[-1:]:
             if self.is_retired or not (kept.is_borrowed or self._policy.prefers_pool):
                 return
@@ -340,10 +354,11 @@ class Connections:
                 self._threads.submit(partial(self._replace, kept, route))
 
     def _replace(self, kept: Session, route: Route) -> None:
-        with suppress(Exception):  # the connection stays
+        with suppress(Exception):  # If this fails, the old connection stays.
             spare = new = self.connector.open(route, timeouts.CONNECT_TIMEOUT)
             with self._lock:
-                if kept in self._idle and new.user == kept.user:  # the leases need their role
+                # Only the same role can renew the leases.
+                if kept in self._idle and new.user == kept.user:
                     new.idle_since, spare = kept.idle_since, kept
                     self._idle[self._idle.index(kept)] = new
                     self._open.add(new)
@@ -351,7 +366,7 @@ class Connections:
         self._next_replacement = clock() + timeouts.FALLBACK_TIMEOUT
 
     def _is_alive(self, session: Session) -> bool:
-        """Closes a connection that has ended."""
+        """Returns false, and closes the session, if the server has ended its connection."""
         has_just_responded = not session.is_borrowed and clock() < session.idle_since + 0.001
         if not has_just_responded and session.has_ended:
             session.is_reusable = False
@@ -360,7 +375,8 @@ class Connections:
 
     def _maintain(self) -> None:
         if self._idle:
-            self._threads.submit(self._close_unused)  # a pool may wait, or call a hook
+            # This needs a worker, because a pool may block or call a hook.
+            self._threads.submit(self._close_unused)
         else:
             self._maintained_at = clock()
         if self._open and not self.is_retired:
@@ -372,16 +388,16 @@ class Connections:
         self._timer.set(self._maintain, clock() + 1)
 
     def _count(self) -> None:
-        """Counts the server's connections on an idle one, which does not count as its use."""
+        """Counts the server's connections on an idle session, without resetting its idle time."""
         with self._lock:
             session = self._take_idle(Purpose.RENEWAL)
         if session:
             idle_since = session.idle_since
-            with suppress(Exception):  # the count stays due
+            with suppress(Exception):  # If this fails, the count remains due.
                 self._policy.count(session, clock() + timeouts.CONNECT_TIMEOUT)
             self.check_in(session)
             session.idle_since = idle_since
-        elif not self._policy.prefers_pool:  # a wait can occupy the only connection for days
+        elif not self._policy.prefers_pool:  # A waiter can occupy the only connection for days.
             try:
                 self.connector.open(Route.CONNECT, timeouts.CONNECT_TIMEOUT).close()
             except Exception:
@@ -389,7 +405,7 @@ class Connections:
         self._is_counting = False
 
     def _free_slots(self) -> None:
-        """Moves the renewer and the waits to the pool, after the limit has become tight."""
+        """Moves the renewer and the waiters to the pool, after the limit has become tight."""
         self._timer.ensure(self._watch_pool, 0)
         with self._lock:
             waits = [each for each in self._waiting if each.assumes_spare_slots]

@@ -1,7 +1,7 @@
-"""Makes sessions of the connections of a source, and notices when the source gets another user.
+"""Turns a source's connections into sessions, and notices when the source switches roles.
 
-Invariant: an error of a login says that the server was not asked, unless the first login is
-refused for good.
+Invariant: a failure to connect is raised as Unconnected, and can be retried, unless the very first
+connection is refused because of the configuration.
 """
 
 import math
@@ -16,19 +16,22 @@ from .sources import CONSTANT_IDENTITY, Identity, Source
 
 
 class Connector:
+    """Opens sessions. Several workers call it at once, without a lock."""
+
     def __init__(self, source: Source, policy: Policy, alarms: Clock, threads: Workers) -> None:
-        self.blocks_process = False  # see the driver
+        self.blocks_process = False  # This is copied from the driver of the latest session.
         self._source = source
         self._policy = policy
         self._clock = alarms
         self._threads = threads
-        self._server_of_pool = Server()  # to ask only once
+        self._server_of_pool = Server()  # Borrowed sessions share this, which saves a query each.
         self._pool_suspect_until = 0.0
-        self._first: Identity | None = None  # of the first connection that has succeeded
-        self._user = ""  # of that connection
+        # This is the source's identity at the first successful connection.
+        self._first: Identity | None = None
+        self._user = ""  # The first successful connection had this user.
 
     def open(self, route: Route, timeout: int) -> Session:
-        """Waits for the driver or the pool, which nothing can interrupt."""
+        """Connects or borrows. It blocks in the driver or the pool, which nothing can interrupt."""
         try:
             session = self._connect(route, timeout)
             self._inspect(session, timeout)
@@ -51,16 +54,16 @@ class Connector:
         return self._source.is_temporary() or self.has_changed()
 
     def suspect_pool(self) -> None:
-        """Lets each borrowed connection respond before its use, for a minute.
+        """Requires each borrowed connection to respond before it is used, for a minute.
 
-        After a failover, all idle connections of the pool can hang, and a renewal has time for
-        only one or two. A new connection that works says nothing about them.
+        After a failover, all idle connections of the pool can hang, and a renewal has time to try
+        only one or two. A new connection that works proves nothing about them.
         """
         self._server_of_pool = Server()
         self._pool_suspect_until = clock() + timeouts.SUSPECT_WINDOW
 
     def timeout_error(self) -> Unconnected:
-        """Returns the error for a login that takes longer than its caller waits."""
+        """Returns the error for a connect that takes longer than its caller waits."""
         driver = self._source.driver
         kind = getattr(driver.errors, "ConnectionTimeout", driver.OperationalError)
         error = Unconnected(f"no connection in time: the server does not answer{self._advice()}")
@@ -77,10 +80,11 @@ class Connector:
             handle = source.borrow() if route == Route.BORROW else source.connect(timeout)
             session = Session(handle, route == Route.BORROW, self._clock, self._threads)
         except Exception as error:
-            # A server that refuses a connection answers at once.
+            # A server that refuses a connection responds immediately.
             if not self._first and clock() - began < 1 and source.is_refusal(error):
                 raise
-            if "timeout expired" in str(error):  # the caller gets this error of the driver
+            # The caller receives the driver's error, so it gets the advice.
+            if "timeout expired" in str(error):
                 error.args = (str(error).strip() + self._advice(),)
                 mark_as_timeout(error)
             raise Unconnected(one_line(error), sqlstate(error)) from error
@@ -101,6 +105,7 @@ class Connector:
             self._policy.inspect(session, until)
         except Exception as error:
             session.close()
-            if isinstance(error, Unanswered):  # but no call is in doubt
+            # No call of the application was sent, so nothing is in doubt.
+            if isinstance(error, Unanswered):
                 raise Unconnected(str(error), error.sqlstate) from error.__cause__
             raise

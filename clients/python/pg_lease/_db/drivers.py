@@ -1,7 +1,7 @@
-"""Hides the differences of psycopg 3 and psycopg2.
+"""Hides the differences between psycopg 3 and psycopg2.
 
-Invariant: each statement is a transaction of its own, and nothing is prepared by name. The answer
-is the first value as a text, whatever row factory the application has given the connection.
+Invariant: each statement is its own transaction, and nothing is prepared by name. The result is the
+first value as a string, whatever row factory the application has given the connection.
 """
 
 import ctypes
@@ -18,21 +18,21 @@ Arguments = Mapping[str, object]
 
 @cache
 def libpq_of(driver: Any) -> ctypes.CDLL:
-    """Returns the driver's libpq. Calls through ctypes do not keep the interpreter's lock."""
+    """Returns the driver's libpq. Calls through ctypes release the GIL."""
     if driver.__name__ == "psycopg2":
         return ctypes.CDLL(driver._psycopg.__file__)
     if driver.pq.__impl__ == "python":
         return ctypes.CDLL(driver.pq.misc.find_libpq_full_path())
-    # This also has the symbols of the libraries of the module.
+    # Loading the driver's extension module also exposes the libpq that it links to.
     return ctypes.CDLL(sys.modules[driver.pq.PGconn.__module__].__file__)
 
 
 def poller(descriptor: int, or_writable: bool = False) -> Callable[[int | None], object]:
-    """Returns a function that tells whether a socket has input, and waits if it gets None.
+    """Returns a function that checks a socket for input, and blocks if its timeout is None.
 
-    Needs no free file descriptor, unlike `selectors`.
+    Unlike `selectors`, it needs no free file descriptor.
     """
-    if not hasattr(select, "poll"):  # eventlet removes it
+    if not hasattr(select, "poll"):  # eventlet removes poll().
         writable = [descriptor] if or_writable else []
         return lambda timeout: any(select.select([descriptor], writable, [], timeout))
     poll = select.poll()
@@ -41,9 +41,10 @@ def poller(descriptor: int, or_writable: bool = False) -> Callable[[int | None],
 
 
 class _CancelRequest:
-    """Asks the server to end the current statement of a connection.
+    """Asks the server to cancel a connection's current statement.
 
-    psycopg2 and the C module of psycopg keep the interpreter's lock until the server has answered.
+    It calls libpq directly, because psycopg2 and `psycopg[c]` hold the GIL until the server
+    responds.
     """
 
     def __init__(self, libpq: ctypes.CDLL, pgconn: int) -> None:
@@ -65,7 +66,7 @@ def _cancel_request(driver: Any, db: Any, pgconn: int) -> Any:
 
 
 def _text(value: object) -> str:
-    """Returns a value in the text format of the server."""
+    """Formats a value in the server's text format."""
     if isinstance(value, str):
         return value
     if isinstance(value, bool):
@@ -106,7 +107,7 @@ class Psycopg:
             self._pgconn.consume_input()
         result = self._next_result()
         try:
-            # The commit can fail after the rows have come.
+            # The commit can fail after the rows have arrived.
             while later := self._next_result():
                 result = result if result.status == self._failed else later
         except self._driver.Error:
@@ -129,7 +130,7 @@ class Psycopg:
         if value is None:
             return None
         text = value if type(value) is str else _text(value)
-        if "\0" in text:  # libpq would cut the text there
+        if "\0" in text:  # libpq would truncate the string there.
             raise self._driver.DataError("a text for PostgreSQL cannot contain NUL")
         return text.encode(self._encoding)
 
@@ -171,7 +172,7 @@ class Psycopg2:
         """Has nothing to wait for, because signal handlers run after the statement."""
 
     def restore(self) -> None:
-        """Leaves the connection as its pool has lent it."""
+        """Restores the autocommit setting before the connection returns to its pool."""
         self._db.autocommit = self._was_autocommit
 
 
@@ -179,5 +180,5 @@ def driver_for(db: Any) -> Psycopg | Psycopg2:
     if not hasattr(db, "pgconn") and not hasattr(db, "pgconn_ptr"):
         raise TypeError(f"Leases needs connections of psycopg or psycopg2, not {type(db).__name__}")
     if db.info.transaction_status:
-        db.commit()  # the application has prepared the session, for example by SET ROLE
+        db.commit()  # A hook has set up the session, for example with SET ROLE.
     return Psycopg(db) if hasattr(db, "pgconn") else Psycopg2(db)

@@ -1,6 +1,6 @@
-"""Sends statements over a connection of the application, such as the fence of its transaction.
+"""Runs statements on the application's own connection, such as the fence of its transaction.
 
-Invariant: an object counts as being in a transaction only if its driver or framework says so.
+Invariant: a connection counts as being in a transaction only if its driver or framework says so.
 """
 
 import inspect
@@ -27,38 +27,38 @@ def is_in_transaction(db: Any) -> bool:
 
 
 class FencedTransaction:
-    """A transaction of the application that has passed a fence. Any thread may ask about it.
+    """A transaction of the application that has passed a fence. Any thread may check it.
 
-    The driver shows only whether the connection has a transaction, which can be a later one of
-    another user of the pool. The server knows the transaction by its ID.
+    The driver shows only whether the connection is in some transaction, which may be a later one of
+    another user of the pool. The server can tell them apart by the transaction ID.
     """
 
     def __init__(self, db: Any, transaction_id: str) -> None:
         # A connection that the application drops must still close, and so end its fence.
-        with suppress(TypeError):  # such as the proxy of asyncpg's pool
+        with suppress(TypeError):  # Some objects have no weak references, such as asyncpg's proxy.
             db = weakref.proxy(db)
         self._db = db
         self._id = transaction_id
         self._has_ended = False
 
     def seems_open(self) -> bool:
-        """Sends nothing. False is certain."""
+        """Asks only the driver. False is certain, but true may refer to a later transaction."""
         if self._has_ended:
             return False
-        with suppress(Exception):  # the connection is gone, or back in its pool
+        with suppress(Exception):  # The connection may be gone, or back in its pool.
             if hasattr(self._db, "is_in_transaction"):  # asyncpg
                 return bool(self._db.is_in_transaction())
             return not self._db.closed and bool(self._db.info.transaction_status)
         return False
 
     def verify(self, session: Session, until: float) -> None:
-        """Corrects `seems_open` by the answer of the server."""
+        """Asks the server whether the transaction is still open, and corrects `seems_open`."""
         if self.seems_open():
             self._has_ended = not session.query(IS_OPEN, {"id": self._id}, until)
 
 
 def first_value(cursor: Any, row: Any) -> str | None:
-    """Returns None without a row. The application chooses the type of the cursor's rows."""
+    """Returns a row's first value whatever the cursor's row type, or None without a row."""
     if row is None:
         return None
     if hasattr(cursor, "pgresult"):  # psycopg 3
@@ -72,26 +72,26 @@ def require_transaction(is_open: bool, call: str) -> None:
 
 
 def require_autocommit(is_open: bool, db: Any) -> None:
-    # A pipeline of psycopg commits at its end.
+    # A psycopg pipeline commits only at its end.
     if is_open or (hasattr(db, "pgconn") and db.pgconn.pipeline_status):
         raise Error("hand_over() needs a connection in autocommit mode, outside of a transaction")
 
 
 @contextmanager
 def disconnector(db: Any) -> Iterator[Job]:
-    """Gives a function with which another thread ends a driver's connection."""
+    """Yields a function that another thread can call to end a driver's connection."""
     if hasattr(db, "is_in_transaction"):  # asyncpg
         loop = sys.modules["asyncio"].get_running_loop()
         yield lambda: loop.call_soon_threadsafe(db.terminate)
     else:
-        # The protocol Connection has no fileno(). psycopg 3 has the socket in `info.pgconn`.
+        # Our Connection protocol has no fileno(). psycopg 3 has the socket in `info.pgconn`.
         fd = db.fileno() if hasattr(db, "fileno") else getattr(db.info, "pgconn", db.info).socket
         with copy_of_socket(fd) as copy:
             yield lambda: disconnect(copy)
 
 
 class AppConnection:
-    """A connection of psycopg 3, psycopg2 or Django."""
+    """Wraps a psycopg 3, psycopg2 or Django connection. `raw` is the driver's connection."""
 
     def __init__(self, db: Any, raw: Any) -> None:
         self._db = db
@@ -104,7 +104,7 @@ class AppConnection:
         return is_in_transaction(self.raw)
 
     def query(self, statement: str, schema: str, arguments: Arguments) -> str | None:
-        """Returns the first value of the answer, or None if it has no row."""
+        """Returns the first value of the result, or None if it has no row."""
         with self._db.cursor() as cursor:
             cursor.execute(qualified(statement, schema), arguments)
             return first_value(cursor, cursor.fetchone())
@@ -133,13 +133,13 @@ def unsuitable(db: Any) -> Error:
 
 
 def wrap_connection(db: Any) -> AppConnection:
-    """Refuses pools and engines, which would run each statement on another connection."""
+    """Rejects pools and engines, which would run each statement on another connection."""
     if is_async(db):
         raise Error(f"{type(db).__name__} needs a lease of pg_lease.aio")
     if is_django(db):
         db.ensure_connection()
         return AppConnection(db, db.connection)
-    if hasattr(db, "get_bind"):  # a Session
+    if hasattr(db, "get_bind"):  # This is a SQLAlchemy Session.
         db = db.connection()
     if hasattr(db, "exec_driver_sql"):
         return _AlchemyConnection(db, db.connection.driver_connection)

@@ -82,7 +82,7 @@ class Policy:
         return Route.CONNECT if should_connect else None
 
     def pool_slots_for_waits(self) -> float:
-        """Waiters leave one of the pool's connections to other calls, and one to the application."""
+        """Waiters leave one pool connection to other calls, and one to the application."""
         return max(self._source.capacity() - 2, 0) if self._source.can_borrow else 0
 
     def spare_slots(self) -> float:

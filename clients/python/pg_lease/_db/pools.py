@@ -1,8 +1,8 @@
-"""Connects with the settings and hooks of the application's pool, or else borrows from it.
+"""Connects with the settings and hooks of the application's pool, or borrows from it.
 
-Only this file reads private attributes of pools. Without them, the library borrows.
+Only this file reads private attributes of pools. If they are missing, the library borrows.
 
-Invariant: a child of fork() never borrows a connection that its parent may have.
+Invariant: a child of fork() never borrows a connection that its parent may be using.
 """
 
 import inspect
@@ -26,7 +26,7 @@ _borrowed_engines: "weakref.WeakSet[Any]" = weakref.WeakSet()
 
 
 def _stop_borrowing() -> None:
-    while _borrowed_engines:  # the application may not know of a connection in them
+    while _borrowed_engines:  # The application may not know that these engines have a connection.
         _borrowed_engines.pop().dispose(close=False)
     for pool in _pools:
         pool.can_borrow = pool.can_borrow and pool.is_empty()
@@ -72,11 +72,11 @@ class _Pool(Source):
         return bool(getattr(self.origin, "closed", False))
 
     def _newest_user(self, connections: Iterable[Any]) -> str | None:
-        """Gets connections of the pool. Only they tell which user a hook has chosen."""
+        """Returns the user of the newest connection, because a hook may have chosen it."""
         for db in connections:
             if db is not None and db not in self._seen:
                 self._seen.add(db)
-                with suppress(Exception):  # it has just been closed
+                with suppress(Exception):  # The connection may just have been closed.
                     self._user = db.info.user
         return self._user
 
@@ -118,9 +118,9 @@ class _PsycopgPool(_Pool):
         return db, end
 
     def _get(self) -> Any:
-        """Tolerates a `check` hook that misses a context variable, because no request is here.
+        """Borrows a connection, even if the `check` hook misses a request's context variable.
 
-        The pool itself would repeat that hook until its timeout.
+        The pool itself would retry that hook until its timeout.
         """
         pool = self.origin
         has_hook = self.can_connect and getattr(pool, "_check", None) and not self._is_closed()
@@ -221,7 +221,7 @@ class _Psycopg2Pool(_Pool):
 
 
 class _Engine(_Pool):
-    """An Engine of SQLAlchemy."""
+    """A SQLAlchemy Engine."""
 
     passes_refusals = True
 
@@ -234,7 +234,8 @@ class _Engine(_Pool):
         size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
         super().__init__(engine, size, can_connect=True)
         self.driver = engine.dialect.dbapi
-        with suppress(AttributeError, KeyError, TypeError, ValueError):  # it has its own creator
+        # An engine with a custom creator has no readable settings.
+        with suppress(AttributeError, KeyError, TypeError, ValueError):
             given = inspect.getclosurevars(engine.pool._creator).nonlocals["cparams"]
             self._known = with_service(given)
 
@@ -253,7 +254,7 @@ class _Engine(_Pool):
         return not self.count_open()
 
     def identity(self) -> Identity:
-        pool = self.origin.pool  # dispose() replaces it
+        pool = self.origin.pool  # dispose() replaces the pool.
         records = tuple(getattr(getattr(pool, "_pool", None), "queue", ()))
         return Identity(pool, self._newest_user(each.dbapi_connection for each in records))
 
@@ -269,7 +270,8 @@ class _Engine(_Pool):
         while self._is_new() and self.is_full() and clock() < until:
             time.sleep(0.01)
         pool = self.origin.pool
-        proxy = (pool if self._is_new() else pool.recreate()).connect()  # with the same hooks
+        # A recreated pool has the same hooks.
+        proxy = (pool if self._is_new() else pool.recreate()).connect()
         db = proxy.driver_connection
         proxy.detach()
         return db
@@ -279,10 +281,10 @@ class _Engine(_Pool):
 
 
 def source_for(origin: Any) -> Source:
-    """Raises TypeError for an unknown origin, and the driver's error for a wrong string."""
+    """Raises TypeError for an unknown origin, and the driver's error for an invalid string."""
     if isinstance(origin, str):
         return Dsn(origin)
-    # An attribute of Django's proxy would read the settings, which may not be there yet.
+    # Reading an attribute of Django's proxy would load the settings, which may not exist yet.
     if type(origin).__module__.startswith("django.") or hasattr(origin, "settings_dict"):
         return Django(origin)
     if hasattr(origin, "render_as_string"):

@@ -1,6 +1,6 @@
-"""One connection of the library, which one thread uses at a time.
+"""One connection of the library, with a deadline on every statement.
 
-Invariant: no statement outlasts its limit, because the clock then shuts the socket down.
+Invariant: no statement outlasts its deadline, because the clock then shuts the socket down.
 """
 
 import math
@@ -19,18 +19,18 @@ from . import statements as sql
 from .drivers import Arguments, driver_for, poller
 from .sources import Handle
 
-# The server is a standby now, or the functions have moved.
+# These errors mean that the server has become a standby, or that the functions have moved.
 _OUTDATED = ("25006", "42883", "3F000")
 # The hosted script raises these if the default isolation is above READ COMMITTED.
 CONFLICTS = ("40001", "40P01")
 CANCELED = "57014"
 LOCKED = "55P03"
 
-_cancel_requests: dict[Latch, int] = {}  # under way, with their process
+_cancel_requests: dict[Latch, int] = {}  # Each pending request has its process ID.
 
 
 def finish_cancel_requests(until: float) -> None:
-    """Precedes an exit. pgbouncer 1.18 crashes if the sender of a request disconnects early."""
+    """Waits before an exit, because pgbouncer 1.18 crashes if a sender disconnects early."""
     for request, pid in _cancel_requests.copy().items():
         if pid == os.getpid():
             request.wait(until)
@@ -38,21 +38,28 @@ def finish_cancel_requests(until: float) -> None:
 
 def copy_of_socket(descriptor: int) -> socket.socket:
     """Returns a socket that is safe to shut down after the driver has closed its own."""
-    return socket.fromfd(descriptor, socket.AF_INET, socket.SOCK_STREAM)  # any family will do
+    # Any address family will do.
+    return socket.fromfd(descriptor, socket.AF_INET, socket.SOCK_STREAM)
 
 
 def disconnect(copy: socket.socket) -> None:
-    """Ends a connection and each wait for it, even if the server does not answer."""
-    with suppress(OSError):  # it has ended already
+    """Ends a connection and every wait on it, even if the server is unresponsive."""
+    with suppress(OSError):  # The connection has already ended.
         copy.shutdown(socket.SHUT_RDWR)
 
 
 class Server(NamedTuple):
-    schema: str = ""  # of the functions, quoted
+    schema: str = ""  # This is the quoted schema of the lease functions.
     features: frozenset[str] = frozenset()
 
 
 class Session:
+    """Runs statements for one thread at a time.
+
+    The clock and other threads may cancel or time out the current statement. `_lock` protects the
+    deadline and the cancel request, so that neither can hit the session's next user.
+    """
+
     def __init__(self, handle: Handle, is_borrowed: bool, alarms: Clock, threads: Workers) -> None:
         self._db, self._end = handle
         try:
@@ -64,27 +71,28 @@ class Session:
                 self._end(False)
             raise
         self.is_borrowed = is_borrowed
-        self.assumes_spare_slots = False  # it was opened while connections were not scarce
+        self.assumes_spare_slots = False  # It was opened while the policy did not prefer the pool.
         self.server = Server()
-        self.is_reusable = True  # for another user
-        self.is_outdated = False  # and so are probably all connections to that server
+        self.is_reusable = True
+        self.is_outdated = False  # If this is set, all connections to that server are suspect.
         self.idle_since = 0.0
         self._clock = alarms
         self._threads = threads
-        self._lock = threading.Lock()  # keeps a cut or a cancel from hitting the next user
-        self._until: float | None = None  # limit of the current statement
+        self._lock = threading.Lock()
+        self._until: float | None = None  # This is the deadline of the current statement.
         self._cancel_at = math.inf
         self._cancel_request: Latch | None = None
         self._has_timed_out = False
 
     @property
     def has_ended(self) -> bool:
-        """The server sends something between two statements when it ends the connection."""
+        """Input between two statements means that the server has ended the connection."""
         return bool(poller(self._socket.fileno())(0))
 
     def keep_alive(self) -> None:
-        """Notices a vanished server within a minute, unless the application has set a time."""
-        with suppress(OSError, AttributeError):  # not TCP, or a system without these options
+        """Detects a vanished server within a minute, unless the application has set keepalives."""
+        # The socket may not be TCP, or the system may lack these options.
+        with suppress(OSError, AttributeError):
             if self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) >= 7200:
                 self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 30)
                 self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10)
@@ -104,18 +112,19 @@ class Session:
         return float(self._query_catalogs(sql.CONNECTION_LIMIT, {}, until) or math.inf)
 
     def slots_until_half_full(self, until: float) -> float:
-        """Counts the open connections of all processes. If the role may not, no slot is free."""
+        """Counts the connections of all processes. Without the privilege, no slot is free."""
         return float(self._query_catalogs(sql.SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
 
     def has_spare_slots(self, until: float) -> bool:
-        """Returns whether the server can spare one more connection for a wait."""
+        """Returns whether the server can spare another connection for a waiter."""
         pid = self._db.info.backend_pid
         return bool(self._query_catalogs(sql.HAS_SPARE_SLOTS, {"pid": pid}, until))
 
     def query(self, statement: str, arguments: Arguments, until: float) -> str | None:
-        """Returns the first value of the answer. Raises Unanswered if there is none in time.
+        """Returns the first value of the result. Raises Unanswered if no response arrives in time.
 
-        Repeats a statement that has lost a conflict, except a wait, whose time has gone on.
+        It retries after a serialization failure or deadlock, except for a wait, whose duration
+        would have to be computed again.
         """
         try:
             request = self.driver.request(statement, self.server.schema, arguments)
@@ -137,7 +146,7 @@ class Session:
     def query_or_cancel(
         self, statement: str, arguments: Arguments, until: float, timeout: float
     ) -> str | None:
-        """Cancels a statement that takes longer than `timeout`. That keeps the connection."""
+        """Cancels a statement that takes longer than `timeout`, which keeps the connection."""
         try:
             self._cancel_at = clock() + timeout
             self._clock.set(self._cancel_if_late, self._cancel_at)
@@ -147,29 +156,29 @@ class Session:
             self._clock.clear(self._cancel_if_late)
 
     def shorten_deadline(self, until: float) -> None:
-        """Shortens the limit of the current statement, from any thread."""
+        """Moves the current statement's deadline earlier. Any thread may call it."""
         with self._lock:
             if self._until is not None and until < self._until:
                 self._until = until
                 self._clock.set(self._disconnect_if_late, until)
 
     def cancel(self) -> None:
-        """Asks the server to end the current statement, from any thread."""
+        """Asks the server to cancel the current statement. Any thread may call it."""
         self.shorten_deadline(clock() + timeouts.CANCEL_TIMEOUT)
         with self._lock:
             if self._until is not None:
                 self._request_cancel()
 
     def close(self) -> None:
-        """Ends the connection, or gives it back to its pool."""
+        """Closes the connection, or returns it to its pool."""
         self._socket.close()
-        with suppress(Exception):  # the application has closed its pool
+        with suppress(Exception):  # The application may have closed its pool.
             if self.is_reusable:
                 self.driver.restore()
             self._end(self.is_reusable)
 
     def _query_catalogs(self, statement: str, arguments: Arguments, until: float) -> str | None:
-        """Returns None also if the role may not read them."""
+        """Returns None if the role may not read the catalogs."""
         try:
             return self.query(statement, arguments, until)
         except Exception as error:
@@ -190,25 +199,28 @@ class Session:
             with self._lock:
                 self._until = None
                 self._clock.clear(self._disconnect_if_late)
-            if self._cancel_request and self.is_reusable:  # it could hit the next statement
+            # A pending cancel request could hit the next statement.
+            if self._cancel_request and self.is_reusable:
                 self.is_reusable = self._cancel_request.wait(clock() + timeouts.FLUSH_TIMEOUT)
 
     def _note_failure(self, error: BaseException, sent: float) -> None:
         """Raises Unanswered if the connection has ended."""
-        if not is_db_error(error):  # a signal handler has raised
+        if not is_db_error(error):  # A signal handler has raised.
             self.is_reusable = False
             if self._db.info.transaction_status:
                 self.cancel()
                 with suppress(self._db.Error):
-                    self.driver.drain()  # a release before the answer would miss a late grant
+                    # A release that overtook the response would miss a late grant.
+                    self.driver.drain()
             return
         state = sqlstate(error)
-        has_no_role = state == "42704" and "OID" in str(error)  # DROP ROLE ends no session
+        # DROP ROLE does not end the role's sessions.
+        has_no_role = state == "42704" and "OID" in str(error)
         is_over = self._db.closed or state.startswith(("57P", "08")) or has_no_role
         if self._has_timed_out or is_over or state in _OUTDATED:
             self.is_reusable, self.is_outdated = False, True
         if self._has_timed_out:
-            self.cancel()  # the statement may still wait for a lock
+            self.cancel()  # The statement may still be waiting for a lock.
             raise Unanswered(f"no answer in time, after {clock() - sent:.1f} s") from None
         if is_over:
             raise Unanswered(one_line(error), state) from error

@@ -1,6 +1,6 @@
-"""Loads the driver, and reads and completes connection strings.
+"""Loads the driver, and parses and completes connection strings.
 
-Invariant: each setting of the user wins over that of the library, and no error shows a password.
+Invariant: the user's settings override the library's defaults, and no error reveals a password.
 """
 
 import configparser
@@ -23,7 +23,7 @@ except ImportError as missing:
         raise type(other)(f"pg_lease needs psycopg or psycopg2: {how}") from None
     _parse, make_dsn = driver.extensions.parse_dsn, driver.extensions.make_dsn
 
-# A connection ends within a minute after the server has vanished.
+# With these defaults, a connection ends within a minute after the server has vanished.
 _DEFAULTS = {
     "keepalives_idle": 30,
     "keepalives_interval": 10,
@@ -34,12 +34,13 @@ _DEFAULTS = {
 _PATHS = ("host", "passfile", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir")
 _URL_WITH_DRIVER = re.compile(r"postgres(?:ql)?\+\w+://(?:([^:/]*):([^@]*)@)?")
 _URL = re.compile(r"postgres(?:ql)?://")
-# libpq keeps a plus, but SQLAlchemy writes one for a space. In these options it can only be that.
+# libpq keeps a plus in a URL, but SQLAlchemy writes one for a space. In options that match this
+# pattern, it can only mean a space.
 _OPTIONS_WITH_PLUS = re.compile(r"(?<=[?&]options=)(-c\+|(?![^&]*%20)[^&]*\+-[-c])[^&]*")
 
 
 def text_of(url: Any) -> str:
-    """Renders a URL object of SQLAlchemy, so that `parse` knows its origin."""
+    """Renders a SQLAlchemy URL object in a form that `parse` recognizes as SQLAlchemy's."""
     if url.get_backend_name() != "postgresql":
         raise TypeError(f"Leases needs a URL of PostgreSQL, not of {url.get_backend_name()}")
     start = url.set(drivername="postgresql+psycopg", query={}).render_as_string(hide_password=False)
@@ -47,11 +48,11 @@ def text_of(url: Any) -> str:
 
 
 def parse(dsn: str) -> dict[str, Any]:
-    """Reads a connection string of libpq, or a URL of SQLAlchemy. Raises the driver's error."""
+    """Parses a libpq connection string or a SQLAlchemy URL. Raises the driver's error."""
     if url := _URL_WITH_DRIVER.match(dsn):
         userinfo = "" if url[1] is None else f"{quote(url[1], safe='%')}:{quote(url[2], safe='%')}@"
         rest = dsn[url.end() :].replace(" ", "%20")
-        rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", rest)  # of asyncpg
+        rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", rest)  # asyncpg spells it `ssl`.
         rest = re.sub(r"(?<=[?&])(prepared_)?statement_cache_size=\d+&?", "", rest)
         dsn = f"postgresql://{userinfo}{rest.rstrip('?&')}"
     is_url = _URL.match(dsn)
@@ -68,7 +69,7 @@ def parse(dsn: str) -> dict[str, Any]:
 
 
 def _with_spaces_in_paths(settings: dict[str, Any]) -> dict[str, Any]:
-    """Reads a plus as SQLAlchemy's space if only that gives the path of a file."""
+    """Reads a plus as a space if the file exists only under that spelling."""
     for key in settings.keys() & _PATHS:
         spaced = settings[key].replace("+", " ")
         if spaced != settings[key] and os.path.exists(spaced) and not os.path.exists(settings[key]):
@@ -77,7 +78,7 @@ def _with_spaces_in_paths(settings: dict[str, Any]) -> dict[str, Any]:
 
 
 def defaults(given: Mapping[str, Any], timeout: int) -> dict[str, Any]:
-    """Returns the settings of this library that the user has not given."""
+    """Returns the library's defaults for the settings that the user has not given."""
     wanted = {**_DEFAULTS, "connect_timeout": os.environ.get("PGCONNECT_TIMEOUT", timeout)}
     return {key: value for key, value in wanted.items() if key not in given}
 
@@ -92,7 +93,7 @@ def _settings_of(service: str) -> dict[str, str]:
     system = os.environ.get("PGSYSCONFDIR", "/etc/postgresql-common") + "/pg_service.conf"
     for path in (os.environ.get("PGSERVICEFILE", os.path.expanduser("~/.pg_service.conf")), system):
         services = configparser.RawConfigParser(strict=False, allow_no_value=True)
-        with suppress(configparser.Error, UnicodeError):  # also if the file lacks the service
+        with suppress(configparser.Error, UnicodeError):  # The file may also lack the service.
             services.read(path)
             return dict(services.items(service))
     return {}

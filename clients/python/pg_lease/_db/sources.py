@@ -1,6 +1,6 @@
-"""Gets connections from what the application has, unless that is a pool.
+"""Connects with what the application passed to Leases. Pools are in `pools`.
 
-Invariant: each connection comes with the function that ends its use, also if it is broken.
+Invariant: each connection comes with a function that disposes of it, even if it is broken.
 """
 
 import ctypes
@@ -17,25 +17,28 @@ from .settings import defaults, driver, make_dsn, parse, with_service
 
 _REFUSAL = re.compile("authentication failed|no password|pg_hba|not permitted|does not exist")
 
-# A connection, and a function that ends its use. The argument tells whether it is still good.
+# A handle is a connection and a function that closes it or returns it to its pool. The function's
+# argument says whether the connection is reusable.
 Handle = tuple[Any, Callable[[bool], object]]
 
 
 class Identity(NamedTuple):
-    """What tells, without a call of the application, that it may have got another user."""
+    """Reveals that the application may have switched roles, without calling any of its code."""
 
     settings: object = None
-    user: str | None = None  # of the newest connection that was seen in the pool
+    user: str | None = None  # This is the user of the newest connection seen in the pool.
 
 
-CONSTANT_IDENTITY = Identity()  # of a source that shows no change
+CONSTANT_IDENTITY = Identity()  # This stands for a source that cannot show a change.
 
 
 class Source:
-    can_connect = True  # it opens connections for the library alone
-    can_borrow = False  # it has connections that the application uses, too
-    has_queue = True  # a request of the application waits while the pool is full
-    passes_refusals = False  # a login that the server refuses is an error for the application
+    """Where connections come from. Any thread may call it, and it has no lock."""
+
+    can_connect = True  # The library can open connections of its own.
+    can_borrow = False  # The library can borrow the application's connections.
+    has_queue = True  # The application's requests wait while the pool is full.
+    passes_refusals = False  # If the server refuses the pool a connection, a request fails.
     pool_size: float = 0
     needs_loop = False
     timeout_setting = "connect_timeout"
@@ -43,13 +46,13 @@ class Source:
 
     def __init__(self, origin: Any) -> None:
         self.origin = origin
-        self._known: Mapping[str, Any] = {}  # settings of the last login
+        self._known: Mapping[str, Any] = {}  # The last connection used these settings.
 
     def note_caller(self) -> None:
         """Runs in the caller's thread, before each call of the library."""
 
     def total_timeout(self, timeout: int) -> float:
-        """Returns how long a call waits for a connection. Leaves libpq the time for each host."""
+        """Returns how long a call waits for a connection, so that libpq can try each host."""
         known = self._known
         hosts = str(known.get("hostaddr") or known.get("host") or os.getenv("PGHOST", ""))
         each = str(known.get("connect_timeout") or os.getenv("PGCONNECT_TIMEOUT", ""))
@@ -66,11 +69,11 @@ class Source:
         return 0
 
     def is_full(self) -> bool:
-        """Returns whether a loan would have to wait for another user of the pool."""
+        """Returns whether borrowing would have to wait for another user of the pool."""
         return False
 
     def is_empty(self) -> bool:
-        """Returns true if the pool certainly keeps no connection."""
+        """Returns true if the pool certainly has no connection."""
         return True
 
     def is_temporary(self) -> bool:
@@ -101,7 +104,7 @@ class Source:
 
 
 class Function(Source):
-    timeout_setting = "PGCONNECT_TIMEOUT"  # the library cannot see the function's own
+    timeout_setting = "PGCONNECT_TIMEOUT"  # The library cannot see the function's own settings.
 
     def _connect(self, timeout: int) -> Any:
         return self.origin()
@@ -113,9 +116,9 @@ class Dsn(Source):
         self._given = parse(dsn)
 
     def is_refusal(self, error: Exception) -> bool:
-        """Connects once more, and returns whether the role, its password or the database is wrong.
+        """Connects again, and returns whether the role, its password or the database is wrong.
 
-        The drivers do not tell. libpq has the SQLSTATE in messages of this verbosity only.
+        The drivers do not expose the SQLSTATE, and libpq includes it only at this verbosity.
         """
         libpq = libpq_of(driver)
         if not hasattr(libpq, "PQreset"):
@@ -134,13 +137,13 @@ class Dsn(Source):
         return driver.connect(self._complete(timeout))
 
     def _complete(self, timeout: int) -> str:
-        # UTF8 has each character that the name of a lease may have.
+        # UTF8 can encode every character in the name of a lease.
         settings = self._given | {"client_encoding": "UTF8"}
         return str(make_dsn(**self._defaults(settings, timeout), **settings))
 
 
 class Django(Source):
-    """Connects with the current settings of Django, which name another database during tests."""
+    """Connects with Django's current settings, which name another database during tests."""
 
     def is_temporary(self) -> bool:
         name, test = self._settings["NAME"] or "", self._settings.get("TEST", {})

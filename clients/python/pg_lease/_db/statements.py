@@ -8,7 +8,7 @@ from collections.abc import Container
 from functools import cache
 from typing import NamedTuple
 
-# The functions that the library can do without, by their purpose.
+# Older servers lack these functions, which are grouped by the feature that needs them.
 FEATURES = {
     "1.2": {"lease_renew_each", "lease_release_nowait"},
     "batches": {"lease_try_each", "lease_release_each"},
@@ -16,8 +16,8 @@ FEATURES = {
 }
 _OPTIONAL = ",".join(sorted(name for names in FEATURES.values() for name in names))
 
-# Answers those of the functions that the role may use, and the schema. Looks for the extension,
-# then for the hosted script, and then in search_path.
+# Returns the optional functions that the role may execute, and the schema. It looks for the
+# extension, then for the hosted script, and then in search_path.
 FIND_SCHEMA = (
     "SELECT pg_catalog.concat(ARRAY(SELECT f.proname FROM pg_catalog.pg_proc AS f"
     f" WHERE f.pronamespace = n.oid AND f.proname = ANY ('{{{_OPTIONAL}}}')"
@@ -41,9 +41,10 @@ _LIMIT = (
     "LEAST(CASE WHEN r.rolconnlimit OPERATOR(pg_catalog.>=) 0 THEN r.rolconnlimit END,"
     " CASE WHEN d.datconnlimit OPERATOR(pg_catalog.>=) 0 THEN d.datconnlimit END)"
 )
-# Answers the CONNECTION LIMIT of the role or the database, or NULL.
+# Returns the CONNECTION LIMIT of the role or the database, or NULL.
 CONNECTION_LIMIT = f"SELECT {_LIMIT} {_LIMITS}"
-# Answers how many more connections leave half of each limit free. Every role sees these columns.
+# Returns how many more connections would leave half of each limit free. Every role can see these
+# columns.
 SLOTS_UNTIL_HALF_FULL = (
     "SELECT pg_catalog.min((l.slots / 2) - (SELECT pg_catalog.count(*)"
     " FROM pg_catalog.pg_stat_activity AS a WHERE a.datid IS NOT NULL"
@@ -53,8 +54,8 @@ SLOTS_UNTIL_HALF_FULL = (
     " WHERE r.rolname = SESSION_USER AND d.datname = pg_catalog.current_database() AND l.slots >= 0"
 )
 SLOTS_UNTIL_HALF_FULL = re.sub(" (>?=|[-/]) ", r" OPERATOR(pg_catalog.\1) ", SLOTS_UNTIL_HALF_FULL)
-# Returns a row if the server is less than half full, and no other limit counts. A pooler has a
-# limit that the server does not know. It announces a process ID of its own.
+# Returns a row if the server is less than half full and no other limit applies. A pooler has a
+# limit that the server does not know, and gives itself away by announcing its own process ID.
 HAS_SPARE_SLOTS = (
     f"SELECT 1 {_LIMITS} AND {_LIMIT} IS NULL"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) %(pid)s::pg_catalog.int8"
@@ -63,7 +64,8 @@ HAS_SPARE_SLOTS = (
     " OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8"
 )
 
-# Ends a statement that must not wait for a lock. RDS Proxy pins the connection after set_config.
+# This suffix keeps a statement from waiting for a lock. It is used sparingly, because RDS Proxy
+# pins the connection after set_config.
 NO_WAIT = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
 
 _TTL = "%(ttl)s::pg_catalog.interval"
@@ -75,9 +77,9 @@ _TRANSACTION = "pg_catalog.pg_current_xact_id()::pg_catalog.text"
 
 
 class Statements(NamedTuple):
-    """The statements about one lease, or about several with a list of names and of tokens.
+    """The statements for one lease, or for several with arrays of names and tokens.
 
-    `fence` answers the ID of its transaction. `set_note` returns a row if it succeeds.
+    `fence` returns the ID of its transaction. `set_note` returns a row if it succeeds.
     """
 
     attempt: str
@@ -115,22 +117,23 @@ SEVERAL = Statements(
     "@.lease_set_note(l.name, %(owner)s, %(note)s, l.token)) IS NOT FALSE",
 )
 
-# For leases of many owners. Each answers an array.
+# These statements handle the leases of many owners, and each returns an array.
 _REQUESTS = f"{_NAMES}, %(owner)s::pg_catalog.text[], {_TTL}[]"
 RENEW_EACH = f"SELECT @.lease_renew_each({_REQUESTS}, {_TOKENS})"
-# Releases, then tries. An answer is a token or 1, 0 for false, or NULL for "ask alone".
+# Runs releases, then attempts. Each result is a token or 1, 0 for false, or NULL if the call has to
+# be sent again alone.
 BATCH = (
     "SELECT pg_catalog.array_cat(@.lease_release_each(%(released)s::pg_catalog.text[],"
     f" %(holder)s::pg_catalog.text[], {_KEEP}[]), @.lease_try_each({_REQUESTS}))"
 )
-# Only tries, for a server without batches. It can wait for a lock while it keeps others.
+# Runs only attempts, for a server without batches. It can wait for one lock while it holds others.
 POLLS = (
     "SELECT pg_catalog.array_agg(CASE WHEN @.lease_try(l.name, l.owner, l.ttl)"
     " THEN @.lease_token(l.name, l.owner) ELSE 0 END ORDER BY l.place)"
     f" FROM UNNEST({_REQUESTS}) WITH ORDINALITY AS l (name, owner, ttl, place)"
 )
 RELEASE_EACH = f"SELECT @.lease_release_each({_NAMES}, %(owner)s::pg_catalog.text[], {_KEEP}[])"
-# Answers a JSON object with the role of each lease that is held, but not for the caller's role.
+# Returns a JSON object with the role of each of these leases that another role holds.
 OTHER_ROLES = (
     "SELECT pg_catalog.json_object_agg(l.name, l.role)::pg_catalog.text"
     f" FROM UNNEST({_NAMES}, {_TOKENS}) AS c (name, token) JOIN @.leases AS l"
@@ -171,7 +174,7 @@ RUN_STATE = (
     "SELECT r.state FROM @.lease_runs AS r"
     " WHERE r.name = %(name)s AND r.key = %(key)s AND r.token = %(token)s"
 ).replace(" = ", " OPERATOR(pg_catalog.=) ")
-# For a server without periods
+# These three statements serve servers that lack the "periods" feature.
 PERIOD = f"SELECT @.lease_period({_PERIOD})"
 RUN_DUE = "SELECT @.lease_run_due(%(name)s, %(key)s, %(attempts)s)"
 RUN_START = "SELECT @.lease_run_start(%(name)s, %(owner)s, %(key)s, %(attempts)s)"
@@ -193,10 +196,10 @@ def numbered(statement: str, schema: str) -> tuple[str, list[str]]:
 
 
 def with_colons(statement: str, schema: str) -> str:
-    """Returns the statement for `text()` of SQLAlchemy."""
+    """Returns the statement for SQLAlchemy's `text()`."""
     return _PARAMETER.sub(r"(:\1)", statement).replace("@.", schema.replace(":", r"\:") + ".")
 
 
 def elements(array: str | None) -> list[str | None]:
-    """Splits an answer that is an array of numbers, booleans or words."""
+    """Splits a result that is an array of numbers, booleans or words."""
     return [None if each == "NULL" else each for each in re.findall(r"[^{,}]+", array or "")]
