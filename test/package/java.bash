@@ -24,16 +24,17 @@ class_path() { mvn -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3
 resolves_dependency() {
     class_path clients/java/examples && runs_example "$(<"$dir/path")" && ! grep -i 'shedlock\|spring' "$dir/path"
 }
-# The real compiler builds the first example.
+# The real compiler builds both Kotlin examples. Its dependencies include the library for coroutines.
 runs_in_kotlin() {
     mkdir "$dir/kotlin"
     sed 's|<groupId>pg-lease<|<groupId>org.jetbrains.kotlin<|; s|>pg-lease<|>kotlin-compiler-embeddable<|; s|>'"$version"'<|>2.4.21<|' \
         clients/java/examples/pom.xml >"$dir/kotlin/pom.xml"
     class_path "$dir/kotlin" &&
         java -XX:TieredStopAtLevel=1 -cp "$(<"$dir/path")" org.jetbrains.kotlin.cli.jvm.K2JVMCompiler -no-stdlib \
-            -cp "$jar:$(<"$dir/path")" -d "$dir/kotlin" clients/java/examples/Report.kt &&
+            -cp "$jar:$(<"$dir/path")" -d "$dir/kotlin" clients/java/examples/{Report,Orders}.kt &&
         prints_pages -cp "$dir/kotlin:$jar:$(<"$dir/path")" ReportKt
 }
+coroutines_take_turns() { prints_pages -cp "$dir/kotlin:$jar:$(<"$dir/path")" OrdersKt; }
 # as_module DIRECTIVE: runs the first example in a module, and keeps its messages
 as_module() {
     mkdir -p "$dir/module"
@@ -64,6 +65,7 @@ ok 'Java: make builds the jar without a download' make -C clients/java
 ok "Java: that jar runs the first example with Debian's driver" runs_example "$jar:/usr/share/java/postgresql.jar"
 ok 'Java: the providers in that jar have the code that the real ShedLock gives' same_providers "$jar" "$installed.jar"
 ok 'Java: the first example runs in Kotlin' runs_in_kotlin
+ok 'Java: coroutines that share a thread exclude each other' coroutines_take_turns
 ok 'Java: in a module that requires jdk.net, it runs without a message' module_has_keepalive
 ok 'Java: without that, a message names the cure' module_gets_advice
 totals
