@@ -43,6 +43,10 @@ final class Hikari {
     return count("getTotalConnections") == 0;
   }
 
+  boolean hasIdleConnection() {
+    return count("getIdleConnections") > 0;
+  }
+
   boolean isAwaited() {
     return count("getThreadsAwaitingConnection") > 0;
   }

@@ -250,7 +250,9 @@ final class Pool extends Source {
   @Override
   void recount(Session free) {
     Hikari pool = target.hikari;
-    Session session = free == null ? borrowIfFree() : free;
+    // Under a generous limit, a count must not start the pool, make it grow, or join its queue.
+    boolean mayBorrow = isScarce() || pool != null && pool.hasIdleConnection();
+    Session session = free == null && mayBorrow ? borrowIfFree() : free;
     try {
       if (session != null && pool != null) {
         scarcity.count(session, pool, Clock.now() + Calls.USUAL.answer());

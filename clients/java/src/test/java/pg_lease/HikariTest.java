@@ -1,15 +1,18 @@
 package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import com.zaxxer.hikari.util.Credentials;
 import example.LeaseBeans;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.locks.Lock;
@@ -20,6 +23,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.postgresql.ds.PGSimpleDataSource;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.TransactionStatus;
 
@@ -149,6 +153,40 @@ final class HikariTest extends Fixture {
     sql(url, "SELECT lease_release('awaited', 'elsewhere')");
     waiter.get().release();
     leader.release();
+  }
+
+  @Test
+  void countUnderGenerousLimitDoesNotStartThePool() throws Exception {
+    sql("CREATE ROLE standby LOGIN CONNECTION LIMIT 60");
+    pool.setJdbcUrl(url("jobs", "standby"));
+    Pool source = new Pool(pool);
+    Session waiting = source.connect(10);
+    closing(waiting::disconnect);
+    source.recount(null);
+    assertFalse(pool.isRunning());
+  }
+
+  @Test
+  void plainPoolReplacesDataSourceThatReadsThreadLocal() throws Exception {
+    ThreadLocal<String> tenant = new ThreadLocal<>();
+    DataSource byTenant = new DelegatingDataSource(pool) {
+      @Override
+      public Connection getConnection() throws SQLException {
+        Objects.requireNonNull(tenant.get(), "no tenant");
+        return super.getConnection();
+      }
+    };
+    tenant.set("acme");
+    Leases routed = closing(new Leases(byTenant));
+    assertEquals("no tenant",
+        assertThrows(SQLException.class, () -> routed.tryAcquire("tenant", TTL)).getMessage());
+    assertTrue(closing(new Leases(pool)).run("tenant", TTL, lease -> {
+      try (Connection db = byTenant.getConnection()) {
+        db.setAutoCommit(false);
+        lease.fence(db);
+        db.commit();
+      }
+    }));
   }
 
   @Test
