@@ -212,9 +212,10 @@ final class Probe {
   }
 
   private static String numbers() {
-    Times times = new Times(ttl, Duration.ZERO, null);
-    return String.format("numbers %d %d %d %d %d", times.grace / 1000, times.margin() / 1000,
-        times.renewal() / 1000, times.silence() / 1000, times.connect() * 1_000_000L);
+    Timeouts timeouts = new Timeouts(ttl, Duration.ZERO, null);
+    return String.format("numbers %d %d %d %d %d", timeouts.grace / 1000, timeouts.margin() / 1000,
+        timeouts.renewalInterval() / 1000, timeouts.renewalTimeout() / 1000,
+        timeouts.renewalConnectTimeout() * 1_000_000L);
   }
 
   /** Returns how a call of the library ended. */

@@ -18,30 +18,23 @@ import pg_lease.Session.Answer;
  * ends it within about two seconds, and the release then goes on in the background.
  */
 final class Acquisition {
-  private static final long DOUBT_TIME = 5 * Times.SECOND; // to learn whether a try got the lease
-  private static final long SLACK = 5 * Times.SECOND; // for the answer to a wait, after its end
-  private static final long LONG_WAIT = 10 * Times.SECOND; // for a thread that holds a lease
-  private static final long POLL_PAUSE = 100 * Times.MILLISECOND;
-  private static final long BORROW_TIME = 500 * Times.MILLISECOND; // for a wait, which can poll
-  private static final long CLEANUP_WAIT = 500 * Times.MILLISECOND; // after an interrupt
-
   private final Logins logins;
   private final Waits waits;
   private final Tenures tenures;
   private final Tenure tenure;
-  private final Times times;
+  private final Timeouts timeouts;
   private final long began = Clock.now();
   private final long until;
   private final boolean isRequest;
-  private final Outage outage = new Outage(500);
+  private final Outage outage = new Outage(Timeouts.BACKOFF);
   private Connections connections; // of the tenure's Login
   private Waits.Place place;
   private boolean shouldTry = true; // before a wait, which needs a connection of its own
   private boolean mayHold; // one of the names, for all that the server has answered
-  private long warnAt = began + LONG_WAIT;
+  private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
   private long doubtUntil;
   private boolean hasMetDroppedRole;
-  private long cleanupWait = CLEANUP_WAIT;
+  private long cleanupWait = Timeouts.CLEANUP_TIMEOUT;
 
   /** A request, unlike a leader, may have a connection of the pool while it waits. */
   Acquisition(Logins logins, Waits waits, Tenures tenures, Tenure tenure, boolean isRequest) {
@@ -50,8 +43,8 @@ final class Acquisition {
     this.tenures = tenures;
     this.tenure = tenure;
     this.isRequest = isRequest;
-    times = tenure.times;
-    until = began + times.patience;
+    timeouts = tenure.timeouts;
+    until = began + timeouts.waitTimeout;
   }
 
   /**
@@ -72,7 +65,7 @@ final class Acquisition {
         ask(Purpose.CALL, (session, limit) -> session.ask(limit, Statements.CHECK_KEEP,
             tenure.names.get(0), tenure.owner, Statements.interval(tenure.keep)));
       }
-      if (times.patience > 0) {
+      if (timeouts.waitTimeout > 0) {
         awaitTurn();
       }
       boolean isGranted = persist(this::compete);
@@ -113,7 +106,7 @@ final class Acquisition {
         return question.on(session, answerBy(Clock.now()));
       } catch (SQLException error) {
         if (session.mustNotWait && Errors.has(error, Errors.LOCKED)) {
-          doubtUntil = began + times.answer(); // as long as another session would have waited
+          doubtUntil = began + timeouts.attemptTimeout(); // as long as another session would have waited
         }
         throw error;
       }
@@ -140,21 +133,21 @@ final class Acquisition {
   }
 
   private long connectBy() {
-    if (times.patience == 0) {
-      return Times.NEVER;
+    if (timeouts.waitTimeout == 0) {
+      return Timeouts.NEVER;
     }
     long now = Clock.now();
     long loginEnds = began + connections.connectTime;
     if (isStarved()) {
-      return Math.max(loginEnds, now + Connections.AT_ONCE);
+      return Math.max(loginEnds, now + Timeouts.SHARE_DELAY);
     }
     // A short wait does not shorten the first login.
-    return Math.max(Math.max(until, loginEnds), now + times.connect() * Times.SECOND);
+    return Math.max(Math.max(until, loginEnds), now + timeouts.renewalConnectTimeout() * Timeouts.SECOND);
   }
 
   private long answerBy(long sent) {
-    return Math.min(sent + times.answer(),
-        times.patience == 0 ? Times.NEVER : Math.max(until, sent) + SLACK);
+    return Math.min(sent + timeouts.attemptTimeout(),
+        timeouts.waitTimeout == 0 ? Timeouts.NEVER : Math.max(until, sent) + Timeouts.WAIT_SLACK);
   }
 
   private void awaitTurn() throws InterruptedException {
@@ -172,7 +165,7 @@ final class Acquisition {
 
   private boolean await(BooleanSupplier condition, long time) throws InterruptedException {
     if (warnAt < time && !waits.await(condition, warnAt)) {
-      warnAt = Times.NEVER;
+      warnAt = Timeouts.NEVER;
       warnOfDeadlock();
     }
     return waits.await(condition, time);
@@ -209,7 +202,7 @@ final class Acquisition {
           continue;
         }
         if (error instanceof Unanswered && doubtUntil <= until) {
-          doubtUntil = now + Math.min(times.ttl, DOUBT_TIME);
+          doubtUntil = now + timeouts.inDoubtTimeout();
         }
         long limit = Math.max(until, doubtUntil);
         if (error instanceof Crowded && isStarved()) {
@@ -219,7 +212,7 @@ final class Acquisition {
             || !connections.source.hasConnected && Errors.isLoginRefusal(error)) {
           throw Errors.forCaller(error);
         }
-        if (error instanceof Unanswered && now - asked > Times.SECOND) {
+        if (error instanceof Unanswered && now - asked > Timeouts.BACKOFF_RESET_DELAY) {
           outage.end(); // the server was there until now
         }
         await(() -> false, outage.next("take " + tenure.title(), error, limit));
@@ -267,7 +260,7 @@ final class Acquisition {
       if (error instanceof Unanswered && Thread.currentThread().isInterrupted()) {
         releaseAgainAt(limit);
       }
-      if (times.patience == 0 || !Errors.has(error, "42501")) {
+      if (timeouts.waitTimeout == 0 || !Errors.has(error, "42501")) {
         throw error;
       }
       // A role may have the right to wait, but not to try.
@@ -291,14 +284,14 @@ final class Acquisition {
 
   /** All threads poll at the same moments, so that their tries share statements. */
   private Answer poll() throws SQLException, InterruptedException {
-    await(() -> false, Math.min(until, (Clock.now() / POLL_PAUSE + 1) * POLL_PAUSE));
+    await(() -> false, Math.min(until, (Clock.now() / Timeouts.POLL_INTERVAL + 1) * Timeouts.POLL_INTERVAL));
     return tryOnce(Kind.POLL);
   }
 
   /** Returns null if the wait has ended without an answer, and has to go on. */
   private Answer waitOnServer() throws SQLException, InterruptedException {
     long limit = Math.min(connectBy(),
-        Clock.now() + (connections.source.isBorrowing ? BORROW_TIME : connections.connectTime));
+        Clock.now() + (connections.source.isBorrowing ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTime));
     try {
       return connections.use(Purpose.WAIT, limit, connections.loginSeconds, this::waitOn);
     } catch (SQLException error) {
@@ -323,7 +316,7 @@ final class Acquisition {
     long sent = Clock.now();
     long left = Math.max(until - sent, 0);
     CompletableFuture<Answer> answer = Background.start(() -> askToWait(session,
-        sent + left + SLACK, times.patience == Times.NEVER ? null : Duration.ofNanos(left)));
+        sent + left + Timeouts.WAIT_SLACK, timeouts.waitTimeout == Timeouts.NEVER ? null : Duration.ofNanos(left)));
     answer.whenComplete((value, error) -> place.wake());
     boolean isAnswered = false;
     boolean isPoolShort;
@@ -331,7 +324,7 @@ final class Acquisition {
     try {
       do {
         isAnswered = await(answer::isDone,
-            Clock.now() + (session.isBorrowed ? Connections.AT_ONCE : Times.SECOND));
+            Clock.now() + (session.isBorrowed ? Timeouts.CHECK_INTERVAL : Timeouts.MAX_SLEEP));
         isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort()
             && !session.isPortClosed();
         prefersLoan = !isAnswered && connections.source.prefersLoanTo(session)
@@ -341,7 +334,7 @@ final class Acquisition {
       if (!isAnswered) {
         mayHold = true;
         session.cancel(answer); // a release before its answer would miss a late grant
-        cleanupWait = answer.isDone() ? CLEANUP_WAIT : 0; // the cancel has used up the time
+        cleanupWait = answer.isDone() ? Timeouts.CLEANUP_TIMEOUT : 0; // the cancel has used up the time
       }
     }
     if (isPoolShort) {
@@ -365,10 +358,10 @@ final class Acquisition {
     boolean isGranted = answer.value() != null;
     mayHold = mayHold || isGranted;
     long sent = answer.sent();
-    if (isGranted && Clock.now() - sent > times.renewal()) {
+    if (isGranted && Clock.now() - sent > timeouts.renewalInterval()) {
       // The grant came at an unknown time since then. A renewal has a better one.
       sent = Clock.now();
-      isGranted = (Boolean) askOnce(sent + times.ttl / 2, Statements.RENEW,
+      isGranted = (Boolean) askOnce(sent + timeouts.ttl / 2, Statements.RENEW,
           tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
     }
     if (isGranted) {
@@ -384,7 +377,7 @@ final class Acquisition {
 
   private Object askOnce(long limit, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return tenure.login.calls.use(Purpose.CALL, limit, times.connect(), session -> {
+    return tenure.login.calls.use(Purpose.CALL, limit, timeouts.renewalConnectTimeout(), session -> {
       session.isInterruptible = true;
       return session.ask(limit, statement, values).value();
     });

@@ -72,9 +72,8 @@ final class Alarm implements Comparable<Alarm> {
       countWhenIdle = count;
     }
     long now = Clock.now();
-    long next = PENDING.isEmpty() ? Times.NEVER : PENDING.first().time;
-    // Timers stand still while the machine is suspended. So no pause is long.
-    long pause = Math.min(next - now, Times.SECOND);
+    long next = PENDING.isEmpty() ? Timeouts.NEVER : PENDING.first().time;
+    long pause = Math.min(next - now, Timeouts.MAX_SLEEP);
     wakesAt = now + pause;
     Thread.interrupted(); // means nothing here, and would end each pause at once
     return pause <= 0 ? PENDING.pollFirst().action : () -> LockSupport.parkNanos(pause);

@@ -14,12 +14,11 @@ import java.util.concurrent.TimeoutException;
 
 /** Runs tasks that may block in other threads. These threads end when they are idle. */
 final class Background {
-  private static final int IDLE_SECONDS = 15;
   private static final ThreadPoolExecutor THREADS = new ThreadPoolExecutor(0, Integer.MAX_VALUE,
-      IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Background::thread);
+      Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Background::thread);
   // Starts the tasks of the alarms, whose own thread must not wait for a new thread.
   private static final ThreadPoolExecutor STARTER = new ThreadPoolExecutor(0, 1,
-      IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), Background::thread);
+      Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), Background::thread);
 
   private Background() {
   }
@@ -39,7 +38,7 @@ final class Background {
         THREADS.execute(task);
       }
     } catch (OutOfMemoryError error) {
-      Alarm.at(Clock.now() + 100 * Times.MILLISECOND, () -> run(task));
+      Alarm.at(Clock.now() + Timeouts.THREAD_RETRY_DELAY, () -> run(task));
     }
   }
 

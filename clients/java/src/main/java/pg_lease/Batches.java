@@ -21,8 +21,6 @@ import pg_lease.Session.Answer;
  */
 final class Batches {
   private static final int LARGEST = 64; // a transaction's usual share of the server's lock table
-  private static final long LATE = 100 * Times.MILLISECOND; // then the next batch may start
-  private static final long GATHER_TIME = Times.MILLISECOND; // for callers that have their answer
   private static final int RELEASES_EVERY = 4; // batches
 
   private final Connections connections;
@@ -79,7 +77,7 @@ final class Batches {
   private Answer sendAlone(Call call, Connections.Use<Answer> single)
       throws SQLException, InterruptedException {
     int seconds =
-        call.kind == Kind.RELEASE ? call.tenure.times.connect() : connections.loginSeconds;
+        call.kind == Kind.RELEASE ? call.tenure.timeouts.renewalConnectTimeout() : connections.loginSeconds;
     return calls.use(Purpose.CALL, call.connectBy, seconds, single);
   }
 
@@ -113,7 +111,7 @@ final class Batches {
       if (withdraw(call)) {
         throw error;
       }
-      if (!Background.endsBy(call.answer, Clock.now() + Session.CANCEL_TIME)) {
+      if (!Background.endsBy(call.answer, Clock.now() + Timeouts.CANCEL_TIMEOUT)) {
         call.isAbandoned = true;
         throw error;
       }
@@ -127,11 +125,11 @@ final class Batches {
     while (!call.answer.isDone()) {
       long now = Clock.now();
       long sent = call.sent;
-      long until = sent == Times.NEVER ? Math.min(call.connectBy, call.answerBy.applyAsLong(now))
+      long until = sent == Timeouts.NEVER ? Math.min(call.connectBy, call.answerBy.applyAsLong(now))
           : call.answerBy.applyAsLong(sent);
       if (now < until) {
         Background.await(call.answer, until);
-      } else if (sent != Times.NEVER) {
+      } else if (sent != Timeouts.NEVER) {
         call.isAbandoned = true;
         throw new Unanswered(sent);
       } else if (withdraw(call)) {
@@ -145,12 +143,12 @@ final class Batches {
   private void serve() {
     boolean isLate;
     do {
-      Alarm late = Alarm.at(Clock.now() + LATE, this::noteLateSender);
+      Alarm late = Alarm.at(Clock.now() + Timeouts.SLOW_BATCH_DELAY, this::noteLateSender);
       List<Call> batch = new ArrayList<>();
       Answer answer = null;
       SQLException doubt = null;
       try {
-        answer = calls.use(Purpose.CALL, Times.NEVER, connections.loginSeconds,
+        answer = calls.use(Purpose.CALL, Timeouts.NEVER, connections.loginSeconds,
             session -> send(session, batch));
       } catch (Unanswered error) {
         doubt = Errors.forCaller(error);
@@ -236,7 +234,7 @@ final class Batches {
       call.answer.complete(number == null ? null
           : new Answer(call.valueOf(number), answer.sent(), answer.statements()));
     }
-    for (long until = Clock.now() + GATHER_TIME; asleep.get() > 0 && Clock.now() < until;) {
+    for (long until = Clock.now() + Timeouts.GATHER_TIMEOUT; asleep.get() > 0 && Clock.now() < until;) {
       Thread.yield();
     }
   }
@@ -249,7 +247,7 @@ final class Batches {
   /** A try or release of one name of a tenure. */
   static final class Call {
     final String name;
-    volatile long sent = Times.NEVER;
+    volatile long sent = Timeouts.NEVER;
     boolean isAbandoned; // by its caller, although it was sent
     boolean isLocked; // its batch has skipped it, because it would have had to wait
 

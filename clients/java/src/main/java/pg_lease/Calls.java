@@ -1,7 +1,6 @@
 package pg_lease;
 
 import java.sql.SQLException;
-import java.time.Duration;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.function.LongSupplier;
@@ -11,8 +10,6 @@ import pg_lease.Errors.Unconnected;
 
 /** Limits how many short statements are under way, and repeats those that may be repeated. */
 final class Calls {
-  static final Times USUAL = new Times(Duration.ofMinutes(1), Duration.ZERO, null); // for no lease
-
   private final Connections connections;
   private final Semaphore turns;
 
@@ -41,18 +38,18 @@ final class Calls {
   }
 
   /** Sends a statement once. The connection and the answer must come by that time. */
-  private Object ask(long until, Times times, String statement, Object... values)
+  private Object ask(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return use(Purpose.CALL, until, times.connect(),
+    return use(Purpose.CALL, until, timeouts.renewalConnectTimeout(),
         session -> session.ask(until, statement, values)).value();
   }
 
   /** Sends a statement until the server answers, or until that time. */
-  Object insist(long until, Times times, String statement, Object... values)
+  Object insist(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
-    Outage outage = new Outage(200);
+    Outage outage = new Outage(Timeouts.SHORT_BACKOFF);
     return repeat(() -> until, error -> outage.next("complete a call", error, until),
-        () -> ask(Math.min(until, Clock.now() + times.answer()), times, statement, values));
+        () -> ask(Math.min(until, Clock.now() + timeouts.attemptTimeout()), timeouts, statement, values));
   }
 
   /**
@@ -85,7 +82,7 @@ final class Calls {
       if (left <= 0) {
         return true;
       }
-      TimeUnit.NANOSECONDS.sleep(Math.min(left, Connections.AT_ONCE));
+      TimeUnit.NANOSECONDS.sleep(Math.min(left, Timeouts.CHECK_INTERVAL));
     }
     return false;
   }

@@ -13,7 +13,7 @@ import java.util.function.LongSupplier;
  * slow.
  */
 final class Clock {
-  private static final long TOLERANCE = 10 * Times.MILLISECOND;
+  private static final long TOLERANCE = 10 * Timeouts.MILLISECOND;
   private static final Clock SYSTEM =
       new Clock(System::nanoTime, System::currentTimeMillis, Clock::uptime);
 
@@ -39,7 +39,7 @@ final class Clock {
 
   long read() {
     long time = awake.getAsLong();
-    if (Math.abs(calendar.getAsLong() * Times.MILLISECOND - time - difference) > TOLERANCE) {
+    if (Math.abs(calendar.getAsLong() * Timeouts.MILLISECOND - time - difference) > TOLERANCE) {
       compare();
     }
     return time + suspended;
@@ -51,9 +51,9 @@ final class Clock {
     long total = uptime.getAsLong();
     long time = awake.getAsLong();
     suspended = Math.max(suspended, total - time);
-    boolean isExact = time - before < Times.MILLISECOND;
+    boolean isExact = time - before < Timeouts.MILLISECOND;
     if (isExact) {
-      difference = calendar.getAsLong() * Times.MILLISECOND - time;
+      difference = calendar.getAsLong() * Timeouts.MILLISECOND - time;
     }
     return isExact;
   }
@@ -61,7 +61,7 @@ final class Clock {
   private static long uptime() {
     try {
       String seconds = Files.readString(Path.of("/proc/uptime")).split(" ")[0];
-      return (long) (Double.parseDouble(seconds) * Times.SECOND);
+      return (long) (Double.parseDouble(seconds) * Timeouts.SECOND);
     } catch (IOException error) { // not Linux
       return 0;
     }

@@ -24,15 +24,6 @@ import pg_lease.Errors.Unconnected;
  * session, because the new user may lack the right to renew and release them.
  */
 final class Connections {
-  static final long AT_ONCE = 200 * Times.MILLISECOND;
-  private static final int LOGIN_SECONDS = 10; // unless the driver's connectTimeout is longer
-  private static final long RUN_TIME = Times.SECOND; // until a run takes the last session
-  private static final long POOL_TIME = 30 * Times.SECOND; // after which a pool is asked again
-  // Out of step with the renewals of usual TTLs, which would occupy the kept session at each count.
-  private static final long RECOUNT_TIME = 7 * Times.SECOND;
-  private static final long SHORTEST_IDLE_TIME = 2 * Times.SECOND;
-  private static final long LONGEST_IDLE_TIME = 60 * Times.SECOND;
-
   final Source source;
   final int loginSeconds; // the driver's limit for a call that holds nothing yet
   final long connectTime; // until a call has a session
@@ -65,8 +56,8 @@ final class Connections {
 
   Connections(Source source, int connections) {
     this.source = source;
-    int seconds = Math.max(source.connectTimeout(), LOGIN_SECONDS);
-    connectTime = seconds * Times.SECOND;
+    int seconds = Math.max(source.connectTimeout(), Timeouts.CONNECT_TIMEOUT_SECONDS);
+    connectTime = seconds * Timeouts.SECOND;
     loginSeconds = seconds + 1; // the call gives up before the driver, and so names the cause
     user = source.user();
     key = Arrays.asList(source.identity, user);
@@ -132,7 +123,7 @@ final class Connections {
         if (now >= limit) {
           fail(request, shortage());
         }
-        Background.await(request.result, Math.min(limit, now + AT_ONCE));
+        Background.await(request.result, Math.min(limit, now + Timeouts.CHECK_INTERVAL));
       }
       return request.result.get();
     } catch (ExecutionException failure) {
@@ -210,7 +201,7 @@ final class Connections {
 
   /** Returns whether a statement has waited long enough to take the renewer's session. */
   private boolean hasNoOtherSession(Purpose purpose) {
-    return purpose != Purpose.WAIT && isTight(purpose == Purpose.RUN ? RUN_TIME : AT_ONCE);
+    return purpose != Purpose.WAIT && isTight(purpose == Purpose.RUN ? Timeouts.RUN_SHARE_DELAY : Timeouts.SHARE_DELAY);
   }
 
   /** Returns whether the source gives no connection within that time. */
@@ -256,7 +247,7 @@ final class Connections {
       return;
     }
     boolean awaitsPool = source.isBorrowing && !distrustsPool(request);
-    long since = Clock.now() - (awaitsPool ? POOL_TIME : request.seconds * Times.SECOND);
+    long since = Clock.now() - (awaitsPool ? Timeouts.POOL_RETRY_DELAY : request.seconds * Timeouts.SECOND);
     if (openings.stream().filter(began -> began > since).count()
         < requests.stream().filter(each -> each.refusal == null).count()) {
       open(request);
@@ -277,7 +268,7 @@ final class Connections {
     opening.whenComplete((session, error) -> {
       synchronized (this) {
         openings.remove(began);
-        refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Times.SECOND;
+        refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Timeouts.REFUSAL_WINDOW;
         if (error != null) {
           refuse(request, Errors.unconnected(error));
         }
@@ -322,7 +313,7 @@ final class Connections {
     }
     long now = Clock.now();
     // A young object may be made for one request, so its connections close soon.
-    long idleTime = Math.max(Math.min(now - created, LONGEST_IDLE_TIME), SHORTEST_IDLE_TIME);
+    long idleTime = Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
     long until = Math.min(session.lastUse + idleTime, session.retireAt);
     idleUntil = until;
     return now < until && Idle.put(key, session, mostIdle, until);
@@ -368,7 +359,7 @@ final class Connections {
       return;
     }
     isWatchingLoan = true;
-    Alarm.at(Clock.now() + AT_ONCE, () -> Background.run(this::lookAtLoan));
+    Alarm.at(Clock.now() + Timeouts.CHECK_INTERVAL, () -> Background.run(this::lookAtLoan));
   }
 
   private synchronized void lookAtLoan() {
@@ -392,7 +383,7 @@ final class Connections {
   private synchronized void planRecount() {
     if (!isRecountPlanned && source.hasLimit()) {
       isRecountPlanned = true;
-      Alarm.at(Clock.now() + RECOUNT_TIME, () -> Background.run(this::recount));
+      Alarm.at(Clock.now() + Timeouts.LIMIT_CHECK_INTERVAL, () -> Background.run(this::recount));
     }
   }
 
@@ -432,7 +423,7 @@ final class Connections {
         return false;
       }
       lent[Purpose.CALL.ordinal()]++;
-      countIsLateAt = Clock.now() + AT_ONCE;
+      countIsLateAt = Clock.now() + Timeouts.SHARE_DELAY;
       counted = done;
     }
     long idleSince = free.lastUse;
@@ -479,12 +470,12 @@ final class Connections {
     if (Clock.now() < nextLook || !source.isBorrowing && !isScarce) {
       return false;
     }
-    nextLook = Clock.now() + AT_ONCE;
+    nextLook = Clock.now() + Timeouts.CHECK_INTERVAL;
     boolean hasSeveral = lent(Purpose.WAIT) > 1 || kept != null || isRenewing;
     if (hasSeveral && !isScarce) { // there, the answer could be a login
       openSpare(); // shows whether the pool has a connection
     }
-    boolean isShort = isTight(AT_ONCE) || isScarce && source.isAwaited();
+    boolean isShort = isTight(Timeouts.SHARE_DELAY) || isScarce && source.isAwaited();
     return isShort && (hasSeveral || !requests.isEmpty()) || source.wantsLoanBack();
   }
 

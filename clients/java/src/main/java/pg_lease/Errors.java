@@ -99,7 +99,7 @@ final class Errors {
     private static final long serialVersionUID = 1L;
 
     Unanswered(long sent) {
-      super("no answer for " + (Clock.now() - sent) / Times.MILLISECOND + " ms", null);
+      super("no answer for " + (Clock.now() - sent) / Timeouts.MILLISECOND + " ms", null);
     }
 
     Unanswered(Throwable error) {

@@ -63,7 +63,7 @@ final class Hikari {
       return pool.getConnection(); // starts it
     }
     return (Connection) running.getClass().getMethod("getConnection", long.class)
-        .invoke(running, Math.max(until - Clock.now(), 0) / Times.MILLISECOND);
+        .invoke(running, Math.max(until - Clock.now(), 0) / Timeouts.MILLISECOND);
   }
 
   /** Opens a connection beside the pool. Returns null if the way to connect is unknown. */
@@ -85,7 +85,7 @@ final class Hikari {
     }
     Session session = Session.of(db, get(pool, "getDataSource") != null);
     if (get(pool, "getMaxLifetime") instanceof Long lifetime && lifetime > 0) {
-      session.retireAt = Clock.now() + Math.min(lifetime, Integer.MAX_VALUE) * Times.MILLISECOND;
+      session.retireAt = Clock.now() + Math.min(lifetime, Integer.MAX_VALUE) * Timeouts.MILLISECOND;
     }
     return session;
   }

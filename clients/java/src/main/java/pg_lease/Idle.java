@@ -49,7 +49,7 @@ final class Idle {
   private static void planSweep() {
     if (!isSweepPlanned && !SESSIONS.isEmpty()) {
       isSweepPlanned = true;
-      Alarm.at(Clock.now() + Times.SECOND,
+      Alarm.at(Clock.now() + Timeouts.IDLE_SWEEP_INTERVAL,
           () -> Background.run(() -> removeOld().forEach(Session::disconnect)));
     }
   }

@@ -13,7 +13,6 @@ import org.postgresql.PGConnection;
  * <p>Invariant: if the driver changes, only that feature is missing.
  */
 final class Internals {
-  private static final int KEEPALIVE_SECONDS = 10;
   private static final int KEEPALIVE_PROBES = 3;
   private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
@@ -37,9 +36,9 @@ final class Internals {
   static void keepAlive(Socket socket) {
     try {
       socket.setKeepAlive(true);
-      if (socket.getOption(ExtendedSocketOptions.TCP_KEEPIDLE) > KEEPALIVE_SECONDS) {
-        socket.setOption(ExtendedSocketOptions.TCP_KEEPIDLE, KEEPALIVE_SECONDS);
-        socket.setOption(ExtendedSocketOptions.TCP_KEEPINTERVAL, KEEPALIVE_SECONDS);
+      if (socket.getOption(ExtendedSocketOptions.TCP_KEEPIDLE) > Timeouts.KEEPALIVE_SECONDS) {
+        socket.setOption(ExtendedSocketOptions.TCP_KEEPIDLE, Timeouts.KEEPALIVE_SECONDS);
+        socket.setOption(ExtendedSocketOptions.TCP_KEEPINTERVAL, Timeouts.KEEPALIVE_SECONDS);
         socket.setOption(ExtendedSocketOptions.TCP_KEEPCOUNT, KEEPALIVE_PROBES);
       }
     } catch (IOException expected) {

@@ -88,7 +88,7 @@ final class Interruption {
     }
     CompletableFuture<T> result = Background.start(call::run);
     try {
-      Background.await(result, Times.NEVER);
+      Background.await(result, Timeouts.NEVER);
     } catch (InterruptedException error) {
       Thread.currentThread().interrupt();
       onInterrupt.run();
@@ -109,8 +109,6 @@ final class Interruption {
 
   /** Polls the interrupt flag of a thread, which cannot notice it while it reads from a socket. */
   private static final class Watch {
-    private static final long PAUSE = 250 * Times.MILLISECOND;
-
     private final Thread watched = Thread.currentThread();
     private final Runnable onInterrupt;
     private Alarm next; // null after the end
@@ -120,7 +118,7 @@ final class Interruption {
     }
 
     synchronized void lookLater() {
-      next = Alarm.at(Clock.now() + PAUSE, this::look);
+      next = Alarm.at(Clock.now() + Timeouts.INTERRUPT_CHECK_INTERVAL, this::look);
     }
 
     private synchronized void look() {

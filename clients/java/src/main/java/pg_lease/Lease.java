@@ -93,12 +93,11 @@ public final class Lease implements AutoCloseable {
    * @throws Lost as soon as the lease is lost
    */
   public void sleep(Duration duration) throws InterruptedException {
-    long until = Clock.now() + Times.nanoseconds(duration);
+    long until = Clock.now() + Timeouts.nanoseconds(duration);
     check();
     for (long left; (left = until - Clock.now()) > 0; check()) {
       try {
-        // Timers stand still while the machine is suspended. So no wait is long.
-        tenure.over.await(Math.min(left, Times.SECOND), TimeUnit.NANOSECONDS);
+        tenure.over.await(Math.min(left, Timeouts.MAX_SLEEP), TimeUnit.NANOSECONDS);
       } catch (InterruptedException error) {
         check(); // perhaps because of the loss
         throw error;
@@ -236,7 +235,7 @@ public final class Lease implements AutoCloseable {
   /** Returns the outcome. The driver closes the connection if there is no answer in time. */
   private Object askToHandOver(Connection db, String successor) throws SQLException {
     int timeout = db.getNetworkTimeout();
-    db.setNetworkTimeout(Runnable::run, (int) (tenure.times.answer() / Times.MILLISECOND));
+    db.setNetworkTimeout(Runnable::run, (int) (tenure.timeouts.attemptTimeout() / Timeouts.MILLISECOND));
     try {
       return ask(db, Statements.HAND_OVER,
           name(), owner(), successor, token(), name(), owner(), token());
@@ -350,7 +349,7 @@ public final class Lease implements AutoCloseable {
       return;
     }
     try {
-      final long until = Clock.now() + Releases.TIME_AFTER_LOSS;
+      final long until = Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT;
       List<CompletableFuture<?>> reactions = tenure.stop();
       if (run != null && !run.failureRecord.isDone()) {
         tenures.releaseAfter(run.failureRecord, tenure, true);
@@ -381,13 +380,13 @@ public final class Lease implements AutoCloseable {
 
   /** Sets another ttl after stopRenewing(). An error is a loss, because the ttl may be shorter. */
   void renewOnce(Duration ttl) {
-    Times times = new Times(ttl, Duration.ZERO, null);
+    Timeouts timeouts = new Timeouts(ttl, Duration.ZERO, null);
     long sent = Clock.now();
-    long until = sent + Math.min(times.answer(), times.useful());
-    tenure.times = times;
+    long until = sent + Math.min(timeouts.attemptTimeout(), timeouts.timeUntilLoss());
+    tenure.timeouts = timeouts;
     Calls calls = tenure.login.calls;
     try {
-      if ((Boolean) Interruption.defer(() -> calls.insist(until, times, Statements.RENEW,
+      if ((Boolean) Interruption.defer(() -> calls.insist(until, timeouts, Statements.RENEW,
           tenure.array(), owner(), tenure.ttl(), tenure.array()))) {
         tenure.noteRenewal(sent);
       } else {

@@ -18,7 +18,6 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 public final class LeaseLockProvider implements LockProvider {
   private static final ThreadLocal<Task> CURRENT = new ThreadLocal<>();
   private static final Duration SHORTEST = Duration.ofSeconds(1);
-  private static final long UNLOCK_TIME = Times.SECOND; // then it goes on in the background
 
   private final Leases leases;
   private final boolean isRenewing;
@@ -104,7 +103,7 @@ public final class LeaseLockProvider implements LockProvider {
         valid = null;
         interruption.end();
         CURRENT.set(current());
-        lease.endBy(Clock.now() + UNLOCK_TIME);
+        lease.endBy(Clock.now() + Timeouts.UNLOCK_TIMEOUT);
       }
 
       /** After a loss, returns nothing and stays valid, because ShedLock then unlocks it. */

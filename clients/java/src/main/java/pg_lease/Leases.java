@@ -198,7 +198,7 @@ public final class Leases implements AutoCloseable {
    */
   @Override
   public void close() {
-    final long until = Clock.now() + Releases.TIME;
+    final long until = Clock.now() + Timeouts.CLOSE_TIMEOUT;
     waits.close();
     tenures.loseAll("the Leases object was closed");
     Login login = logins.close();
@@ -214,8 +214,8 @@ public final class Leases implements AutoCloseable {
   /** Sends a statement that belongs to no tenure, and may be repeated. It has 10 seconds. */
   Object ask(String statement, Object... values) throws SQLException, InterruptedException {
     waits.checkOpen();
-    long until = Clock.now() + Calls.USUAL.answer();
-    return logins.current().calls.insist(until, Calls.USUAL, statement, values);
+    long until = Clock.now() + Timeouts.DEFAULT.attemptTimeout();
+    return logins.current().calls.insist(until, Timeouts.DEFAULT, statement, values);
   }
 
   /** Does as tryAcquire() for a lock, whose interface allows no SQLException. */
@@ -231,8 +231,8 @@ public final class Leases implements AutoCloseable {
   private Lease take(List<String> names, Options options, Duration usualWait, boolean isLock)
       throws SQLException, InterruptedException {
     Duration wait = Objects.requireNonNullElse(options.wait, usualWait);
-    Times times = new Times(options.ttl, wait, options.grace);
-    Tenure tenure = new Tenure(names, times, options.keep, events);
+    Timeouts timeouts = new Timeouts(options.ttl, wait, options.grace);
+    Tenure tenure = new Tenure(names, timeouts, options.keep, events);
     Runs run = options.plan == Runs.Plan.NONE ? null : new Runs(tenure, options.plan);
     return new Acquisition(logins, waits, tenures, tenure, isLock).take(run)
         ? new Lease(tenures, tenure, run) : null;
@@ -251,7 +251,7 @@ public final class Leases implements AutoCloseable {
   /** How to take a lease. Each method returns a changed copy. */
   public static final class Options {
     /** A time to wait without limit. */
-    public static final Duration FOREVER = Duration.ofNanos(Times.NEVER);
+    public static final Duration FOREVER = Duration.ofNanos(Timeouts.NEVER);
 
     private final Duration ttl;
     private final Duration wait;

@@ -28,15 +28,13 @@ final class Log {
 
   /** Messages that can come in thousands. After the first one, a minute's worth is only counted. */
   static final class Topic {
-    private static final long QUIET_TIME = 60 * Times.SECOND;
-
     private volatile Alarm quiet;
     private int skipped;
     private String last;
 
     synchronized void warn(String message, Throwable error) {
       if (quiet == null) {
-        quiet = Alarm.at(Clock.now() + QUIET_TIME, this::end);
+        quiet = Alarm.at(Clock.now() + Timeouts.LOG_QUIET_PERIOD, this::end);
         Log.warn(message, error);
       } else {
         skipped++;

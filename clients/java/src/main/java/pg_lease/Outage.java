@@ -6,8 +6,8 @@ final class Outage {
   private int errors;
   private long since;
 
-  Outage(int shortestMilliseconds) {
-    shortestPause = shortestMilliseconds * Times.MILLISECOND;
+  Outage(long shortestPause) {
+    this.shortestPause = shortestPause;
   }
 
   /** Logs the first error. Returns when to repeat the call, like the method below. */
@@ -29,7 +29,7 @@ final class Outage {
       return now;
     }
     long pause = Math.min((now - since) / 4, (limit - now) / 10);
-    return now + Math.max(Math.min(pause, 30 * Times.SECOND), shortestPause);
+    return now + Math.max(Math.min(pause, Timeouts.MAX_BACKOFF), shortestPause);
   }
 
   void end() {

@@ -1,7 +1,6 @@
 package pg_lease;
 
 import static pg_lease.Getters.get;
-import static pg_lease.Scarcity.SLOW;
 
 import java.lang.reflect.Method;
 import java.sql.SQLException;
@@ -28,7 +27,6 @@ final class Pool extends Source {
       "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
   private static final String SPRING =
       "org.springframework.transaction.support.TransactionSynchronizationManager";
-  private static final long HEAD_START = 100 * Times.MILLISECOND; // of a loan for a renewal
 
   private final DataSource source;
   private final Scarcity scarcity;
@@ -58,10 +56,10 @@ final class Pool extends Source {
    */
   @Override
   Session connectForRenewal(int seconds) throws SQLException {
-    checksLoansUntil = Clock.now() + seconds * Times.SECOND;
+    checksLoansUntil = Clock.now() + seconds * Timeouts.SECOND;
     return open(pool -> {
       boolean prefersLoan = prefersLoan(pool, false);
-      Session session = prefersLoan ? borrow(pool, Clock.now() + HEAD_START, null) : null;
+      Session session = prefersLoan ? borrow(pool, Clock.now() + Timeouts.RENEWAL_BORROW_TIMEOUT, null) : null;
       if (session == null) {
         session = awaitOrBorrow(pool, Background.start(() -> logIn(pool, seconds)), seconds, true);
       }
@@ -99,7 +97,7 @@ final class Pool extends Source {
     while (login == null) {
       if (prefersLoan(pool, hasRoom)) {
         isBorrowing = true;
-        Session loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + SLOW), null);
+        Session loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + Timeouts.FALLBACK_TIMEOUT), null);
         if (loan != null) {
           return loan;
         }
@@ -116,9 +114,9 @@ final class Pool extends Source {
   /** Prefers a loan if the login is slow, fails, or may have taken a place of the pool. */
   private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> login, int seconds,
       boolean hasRoom) throws SQLException {
-    boolean isSlow = !Background.endsBy(login, Clock.now() + SLOW);
+    boolean isSlow = !Background.endsBy(login, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
     if ((isSlow || login.isCompletedExceptionally()) && !pool.isEmpty()) {
-      Session loan = borrow(pool, Clock.now() + (isSlow ? seconds * Times.SECOND : SLOW), login);
+      Session loan = borrow(pool, Clock.now() + (isSlow ? seconds * Timeouts.SECOND : Timeouts.FALLBACK_TIMEOUT), login);
       if (loan != null) {
         scarcity.noteTrouble(isSlow);
         discard(login);
@@ -130,7 +128,7 @@ final class Pool extends Source {
       return own;
     }
     own.disconnect(); // first, because the pool may need its place to lend a connection
-    Session loan = borrow(pool, Clock.now() + SLOW, null);
+    Session loan = borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
     return loan != null ? loan : await(Background.start(() -> logIn(pool, seconds)));
   }
 
@@ -141,7 +139,7 @@ final class Pool extends Source {
       session = pool.logIn(seconds);
       if (session != null) {
         // Also shows whether a pooler that has accepted the login has a session for it.
-        scarcity.count(session, pool, Clock.now() + seconds * Times.SECOND);
+        scarcity.count(session, pool, Clock.now() + seconds * Timeouts.SECOND);
         scarcity.noteLogin();
         session.yieldsToLoan = scarcity.hasLimit() && !scarcity.isLimitTight();
       }
@@ -202,7 +200,7 @@ final class Pool extends Source {
   /** Returns the session once it has responded. Ends it after an error. */
   private static Session check(Session loan) throws SQLException {
     try {
-      loan.lookUp(Clock.now() + Calls.USUAL.answer(), Statements.BACKEND);
+      loan.lookUp(Clock.now() + Timeouts.DEFAULT.attemptTimeout(), Statements.BACKEND);
       return loan;
     } catch (SQLException error) {
       loan.disconnect();
@@ -255,7 +253,7 @@ final class Pool extends Source {
     Session session = free == null && mayBorrow ? borrowIfFree() : free;
     try {
       if (session != null && pool != null) {
-        scarcity.count(session, pool, Clock.now() + Calls.USUAL.answer());
+        scarcity.count(session, pool, Clock.now() + Timeouts.DEFAULT.attemptTimeout());
       }
     } catch (SQLException expected) {
       // The calls report an outage, and the next count follows soon.
@@ -275,7 +273,7 @@ final class Pool extends Source {
   @Override
   Session borrowIfFree() {
     Hikari pool = target.hikari;
-    Session loan = pool == null || pool.isFull() ? null : borrow(pool, Clock.now() + SLOW, null);
+    Session loan = pool == null || pool.isFull() ? null : borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
     try {
       return loan == null ? null : check(loan);
     } catch (SQLException unresponsive) {

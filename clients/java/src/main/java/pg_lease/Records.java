@@ -12,9 +12,6 @@ import pg_lease.Errors.Unanswered;
  * statements of all runs fail at a lock and are repeated. Other calls and renewals go on between.
  */
 final class Records {
-  private static final long LOCK_TIME = 2 * Times.SECOND; // for a statement that may wait
-  private static final long MEMORY = 5 * Times.SECOND; // of a locked table
-
   private final Calls calls;
   private volatile long lockedUntil = Long.MIN_VALUE;
 
@@ -35,7 +32,7 @@ final class Records {
   }
 
   private final class Attempts {
-    private final Outage outage = new Outage(200);
+    private final Outage outage = new Outage(Timeouts.SHORT_BACKOFF);
     private final Tenure tenure;
     private final LongSupplier deadline;
     private final String statement;
@@ -55,11 +52,11 @@ final class Records {
     }
 
     Object send(boolean mustNotWait) throws SQLException, InterruptedException {
-      long until = Math.min(deadline.getAsLong(), Clock.now() + tenure.times.answer());
-      return calls.use(Purpose.RUN, until, tenure.times.connect(), session -> {
+      long until = Math.min(deadline.getAsLong(), Clock.now() + tenure.timeouts.attemptTimeout());
+      return calls.use(Purpose.RUN, until, tenure.timeouts.renewalConnectTimeout(), session -> {
         long sent = Clock.now();
         session.mustNotWait |= mustNotWait || seemsLocked || sent < lockedUntil;
-        long limit = session.mustNotWait ? until : Math.min(until, sent + LOCK_TIME);
+        long limit = session.mustNotWait ? until : Math.min(until, sent + Timeouts.RECORD_LOCK_TIMEOUT);
         try {
           return session.ask(limit, statement, values).value();
         } catch (SQLException error) {
@@ -67,7 +64,7 @@ final class Records {
           if (error instanceof Unanswered && Clock.now() >= limit
               || Errors.has(error, Errors.LOCKED, "57014") && !mustNotWait) {
             seemsLocked = true;
-            lockedUntil = Clock.now() + MEMORY;
+            lockedUntil = Clock.now() + Timeouts.LOCKED_TABLE_WINDOW;
           }
           throw error;
         }

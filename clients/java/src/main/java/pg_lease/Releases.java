@@ -20,13 +20,7 @@ import pg_lease.Session.Answer;
  * of transactions. One thread at a time does all other background work.
  */
 final class Releases {
-  static final long TIME = 5 * Times.SECOND; // without an answer of the server
-  static final long TIME_AFTER_LOSS = Times.SECOND;
-  static final Exit PENDING = new Exit(TIME); // a process may exit right after its commit
-  private static final long CALLER_TIME = 200 * Times.MILLISECOND; // at a fence
-  private static final long FIRST_PAUSE = 30 * Times.MILLISECOND;
-  private static final long FIRST_OWN_PAUSE = 5 * Times.MILLISECOND; // the commit is usually next
-  private static final long LONGEST_PAUSE = 500 * Times.MILLISECOND;
+  static final Exit PENDING = new Exit(Timeouts.CLOSE_TIMEOUT); // a process may exit right after its commit
 
   private final Batches batches;
   private final Background.Serial background = new Background.Serial(Integer.MAX_VALUE);
@@ -45,19 +39,19 @@ final class Releases {
   void release(Tenure tenure, boolean hasWorked, Runnable then) {
     Release release = new Release(tenure, hasWorked, tenure.expiry, then);
     long began = release.began;
-    long until = Math.min(began + (tenure.isLost() ? TIME_AFTER_LOSS : TIME), release.expiry);
+    long until = Math.min(began + (tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : Timeouts.RELEASE_TIMEOUT), release.expiry);
     while (!release.attempt(until) && !release.isFenced && release.again < until) {
       Interruption.defer(release::pause);
     }
     release.repeatLater();
     if (release.isFenced && !release.isInOwnFence) {
-      Background.endsBy(release.done, began + CALLER_TIME);
+      Background.endsBy(release.done, began + Timeouts.FENCE_TIMEOUT);
     }
   }
 
   /** Releases in the background whatever that owner has got by now. */
   void releaseLater(Tenure tenure) {
-    Release release = new Release(tenure, false, Times.NEVER, () -> { });
+    Release release = new Release(tenure, false, Timeouts.NEVER, () -> { });
     PENDING.waitFor(release.done);
     release.repeatLater();
   }
@@ -70,7 +64,7 @@ final class Releases {
   private final class Release {
     private final CompletableFuture<Void> done = new CompletableFuture<>();
     private final long began = Clock.now();
-    private final Outage outage = new Outage(500);
+    private final Outage outage = new Outage(Timeouts.BACKOFF);
     private final Tenure tenure;
     private final boolean hasWorked;
     private final long expiry;
@@ -87,11 +81,11 @@ final class Releases {
     Release(Tenure tenure, boolean hasWorked, long expiry, Runnable then) {
       this.tenure = tenure;
       this.hasWorked = hasWorked;
-      this.expiry = Math.min(expiry, began + tenure.times.ttl);
+      this.expiry = Math.min(expiry, began + tenure.timeouts.ttl);
       this.then = then;
       fenced = tenure.fenced;
       isInOwnFence = fenced != null && Internals.showsTransaction(fenced.connection());
-      fencePause = isInOwnFence ? FIRST_OWN_PAUSE : FIRST_PAUSE;
+      fencePause = isInOwnFence ? Timeouts.OWN_FENCE_BACKOFF : Timeouts.FENCE_BACKOFF;
       left = tenure.names;
     }
 
@@ -110,14 +104,14 @@ final class Releases {
     }
 
     private void repeatAndWait() {
-      if (!attempt(Math.min(Clock.now() + TIME, expiry)) && isClosed && !isFenced) {
+      if (!attempt(Math.min(Clock.now() + Timeouts.RELEASE_TIMEOUT, expiry)) && isClosed && !isFenced) {
         end();
       }
       repeatLater();
     }
 
     private void repeatInBatch() {
-      long until = Math.min(Clock.now() + TIME, expiry);
+      long until = Math.min(Clock.now() + Timeouts.RELEASE_TIMEOUT, expiry);
       List<Batches.Call> calls = left.stream().map(name -> call(name, until)).toList();
       batches.submit(calls).thenRun(() -> noteBatch(calls));
     }
@@ -155,7 +149,7 @@ final class Releases {
 
     private void pauseAtFence() {
       again = Clock.now() + fencePause;
-      fencePause = Math.min(2 * fencePause, LONGEST_PAUSE);
+      fencePause = Math.min(2 * fencePause, Timeouts.MAX_FENCE_BACKOFF);
     }
 
     /** Asks once. Returns false if the release has to be repeated. */
@@ -197,7 +191,7 @@ final class Releases {
     }
 
     private long answerBy(long until, long sent) {
-      return Math.max(until, sent + TIME_AFTER_LOSS);
+      return Math.max(until, sent + Timeouts.LOST_RELEASE_TIMEOUT);
     }
 
     private String keep() {

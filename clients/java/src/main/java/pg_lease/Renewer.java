@@ -17,17 +17,14 @@ import pg_lease.Connections.Purpose;
  * other owners do not start beside work that stops slowly.
  */
 final class Renewer {
-  private static final long LOCKED_PAUSE = 200 * Times.MILLISECOND;
-  private static final long BATCH_WAIT = 100 * Times.MILLISECOND;
-
   private final Connections connections;
-  private final Outage outage = new Outage(200);
+  private final Outage outage = new Outage(Timeouts.SHORT_BACKOFF);
 
   // Guarded by this object
   private final Map<Tenure, Entry> entries = new HashMap<>();
   private Alarm next; // stays set during its round
   private Session busy;
-  private Times shortest; // among all leases of this round
+  private Timeouts shortest; // among all leases of this round
   private long needed; // for an answer, as the last renewal has shown
 
   Renewer(Connections connections) {
@@ -35,7 +32,7 @@ final class Renewer {
   }
 
   synchronized void add(Tenure tenure, long sent) {
-    Entry entry = new Entry(tenure, sent + tenure.times.renewal());
+    Entry entry = new Entry(tenure, sent + tenure.timeouts.renewalInterval());
     entries.put(tenure, entry);
     connections.isRenewing = true;
     plan(entry.dueAt);
@@ -48,7 +45,7 @@ final class Renewer {
   void remove(Tenure tenure) {
     Entry entry = withdraw(tenure);
     if (entry != null && entry.batch != null) {
-      Background.endsBy(entry.batch, Clock.now() + BATCH_WAIT);
+      Background.endsBy(entry.batch, Clock.now() + Timeouts.RENEWAL_DRAIN_TIMEOUT);
     }
   }
 
@@ -70,8 +67,8 @@ final class Renewer {
 
   /** Returns whether that ttl is the shortest so far. */
   private boolean noteTtl(Tenure tenure) {
-    boolean isShorter = shortest == null || tenure.times.ttl < shortest.ttl;
-    shortest = isShorter ? tenure.times : shortest;
+    boolean isShorter = shortest == null || tenure.timeouts.ttl < shortest.ttl;
+    shortest = isShorter ? tenure.timeouts : shortest;
     return isShorter;
   }
 
@@ -103,7 +100,7 @@ final class Renewer {
         continue;
       }
       noteTtl(entry.tenure);
-      if (entry.dueAt <= now + (entry.isLocked ? 0 : entry.tenure.times.ttl / 12)) {
+      if (entry.dueAt <= now + (entry.isLocked ? 0 : entry.tenure.timeouts.ttl / 12)) {
         due.add(entry);
       }
     }
@@ -139,9 +136,9 @@ final class Renewer {
 
   private void renew(List<Entry> batch) throws SQLException, InterruptedException {
     CompletableFuture<Void> done = new CompletableFuture<>();
-    int seconds = shortest().connect();
+    int seconds = shortest().renewalConnectTimeout();
     try {
-      connections.use(Purpose.RENEWAL, Clock.now() + seconds * Times.SECOND, seconds, session -> {
+      connections.use(Purpose.RENEWAL, Clock.now() + seconds * Timeouts.SECOND, seconds, session -> {
         batch.forEach(entry -> entry.batch = done);
         setBusy(session);
         try {
@@ -158,7 +155,7 @@ final class Renewer {
 
   /** Returns how long an answer may take. A short ttl must not fail the renewals of long ones. */
   private synchronized long patience() {
-    return Math.max(shortest.silence(), needed);
+    return Math.max(shortest.renewalTimeout(), needed);
   }
 
   /** Gives the next renewal twice the time of this one. Only an answer can lower that time. */
@@ -166,7 +163,7 @@ final class Renewer {
     needed = Math.max(2 * (Clock.now() - sent), isAnswered ? 0 : needed);
   }
 
-  private synchronized Times shortest() {
+  private synchronized Timeouts shortest() {
     return shortest;
   }
 
@@ -234,7 +231,7 @@ final class Renewer {
     } else if (answers.contains(true)) {
       tenure.noteRenewal(sent);
       entry.isLocked = false;
-      entry.dueAt = sent + tenure.times.renewal();
+      entry.dueAt = sent + tenure.timeouts.renewalInterval();
     } else {
       tenure.expiry = sent; // nothing is left to renew or release
     }
@@ -242,7 +239,7 @@ final class Renewer {
 
   private synchronized void repeatSoon(Entry entry, String trouble) {
     entry.isLocked = true;
-    entry.dueAt = Clock.now() + LOCKED_PAUSE;
+    entry.dueAt = Clock.now() + Timeouts.LOCKED_RETRY_DELAY;
     entry.tenure.trouble = trouble;
   }
 

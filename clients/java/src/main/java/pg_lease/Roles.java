@@ -37,10 +37,10 @@ final class Roles {
   }
 
   private static Optional<String> askAlone(Tenure tenure, boolean includesOwnRole) {
-    long until = Clock.now() + Releases.TIME_AFTER_LOSS;
+    long until = Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT;
     try {
       return Optional.ofNullable(Interruption.defer(() -> tenure.login.calls.use(Purpose.CALL,
-          until, tenure.times.connect(),
+          until, tenure.timeouts.renewalConnectTimeout(),
           session -> ask(session, until, List.of(tenure), includesOwnRole).get(tenure))));
     } catch (SQLException error) {
       return Optional.empty();

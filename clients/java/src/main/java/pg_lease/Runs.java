@@ -11,9 +11,6 @@ import java.util.function.LongSupplier;
 
 /** The options that name a piece of work, and the record of an attempt at it. */
 final class Runs {
-  private static final long LONGEST_RECORD = 3600 * Times.SECOND;
-  private static final long FAILURE_WAIT = 5 * Times.SECOND; // of the caller, for the record
-
   String key; // fixed before the wait
   int attempt;
   volatile boolean isFinishedByWork;
@@ -73,7 +70,7 @@ final class Runs {
 
   /** Returns false if another process has finished the key, or used its last attempt. */
   boolean start() throws SQLException, InterruptedException {
-    long until = Math.max(tenure.stopWorkAt, Clock.now() + Releases.TIME_AFTER_LOSS);
+    long until = Math.max(tenure.stopWorkAt, Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT);
     Object number = hasPeriods
         ? insist(() -> until, Statements.RUN_START_PER,
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
@@ -94,7 +91,7 @@ final class Runs {
 
   /** Returns how long to record an outcome from now on: up to an hour, until expiry or close(). */
   private LongSupplier recordDeadline() {
-    long last = Clock.now() + LONGEST_RECORD;
+    long last = Clock.now() + Timeouts.RECORD_TIMEOUT;
     return () -> Math.min(Math.min(tenure.expiry, tenure.recordBy), last);
   }
 
@@ -110,7 +107,7 @@ final class Runs {
     } catch (SQLException error) {
       // Both also follow a first statement that has succeeded, but whose answer was lost.
       if (!Errors.has(error, "55000", "LEASE")
-          || !isOnRecord(Math.max(tenure.expiry, Clock.now() + tenure.times.answer()))) {
+          || !isOnRecord(Math.max(tenure.expiry, Clock.now() + tenure.timeouts.attemptTimeout()))) {
         throw error;
       }
     }
@@ -120,7 +117,7 @@ final class Runs {
   /** Logs it if the work has rolled back its finish(), or has handed over without one. */
   void warnUnlessOnRecord() {
     try {
-      if (!isOnRecord(Clock.now() + Releases.TIME_AFTER_LOSS)) {
+      if (!isOnRecord(Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT)) {
         Log.warn("the run of " + tenure.title() + " has not succeeded: no finish() was committed",
             null);
       }
@@ -146,12 +143,12 @@ final class Runs {
     if (!tenure.isStopped) {
       String detail = cause.toString().replace('\0', ' ');
       failureRecord = Background.start(Executors.callable(() -> recordFailure(detail)));
-      Background.endsBy(failureRecord, Clock.now() + FAILURE_WAIT);
+      Background.endsBy(failureRecord, Clock.now() + Timeouts.FAILURE_RECORD_TIMEOUT);
     }
   }
 
   private void recordFailure(String detail) {
-    long until = Clock.now() + (tenure.isLost() ? Releases.TIME_AFTER_LOSS : tenure.times.answer());
+    long until = Clock.now() + (tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : tenure.timeouts.attemptTimeout());
     LongSupplier whileHeld = recordDeadline();
     LongSupplier deadline = () -> tenure.isLost() ? until : whileHeld.getAsLong();
     Object[] values = {tenure.subject(), token(), false, detail};

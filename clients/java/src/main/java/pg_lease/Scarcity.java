@@ -15,11 +15,6 @@ import javax.sql.DataSource;
  * LIMIT: one of which less than half would be free with this pool fully connected.
  */
 final class Scarcity {
-  static final long SLOW = Times.SECOND; // for a login or a loan; then the other is tried
-
-  private static final long PAUSE = 5 * Times.SECOND; // until the next login
-  private static final long MEMORY = 60 * Times.SECOND;
-  private static final long RECOUNT_PAUSE = 5 * Times.SECOND; // for all Leases objects together
   private static final Map<DataSource, Scarcity> BY_POOL = new WeakHashMap<>();
 
   volatile long nextLogin = Long.MIN_VALUE;
@@ -81,7 +76,7 @@ final class Scarcity {
       if (isKnown && !hasLimit() && !isScarce() || other.isDone() || Clock.now() >= until) {
         CompletableFuture<Session> login = Background.start(logIn);
         turn = login.handle((session, error) -> null);
-        turnEnds = Clock.now() + SLOW;
+        turnEnds = Clock.now() + Timeouts.FALLBACK_TIMEOUT;
         return login;
       }
     }
@@ -94,7 +89,7 @@ final class Scarcity {
     long now = Clock.now();
     boolean isDue = now >= nextRecount;
     if (isDue) {
-      nextRecount = now + RECOUNT_PAUSE;
+      nextRecount = now + Timeouts.MIN_LIMIT_CHECK_INTERVAL;
     }
     return isDue;
   }
@@ -115,17 +110,17 @@ final class Scarcity {
   /** Notes a login that has failed or is slow, while the pool has served. */
   void noteTrouble(boolean isSlow) {
     long now = Clock.now();
-    scarceUntil = now + MEMORY;
+    scarceUntil = now + Timeouts.CONNECT_FAILURE_WINDOW;
     if (isSlow) { // more of them would pile up
-      nextLogin = now + PAUSE;
+      nextLogin = now + Timeouts.RECONNECT_DELAY;
     }
   }
 
   void noteRefusal(SQLException error) {
     long now = Clock.now();
-    nextLogin = now + PAUSE;
-    scarceUntil = now + MEMORY;
-    refusedUntil = now + MEMORY;
+    nextLogin = now + Timeouts.RECONNECT_DELAY;
+    scarceUntil = now + Timeouts.CONNECT_FAILURE_WINDOW;
+    refusedUntil = now + Timeouts.CONNECT_FAILURE_WINDOW;
     String why = "a connection of the library's own failed: " + Errors.oneLine(error);
     refusal = why;
     refusals.warn("borrowing from the pool, because " + why, null);

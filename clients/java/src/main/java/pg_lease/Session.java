@@ -21,20 +21,15 @@ import pg_lease.Errors.Unanswered;
  * connection. A connection that a cancel request may still reach is not used again.
  */
 final class Session {
-  static final long CANCEL_TIME = 2 * Times.SECOND; // for the answer to a call that is given up
   // pgbouncer 1.18 crashes if the sender of a cancel request disconnects too early.
-  static final Exit CANCELS = new Exit(Times.SECOND);
+  static final Exit CANCELS = new Exit(Timeouts.CANCEL_EXIT_TIMEOUT);
 
   private static final int BUSY = 50; // after so many statements, it pays to prepare them
-  private static final long FRESH = 100 * Times.MILLISECOND; // after the last use
-  private static final long CUT_TIME = 50 * Times.MILLISECOND; // for the cancel request before it
-  private static final long TIME_AFTER_INTERRUPT = Times.SECOND; // for the answer
-  private static final int KNOCK_MILLISECONDS = 200; // for a port to refuse a connection
 
   final boolean isBorrowed; // from a pool of the application
   AtomicReference<Statements> known; // to the Leases object that uses this session
   long closeAt; // if it stays idle
-  long retireAt = Times.NEVER;
+  long retireAt = Timeouts.NEVER;
   long lastUse = Clock.now();
   boolean yieldsToLoan; // under a tight CONNECTION LIMIT
   boolean mustNotWait; // for a lock, until the session is given back
@@ -156,7 +151,7 @@ final class Session {
       }
     };
     return isInterruptible && !isIrreplaceable
-        ? Interruption.shield(limited, () -> hurry(Clock.now() + TIME_AFTER_INTERRUPT))
+        ? Interruption.shield(limited, () -> hurry(Clock.now() + Timeouts.INTERRUPT_TIMEOUT))
         : Interruption.shield(limited);
   }
 
@@ -211,7 +206,7 @@ final class Session {
 
   private void cut() {
     isSpoiled = true;
-    Background.endsBy(requestCancel(), Clock.now() + CUT_TIME);
+    Background.endsBy(requestCancel(), Clock.now() + Timeouts.ABORT_DELAY);
     abort();
   }
 
@@ -260,12 +255,12 @@ final class Session {
 
   /** Ends a statement that another thread has sent, and waits a short time for its answer. */
   void cancel(CompletableFuture<?> answer) {
-    long until = Clock.now() + CANCEL_TIME;
+    long until = Clock.now() + Timeouts.CANCEL_TIMEOUT;
     boolean isFinished = true;
     // The server ignores a request that comes before the statement.
     while (!answer.isDone() && Clock.now() < until) {
       isFinished = Background.endsBy(requestCancel(), until);
-      Background.endsBy(answer, Math.min(until, Clock.now() + 200 * Times.MILLISECOND));
+      Background.endsBy(answer, Math.min(until, Clock.now() + Timeouts.CHECK_INTERVAL));
     }
     boolean isCancelled = answer.handle((value, error) -> Errors.has(error, "57014")).getNow(false);
     if (!isFinished || !answer.isDone() || !isCancelled && mayMeetLateCancel()) {
@@ -276,7 +271,7 @@ final class Session {
   /** The server has acted on a cancel request when it hangs up. A pooler may forward it later. */
   private boolean mayMeetLateCancel() {
     try {
-      return isSpoiled || driver == null || !within(Clock.now() + CANCEL_TIME, this::hasNoPooler);
+      return isSpoiled || driver == null || !within(Clock.now() + Timeouts.CANCEL_TIMEOUT, this::hasNoPooler);
     } catch (SQLException error) {
       return true;
     }
@@ -291,7 +286,7 @@ final class Session {
       return false;
     }
     try (Socket trial = new Socket()) {
-      trial.connect(socket.getRemoteSocketAddress(), KNOCK_MILLISECONDS);
+      trial.connect(socket.getRemoteSocketAddress(), Timeouts.PORT_CHECK_MILLISECONDS);
       return false;
     } catch (IOException | IllegalArgumentException error) { // the latter: no address of TCP
       return error instanceof ConnectException;
@@ -337,7 +332,7 @@ final class Session {
   boolean hasEnded() {
     try {
       boolean hasInput = socket != null && socket.getInputStream().available() > 0;
-      if (driver != null && (hasInput || Clock.now() - lastUse > FRESH)) {
+      if (driver != null && (hasInput || Clock.now() - lastUse > Timeouts.FRESH_WINDOW)) {
         // Reads the last message of the server. Without one, this waits for a millisecond.
         Interruption.shield(driver::getNotifications);
       }

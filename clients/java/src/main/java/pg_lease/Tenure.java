@@ -33,14 +33,14 @@ final class Tenure {
   final CountDownLatch over = new CountDownLatch(1); // ends each sleep
   final CompletableFuture<Void> gone = new CompletableFuture<>(); // after its release
   volatile Login login; // changes only before the grant
-  volatile Times times;
+  volatile Timeouts timeouts;
   volatile Duration keep;
   volatile Statements statements;
   volatile Fenced fenced; // the transaction of the last fence, or null
   volatile Map<String, Long> tokens = Map.of();
-  volatile long expiry = Times.NEVER;
-  volatile long stopWorkAt = Times.NEVER;
-  volatile long recordBy = Times.NEVER; // for its run, after close()
+  volatile long expiry = Timeouts.NEVER;
+  volatile long stopWorkAt = Timeouts.NEVER;
+  volatile long recordBy = Timeouts.NEVER; // for its run, after close()
   volatile String trouble; // of the last renewal
   volatile boolean isStopped; // the work has ended
   volatile boolean isHandedOver;
@@ -59,12 +59,12 @@ final class Tenure {
   private boolean isHandingOver;
   private String refusal; // of a renewal
 
-  Tenure(List<String> names, Times times, Duration keep, Events events) {
+  Tenure(List<String> names, Timeouts timeouts, Duration keep, Events events) {
     if (names.isEmpty()) {
       throw new IllegalArgumentException("a lease needs a name");
     }
     this.names = List.copyOf(names.size() == 1 ? names : new TreeSet<>(names));
-    this.times = times;
+    this.timeouts = timeouts;
     this.keep = keep;
     this.events = events;
   }
@@ -88,7 +88,7 @@ final class Tenure {
   }
 
   String ttl() {
-    return Statements.interval(times.given);
+    return Statements.interval(timeouts.requestedTtl);
   }
 
   /** Returns whether the lease was granted, and its work has not ended. */
@@ -137,12 +137,12 @@ final class Tenure {
   /** Lets the ttl count from that time. */
   synchronized void countFrom(long sent) {
     if (!isLost() && !isStopped) {
-      stopWorkAt = sent + times.useful();
+      stopWorkAt = sent + timeouts.timeUntilLoss();
       Alarm earlier = deadline;
       deadline = Alarm.at(stopWorkAt, this::isLost);
       Alarm.cancel(earlier);
     }
-    expiry = sent + times.ttl;
+    expiry = sent + timeouts.ttl;
     trouble = null;
   }
 

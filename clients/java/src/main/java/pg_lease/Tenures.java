@@ -96,7 +96,7 @@ final class Tenures {
 
   /** Waits until all calls have ended and all leases are released, except this thread's work. */
   void close(long until) {
-    all.forEach(tenure -> tenure.recordBy = until - Releases.TIME_AFTER_LOSS);
+    all.forEach(tenure -> tenure.recordBy = until - Timeouts.LOST_RELEASE_TIMEOUT);
     for (Tenure tenure : all) {
       if (tenure.taker != Thread.currentThread() || !tenure.hasWork()) {
         Background.endsBy(tenure.gone, until);

@@ -19,7 +19,6 @@ import java.util.function.Supplier;
  */
 final class Waits {
   private static final int LEAST = 4; // seats, without a limit
-  private static final long REGAIN_TIME = 5 * Times.SECOND; // for each seat, after a shortage
 
   private final Supplier<Integer> limit; // gives null if there is none
 
@@ -75,7 +74,7 @@ final class Waits {
 
   private void giveSeat() {
     if (!standing.isEmpty() && seated < Objects.requireNonNullElse(limit.get(), room)
-        && seated < seatsAtShortage + (Clock.now() - shortageAt) / REGAIN_TIME) {
+        && seated < seatsAtShortage + (Clock.now() - shortageAt) / Timeouts.SLOT_RECOVERY_INTERVAL) {
       Place oldest = standing.iterator().next();
       standing.remove(oldest);
       oldest.isSeated = true;
@@ -119,8 +118,7 @@ final class Waits {
       if (isTrue || left <= 0) {
         return isTrue;
       }
-      // Timers stand still while the machine is suspended. So no pause is long.
-      LockSupport.parkNanos(this, Math.min(left, Times.SECOND));
+      LockSupport.parkNanos(this, Math.min(left, Timeouts.MAX_SLEEP));
     }
   }
 

@@ -25,19 +25,19 @@ import org.postgresql.ds.PGSimpleDataSource;
 final class LeasesTest extends Fixture {
   @Test
   void clockCountsWhileTheMachineIsSuspended() {
-    AtomicLong awake = new AtomicLong(5 * Times.SECOND);
+    AtomicLong awake = new AtomicLong(5 * Timeouts.SECOND);
     AtomicLong asleep = new AtomicLong();
     AtomicLong set = new AtomicLong();
     Clock clock = new Clock(awake::get,
-        () -> (awake.get() + asleep.get() + set.get()) / Times.MILLISECOND,
+        () -> (awake.get() + asleep.get() + set.get()) / Timeouts.MILLISECOND,
         () -> awake.get() + asleep.get());
     long start = clock.read();
-    awake.addAndGet(Times.SECOND);
-    assertEquals(Times.SECOND, clock.read() - start);
-    asleep.addAndGet(60 * Times.SECOND);
-    assertEquals(61 * Times.SECOND, clock.read() - start);
-    set.addAndGet(-3600 * Times.SECOND);
-    assertEquals(61 * Times.SECOND, clock.read() - start);
+    awake.addAndGet(Timeouts.SECOND);
+    assertEquals(Timeouts.SECOND, clock.read() - start);
+    asleep.addAndGet(60 * Timeouts.SECOND);
+    assertEquals(61 * Timeouts.SECOND, clock.read() - start);
+    set.addAndGet(-3600 * Timeouts.SECOND);
+    assertEquals(61 * Timeouts.SECOND, clock.read() - start);
   }
 
   @Test

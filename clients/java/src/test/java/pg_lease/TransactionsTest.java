@@ -12,7 +12,7 @@ import org.junit.jupiter.api.Test;
 
 /** A fence belongs to its transaction, not to the connection, which a pool lends to others. */
 final class TransactionsTest extends Fixture {
-  private static final long TIME_AT_FENCE = 190 * Times.MILLISECOND;
+  private static final long TIME_AT_FENCE = 190 * Timeouts.MILLISECOND;
 
   @Test
   void failedRunCanBeRepeatedAtOnceAfterTheRollbackOfFinish() throws Exception {

@@ -1,0 +1,205 @@
+package pg_lease;
+
+import java.time.Duration;
+
+/**
+ * All timeouts of the library, named as in doc/internals/libraries.md. The constants are fixed, and
+ * an instance has the timeouts that depend on the TTL of a lease.
+ *
+ * <p>Durations are in nanoseconds unless their name or comment says otherwise. Throughout the
+ * library, a deadline or a parameter named {@code until} is a value of {@link Clock#now}.
+ */
+final class Timeouts {
+  static final long MILLISECOND = 1_000_000;
+  static final long SECOND = 1000 * MILLISECOND;
+  /** Stands for no timeout. It is small enough that adding a few such values does not overflow. */
+  static final long NEVER = Long.MAX_VALUE / 4;
+  /** The timeouts of a statement that belongs to no lease. */
+  static final Timeouts DEFAULT = new Timeouts(Duration.ofMinutes(1), Duration.ZERO, null);
+
+  // Acquiring
+
+  /** The response to lease_acquire may arrive this long after the end of the wait. */
+  static final long WAIT_SLACK = 5 * SECOND;
+  /** A waiter that has no connection makes an attempt this often. */
+  static final long POLL_INTERVAL = 100 * MILLISECOND;
+  /** A holder that waits this long for another lease may be deadlocked. */
+  static final long DEADLOCK_WARNING_DELAY = 10 * SECOND;
+  /** A cancelled attempt may still be granted, so the library waits this long for its response. */
+  static final long CANCEL_TIMEOUT = 2 * SECOND;
+  /** A thread that reads from a socket cannot notice an interrupt, so the clock checks for it. */
+  static final long INTERRUPT_CHECK_INTERVAL = 250 * MILLISECOND;
+  /** After an interrupt, the running statement has this long to respond. */
+  static final long INTERRUPT_TIMEOUT = SECOND;
+  /** An interrupted caller waits this long for the release of a lease that it may have acquired. */
+  static final long CLEANUP_TIMEOUT = 500 * MILLISECOND;
+  /** A waiter that cannot borrow a connection within this time polls instead. */
+  static final long WAITER_BORROW_TIMEOUT = 500 * MILLISECOND;
+  /** After connections have run out, waiters get back one slot in each such interval. */
+  static final long SLOT_RECOVERY_INTERVAL = 5 * SECOND;
+  /** If a batch takes this long, the next one starts on another connection. */
+  static final long SLOW_BATCH_DELAY = 100 * MILLISECOND;
+  /** After a batch, its callers get this long to wake up and join the next one. */
+  static final long GATHER_TIMEOUT = MILLISECOND;
+
+  // Renewing
+
+  /** A renewal that has skipped a locked row is retried after this delay. */
+  static final long LOCKED_RETRY_DELAY = 200 * MILLISECOND;
+  /** A release waits this long for a renewal in progress, which has locked the lease's row. */
+  static final long RENEWAL_DRAIN_TIMEOUT = 100 * MILLISECOND;
+  /** A renewal waits this long for a suspect pool before it opens its own connection. */
+  static final long RENEWAL_BORROW_TIMEOUT = 100 * MILLISECOND;
+
+  // Recording a run
+
+  /** VACUUM FULL or an upgrade can lock the table of runs, and a success must not be lost. */
+  static final long RECORD_TIMEOUT = 3600 * SECOND;
+  /** A caller with an exception to throw waits this long for the record of the failure. */
+  static final long FAILURE_RECORD_TIMEOUT = 5 * SECOND;
+  /** A record occupies a connection for at most this long while the table of runs is locked. */
+  static final long RECORD_LOCK_TIMEOUT = 2 * SECOND;
+  /** After the table of runs was found locked, records do not wait for locks for this long. */
+  static final long LOCKED_TABLE_WINDOW = 5 * SECOND;
+
+  // Releasing and closing
+
+  /** The caller should not wait long for a lease that expires anyway. */
+  static final long RELEASE_TIMEOUT = 5 * SECOND;
+  /** After a loss, the server is probably unreachable. */
+  static final long LOST_RELEASE_TIMEOUT = SECOND;
+  /** The fence that blocks a release may belong to the caller. */
+  static final long FENCE_TIMEOUT = 200 * MILLISECOND;
+  /** The first delay of a deferred release. It doubles with each attempt. */
+  static final long FENCE_BACKOFF = 30 * MILLISECOND;
+  /** The first delay behind the caller's own fence, whose commit usually comes next. */
+  static final long OWN_FENCE_BACKOFF = 5 * MILLISECOND;
+  static final long MAX_FENCE_BACKOFF = 500 * MILLISECOND;
+  /** ShedLock's unlock returns after this time, and the release continues in the background. */
+  static final long UNLOCK_TIMEOUT = SECOND;
+  /** A closing or exiting process gives its releases a chance to finish. */
+  static final long CLOSE_TIMEOUT = 5 * SECOND;
+  /** A closing or exiting process waits this long for the cancel requests that it has sent. */
+  static final long CANCEL_EXIT_TIMEOUT = SECOND;
+
+  // Connections
+
+  /** Applies while nothing is held. The driver's setting connectTimeout can raise it. */
+  static final int CONNECT_TIMEOUT_SECONDS = 10;
+  /** After this time, the library borrows instead of connecting, or the reverse. */
+  static final long FALLBACK_TIMEOUT = SECOND;
+  /** After connecting has failed or was slow, the library prefers the pool for this long. */
+  static final long CONNECT_FAILURE_WINDOW = 60 * SECOND;
+  /** After connecting was refused or slow, the library borrows this long even from a full pool. */
+  static final long RECONNECT_DELAY = 5 * SECOND;
+  /**
+   * Other processes change how much of a connection limit is free. The value is out of step with
+   * the renewals of common TTLs, which would otherwise occupy the reserved session at each check.
+   */
+  static final long LIMIT_CHECK_INTERVAL = 7 * SECOND;
+  /** All Leases objects of one pool together check its limit at most this often. */
+  static final long MIN_LIMIT_CHECK_INTERVAL = 5 * SECOND;
+  /** Frees connection slots, and avoids connections that a router has dropped. */
+  static final long IDLE_TIMEOUT = 60 * SECOND;
+  /** The idle timeout of a new Leases object, which may exist for only one request. */
+  static final long MIN_IDLE_TIMEOUT = 2 * SECOND;
+  static final long IDLE_SWEEP_INTERVAL = SECOND;
+  /** A call that gets no other session within this time uses the one reserved for renewals. */
+  static final long SHARE_DELAY = 200 * MILLISECOND;
+  /** The share delay of a statement about runs, which is longer because it can block. */
+  static final long RUN_SHARE_DELAY = SECOND;
+  /** For this long after connecting has failed, calls use the reserved session immediately. */
+  static final long REFUSAL_WINDOW = SECOND;
+  /** If a pool has not provided a connection within this time, the library asks it again. */
+  static final long POOL_RETRY_DELAY = 30 * SECOND;
+  /** A session that was used this recently is not checked for a message from the server. */
+  static final long FRESH_WINDOW = 100 * MILLISECOND;
+  /** After a timeout, the cancel request gets this long before the connection is aborted. */
+  static final long ABORT_DELAY = 50 * MILLISECOND;
+  /** A port that has not refused a connection within this time counts as open. */
+  static final int PORT_CHECK_MILLISECONDS = 200;
+  /** The idle time before the first TCP keepalive probe, and the time between probes. */
+  static final int KEEPALIVE_SECONDS = 10;
+
+  // Retries and background threads
+
+  /** The shortest delay between the retries of an acquisition or a release. */
+  static final long BACKOFF = 500 * MILLISECOND;
+  /** The shortest delay between the retries of a renewal, a record or another short call. */
+  static final long SHORT_BACKOFF = 200 * MILLISECOND;
+  static final long MAX_BACKOFF = 30 * SECOND;
+  /** A connection that has lasted this long before it failed starts a new backoff. */
+  static final long BACKOFF_RESET_DELAY = SECOND;
+  /** A thread checks this often for a change that nothing signals, such as a busy pool. */
+  static final long CHECK_INTERVAL = 200 * MILLISECOND;
+  /** Java's timers stop while the machine is suspended, so no thread sleeps longer than this. */
+  static final long MAX_SLEEP = SECOND;
+  /** If the system cannot start a thread, the task is retried after this delay. */
+  static final long THREAD_RETRY_DELAY = 100 * MILLISECOND;
+  static final int THREAD_IDLE_SECONDS = 15;
+  /** After a warning, further warnings on the same topic are only counted for this long. */
+  static final long LOG_QUIET_PERIOD = 60 * SECOND;
+
+  /** The TTL as the application has passed it, which may be longer than {@link #NEVER}. */
+  final Duration requestedTtl;
+  final long ttl;
+  /** How long the caller waits for the lease. */
+  final long waitTimeout;
+  /** How long the application has to stop after the loss signal. */
+  final long grace;
+
+  Timeouts(Duration ttl, Duration wait, Duration grace) {
+    requestedTtl = ttl;
+    this.ttl = nanoseconds(ttl);
+    waitTimeout = nanoseconds(wait);
+    this.grace = grace == null ? Math.min(2 * SECOND, this.ttl / 4) : nanoseconds(grace);
+    if (this.ttl < SECOND) {
+      throw new IllegalArgumentException("the ttl must be at least one second");
+    }
+    if (waitTimeout < 0) {
+      throw new IllegalArgumentException("the time to wait must not be negative");
+    }
+    if (this.grace < 0 || this.grace > this.ttl / 2) {
+      throw new IllegalArgumentException("the grace must be between 0 and half of the ttl");
+    }
+  }
+
+  static long nanoseconds(Duration duration) {
+    return duration.compareTo(Duration.ofNanos(NEVER)) > 0 ? NEVER : duration.toNanos();
+  }
+
+  /** Returns the time between renewals, which lets one of them fail without harm. */
+  long renewalInterval() {
+    return ttl / 3;
+  }
+
+  /** Returns how long a renewal waits for its response before it retries on another connection. */
+  long renewalTimeout() {
+    return ttl / 6;
+  }
+
+  /** Returns the allowance for timers that fire late and for clocks that drift. */
+  long margin() {
+    return Math.min(Math.max(ttl / 50, 20 * MILLISECOND), 500 * MILLISECOND);
+  }
+
+  /** Returns the time from sending a renewal to the loss signal, if no later renewal succeeds. */
+  long timeUntilLoss() {
+    return ttl - margin() - grace;
+  }
+
+  /** Returns how long the response to an attempt or a hand-over may take. */
+  long attemptTimeout() {
+    return Math.min(ttl, 10 * SECOND);
+  }
+
+  /** Returns how long to retry after the end of a wait, to learn the result of an attempt. */
+  long inDoubtTimeout() {
+    return Math.min(ttl, 5 * SECOND);
+  }
+
+  /** Returns the connect timeout for a lease that is held, in whole seconds. */
+  int renewalConnectTimeout() {
+    return (int) Math.min(Math.max((renewalTimeout() + SECOND - 1) / SECOND, 2), 10);
+  }
+}
