@@ -7,9 +7,9 @@ import java.util.concurrent.ExecutionException;
 import java.util.function.BooleanSupplier;
 import pg_lease.Batches.Kind;
 import pg_lease.Connections.Purpose;
-import pg_lease.Errors.Crowded;
-import pg_lease.Errors.Unanswered;
-import pg_lease.Session.Answer;
+import pg_lease.Errors.NoFreeConnection;
+import pg_lease.Errors.InDoubt;
+import pg_lease.Session.Response;
 
 /**
  * Takes a lease in the caller's thread: tries, waits, and asks again after an error.
@@ -18,33 +18,33 @@ import pg_lease.Session.Answer;
  * ends it within about two seconds, and the release then goes on in the background.
  */
 final class Acquisition {
-  private final Logins logins;
+  private final Components.Provider provider;
   private final Waits waits;
   private final Tenures tenures;
   private final Tenure tenure;
   private final Timeouts timeouts;
   private final long began = Clock.now();
-  private final long until;
-  private final boolean isRequest;
-  private final Outage outage = new Outage(Timeouts.BACKOFF);
+  private final long waitDeadline;
+  private final boolean isLock;
+  private final Backoff backoff = new Backoff(Timeouts.BACKOFF);
   private Connections connections; // of the tenure's Login
-  private Waits.Place place;
-  private boolean shouldTry = true; // before a wait, which needs a connection of its own
+  private Waits.Position position;
+  private boolean shouldAttempt = true; // before a wait, which needs a connection of its own
   private boolean mayHold; // one of the names, for all that the server has answered
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
-  private long doubtUntil;
+  private long inDoubtDeadline;
   private boolean hasMetDroppedRole;
-  private long cleanupWait = Timeouts.CLEANUP_TIMEOUT;
+  private long cleanupTimeout = Timeouts.CLEANUP_TIMEOUT;
 
   /** A request, unlike a leader, may have a connection of the pool while it waits. */
-  Acquisition(Logins logins, Waits waits, Tenures tenures, Tenure tenure, boolean isRequest) {
-    this.logins = logins;
+  Acquisition(Components.Provider provider, Waits waits, Tenures tenures, Tenure tenure, boolean isLock) {
+    this.provider = provider;
     this.waits = waits;
     this.tenures = tenures;
     this.tenure = tenure;
-    this.isRequest = isRequest;
+    this.isLock = isLock;
     timeouts = tenure.timeouts;
-    until = began + timeouts.waitTimeout;
+    waitDeadline = began + timeouts.waitTimeout;
   }
 
   /**
@@ -52,23 +52,23 @@ final class Acquisition {
    *
    * @param run null: the work is no run
    */
-  boolean take(Runs run) throws SQLException, InterruptedException {
+  boolean acquire(Runs run) throws SQLException, InterruptedException {
     boolean isHeld = false;
     boolean isInterrupted = false;
-    tenures.add(tenure, logins.current());
-    connections = tenure.login.connections;
+    tenures.add(tenure, provider.current());
+    connections = tenure.components.connections;
     try {
-      if (run != null && !ask(Purpose.RUN, run::isDue)) {
+      if (run != null && !query(Purpose.RUN, run::isDue)) {
         return false;
       }
       if (tenure.keep != null) {
-        ask(Purpose.CALL, (session, limit) -> session.ask(limit, Statements.CHECK_KEEP,
+        query(Purpose.CALL, (session, deadline) -> session.execute(deadline, Statements.CHECK_KEEP,
             tenure.names.get(0), tenure.owner, Statements.interval(tenure.keep)));
       }
       if (timeouts.waitTimeout > 0) {
-        awaitTurn();
+        joinQueue();
       }
-      boolean isGranted = persist(this::compete);
+      boolean isGranted = retry(this::attemptOrWait);
       waits.checkOpen();
       isHeld = isGranted;
       return isHeld;
@@ -81,8 +81,8 @@ final class Acquisition {
       } else if (!isHeld) {
         tenures.remove(tenure);
       }
-      if (place != null) {
-        waits.leave(place);
+      if (position != null) {
+        waits.leave(position);
       }
     }
   }
@@ -91,35 +91,35 @@ final class Acquisition {
     tenure.stop();
     if (isInterrupted) {
       tenures.releaseAfter(CompletableFuture.completedFuture(null), tenure, false);
-      Background.endsBy(tenure.gone, Clock.now() + cleanupWait);
+      Background.endsBy(tenure.ended, Clock.now() + cleanupTimeout);
     } else {
       tenures.release(tenure, false);
     }
   }
 
   /** Sends statements that change nothing. They outlast the same errors as the wait does. */
-  private <T> T ask(Purpose purpose, Question<T> question)
+  private <T> T query(Purpose purpose, Query<T> statements)
       throws SQLException, InterruptedException {
     Connections.Use<T> use = session -> {
       try {
         session.isInterruptible = true;
-        return question.on(session, answerBy(Clock.now()));
+        return statements.on(session, responseDeadline(Clock.now()));
       } catch (SQLException error) {
         if (session.mustNotWait && Errors.has(error, Errors.LOCKED)) {
-          doubtUntil = began + timeouts.attemptTimeout(); // as long as another session would have waited
+          inDoubtDeadline = began + timeouts.attemptTimeout(); // as long as another session would have waited
         }
         throw error;
       }
     };
-    return persist(
-        () -> tenure.login.calls.use(purpose, connectBy(), connections.loginSeconds, use));
+    return retry(
+        () -> tenure.components.calls.use(purpose, connectDeadline(), connections.connectSeconds, use));
   }
 
   /** Goes on as the application's current user, whose transactions are going to pass the fence. */
-  private void followLogin() {
+  private void followUser() {
     if (connections.isOutdated()) {
-      tenures.move(tenure, logins.current());
-      connections = tenure.login.connections;
+      tenures.move(tenure, provider.current());
+      connections = tenure.components.connections;
     }
   }
 
@@ -129,115 +129,115 @@ final class Acquisition {
    */
   private boolean isStarved() {
     return connections.source.isBorrowing && connections.lastUse < began
-        && (isRequest || Pool.isInSpringTransaction());
+        && (isLock || Pool.isInSpringTransaction());
   }
 
-  private long connectBy() {
+  private long connectDeadline() {
     if (timeouts.waitTimeout == 0) {
       return Timeouts.NEVER;
     }
     long now = Clock.now();
-    long loginEnds = began + connections.connectTime;
+    long firstDeadline = began + connections.connectTimeout;
     if (isStarved()) {
-      return Math.max(loginEnds, now + Timeouts.SHARE_DELAY);
+      return Math.max(firstDeadline, now + Timeouts.SHARE_DELAY);
     }
     // A short wait does not shorten the first login.
-    return Math.max(Math.max(until, loginEnds), now + timeouts.renewalConnectTimeout() * Timeouts.SECOND);
+    return Math.max(Math.max(waitDeadline, firstDeadline), now + timeouts.renewalConnectTimeout() * Timeouts.SECOND);
   }
 
-  private long answerBy(long sent) {
+  private long responseDeadline(long sent) {
     return Math.min(sent + timeouts.attemptTimeout(),
-        timeouts.waitTimeout == 0 ? Timeouts.NEVER : Math.max(until, sent) + Timeouts.WAIT_SLACK);
+        timeouts.waitTimeout == 0 ? Timeouts.NEVER : Math.max(waitDeadline, sent) + Timeouts.WAIT_SLACK);
   }
 
-  private void awaitTurn() throws InterruptedException {
+  private void joinQueue() throws InterruptedException {
     for (String name : tenure.names) {
       Tenure other = tenures.find(name);
-      if (other != null && other.taker == tenure.taker) {
+      if (other != null && other.acquirer == tenure.acquirer) {
         Log.warn("this thread waits for " + other.title() + ", which it has taken itself:"
             + " only Leases.lock() is reentrant", null);
       }
     }
-    place = waits.join(tenure.names);
-    shouldTry = place.isFirst;
-    await(() -> place.isFirst, until);
+    position = waits.join(tenure.names);
+    shouldAttempt = position.isFirst;
+    await(() -> position.isFirst, waitDeadline);
   }
 
-  private boolean await(BooleanSupplier condition, long time) throws InterruptedException {
-    if (warnAt < time && !waits.await(condition, warnAt)) {
+  private boolean await(BooleanSupplier condition, long deadline) throws InterruptedException {
+    if (warnAt < deadline && !waits.await(condition, warnAt)) {
       warnAt = Timeouts.NEVER;
-      warnOfDeadlock();
+      warnAboutDeadlock();
     }
-    return waits.await(condition, time);
+    return waits.await(condition, deadline);
   }
 
   /** Two holders that wait for each other both renew, so their waits would last in silence. */
-  private void warnOfDeadlock() {
-    Tenure held = tenures.otherOfTaker(tenure);
-    Tenure kept = tenures.keptByFence();
+  private void warnAboutDeadlock() {
+    Tenure held = tenures.otherOfAcquirer(tenure);
+    Tenure fenced = tenures.behindOwnFence();
     if (held != null) {
       Log.warn("this thread holds " + held.title() + ", and has waited 10 s for " + tenure.title()
           + ": if two holders wait for each other, take the leases as one list of names", null);
-    } else if (kept != null) {
-      Log.warn("this thread keeps " + kept.title() + " by the fence of its open transaction, and"
+    } else if (fenced != null) {
+      Log.warn("this thread keeps " + fenced.title() + " by the fence of its open transaction, and"
           + " has waited 10 s for " + tenure.title() + ": if this is a deadlock, take all leases of"
           + " the transaction once, as one list of names", null);
     }
   }
 
   /** Repeats a step after errors, during the wait and for a while after a lost answer. */
-  private <T> T persist(Interruption.Step<T, SQLException> step)
+  private <T> T retry(Interruption.Step<T, SQLException> step)
       throws SQLException, InterruptedException {
     while (true) {
       waits.checkOpen();
-      followLogin();
-      long asked = Clock.now();
+      followUser();
+      long started = Clock.now();
       try {
         return step.run();
       } catch (SQLException error) {
         waits.checkOpen();
         long now = Clock.now();
-        if (Errors.isOfDroppedRole(error) && !hasMetDroppedRole) {
+        if (Errors.isDroppedRole(error) && !hasMetDroppedRole) {
           hasMetDroppedRole = true;
           continue;
         }
-        if (error instanceof Unanswered && doubtUntil <= until) {
-          doubtUntil = now + timeouts.inDoubtTimeout();
+        if (error instanceof InDoubt && inDoubtDeadline <= waitDeadline) {
+          inDoubtDeadline = now + timeouts.inDoubtTimeout();
         }
-        long limit = Math.max(until, doubtUntil);
-        if (error instanceof Crowded && isStarved()) {
-          limit = Math.min(limit, began + connections.connectTime);
+        long deadline = Math.max(waitDeadline, inDoubtDeadline);
+        if (error instanceof NoFreeConnection && isStarved()) {
+          deadline = Math.min(deadline, began + connections.connectTimeout);
         }
-        if (Errors.isFinal(error) || now >= limit
-            || !connections.source.hasConnected && Errors.isLoginRefusal(error)) {
+        if (Errors.isPermanent(error) || now >= deadline
+            || !connections.source.hasConnected && Errors.isAuthError(error)) {
           throw Errors.forCaller(error);
         }
-        if (error instanceof Unanswered && now - asked > Timeouts.BACKOFF_RESET_DELAY) {
-          outage.end(); // the server was there until now
+        if (error instanceof InDoubt && now - started > Timeouts.BACKOFF_RESET_DELAY) {
+          backoff.reset(); // the server was there until now
         }
-        await(() -> false, outage.next("take " + tenure.title(), error, limit));
+        await(() -> false, backoff.next("take " + tenure.title(), error, deadline));
       }
     }
   }
 
-  private boolean compete() throws SQLException, InterruptedException {
+  private boolean attemptOrWait() throws SQLException, InterruptedException {
     do {
-      followLogin();
-      boolean isTry = shouldTry || Clock.now() >= until;
-      shouldTry = false;
-      if (accept(isTry ? tryOnce(Kind.TRY) : waits.seat(place) ? waitOnServer() : poll())) {
+      followUser();
+      boolean isAttempt = shouldAttempt || Clock.now() >= waitDeadline;
+      shouldAttempt = false;
+      if (handleResponse(isAttempt ? attempt(Kind.TRY) : waits.requestSlot(position) ? waitOnServer() : poll())) {
         return true;
       }
-    } while (Clock.now() < until);
+    } while (Clock.now() < waitDeadline);
     return false;
   }
 
-  private Answer tryOnce(Kind kind) throws SQLException, InterruptedException {
+  private Response attempt(Kind kind) throws SQLException, InterruptedException {
     Batches.Call call = new Batches.Call(kind, tenure, tenure.names.get(0), tenure.ttl(),
-        connectBy(), this::answerBy);
+        connectDeadline(), this::responseDeadline);
     try {
-      return tenure.login.batches.ask(call, this::askToTry);
-    } catch (Unanswered error) {
+      return tenure.components.batches.execute(call, this::sendAttempt);
+    } catch (InDoubt error) {
       mayHold = true;
       throw error;
     } finally {
@@ -247,58 +247,58 @@ final class Acquisition {
     }
   }
 
-  private Answer askToTry(Session session) throws SQLException {
+  private Response sendAttempt(Session session) throws SQLException {
     String subject = tenure.subject();
     String owner = tenure.owner;
-    long limit = answerBy(Clock.now());
+    long deadline = responseDeadline(Clock.now());
     session.isInterruptible = true;
     try {
       return tenure.isSingle()
-          ? session.ask(limit, Statements.TRY, subject, owner, subject, owner, tenure.ttl())
-          : session.ask(limit, Statements.TRY_ALL, subject, owner, tenure.ttl());
+          ? session.execute(deadline, Statements.TRY, subject, owner, subject, owner, tenure.ttl())
+          : session.execute(deadline, Statements.TRY_ALL, subject, owner, tenure.ttl());
     } catch (SQLException error) {
-      if (error instanceof Unanswered && Thread.currentThread().isInterrupted()) {
-        releaseAgainAt(limit);
+      if (error instanceof InDoubt && Thread.currentThread().isInterrupted()) {
+        releaseAgainAt(deadline);
       }
       if (timeouts.waitTimeout == 0 || !Errors.has(error, "42501")) {
         throw error;
       }
       // A role may have the right to wait, but not to try.
-      return askToWait(session, limit, Duration.ZERO);
+      return sendWait(session, deadline, Duration.ZERO);
     }
   }
 
   /** A try that an interrupt has cut short may reach the server after the first release. */
-  private void releaseAgainAt(long time) {
-    Alarm.at(time, () -> Background.run(() -> {
+  private void releaseAgainAt(long deadline) {
+    Alarm.at(deadline, () -> Background.run(() -> {
       if (!waits.isClosed()) {
         tenures.releaseLateGrant(tenure);
       }
     }));
   }
 
-  private Answer askToWait(Session session, long limit, Duration wait) throws SQLException {
-    return session.ask(limit, tenure.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL,
+  private Response sendWait(Session session, long deadline, Duration wait) throws SQLException {
+    return session.execute(deadline, tenure.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL,
         tenure.subject(), tenure.owner, tenure.ttl(), Statements.interval(wait));
   }
 
   /** All threads poll at the same moments, so that their tries share statements. */
-  private Answer poll() throws SQLException, InterruptedException {
-    await(() -> false, Math.min(until, (Clock.now() / Timeouts.POLL_INTERVAL + 1) * Timeouts.POLL_INTERVAL));
-    return tryOnce(Kind.POLL);
+  private Response poll() throws SQLException, InterruptedException {
+    await(() -> false, Math.min(waitDeadline, (Clock.now() / Timeouts.POLL_INTERVAL + 1) * Timeouts.POLL_INTERVAL));
+    return attempt(Kind.POLL);
   }
 
   /** Returns null if the wait has ended without an answer, and has to go on. */
-  private Answer waitOnServer() throws SQLException, InterruptedException {
-    long limit = Math.min(connectBy(),
-        Clock.now() + (connections.source.isBorrowing ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTime));
+  private Response waitOnServer() throws SQLException, InterruptedException {
+    long deadline = Math.min(connectDeadline(),
+        Clock.now() + (connections.source.isBorrowing ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTimeout));
     try {
-      return connections.use(Purpose.WAIT, limit, connections.loginSeconds, this::waitOn);
+      return connections.use(Purpose.WAIT, deadline, connections.connectSeconds, this::waitOn);
     } catch (SQLException error) {
       boolean isCancelled = Errors.has(error, "57014"); // statement_timeout is no outage
-      mayHold = mayHold || isCancelled || error instanceof Unanswered;
-      if (error instanceof Crowded || Errors.has(error.getCause(), "53300")) {
-        waits.unseat(place);
+      mayHold = mayHold || isCancelled || error instanceof InDoubt;
+      if (error instanceof NoFreeConnection || Errors.has(error.getCause(), "53300")) {
+        waits.revokeSlot(position);
       } else if (!isCancelled) {
         throw error;
       }
@@ -307,84 +307,84 @@ final class Acquisition {
   }
 
   /** Another thread sends the statement, because the driver does not react to an interrupt. */
-  private Answer waitOn(Session session) throws SQLException, InterruptedException {
+  private Response waitOn(Session session) throws SQLException, InterruptedException {
     session.keepAlive();
     session.isInterruptible = true;
-    if (waits.needsRoom()) {
-      waits.noteRoom(session.hasRoom(answerBy(Clock.now())));
+    if (waits.needsSpareCheck()) {
+      waits.setHasSpare(session.hasSpareConnections(responseDeadline(Clock.now())));
     }
     long sent = Clock.now();
-    long left = Math.max(until - sent, 0);
-    CompletableFuture<Answer> answer = Background.start(() -> askToWait(session,
+    long left = Math.max(waitDeadline - sent, 0);
+    CompletableFuture<Response> response = Background.start(() -> sendWait(session,
         sent + left + Timeouts.WAIT_SLACK, timeouts.waitTimeout == Timeouts.NEVER ? null : Duration.ofNanos(left)));
-    answer.whenComplete((value, error) -> place.wake());
-    boolean isAnswered = false;
+    response.whenComplete((value, error) -> position.wake());
+    boolean hasResponse = false;
     boolean isPoolShort;
-    boolean prefersLoan;
+    boolean shouldBorrow;
     try {
       do {
-        isAnswered = await(answer::isDone,
+        hasResponse = await(response::isDone,
             Clock.now() + (session.isBorrowed ? Timeouts.CHECK_INTERVAL : Timeouts.MAX_SLEEP));
-        isPoolShort = !isAnswered && session.isBorrowed && connections.isPoolShort()
+        isPoolShort = !hasResponse && session.isBorrowed && connections.isPoolShort()
             && !session.isPortClosed();
-        prefersLoan = !isAnswered && connections.source.prefersLoanTo(session)
+        shouldBorrow = !hasResponse && connections.source.prefersLoanTo(session)
             && !session.isPortClosed();
-      } while (!isAnswered && !isPoolShort && !prefersLoan && !connections.isOutdated());
+      } while (!hasResponse && !isPoolShort && !shouldBorrow && !connections.isOutdated());
     } finally {
-      if (!isAnswered) {
+      if (!hasResponse) {
         mayHold = true;
-        session.cancel(answer); // a release before its answer would miss a late grant
-        cleanupWait = answer.isDone() ? Timeouts.CLEANUP_TIMEOUT : 0; // the cancel has used up the time
+        session.cancel(response); // a release before its answer would miss a late grant
+        cleanupTimeout = response.isDone() ? Timeouts.CLEANUP_TIMEOUT : 0; // the cancel has used up the time
       }
     }
     if (isPoolShort) {
-      waits.unseat(place);
-    } else if (prefersLoan) {
-      session.spoil();
+      waits.revokeSlot(position);
+    } else if (shouldBorrow) {
+      session.markUnusable();
     }
     try {
-      return answer.isDone() ? answer.get() : null;
+      return response.isDone() ? response.get() : null;
     } catch (ExecutionException failure) {
       throw failure.getCause() instanceof SQLException error
-          ? error : new Unanswered(failure.getCause());
+          ? error : new InDoubt(failure.getCause());
     }
   }
 
   /** Begins the tenure if the answer is a grant. */
-  private boolean accept(Answer answer) throws SQLException, InterruptedException {
-    if (answer == null) {
+  private boolean handleResponse(Response response) throws SQLException, InterruptedException {
+    if (response == null) {
       return false;
     }
-    boolean isGranted = answer.value() != null;
+    boolean isGranted = response.value() != null;
     mayHold = mayHold || isGranted;
-    long sent = answer.sent();
+    long sent = response.sent();
     if (isGranted && Clock.now() - sent > timeouts.renewalInterval()) {
       // The grant came at an unknown time since then. A renewal has a better one.
       sent = Clock.now();
-      isGranted = (Boolean) askOnce(sent + timeouts.ttl / 2, Statements.RENEW,
+      isGranted = (Boolean) executeOnce(sent + timeouts.ttl / 2, Statements.RENEW,
           tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
     }
     if (isGranted) {
-      tenure.grant(answer.value(), answer.statements(), began);
+      tenure.grant(response.value(), response.statements(), began);
       tenures.hold(tenure, sent);
     } else if (mayHold && !tenure.isSingle()) { // some may be left
-      askOnce(answerBy(Clock.now()),
+      executeOnce(responseDeadline(Clock.now()),
           Statements.RELEASE_SEVERAL, tenure.array(), tenure.owner, null);
     }
     mayHold = isGranted;
     return isGranted;
   }
 
-  private Object askOnce(long limit, String statement, Object... values)
+  private Object executeOnce(long deadline, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return tenure.login.calls.use(Purpose.CALL, limit, timeouts.renewalConnectTimeout(), session -> {
+    return tenure.components.calls.use(Purpose.CALL, deadline, timeouts.renewalConnectTimeout(), session -> {
       session.isInterruptible = true;
-      return session.ask(limit, statement, values).value();
+      return session.execute(deadline, statement, values).value();
     });
   }
 
   /** Statements whose answers must come by a time. */
-  private interface Question<T> {
-    T on(Session session, long until) throws SQLException;
+  private interface Query<T> {
+    T on(Session session, long deadline) throws SQLException;
   }
 }

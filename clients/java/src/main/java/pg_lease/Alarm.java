@@ -28,7 +28,7 @@ final class Alarm implements Comparable<Alarm> {
 
   static synchronized Alarm at(long time, Runnable action) {
     if (thread == null) {
-      Thread started = Background.thread(Alarm::serve);
+      Thread started = Background.thread(Alarm::runAlarms);
       started.start();
       thread = started;
     } else if (time < wakesAt) {
@@ -48,7 +48,7 @@ final class Alarm implements Comparable<Alarm> {
     return Thread.currentThread() == thread;
   }
 
-  private static void serve() {
+  private static void runAlarms() {
     while (true) {
       try {
         Runnable step = nextStep();

@@ -23,8 +23,8 @@ final class Background {
   private Background() {
   }
 
-  static Thread thread(Runnable work) {
-    Thread thread = new Thread(work, "pg_lease");
+  static Thread thread(Runnable task) {
+    Thread thread = new Thread(task, "pg_lease");
     thread.setDaemon(true);
     return thread;
   }
@@ -85,7 +85,7 @@ final class Background {
       }
       tasks.add(task);
       if (tasks.size() == 1) {
-        Background.run(() -> serve(task));
+        Background.run(() -> runAll(task));
       }
       return true;
     }
@@ -98,7 +98,7 @@ final class Background {
       }
     }
 
-    private void serve(Runnable first) {
+    private void runAll(Runnable first) {
       for (Runnable task = first; task != null; task = next()) {
         try {
           task.run();

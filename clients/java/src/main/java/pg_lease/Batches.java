@@ -10,8 +10,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.LongUnaryOperator;
 import pg_lease.Connections.Purpose;
-import pg_lease.Errors.Unanswered;
-import pg_lease.Session.Answer;
+import pg_lease.Errors.InDoubt;
+import pg_lease.Session.Response;
 
 /**
  * Sends the tries and releases of concurrent callers as one statement, with one commit.
@@ -20,24 +20,24 @@ import pg_lease.Session.Answer;
  * thread of the library sends each batch, so no caller's interrupt or time limit reaches another.
  */
 final class Batches {
-  private static final int LARGEST = 64; // a transaction's usual share of the server's lock table
+  private static final int MAX_SIZE = 64; // a transaction's usual share of the server's lock table
   private static final int RELEASES_EVERY = 4; // batches
 
   private final Connections connections;
   private final Calls calls;
-  private final int turns; // statements that may be under way
+  private final int maxStatements; // statements that may be under way
 
   // Guarded by this object
   private final Set<Call> unsent = new LinkedHashSet<>();
-  private int alone;
+  private int soloCalls;
   private int senders;
-  private int lateSenders;
-  private long count;
+  private int slowSenders;
+  private long batchCount;
 
-  Batches(Connections connections, Calls calls, int turns) {
+  Batches(Connections connections, Calls calls, int maxStatements) {
     this.connections = connections;
     this.calls = calls;
-    this.turns = turns;
+    this.maxStatements = maxStatements;
   }
 
   /**
@@ -45,27 +45,27 @@ final class Batches {
    *
    * @param single sends the call alone
    */
-  Answer ask(Call call, Connections.Use<Answer> single) throws SQLException, InterruptedException {
+  Response execute(Call call, Connections.Use<Response> single) throws SQLException, InterruptedException {
     if (!join(call)) {
       try {
         return sendAlone(call, single);
       } finally {
         synchronized (this) {
-          alone--;
+          soloCalls--;
         }
       }
     }
-    Answer answer = call.kind == Kind.RELEASE
+    Response response = call.kind == Kind.RELEASE
         ? Interruption.defer(() -> await(call)) : awaitUnlessInterrupted(call);
-    return answer != null ? answer : sendAlone(call, single);
+    return response != null ? response : sendAlone(call, single);
   }
 
   /** Queues calls whose caller does not wait. It has to read each call when all are answered. */
   synchronized CompletableFuture<Void> submit(List<Call> queued) {
     unsent.addAll(queued);
-    provideSender();
+    startSenderIfNeeded();
     return CompletableFuture.allOf(
-        queued.stream().map(call -> call.answer).toArray(CompletableFuture<?>[]::new));
+        queued.stream().map(call -> call.response).toArray(CompletableFuture<?>[]::new));
   }
 
   /** Returns whether the database is known to have the functions for batches. */
@@ -74,29 +74,29 @@ final class Batches {
     return statements != null && statements.has(Statements.Feature.BATCHES);
   }
 
-  private Answer sendAlone(Call call, Connections.Use<Answer> single)
+  private Response sendAlone(Call call, Connections.Use<Response> single)
       throws SQLException, InterruptedException {
     int seconds =
-        call.kind == Kind.RELEASE ? call.tenure.timeouts.renewalConnectTimeout() : connections.loginSeconds;
-    return calls.use(Purpose.CALL, call.connectBy, seconds, single);
+        call.kind == Kind.RELEASE ? call.tenure.timeouts.renewalConnectTimeout() : connections.connectSeconds;
+    return calls.use(Purpose.CALL, call.connectDeadline, seconds, single);
   }
 
   private synchronized boolean join(Call call) {
     // The way through another thread pays only for a call that would wait, or go that way anyway.
-    boolean pays = senders > 0 || alone >= turns || Interruption.closesSockets();
-    if (!call.tenure.isSingle() || call.kind != Kind.POLL && !(pays && isSupported())) {
-      alone++;
+    boolean shouldBatch = senders > 0 || soloCalls >= maxStatements || Interruption.closesSockets();
+    if (!call.tenure.isSingle() || call.kind != Kind.POLL && !(shouldBatch && isSupported())) {
+      soloCalls++;
       return false;
     }
     unsent.add(call);
-    provideSender();
+    startSenderIfNeeded();
     return true;
   }
 
-  private void provideSender() {
-    if (!unsent.isEmpty() && senders == lateSenders && senders < turns) {
+  private void startSenderIfNeeded() {
+    if (!unsent.isEmpty() && senders == slowSenders && senders < maxStatements) {
       senders++;
-      Background.run(this::serve);
+      Background.run(this::sendBatches);
     }
   }
 
@@ -104,14 +104,14 @@ final class Batches {
     return unsent.remove(call);
   }
 
-  private Answer awaitUnlessInterrupted(Call call) throws SQLException, InterruptedException {
+  private Response awaitUnlessInterrupted(Call call) throws SQLException, InterruptedException {
     try {
       return await(call);
     } catch (InterruptedException error) {
       if (withdraw(call)) {
         throw error;
       }
-      if (!Background.endsBy(call.answer, Clock.now() + Timeouts.CANCEL_TIMEOUT)) {
+      if (!Background.endsBy(call.response, Clock.now() + Timeouts.CANCEL_TIMEOUT)) {
         call.isAbandoned = true;
         throw error;
       }
@@ -121,17 +121,17 @@ final class Batches {
   }
 
   /** Waits within the caller's own time limits. Returns null if the call has to go alone. */
-  private Answer await(Call call) throws SQLException, InterruptedException {
-    while (!call.answer.isDone()) {
+  private Response await(Call call) throws SQLException, InterruptedException {
+    while (!call.response.isDone()) {
       long now = Clock.now();
       long sent = call.sent;
-      long until = sent == Timeouts.NEVER ? Math.min(call.connectBy, call.answerBy.applyAsLong(now))
-          : call.answerBy.applyAsLong(sent);
+      long until = sent == Timeouts.NEVER ? Math.min(call.connectDeadline, call.responseDeadline.applyAsLong(now))
+          : call.responseDeadline.applyAsLong(sent);
       if (now < until) {
-        Background.await(call.answer, until);
+        Background.await(call.response, until);
       } else if (sent != Timeouts.NEVER) {
         call.isAbandoned = true;
-        throw new Unanswered(sent);
+        throw new InDoubt(sent);
       } else if (withdraw(call)) {
         throw connections.shortage();
       }
@@ -140,37 +140,37 @@ final class Batches {
   }
 
   /** Sends batches until no call is left. */
-  private void serve() {
-    boolean isLate;
+  private void sendBatches() {
+    boolean isSlow;
     do {
-      Alarm late = Alarm.at(Clock.now() + Timeouts.SLOW_BATCH_DELAY, this::noteLateSender);
+      Alarm slow = Alarm.at(Clock.now() + Timeouts.SLOW_BATCH_DELAY, this::handleSlowSender);
       List<Call> batch = new ArrayList<>();
-      Answer answer = null;
-      SQLException doubt = null;
+      Response response = null;
+      SQLException inDoubt = null;
       try {
-        answer = calls.use(Purpose.CALL, Timeouts.NEVER, connections.loginSeconds,
+        response = calls.use(Purpose.CALL, Timeouts.NEVER, connections.connectSeconds,
             session -> send(session, batch));
-      } catch (Unanswered error) {
-        doubt = Errors.forCaller(error);
+      } catch (InDoubt error) {
+        inDoubt = Errors.forCaller(error);
       } catch (SQLException | InterruptedException | RuntimeException | Error error) {
         // One call may be the cause. Each finds out alone.
         fill(batch);
       }
-      isLate = !Alarm.cancel(late);
-      deliver(batch, answer, doubt);
-    } while (goesOn(isLate));
+      isSlow = !Alarm.cancel(slow);
+      deliver(batch, response, inDoubt);
+    } while (shouldContinue(isSlow));
   }
 
-  private synchronized void noteLateSender() {
-    lateSenders++;
-    provideSender();
+  private synchronized void handleSlowSender() {
+    slowSenders++;
+    startSenderIfNeeded();
   }
 
-  private synchronized boolean goesOn(boolean wasLate) {
-    lateSenders -= wasLate ? 1 : 0;
-    boolean goesOn = !unsent.isEmpty() && senders - lateSenders <= 1;
-    senders -= goesOn ? 0 : 1;
-    return goesOn;
+  private synchronized boolean shouldContinue(boolean wasSlow) {
+    slowSenders -= wasSlow ? 1 : 0;
+    boolean shouldContinue = !unsent.isEmpty() && senders - slowSenders <= 1;
+    senders -= shouldContinue ? 0 : 1;
+    return shouldContinue;
   }
 
   /** Moves the oldest calls into a batch that has none yet, with the releases first. */
@@ -181,9 +181,9 @@ final class Batches {
     long now = Clock.now();
     // Releases by themselves wait for no disk. Callers that repeat then fall into step, so that all
     // their tries share one commit.
-    boolean isForReleases = ++count % RELEASES_EVERY == 0
+    boolean isForReleases = ++batchCount % RELEASES_EVERY == 0
         && unsent.stream().anyMatch(call -> call.kind == Kind.RELEASE);
-    for (Iterator<Call> all = unsent.iterator(); all.hasNext() && batch.size() < LARGEST;) {
+    for (Iterator<Call> all = unsent.iterator(); all.hasNext() && batch.size() < MAX_SIZE;) {
       Call call = all.next();
       if (isForReleases && call.kind != Kind.RELEASE) {
         continue;
@@ -195,12 +195,12 @@ final class Batches {
   }
 
   /** Returns null if each call has to go alone. */
-  private Answer send(Session session, List<Call> batch) throws SQLException {
+  private Response send(Session session, List<Call> batch) throws SQLException {
     fill(batch);
     long until = Long.MIN_VALUE;
     int releases = 0;
     for (Call call : batch) {
-      until = Math.max(until, call.answerBy.applyAsLong(call.sent));
+      until = Math.max(until, call.responseDeadline.applyAsLong(call.sent));
       releases += call.kind == Kind.RELEASE ? 1 : 0;
     }
     if (batch.isEmpty() || releases > 0 && !session.has(until, Statements.Feature.BATCHES)) {
@@ -211,30 +211,30 @@ final class Batches {
     addArrays(values, batch.subList(releases, batch.size()));
     String statement = releases == 0 ? Statements.TRY_EACH
         : releases == batch.size() ? Statements.RELEASE_EACH : Statements.RELEASE_AND_TRY_EACH;
-    return session.ask(until, statement, values.toArray());
+    return session.execute(until, statement, values.toArray());
   }
 
   private static void addArrays(List<Object> values, List<Call> part) {
     if (!part.isEmpty()) {
       values.add(Statements.array(part, call -> call.name));
       values.add(Statements.array(part, call -> call.tenure.owner));
-      values.add(Statements.array(part, call -> call.time));
+      values.add(Statements.array(part, call -> call.interval));
     }
   }
 
   /** Wakes the callers, and lets them run, because many are about to join the next batch. */
-  private static void deliver(List<Call> batch, Answer answer, SQLException doubt) {
-    AtomicInteger asleep = new AtomicInteger(batch.size());
+  private static void deliver(List<Call> batch, Response response, SQLException inDoubt) {
+    AtomicInteger unread = new AtomicInteger(batch.size());
     for (int i = 0; i < batch.size(); i++) {
       Call call = batch.get(i);
-      call.asleep = asleep;
-      call.doubt = doubt;
-      Long number = answer == null ? null : (Long) ((Object[]) answer.value())[i];
-      call.isLocked = answer != null && number == null;
-      call.answer.complete(number == null ? null
-          : new Answer(call.valueOf(number), answer.sent(), answer.statements()));
+      call.unread = unread;
+      call.inDoubt = inDoubt;
+      Long number = response == null ? null : (Long) ((Object[]) response.value())[i];
+      call.isLocked = response != null && number == null;
+      call.response.complete(number == null ? null
+          : new Response(call.valueOf(number), response.sent(), response.statements()));
     }
-    for (long until = Clock.now() + Timeouts.GATHER_TIMEOUT; asleep.get() > 0 && Clock.now() < until;) {
+    for (long until = Clock.now() + Timeouts.GATHER_TIMEOUT; unread.get() > 0 && Clock.now() < until;) {
       Thread.yield();
     }
   }
@@ -251,35 +251,35 @@ final class Batches {
     boolean isAbandoned; // by its caller, although it was sent
     boolean isLocked; // its batch has skipped it, because it would have had to wait
 
-    private final CompletableFuture<Answer> answer = new CompletableFuture<>();
+    private final CompletableFuture<Response> response = new CompletableFuture<>();
     private final Kind kind;
     private final Tenure tenure;
-    private final String time;
-    private final long connectBy;
-    private final LongUnaryOperator answerBy;
-    private AtomicInteger asleep; // callers of its batch
-    private SQLException doubt;
+    private final String interval;
+    private final long connectDeadline;
+    private final LongUnaryOperator responseDeadline;
+    private AtomicInteger unread; // callers of its batch
+    private SQLException inDoubt;
 
     /**
      * Describes a call.
      *
-     * @param time the ttl or keep, as an interval
-     * @param answerBy gives the time limit of a statement that is sent at a time
+     * @param interval the ttl or keep, as an interval
+     * @param responseDeadline gives the time limit of a statement that is sent at a time
      */
-    Call(Kind kind, Tenure tenure, String name, String time, long connectBy,
-        LongUnaryOperator answerBy) {
+    Call(Kind kind, Tenure tenure, String name, String interval, long connectDeadline,
+        LongUnaryOperator responseDeadline) {
       this.kind = kind;
       this.tenure = tenure;
       this.name = name;
-      this.time = time;
-      this.connectBy = Math.min(connectBy, Clock.now() + tenure.login.connections.connectTime);
-      this.answerBy = answerBy;
+      this.interval = interval;
+      this.connectDeadline = Math.min(connectDeadline, Clock.now() + tenure.components.connections.connectTimeout);
+      this.responseDeadline = responseDeadline;
     }
 
     /** Runs an action after the batch of this try, unless the server has surely granted nothing. */
     void ifGranted(Runnable action) {
-      answer.thenAccept(late -> {
-        if (doubt != null || late != null && late.value() != null) {
+      response.thenAccept(result -> {
+        if (inDoubt != null || result != null && result.value() != null) {
           action.run();
         }
       });
@@ -293,12 +293,12 @@ final class Batches {
     }
 
     /** Returns the answer of the batch, or null if the call has to go alone. */
-    Answer read() throws Unanswered {
-      asleep.decrementAndGet();
-      if (doubt != null) {
-        throw new Unanswered(new SQLException(doubt.getMessage(), doubt.getSQLState(), doubt));
+    Response read() throws InDoubt {
+      unread.decrementAndGet();
+      if (inDoubt != null) {
+        throw new InDoubt(new SQLException(inDoubt.getMessage(), inDoubt.getSQLState(), inDoubt));
       }
-      return answer.join();
+      return response.join();
     }
   }
 }

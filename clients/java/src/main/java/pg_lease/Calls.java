@@ -6,16 +6,16 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.LongSupplier;
 import java.util.function.ToLongFunction;
 import pg_lease.Connections.Purpose;
-import pg_lease.Errors.Unconnected;
+import pg_lease.Errors.ConnectionError;
 
 /** Limits how many short statements are under way, and repeats those that may be repeated. */
 final class Calls {
   private final Connections connections;
-  private final Semaphore turns;
+  private final Semaphore slots;
 
   Calls(Connections connections, int count) {
     this.connections = connections;
-    turns = new Semaphore(count, true);
+    slots = new Semaphore(count, true);
   }
 
   /**
@@ -26,52 +26,52 @@ final class Calls {
   <T> T use(Purpose purpose, long until, int seconds, Connections.Use<T> call)
       throws SQLException, InterruptedException {
     long now = Clock.now();
-    long limit = Math.min(until, now + connections.connectTime);
-    if (!turns.tryAcquire(limit - now, TimeUnit.NANOSECONDS)) {
+    long deadline = Math.min(until, now + connections.connectTimeout);
+    if (!slots.tryAcquire(deadline - now, TimeUnit.NANOSECONDS)) {
       throw connections.shortage();
     }
     try {
-      return connections.use(purpose, limit, seconds, call);
+      return connections.use(purpose, deadline, seconds, call);
     } finally {
-      turns.release();
+      slots.release();
     }
   }
 
   /** Sends a statement once. The connection and the answer must come by that time. */
-  private Object ask(long until, Timeouts timeouts, String statement, Object... values)
+  private Object execute(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
     return use(Purpose.CALL, until, timeouts.renewalConnectTimeout(),
-        session -> session.ask(until, statement, values)).value();
+        session -> session.execute(until, statement, values)).value();
   }
 
   /** Sends a statement until the server answers, or until that time. */
-  Object insist(long until, Timeouts timeouts, String statement, Object... values)
+  Object executeWithRetry(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
-    Outage outage = new Outage(Timeouts.SHORT_BACKOFF);
-    return repeat(() -> until, error -> outage.next("complete a call", error, until),
-        () -> ask(Math.min(until, Clock.now() + timeouts.attemptTimeout()), timeouts, statement, values));
+    Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
+    return retry(() -> until, error -> backoff.next("complete a call", error, until),
+        () -> execute(Math.min(until, Clock.now() + timeouts.attemptTimeout()), timeouts, statement, values));
   }
 
   /**
    * Repeats a step after errors that may pass, until the deadline, which may move.
    *
-   * @param pace gives the time of the next try
+   * @param nextAttempt gives the time of the next try
    */
-  Object repeat(LongSupplier deadline, ToLongFunction<SQLException> pace,
+  Object retry(LongSupplier deadline, ToLongFunction<SQLException> nextAttempt,
       Interruption.Step<Object, SQLException> step) throws SQLException, InterruptedException {
     while (true) {
       try {
         return step.run();
       } catch (SQLException error) {
-        if (!mayPass(error) || !sleep(pace.applyAsLong(error), deadline)) {
+        if (!isTransient(error) || !sleep(nextAttempt.applyAsLong(error), deadline)) {
           throw Errors.forCaller(error);
         }
       }
     }
   }
 
-  private boolean mayPass(SQLException error) {
-    return error instanceof Unconnected ? connections.source.hasConnected
+  private boolean isTransient(SQLException error) {
+    return error instanceof ConnectionError ? connections.source.hasConnected
         : Errors.has(error, "40", "53", "57", "25006", Errors.LOCKED);
   }
 

@@ -10,11 +10,11 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
-import pg_lease.Errors.Crowded;
-import pg_lease.Errors.Unconnected;
+import pg_lease.Errors.NoFreeConnection;
+import pg_lease.Errors.ConnectionError;
 
 /**
- * Lends sessions to the renewer, the calls and the waits of a {@link Login}.
+ * Lends sessions to the renewer, the calls and the waits of a {@link Components}.
  *
  * <p>Invariant: while a lease is held or awaited, the last session is not given away. Renewals go
  * first on that session, and calls use it if no other comes at once. So a full pool or server costs
@@ -25,43 +25,43 @@ import pg_lease.Errors.Unconnected;
  */
 final class Connections {
   final Source source;
-  final int loginSeconds; // the driver's limit for a call that holds nothing yet
-  final long connectTime; // until a call has a session
+  final int connectSeconds; // the driver's limit for a call that holds nothing yet
+  final long connectTimeout; // until a call has a session
   final AtomicReference<Statements> statements = new AtomicReference<>(); // null: unknown
   volatile boolean isRenewing;
   volatile long lastUse = Long.MIN_VALUE; // of a session
 
   private final long created = Clock.now();
   private final Object user;
-  private final Object key; // of the idle sessions
-  private volatile long mostIdle;
+  private final Object idleKey; // of the idle sessions
+  private volatile long maxIdle;
   private volatile long idleUntil = Long.MIN_VALUE; // of the session that was left idle last
-  private volatile boolean hasLostSession; // since the last renewal that had an answer
+  private volatile boolean isPoolSuspect; // since the last renewal that had an answer
   private volatile boolean isOutdated;
-  private volatile CompletableFuture<Void> counted = CompletableFuture.completedFuture(null);
-  private volatile long countIsLateAt = Long.MIN_VALUE;
+  private volatile CompletableFuture<Void> limitCheck = CompletableFuture.completedFuture(null);
+  private volatile long limitCheckDeadline = Long.MIN_VALUE;
 
   // Guarded by this object
   private final Deque<Request> requests = new ArrayDeque<>(); // that wait for a session
   private final Deque<Long> openings = new ArrayDeque<>(); // since when the source is being asked
-  private final Set<Request> loggingIn = new HashSet<>(); // waits that take no other session
-  private final Set<Session> waiting = new HashSet<>(); // lent to waits
-  private final int[] lent = new int[Purpose.values().length];
-  private Session kept;
+  private final Set<Request> connectingWaiters = new HashSet<>(); // waits that take no other session
+  private final Set<Session> waiterSessions = new HashSet<>(); // lent to waits
+  private final int[] inUse = new int[Purpose.values().length];
+  private Session reserved;
   private int tenures; // from their call to their release
   private long refusedUntil = Long.MIN_VALUE;
-  private long nextLook = Long.MIN_VALUE;
-  private boolean isWatchingLoan;
-  private boolean isRecountPlanned;
+  private long nextPoolCheck = Long.MIN_VALUE;
+  private boolean isWatchingBorrowed;
+  private boolean isLimitCheckScheduled;
 
   Connections(Source source, int connections) {
     this.source = source;
     int seconds = Math.max(source.connectTimeout(), Timeouts.CONNECT_TIMEOUT_SECONDS);
-    connectTime = seconds * Timeouts.SECOND;
-    loginSeconds = seconds + 1; // the call gives up before the driver, and so names the cause
+    connectTimeout = seconds * Timeouts.SECOND;
+    connectSeconds = seconds + 1; // the call gives up before the driver, and so names the cause
     user = source.user();
-    key = Arrays.asList(source.identity, user);
-    mostIdle = 2L * connections; // as many again for waits
+    idleKey = Arrays.asList(source.identity, user);
+    maxIdle = 2L * connections; // as many again for waits
   }
 
   boolean isOutdated() {
@@ -89,16 +89,16 @@ final class Connections {
       try {
         if (!session.hasEnded()) {
           source.hasConnected = true;
-          session.known = statements;
+          session.installation = statements;
           T result = call.on(session);
           if (purpose == Purpose.RENEWAL) {
-            hasLostSession = false;
+            isPoolSuspect = false;
           }
           return result;
         }
       } catch (SQLException error) {
-        if (Errors.isOfDroppedRole(error)) {
-          session.spoil();
+        if (Errors.isDroppedRole(error)) {
+          session.markUnusable();
           outdate();
         }
         throw error;
@@ -111,23 +111,23 @@ final class Connections {
     }
   }
 
-  private Session take(Request request, long until) throws Unconnected, InterruptedException {
-    if (!counted.isDone()) { // its session is about to be free, so no second one is needed
-      Background.await(counted, Math.min(countIsLateAt, until));
+  private Session take(Request request, long until) throws ConnectionError, InterruptedException {
+    if (!limitCheck.isDone()) { // its session is about to be free, so no second one is needed
+      Background.await(limitCheck, Math.min(limitCheckDeadline, until));
     }
-    boolean logsIn = request.purpose == Purpose.WAIT && startLoginIfPreferred(request);
-    long limit = logsIn ? Clock.now() + connectTime : until;
+    boolean connects = request.purpose == Purpose.WAIT && connectForWaiter(request);
+    long deadline = connects ? Clock.now() + connectTimeout : until;
     try {
       for (offer(request, true); !request.result.isDone(); offer(request, false)) {
         long now = Clock.now();
-        if (now >= limit) {
+        if (now >= deadline) {
           fail(request, shortage());
         }
-        Background.await(request.result, Math.min(limit, now + Timeouts.CHECK_INTERVAL));
+        Background.await(request.result, Math.min(deadline, now + Timeouts.CHECK_INTERVAL));
       }
       return request.result.get();
     } catch (ExecutionException failure) {
-      throw (Unconnected) failure.getCause();
+      throw (ConnectionError) failure.getCause();
     } catch (InterruptedException error) {
       fail(request, shortage());
       request.result.thenAccept(session -> giveBack(session, request.purpose));
@@ -136,21 +136,21 @@ final class Connections {
   }
 
   /** Returns whether the wait gets a login, because its loan would be in the application's way. */
-  private synchronized boolean startLoginIfPreferred(Request wait) {
-    int borrowed = (int) waiting.stream().filter(session -> session.isBorrowed).count();
+  private synchronized boolean connectForWaiter(Request waiter) {
+    int borrowed = (int) waiterSessions.stream().filter(session -> session.isBorrowed).count();
     int queued = (int) requests.stream().filter(each -> each.purpose == Purpose.WAIT).count();
-    int ownKept = kept != null && !kept.isBorrowed ? 1 : 0;
-    int own = waiting.size() - borrowed + loggingIn.size() + ownKept;
+    int ownReserved = reserved != null && !reserved.isBorrowed ? 1 : 0;
+    int own = waiterSessions.size() - borrowed + connectingWaiters.size() + ownReserved;
     if (isOutdated() || !source.prefersLoginForWait(borrowed + queued, own)) {
       return false;
     }
-    loggingIn.add(wait);
-    Background.start(() -> source.connectBesidePool(wait.seconds))
+    connectingWaiters.add(waiter);
+    Background.start(() -> source.connectPreferringOwn(waiter.seconds))
         .whenComplete((session, error) -> {
           if (error != null) {
-            fail(wait, Errors.unconnected(error));
-          } else if (lendIfAwaited(wait, session)) {
-            dropKept(false);
+            fail(waiter, Errors.connectionError(error));
+          } else if (assignIfAwaited(waiter, session)) {
+            dropReserved(false);
           } else {
             giveBack(session, null);
           }
@@ -158,34 +158,34 @@ final class Connections {
     return true;
   }
 
-  private synchronized boolean lendIfAwaited(Request wait, Session session) {
-    boolean isAwaited = loggingIn.remove(wait);
+  private synchronized boolean assignIfAwaited(Request waiter, Session session) {
+    boolean isAwaited = connectingWaiters.remove(waiter);
     if (isAwaited) {
-      lend(wait, session);
+      assign(waiter, session);
     }
     return isAwaited;
   }
 
   /** Returns the error for a call that has waited for a session in vain. */
-  Crowded shortage() {
-    return new Crowded("no connection became available in time: " + source.shortage(), null);
+  NoFreeConnection shortage() {
+    return new NoFreeConnection("no connection became available in time: " + source.shortage(), null);
   }
 
   /** Serves a request if a session is free. Otherwise the request waits in the queue. */
   private synchronized void offer(Request request, boolean isNew) {
-    if (request.result.isDone() || loggingIn.contains(request)) {
+    if (request.result.isDone() || connectingWaiters.contains(request)) {
       return;
     }
-    boolean mayTakeKept = request.purpose == Purpose.RENEWAL || !isKeptNeeded();
-    Session session = mayTakeKept ? takeKept() : null;
+    boolean mayTakeReserved = request.purpose == Purpose.RENEWAL || !needsReserved();
+    Session session = mayTakeReserved ? takeReserved() : null;
     if (session == null && !isOutdated()) {
-      session = Idle.take(key);
+      session = Idle.take(idleKey);
     }
     if (session == null && hasNoOtherSession(request.purpose)) {
-      session = takeKept();
+      session = takeReserved();
     }
     if (session != null) {
-      lend(request, session);
+      assign(request, session);
     } else if (isNew && request.purpose == Purpose.RENEWAL) {
       requests.addFirst(request);
       openFor(request);
@@ -195,58 +195,58 @@ final class Connections {
     }
   }
 
-  private boolean isKeptNeeded() {
-    return isRenewing && lent(Purpose.RENEWAL) == 0;
+  private boolean needsReserved() {
+    return isRenewing && inUse(Purpose.RENEWAL) == 0;
   }
 
   /** Returns whether a statement has waited long enough to take the renewer's session. */
   private boolean hasNoOtherSession(Purpose purpose) {
-    return purpose != Purpose.WAIT && isTight(purpose == Purpose.RUN ? Timeouts.RUN_SHARE_DELAY : Timeouts.SHARE_DELAY);
+    return purpose != Purpose.WAIT && isSourceStalled(purpose == Purpose.RUN ? Timeouts.RUN_SHARE_DELAY : Timeouts.SHARE_DELAY);
   }
 
   /** Returns whether the source gives no connection within that time. */
-  private boolean isTight(long time) {
+  private boolean isSourceStalled(long delay) {
     long now = Clock.now();
     return isOutdated || now < refusedUntil
-        || !openings.isEmpty() && now - openings.getFirst() >= time;
+        || !openings.isEmpty() && now - openings.getFirst() >= delay;
   }
 
-  private Session takeKept() {
-    Session session = kept;
-    kept = null;
+  private Session takeReserved() {
+    Session session = reserved;
+    reserved = null;
     return session;
   }
 
-  private void lend(Request request, Session session) {
+  private void assign(Request request, Session session) {
     requests.remove(request);
-    boolean isLast = kept == null && isKeptNeeded();
+    boolean isLast = reserved == null && needsReserved();
     session.mustNotWait =
         isLast && request.purpose == Purpose.RUN && hasNoOtherSession(Purpose.RUN);
-    session.isIrreplaceable = isLast && (source.isBorrowing || Clock.now() < refusedUntil);
-    lent[request.purpose.ordinal()]++;
-    planRecount();
+    session.isEssential = isLast && (source.isBorrowing || Clock.now() < refusedUntil);
+    inUse[request.purpose.ordinal()]++;
+    scheduleLimitCheck();
     if (request.purpose == Purpose.WAIT) {
-      waiting.add(session);
+      waiterSessions.add(session);
     }
     request.result.complete(session);
   }
 
-  private int lent(Purpose purpose) {
-    return lent[purpose.ordinal()];
+  private int inUse(Purpose purpose) {
+    return inUse[purpose.ordinal()];
   }
 
-  private synchronized void fail(Request request, Unconnected error) {
-    if (requests.remove(request) || loggingIn.remove(request)) {
+  private synchronized void fail(Request request, ConnectionError error) {
+    if (requests.remove(request) || connectingWaiters.remove(request)) {
       request.result.completeExceptionally(request.refusal == null ? error : request.refusal);
     }
   }
 
   /** Asks the source, unless enough recent openings are under way. */
   private void openFor(Request request) {
-    if (isOutdated && (kept != null || Arrays.stream(lent).sum() > 0)) {
+    if (isOutdated && (reserved != null || Arrays.stream(inUse).sum() > 0)) {
       return;
     }
-    boolean awaitsPool = source.isBorrowing && !distrustsPool(request);
+    boolean awaitsPool = source.isBorrowing && !suspectsPool(request);
     long since = Clock.now() - (awaitsPool ? Timeouts.POOL_RETRY_DELAY : request.seconds * Timeouts.SECOND);
     if (openings.stream().filter(began -> began > since).count()
         < requests.stream().filter(each -> each.refusal == null).count()) {
@@ -255,22 +255,22 @@ final class Connections {
   }
 
   /** Returns whether this is a renewal whose usual session is lost, or hangs in a count. */
-  private boolean distrustsPool(Request request) {
-    return request.purpose == Purpose.RENEWAL && (hasLostSession || !counted.isDone());
+  private boolean suspectsPool(Request request) {
+    return request.purpose == Purpose.RENEWAL && (isPoolSuspect || !limitCheck.isDone());
   }
 
   /** Another thread connects, because Spring may answer this one with its open transaction. */
   private void open(Request request) {
     Long began = Clock.now();
     openings.addLast(began);
-    CompletableFuture<Session> opening = Background.start(() -> distrustsPool(request)
+    CompletableFuture<Session> opening = Background.start(() -> suspectsPool(request)
         ? source.connectForRenewal(request.seconds) : source.connect(request.seconds));
     opening.whenComplete((session, error) -> {
       synchronized (this) {
         openings.remove(began);
         refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Timeouts.REFUSAL_WINDOW;
         if (error != null) {
-          refuse(request, Errors.unconnected(error));
+          handleConnectError(request, Errors.connectionError(error));
         }
       }
       if (session != null) {
@@ -280,9 +280,9 @@ final class Connections {
   }
 
   /** Fails a request whose connection has failed, unless another session can serve it. */
-  private void refuse(Request request, Unconnected error) {
+  private void handleConnectError(Request request, ConnectionError error) {
     offer(request, false);
-    if (Errors.isRefusal(error.getCause()) && Arrays.stream(lent).sum() > lent(Purpose.WAIT)) {
+    if (Errors.isRefusal(error.getCause()) && Arrays.stream(inUse).sum() > inUse(Purpose.WAIT)) {
       request.refusal = error;
     } else {
       fail(request, error);
@@ -296,11 +296,11 @@ final class Connections {
 
   /** Takes back a session that was lent for that purpose. Null: it was not lent. */
   private void giveBack(Session session, Purpose purpose) {
-    Session spare = place(session, purpose);
+    Session spare = assignOrReserve(session, purpose);
     if (session.isBroken()) { // the others probably share its fault
-      hasLostSession = true;
-      Idle.close(key);
-      dropKept(true);
+      isPoolSuspect = true;
+      Idle.close(idleKey);
+      dropReserved(true);
     }
     if (spare != null && !leaveIdle(spare)) {
       spare.disconnect();
@@ -308,151 +308,151 @@ final class Connections {
   }
 
   private boolean leaveIdle(Session session) {
-    if (session.isSpoiled() || session.isBorrowed || isOutdated || source.isScarce()) {
+    if (session.isUnusable() || session.isBorrowed || isOutdated || source.isScarce()) {
       return false;
     }
     long now = Clock.now();
     // A young object may be made for one request, so its connections close soon.
-    long idleTime = Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
-    long until = Math.min(session.lastUse + idleTime, session.retireAt);
+    long idleTimeout = Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
+    long until = Math.min(session.lastUse + idleTimeout, session.retireAt);
     idleUntil = until;
-    return now < until && Idle.put(key, session, mostIdle, until);
+    return now < until && Idle.put(idleKey, session, maxIdle, until);
   }
 
   /** Passes a session to the first request, or keeps it. Returns a spare session, or null. */
-  private synchronized Session place(Session session, Purpose purpose) {
+  private synchronized Session assignOrReserve(Session session, Purpose purpose) {
     if (purpose != null) {
-      lent[purpose.ordinal()]--;
-      waiting.remove(session);
+      inUse[purpose.ordinal()]--;
+      waiterSessions.remove(session);
     }
-    if (session.isSpoiled()) {
+    if (session.isUnusable()) {
       if (isOutdated) { // its requests have waited for this session
         openForNext();
       }
       return session;
     }
-    boolean isRenewers = kept == null && isKeptNeeded();
+    boolean isForRenewer = reserved == null && needsReserved();
     for (Request request : requests) {
-      if (!isRenewers || request.purpose == Purpose.RENEWAL || request.purpose == Purpose.CALL
+      if (!isForRenewer || request.purpose == Purpose.RENEWAL || request.purpose == Purpose.CALL
           || hasNoOtherSession(request.purpose)) {
-        lend(request, session);
+        assign(request, session);
         return null;
       }
     }
-    boolean replacesKept = kept != null && !isOutdated
-        && (session.isBorrowed ? source.prefersLoanTo(kept) : kept.isBorrowed);
-    if (!replacesKept && (kept != null || tenures <= lent(Purpose.WAIT))) {
+    boolean replacesReserved = reserved != null && !isOutdated
+        && (session.isBorrowed ? source.prefersLoanTo(reserved) : reserved.isBorrowed);
+    if (!replacesReserved && (reserved != null || tenures <= inUse(Purpose.WAIT))) {
       return session;
     }
-    final Session replaced = takeKept();
-    kept = session;
+    final Session replaced = takeReserved();
+    reserved = session;
     if (purpose == null) { // a request may have opened it
       openForNext();
     }
-    watchLoan();
+    watchBorrowed();
     return replaced;
   }
 
   /** Logs in to replace a kept session as soon as the application needs its whole pool. */
-  private void watchLoan() {
-    if (isWatchingLoan || kept == null || !kept.isBorrowed || !source.mayBeScarce()) {
+  private void watchBorrowed() {
+    if (isWatchingBorrowed || reserved == null || !reserved.isBorrowed || !source.mayBeScarce()) {
       return;
     }
-    isWatchingLoan = true;
-    Alarm.at(Clock.now() + Timeouts.CHECK_INTERVAL, () -> Background.run(this::lookAtLoan));
+    isWatchingBorrowed = true;
+    Alarm.at(Clock.now() + Timeouts.CHECK_INTERVAL, () -> Background.run(this::checkBorrowed));
   }
 
-  private synchronized void lookAtLoan() {
-    isWatchingLoan = false;
-    if (kept != null && kept.isBorrowed && source.wantsLoanBack()) {
+  private synchronized void checkBorrowed() {
+    isWatchingBorrowed = false;
+    if (reserved != null && reserved.isBorrowed && source.wantsLoanBack()) {
       openSpare();
     }
-    watchLoan();
+    watchBorrowed();
   }
 
   /** Asks the source without a request, unless an opening is under way. */
   private void openSpare() {
     if (openings.isEmpty() && !isOutdated()) {
-      Request nobody = new Request(Purpose.WAIT, loginSeconds);
-      nobody.result.cancel(false);
-      open(nobody);
+      Request placeholder = new Request(Purpose.WAIT, connectSeconds);
+      placeholder.result.cancel(false);
+      open(placeholder);
     }
   }
 
   /** Other processes can fill a CONNECTION LIMIT at any time, or stop filling it. */
-  private synchronized void planRecount() {
-    if (!isRecountPlanned && source.hasLimit()) {
-      isRecountPlanned = true;
-      Alarm.at(Clock.now() + Timeouts.LIMIT_CHECK_INTERVAL, () -> Background.run(this::recount));
+  private synchronized void scheduleLimitCheck() {
+    if (!isLimitCheckScheduled && source.hasLimit()) {
+      isLimitCheckScheduled = true;
+      Alarm.at(Clock.now() + Timeouts.LIMIT_CHECK_INTERVAL, () -> Background.run(this::checkLimit));
     }
   }
 
   /** Counts the server's connections. Under a tight limit, gives up those that it can spare. */
-  private void recount() {
+  private void checkLimit() {
     boolean isInUse;
     synchronized (this) {
-      isRecountPlanned = false;
+      isLimitCheckScheduled = false;
       isInUse = tenures > 0;
-      if (isOutdated() || !isInUse && mostIdle == 0) {
+      if (isOutdated() || !isInUse && maxIdle == 0) {
         return;
       }
     }
-    if (source.claimRecount() && !recountOnFreeSession() && (isInUse || source.isScarce())) {
-      source.recount(null);
+    if (source.claimRecount() && !checkLimitOnFreeSession() && (isInUse || source.isScarce())) {
+      source.checkLimit(null);
     }
     if (source.isScarce()) {
-      Idle.close(key);
-      Session loan = prefersLoanToKept() ? source.borrowIfFree() : null;
-      if (loan != null) {
-        giveBack(loan, null);
+      Idle.close(idleKey);
+      Session borrowed = shouldReplaceReserved() ? source.borrowIfFree() : null;
+      if (borrowed != null) {
+        giveBack(borrowed, null);
       }
     }
     if (isInUse || Clock.now() < idleUntil) {
-      planRecount();
+      scheduleLimitCheck();
     }
   }
 
   /** Returns false if no session is free. */
-  private boolean recountOnFreeSession() {
+  private boolean checkLimitOnFreeSession() {
     CompletableFuture<Void> done = new CompletableFuture<>();
     Session free;
     synchronized (this) {
-      Session idle = Idle.take(key);
-      free = idle == null ? takeKept() : idle;
+      Session idle = Idle.take(idleKey);
+      free = idle == null ? takeReserved() : idle;
       if (free == null) {
         return false;
       }
-      lent[Purpose.CALL.ordinal()]++;
-      countIsLateAt = Clock.now() + Timeouts.SHARE_DELAY;
-      counted = done;
+      inUse[Purpose.CALL.ordinal()]++;
+      limitCheckDeadline = Clock.now() + Timeouts.SHARE_DELAY;
+      limitCheck = done;
     }
     long idleSince = free.lastUse;
-    source.recount(free);
+    source.checkLimit(free);
     free.lastUse = idleSince; // the counts must not keep an idle connection open
     giveBack(free, Purpose.CALL);
     done.complete(null);
     return true;
   }
 
-  private synchronized boolean prefersLoanToKept() {
-    return kept != null && source.prefersLoanTo(kept);
+  private synchronized boolean shouldReplaceReserved() {
+    return reserved != null && source.prefersLoanTo(reserved);
   }
 
   /** Counts tenures that begin or end. No session is kept after the last of them. */
-  void count(int more) {
+  void addTenures(int delta) {
     synchronized (this) {
-      tenures += more;
+      tenures += delta;
     }
-    if (more < 0) {
-      dropKept(false);
+    if (delta < 0) {
+      dropReserved(false);
     }
   }
 
-  private void dropKept(boolean isSuspect) {
+  private void dropReserved(boolean isSuspect) {
     Session session;
     synchronized (this) {
-      boolean isNeeded = isSuspect ? isRenewing : tenures > lent(Purpose.WAIT);
-      session = isNeeded ? null : takeKept();
+      boolean isNeeded = isSuspect ? isRenewing : tenures > inUse(Purpose.WAIT);
+      session = isNeeded ? null : takeReserved();
     }
     if (session != null && isSuspect) {
       session.disconnect();
@@ -467,22 +467,22 @@ final class Connections {
    */
   synchronized boolean isPoolShort() {
     boolean isScarce = source.mayBeScarce();
-    if (Clock.now() < nextLook || !source.isBorrowing && !isScarce) {
+    if (Clock.now() < nextPoolCheck || !source.isBorrowing && !isScarce) {
       return false;
     }
-    nextLook = Clock.now() + Timeouts.CHECK_INTERVAL;
-    boolean hasSeveral = lent(Purpose.WAIT) > 1 || kept != null || isRenewing;
+    nextPoolCheck = Clock.now() + Timeouts.CHECK_INTERVAL;
+    boolean hasSeveral = inUse(Purpose.WAIT) > 1 || reserved != null || isRenewing;
     if (hasSeveral && !isScarce) { // there, the answer could be a login
       openSpare(); // shows whether the pool has a connection
     }
-    boolean isShort = isTight(Timeouts.SHARE_DELAY) || isScarce && source.isAwaited();
+    boolean isShort = isSourceStalled(Timeouts.SHARE_DELAY) || isScarce && source.isAwaited();
     return isShort && (hasSeveral || !requests.isEmpty()) || source.wantsLoanBack();
   }
 
   /** Keeps no idle session from now on. Work that still runs can release its lease. */
   void close() {
-    mostIdle = 0;
-    Idle.close(key);
+    maxIdle = 0;
+    Idle.close(idleKey);
   }
 
   enum Purpose {
@@ -500,7 +500,7 @@ final class Connections {
     final CompletableFuture<Session> result = new CompletableFuture<>();
     final Purpose purpose;
     final int seconds;
-    Unconnected refusal; // of its own connection
+    ConnectionError refusal; // of its own connection
 
     Request(Purpose purpose, int seconds) {
       this.purpose = purpose;

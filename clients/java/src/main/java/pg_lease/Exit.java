@@ -7,11 +7,11 @@ import java.util.concurrent.ConcurrentHashMap;
 /** Lets the process wait for tasks in the background before it exits, for a limited time. */
 final class Exit {
   private final Set<CompletableFuture<?>> pending = ConcurrentHashMap.newKeySet();
-  private final long patience;
+  private final long timeout;
   private Thread hook; // while tasks are pending
 
-  Exit(long patience) {
-    this.patience = patience;
+  Exit(long timeout) {
+    this.timeout = timeout;
   }
 
   void waitFor(CompletableFuture<?> task) {
@@ -22,7 +22,7 @@ final class Exit {
 
   /** Waits for the pending tasks. */
   void finish() {
-    long until = Clock.now() + patience;
+    long until = Clock.now() + timeout;
     pending.forEach(task -> Background.endsBy(task, until));
   }
 

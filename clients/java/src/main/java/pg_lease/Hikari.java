@@ -57,7 +57,7 @@ final class Hikari {
   }
 
   /** Borrows a connection. The pool should give up at that time, but its checks can take longer. */
-  Connection lend(long until) throws SQLException, ReflectiveOperationException {
+  Connection borrow(long until) throws SQLException, ReflectiveOperationException {
     Object running = get(pool, "getHikariPoolMXBean");
     if (running == null) {
       return pool.getConnection(); // starts it
@@ -67,7 +67,7 @@ final class Hikari {
   }
 
   /** Opens a connection beside the pool. Returns null if the way to connect is unknown. */
-  Session logIn(int seconds) throws SQLException {
+  Session openSession(int seconds) throws SQLException {
     Connection db = connect(seconds);
     if (db == null) {
       return null;
@@ -92,12 +92,12 @@ final class Hikari {
 
   /** Connects as HikariCP does, with its current password. Returns null if that is unknown. */
   private Connection connect(int seconds) throws SQLException {
-    Object login = credentials();
-    if (login == null) {
+    Object credentials = credentials();
+    if (credentials == null) {
       return null;
     }
-    String user = (String) get(login, "getUsername");
-    String password = (String) get(login, "getPassword");
+    String user = (String) get(credentials, "getUsername");
+    String password = (String) get(credentials, "getPassword");
     DataSource inner = (DataSource) get(pool, "getDataSource");
     if (inner == null && get(pool, "getDataSourceClassName") != null) {
       if (!pool.isWrapperFor(PGSimpleDataSource.class)) { // another class, or no start so far

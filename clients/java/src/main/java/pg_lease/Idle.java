@@ -14,7 +14,7 @@ import java.util.Map;
 final class Idle {
   // The last used comes first.
   private static final Map<Object, Deque<Session>> SESSIONS = new HashMap<>();
-  private static boolean isSweepPlanned;
+  private static boolean isSweepScheduled;
 
   private Idle() {
   }
@@ -28,11 +28,11 @@ final class Idle {
   }
 
   /** Keeps a session until that time. Returns false if the key has enough of them. */
-  static synchronized boolean put(Object key, Session session, long most, long until) {
+  static synchronized boolean put(Object key, Session session, long maxIdle, long until) {
     Deque<Session> sessions = SESSIONS.computeIfAbsent(key, absent -> new ArrayDeque<>());
-    planSweep();
+    scheduleSweep();
     session.closeAt = until;
-    return sessions.size() < most && sessions.offerFirst(session);
+    return sessions.size() < maxIdle && sessions.offerFirst(session);
   }
 
   /** Ends the idle sessions of a key. */
@@ -46,9 +46,9 @@ final class Idle {
     }
   }
 
-  private static void planSweep() {
-    if (!isSweepPlanned && !SESSIONS.isEmpty()) {
-      isSweepPlanned = true;
+  private static void scheduleSweep() {
+    if (!isSweepScheduled && !SESSIONS.isEmpty()) {
+      isSweepScheduled = true;
       Alarm.at(Clock.now() + Timeouts.IDLE_SWEEP_INTERVAL,
           () -> Background.run(() -> removeOld().forEach(Session::disconnect)));
     }
@@ -62,8 +62,8 @@ final class Idle {
       sessions.removeIf(session -> session.closeAt <= now);
     }
     SESSIONS.values().removeIf(Deque::isEmpty);
-    isSweepPlanned = false;
-    planSweep();
+    isSweepScheduled = false;
+    scheduleSweep();
     return old;
   }
 }

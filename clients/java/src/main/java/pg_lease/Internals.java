@@ -24,7 +24,7 @@ final class Internals {
     try {
       return (Socket) call(readExecutor(driver, "pgStream"), "getSocket");
     } catch (ReflectiveOperationException | RuntimeException error) {
-      warnOfKeepAlive(error);
+      warnAboutKeepAlive(error);
       return null;
     }
   }
@@ -44,11 +44,11 @@ final class Internals {
     } catch (IOException expected) {
       // The connection is broken, as its next statement will show.
     } catch (RuntimeException | LinkageError error) {
-      warnOfKeepAlive(error);
+      warnAboutKeepAlive(error);
     }
   }
 
-  private static void warnOfKeepAlive(Throwable error) {
+  private static void warnAboutKeepAlive(Throwable error) {
     if (!HAS_WARNED.getAndSet(true)) {
       Log.warn("TCP keepalive has the system's times, so a wait notices a vanished server late: "
           + (ModuleLayer.boot().findModule("jdk.net").isPresent() ? error

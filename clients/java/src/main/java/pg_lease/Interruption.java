@@ -14,21 +14,21 @@ import java.util.concurrent.CompletionException;
 final class Interruption {
   private final Thread worker = Thread.currentThread();
   private boolean isSent;
-  private boolean isOver;
+  private boolean isEnded;
 
   Interruption(Lease lease) {
-    lease.tenure.signalBy(this::send);
+    lease.tenure.setLossSignal(this::send);
   }
 
   private synchronized void send() {
-    if (!isOver && !worker.isInterrupted()) {
+    if (!isEnded && !worker.isInterrupted()) {
       isSent = true;
       worker.interrupt();
     }
   }
 
   synchronized void end() {
-    isOver = true;
+    isEnded = true;
     if (isSent && worker == Thread.currentThread()) {
       Thread.interrupted(); // clears what the work has not noticed
     }
@@ -79,7 +79,7 @@ final class Interruption {
   static <T> T shield(DriverCall<T> call, Runnable onInterrupt) throws SQLException {
     if (!closesSockets()) {
       Watch watch = new Watch(onInterrupt);
-      watch.lookLater();
+      watch.scheduleCheck();
       try {
         return call.run();
       } finally {
@@ -117,15 +117,15 @@ final class Interruption {
       this.onInterrupt = onInterrupt;
     }
 
-    synchronized void lookLater() {
-      next = Alarm.at(Clock.now() + Timeouts.INTERRUPT_CHECK_INTERVAL, this::look);
+    synchronized void scheduleCheck() {
+      next = Alarm.at(Clock.now() + Timeouts.INTERRUPT_CHECK_INTERVAL, this::checkFlag);
     }
 
-    private synchronized void look() {
+    private synchronized void checkFlag() {
       if (next != null && watched.isInterrupted()) {
         onInterrupt.run();
       } else if (next != null) {
-        lookLater();
+        scheduleCheck();
       }
     }
 

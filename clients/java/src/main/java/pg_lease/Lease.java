@@ -97,7 +97,7 @@ public final class Lease implements AutoCloseable {
     check();
     for (long left; (left = until - Clock.now()) > 0; check()) {
       try {
-        tenure.over.await(Math.min(left, Timeouts.MAX_SLEEP), TimeUnit.NANOSECONDS);
+        tenure.stopSignal.await(Math.min(left, Timeouts.MAX_SLEEP), TimeUnit.NANOSECONDS);
       } catch (InterruptedException error) {
         check(); // perhaps because of the loss
         throw error;
@@ -135,8 +135,8 @@ public final class Lease implements AutoCloseable {
     if (run == null) {
       throw new IllegalStateException("finish() needs the option once or oncePer");
     }
-    run.isFinishedByWork = true; // also if the call fails, and the work goes on after its rollback
-    passFence("finish()", db, Statements.RUN_FINISH_BY_WORK, name(), token(), true, null);
+    run.isFinishedByCaller = true; // also if the call fails, and the work goes on after its rollback
+    passFence("finish()", db, Statements.RUN_FINISH_BY_CALLER, name(), token(), true, null);
   }
 
   private void passFence(String call, Connection db, String statement, Object... values)
@@ -147,7 +147,7 @@ public final class Lease implements AutoCloseable {
           call + " needs a transaction, but the connection is in autocommit mode", "25P01");
     }
     try {
-      tenure.fenced = new Tenure.Fenced(Session.driverOf(db), (String) ask(db, statement, values));
+      tenure.fenced = new Tenure.Fenced(Session.driverOf(db), (String) query(db, statement, values));
     } catch (SQLException error) {
       throw unlessLost(error);
     }
@@ -162,7 +162,7 @@ public final class Lease implements AutoCloseable {
     return error;
   }
 
-  private Object ask(Connection db, String statement, Object... values) throws SQLException {
+  private Object query(Connection db, String statement, Object... values) throws SQLException {
     return Session.firstValue(db, tenure.statements.text(statement), values);
   }
 
@@ -174,7 +174,7 @@ public final class Lease implements AutoCloseable {
    */
   public void setNote(Connection db, String note) throws SQLException {
     check();
-    if (ask(db, Statements.SET_NOTE, tenure.array(), owner(), note) != null) {
+    if (query(db, Statements.SET_NOTE, tenure.array(), owner(), note) != null) {
       tenure.lose("it has ended, or belongs to another role");
       throw loss(null);
     }
@@ -209,7 +209,7 @@ public final class Lease implements AutoCloseable {
       long sent = Clock.now();
       tenure.beginHandOver();
       try {
-        outcome = askToHandOver(db, successor);
+        outcome = sendHandOver(db, successor);
       } catch (SQLException | RuntimeException error) {
         if (Errors.has(error, ROLLED_BACK)) {
           throw error;
@@ -233,11 +233,11 @@ public final class Lease implements AutoCloseable {
   }
 
   /** Returns the outcome. The driver closes the connection if there is no answer in time. */
-  private Object askToHandOver(Connection db, String successor) throws SQLException {
+  private Object sendHandOver(Connection db, String successor) throws SQLException {
     int timeout = db.getNetworkTimeout();
     db.setNetworkTimeout(Runnable::run, (int) (tenure.timeouts.attemptTimeout() / Timeouts.MILLISECOND));
     try {
-      return ask(db, Statements.HAND_OVER,
+      return query(db, Statements.HAND_OVER,
           name(), owner(), successor, token(), name(), owner(), token());
     } finally {
       if (!db.isClosed()) {
@@ -254,7 +254,7 @@ public final class Lease implements AutoCloseable {
    * @throws IllegalStateException with once or oncePer, before {@link #finish}
    */
   public void release() {
-    if (run != null && !run.isFinishedByWork && !lost()) {
+    if (run != null && !run.isFinishedByCaller && !lost()) {
       throw new IllegalStateException("the lease of a run cannot be released before finish()");
     }
     end();
@@ -270,13 +270,13 @@ public final class Lease implements AutoCloseable {
   }
 
   /** Runs the work, and releases the lease. Returns false if its run is no longer due. */
-  <E extends Exception> boolean serve(Leases.Work<E> work)
+  <E extends Exception> boolean runAndRelease(Leases.Work<E> work)
       throws E, SQLException, InterruptedException {
     try {
       if (run != null && !startRun()) {
         return false;
       }
-      perform(work);
+      runCallback(work);
       if (run != null) {
         finishRun();
       }
@@ -295,7 +295,7 @@ public final class Lease implements AutoCloseable {
     return true;
   }
 
-  private <E extends Exception> void perform(Leases.Work<E> work) throws E {
+  private <E extends Exception> void runCallback(Leases.Work<E> work) throws E {
     Interruption interruption = new Interruption(this);
     try {
       work.run(this);
@@ -327,8 +327,8 @@ public final class Lease implements AutoCloseable {
       run.fail(loss(null)); // the work may have stopped early
       return;
     }
-    if (run.isFinishedByWork || tenure.isHandedOver) {
-      tenure.gone.thenRun(run::warnUnlessOnRecord); // the release follows the work's transaction
+    if (run.isFinishedByCaller || tenure.isHandedOver) {
+      tenure.ended.thenRun(run::warnUnlessRecorded); // the release follows the work's transaction
       return;
     }
     tenure.stop(); // the renewals go on
@@ -375,7 +375,7 @@ public final class Lease implements AutoCloseable {
   }
 
   void stopRenewing() {
-    tenure.login.renewer.remove(tenure);
+    tenure.components.renewer.remove(tenure);
   }
 
   /** Sets another ttl after stopRenewing(). An error is a loss, because the ttl may be shorter. */
@@ -384,13 +384,13 @@ public final class Lease implements AutoCloseable {
     long sent = Clock.now();
     long until = sent + Math.min(timeouts.attemptTimeout(), timeouts.timeUntilLoss());
     tenure.timeouts = timeouts;
-    Calls calls = tenure.login.calls;
+    Calls calls = tenure.components.calls;
     try {
-      if ((Boolean) Interruption.defer(() -> calls.insist(until, timeouts, Statements.RENEW,
+      if ((Boolean) Interruption.defer(() -> calls.executeWithRetry(until, timeouts, Statements.RENEW,
           tenure.array(), owner(), tenure.ttl(), tenure.array()))) {
-        tenure.noteRenewal(sent);
+        tenure.handleRenewal(sent);
       } else {
-        tenure.noteRefusedRenewal(null);
+        tenure.handleRefusedRenewal(null);
       }
     } catch (SQLException error) {
       tenure.lose(Errors.oneLine(error));
@@ -399,8 +399,8 @@ public final class Lease implements AutoCloseable {
 
   Lost loss(Throwable cause) {
     String end = tenure.isHandedOver ? "it was handed over" : "it was released";
-    String why = tenure.isLost() ? tenure.why() : end;
-    return new Lost(this, "lost " + tenure.title() + ": " + why, cause);
+    String reason = tenure.isLost() ? tenure.lossReason() : end;
+    return new Lost(this, "lost " + tenure.title() + ": " + reason, cause);
   }
 
   /** What to do when the lease is lost. */

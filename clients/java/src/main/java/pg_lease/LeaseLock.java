@@ -50,7 +50,7 @@ public final class LeaseLock implements Lock {
     Interruption.check();
     Hold hold = HOLDS.get(key());
     if (hold == null) {
-      take(Leases.Options.FOREVER, null);
+      acquire(Leases.Options.FOREVER, null);
     } else {
       hold.lease.check();
       hold.count++;
@@ -68,19 +68,19 @@ public final class LeaseLock implements Lock {
     Duration wait = Duration.ofNanos(Math.max(unit.toNanos(time), 0));
     Hold hold = HOLDS.get(key());
     if (hold == null) {
-      return take(wait, null);
+      return acquire(wait, null);
     }
     if (!hold.lease.lost()) {
       hold.count++;
       return true;
     }
-    if (!hold.isTold) {
-      hold.isTold = true;
+    if (!hold.isNotified) {
+      hold.isNotified = true;
       hold.lease.stopRenewing(); // the thread may never unlock
       return false;
     }
     hold.lease.end();
-    return take(wait, hold.joinEarlier());
+    return acquire(wait, hold.mergeEarlier());
   }
 
   /** Undoes one lock. The last call releases the lease, and throws Lost after a loss. */
@@ -99,7 +99,7 @@ public final class LeaseLock implements Lock {
     throw new UnsupportedOperationException("a lease has no conditions");
   }
 
-  private boolean take(Duration wait, Hold earlier) throws InterruptedException {
+  private boolean acquire(Duration wait, Hold earlier) throws InterruptedException {
     Lease lease = leases.tryUnchecked(name, options.waitFor(wait));
     if (lease != null) {
       HOLDS.put(key(), new Hold(lease, earlier));
@@ -123,7 +123,7 @@ public final class LeaseLock implements Lock {
     final Lease lease;
     Hold earlier; // was lost, but not unlocked
     long count = 1;
-    boolean isTold; // of the loss, by tryLock
+    boolean isNotified; // of the loss, by tryLock
 
     Hold(Lease lease, Hold earlier) {
       this.lease = lease;
@@ -131,7 +131,7 @@ public final class LeaseLock implements Lock {
     }
 
     /** Lets a lost hold stand for the earlier one too, so that repeated losses need no memory. */
-    Hold joinEarlier() {
+    Hold mergeEarlier() {
       count += earlier == null ? 0 : earlier.count;
       earlier = null;
       return this;

@@ -17,7 +17,7 @@ import net.javacrumbs.shedlock.core.SimpleLock;
  */
 public final class LeaseLockProvider implements LockProvider {
   private static final ThreadLocal<Task> CURRENT = new ThreadLocal<>();
-  private static final Duration SHORTEST = Duration.ofSeconds(1);
+  private static final Duration MIN_TTL = Duration.ofSeconds(1);
 
   private final Leases leases;
   private final boolean isRenewing;
@@ -52,7 +52,7 @@ public final class LeaseLockProvider implements LockProvider {
   /** Skips tasks that have ended. Any thread may unlock them, in any order. */
   private static Task current() {
     Task task = CURRENT.get();
-    while (task != null && task.valid == null) {
+    while (task != null && task.handle == null) {
       task = task.outer;
     }
     return task;
@@ -64,10 +64,10 @@ public final class LeaseLockProvider implements LockProvider {
     if (!task.getLockAtLeastFor().isZero()) {
       options = options.keep(task.getLockAtLeastFor());
     }
-    long asked = Clock.now();
+    long requestedAt = Clock.now();
     try {
       return Optional.ofNullable(leases.tryUnchecked(task.getName(), options))
-          .map(lease -> new Task(lease, asked).valid);
+          .map(lease -> new Task(lease, requestedAt).handle);
     } catch (InterruptedException error) {
       Thread.currentThread().interrupt();
       return Optional.empty();
@@ -75,19 +75,19 @@ public final class LeaseLockProvider implements LockProvider {
   }
 
   private static Duration ttl(Duration lockAtMostFor) {
-    return lockAtMostFor.compareTo(SHORTEST) < 0 ? SHORTEST : lockAtMostFor;
+    return lockAtMostFor.compareTo(MIN_TTL) < 0 ? MIN_TTL : lockAtMostFor;
   }
 
   private final class Task {
     private final Task outer = current(); // has called this one
     private final Lease lease;
-    private final long asked; // before the grant
+    private final long requestedAt; // before the grant
     private final Interruption interruption;
-    private volatile Handle valid = new Handle(); // null after the unlock
+    private volatile Handle handle = new Handle(); // null after the unlock
 
-    Task(Lease lease, long asked) {
+    Task(Lease lease, long requestedAt) {
       this.lease = lease;
-      this.asked = asked;
+      this.requestedAt = requestedAt;
       interruption = new Interruption(lease);
       CURRENT.set(this);
       if (!isRenewing) {
@@ -100,7 +100,7 @@ public final class LeaseLockProvider implements LockProvider {
       @Override
       public void unlock() {
         checkValid();
-        valid = null;
+        handle = null;
         interruption.end();
         CURRENT.set(current());
         lease.endBy(Clock.now() + Timeouts.UNLOCK_TIMEOUT);
@@ -120,13 +120,13 @@ public final class LeaseLockProvider implements LockProvider {
           return Optional.empty();
         }
         // The server counts from the grant.
-        lease.keep(lockAtLeastFor.isZero() ? null : lockAtLeastFor.plusNanos(Clock.now() - asked));
-        valid = new Handle();
-        return Optional.of(valid);
+        lease.keep(lockAtLeastFor.isZero() ? null : lockAtLeastFor.plusNanos(Clock.now() - requestedAt));
+        handle = new Handle();
+        return Optional.of(handle);
       }
 
       private void checkValid() {
-        if (valid != this) {
+        if (handle != this) {
           throw new IllegalStateException(
               "lock \"" + lease.name() + "\" was already unlocked or extended");
         }

@@ -14,7 +14,7 @@ public final class LeaseTesting {
       + " ELSE @.lease_reopen(name) END) FROM @.leases"
       + " WHERE state OPERATOR(pg_catalog.=) ANY ('{held,cooling}')"
       + " AND name OPERATOR(pg_catalog.=) ANY (?::text[])";
-  private static final String TAKEN = "SELECT ARRAY(SELECT name FROM @.leases"
+  private static final String LIST_HELD = "SELECT ARRAY(SELECT name FROM @.leases"
       + " WHERE state OPERATOR(pg_catalog.=) ANY ('{held,cooling}')"
       + " AND COALESCE(owner, last_owner) IS NOT NULL)";
   private static final String FORGET = "SELECT pg_catalog.count(@.lease_run_forget(name, key))"
@@ -29,14 +29,14 @@ public final class LeaseTesting {
    */
   public static void freeAll(Leases leases) throws SQLException, InterruptedException {
     leases.tenures.loseAll(REASON);
-    List<Object> names = List.of((Object[]) leases.ask(TAKEN));
+    List<Object> names = List.of((Object[]) leases.execute(LIST_HELD));
     // The lock table of the server has limited room.
     for (int first = 0; first < names.size(); first += Statements.BATCH) {
       int end = Math.min(first + Statements.BATCH, names.size());
-      leases.ask(FREE, Statements.array(names.subList(first, end)));
+      leases.execute(FREE, Statements.array(names.subList(first, end)));
     }
     try {
-      leases.ask(FORGET);
+      leases.execute(FORGET);
     } catch (SQLException error) {
       if (!Errors.has(error, "42P01")) { // a server before 1.2 has no runs
         throw error;

@@ -20,7 +20,7 @@ import javax.sql.DataSource;
 public final class Leases implements AutoCloseable {
   final Tenures tenures = new Tenures();
 
-  private final Logins logins;
+  private final Components.Provider provider;
   private final Waits waits;
   private final Events events;
 
@@ -69,8 +69,8 @@ public final class Leases implements AutoCloseable {
   }
 
   private Leases(Source source, LeaseSettings settings) {
-    logins = new Logins(source, settings.connections);
-    waits = new Waits(settings.waits == null ? source::usualWaits : () -> settings.waits);
+    provider = new Components.Provider(source, settings.connections);
+    waits = new Waits(settings.waits == null ? source::defaultWaits : () -> settings.waits);
     events = new Events(settings.listener);
   }
 
@@ -106,8 +106,8 @@ public final class Leases implements AutoCloseable {
   public <E extends Exception> boolean run(List<String> names, Options options, Work<E> work)
       throws E, SQLException, InterruptedException {
     Objects.requireNonNull(work);
-    Lease lease = take(names, options, Duration.ZERO, false);
-    return lease != null && lease.serve(work);
+    Lease lease = acquireOrNull(names, options, Duration.ZERO, false);
+    return lease != null && lease.runAndRelease(work);
   }
 
   /** Takes the lease if it is available now. Else returns null. */
@@ -129,7 +129,7 @@ public final class Leases implements AutoCloseable {
   /** Takes all leases if they are available now, or within the time to wait. Else returns null. */
   public Lease tryAcquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
-    return take(names, options.withoutRun(), Duration.ZERO, false);
+    return acquireOrNull(names, options.withoutRun(), Duration.ZERO, false);
   }
 
   /** Waits for the lease without limit. */
@@ -166,7 +166,7 @@ public final class Leases implements AutoCloseable {
    */
   public Lease acquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
-    Lease lease = take(names, options.withoutRun(), Options.FOREVER, false);
+    Lease lease = acquireOrNull(names, options.withoutRun(), Options.FOREVER, false);
     if (lease == null) {
       throw new NotAcquired("not available: " + String.join(", ", names));
     }
@@ -181,7 +181,7 @@ public final class Leases implements AutoCloseable {
    * @throws SQLException also after 10 seconds. The leases may then have been released.
    */
   public List<String> releaseAll(String owner) throws SQLException, InterruptedException {
-    return List.of((String[]) ask(Statements.RELEASE_ALL, owner));
+    return List.of((String[]) execute(Statements.RELEASE_ALL, owner));
   }
 
   /** Returns the lease of that name as a reentrant lock. This call does not take it. */
@@ -201,10 +201,10 @@ public final class Leases implements AutoCloseable {
     final long until = Clock.now() + Timeouts.CLOSE_TIMEOUT;
     waits.close();
     tenures.loseAll("the Leases object was closed");
-    Login login = logins.close();
-    login.connections.close();
+    Components components = provider.close();
+    components.connections.close();
     tenures.close(until);
-    login.releases.close();
+    components.releases.close();
     Session.CANCELS.finish();
     events.finish(until);
     Log.endOutage();
@@ -212,29 +212,29 @@ public final class Leases implements AutoCloseable {
   }
 
   /** Sends a statement that belongs to no tenure, and may be repeated. It has 10 seconds. */
-  Object ask(String statement, Object... values) throws SQLException, InterruptedException {
+  Object execute(String statement, Object... values) throws SQLException, InterruptedException {
     waits.checkOpen();
     long until = Clock.now() + Timeouts.DEFAULT.attemptTimeout();
-    return logins.current().calls.insist(until, Timeouts.DEFAULT, statement, values);
+    return provider.current().calls.executeWithRetry(until, Timeouts.DEFAULT, statement, values);
   }
 
   /** Does as tryAcquire() for a lock, whose interface allows no SQLException. */
   Lease tryUnchecked(String name, Options options) throws InterruptedException {
     try {
-      return take(List.of(name), options, Duration.ZERO, true);
+      return acquireOrNull(List.of(name), options, Duration.ZERO, true);
     } catch (SQLException error) {
       throw new IllegalStateException(
           "could not take lease \"" + name + "\": " + Errors.oneLine(error), error);
     }
   }
 
-  private Lease take(List<String> names, Options options, Duration usualWait, boolean isLock)
+  private Lease acquireOrNull(List<String> names, Options options, Duration defaultWait, boolean isLock)
       throws SQLException, InterruptedException {
-    Duration wait = Objects.requireNonNullElse(options.wait, usualWait);
+    Duration wait = Objects.requireNonNullElse(options.wait, defaultWait);
     Timeouts timeouts = new Timeouts(options.ttl, wait, options.grace);
     Tenure tenure = new Tenure(names, timeouts, options.keep, events);
     Runs run = options.plan == Runs.Plan.NONE ? null : new Runs(tenure, options.plan);
-    return new Acquisition(logins, waits, tenures, tenure, isLock).take(run)
+    return new Acquisition(provider, waits, tenures, tenure, isLock).acquire(run)
         ? new Lease(tenures, tenure, run) : null;
   }
 

@@ -18,7 +18,7 @@ import org.postgresql.ds.PGSimpleDataSource;
  *
  * <p>Invariant: where connections are scarce, the library logs in beside HikariCP only if the pool
  * is full or slow, or for a wait if the CONNECTION LIMIT has room beside the whole pool. So it
- * takes no connection that the pool is about to open. {@link Scarcity} says when they are scarce.
+ * takes no connection that the pool is about to open. {@link Policy} says when they are scarce.
  */
 final class Pool extends Source {
   // Another proxy may choose the database or the password itself.
@@ -29,25 +29,25 @@ final class Pool extends Source {
       "org.springframework.transaction.support.TransactionSynchronizationManager";
 
   private final DataSource source;
-  private final Scarcity scarcity;
+  private final Policy policy;
   private volatile Target target; // as of the last connection
-  private volatile long checksLoansUntil = Long.MIN_VALUE;
+  private volatile long suspectUntil = Long.MIN_VALUE;
 
   Pool(DataSource source) {
     super(source, false);
     this.source = source;
-    scarcity = Scarcity.of(source);
+    policy = Policy.of(source);
     target = Target.of(source);
   }
 
   @Override
   Session connect(int seconds) throws SQLException {
-    return open(pool -> borrowOrLogIn(pool, seconds, false));
+    return open(pool -> borrowOrConnect(pool, seconds, false));
   }
 
   @Override
-  Session connectBesidePool(int seconds) throws SQLException {
-    return open(pool -> borrowOrLogIn(pool, seconds, true));
+  Session connectPreferringOwn(int seconds) throws SQLException {
+    return open(pool -> borrowOrConnect(pool, seconds, true));
   }
 
   /**
@@ -56,15 +56,15 @@ final class Pool extends Source {
    */
   @Override
   Session connectForRenewal(int seconds) throws SQLException {
-    checksLoansUntil = Clock.now() + seconds * Timeouts.SECOND;
+    suspectUntil = Clock.now() + seconds * Timeouts.SECOND;
     return open(pool -> {
       boolean prefersLoan = prefersLoan(pool, false);
       Session session = prefersLoan ? borrow(pool, Clock.now() + Timeouts.RENEWAL_BORROW_TIMEOUT, null) : null;
       if (session == null) {
-        session = awaitOrBorrow(pool, Background.start(() -> logIn(pool, seconds)), seconds, true);
+        session = awaitOrBorrow(pool, Background.start(() -> connectOwn(pool, seconds)), seconds, true);
       }
       if (session != null && prefersLoan) {
-        session.yieldsToLoan = !session.isBorrowed;
+        session.isReplaceable = !session.isBorrowed;
       }
       return session;
     });
@@ -75,73 +75,73 @@ final class Pool extends Source {
   boolean prefersLoginForWait(int loans, int own) {
     Hikari pool = target.hikari;
     return isScarce() && pool != null && loans >= pool.size() - 2
-        && scarcity.hasLimitAbove(pool.size() + own);
+        && policy.hasLimitAbove(pool.size() + own);
   }
 
   private Session open(Opening opening) throws SQLException {
     target = Target.of(source); // a proxy may have a new one
     Hikari pool = target.hikari;
-    Session session = pool == null ? null : opening.beside(pool);
+    Session session = pool == null ? null : opening.open(pool);
     if (session == null) {
       isBorrowing = !(source instanceof PGSimpleDataSource);
       session = adopt(source.getConnection());
-      return pool == null ? session : checkIfInDoubt(session);
+      return pool == null ? session : checkIfSuspect(session);
     }
     isBorrowing = session.isBorrowed;
     return session;
   }
 
   /** Returns null if the library has to wait for the pool. */
-  private Session borrowOrLogIn(Hikari pool, int seconds, boolean hasRoom) throws SQLException {
-    CompletableFuture<Session> login = null;
-    while (login == null) {
-      if (prefersLoan(pool, hasRoom)) {
+  private Session borrowOrConnect(Hikari pool, int seconds, boolean hasSpare) throws SQLException {
+    CompletableFuture<Session> connecting = null;
+    while (connecting == null) {
+      if (prefersLoan(pool, hasSpare)) {
         isBorrowing = true;
-        Session loan = borrow(pool, Math.max(scarcity.nextLogin, Clock.now() + Timeouts.FALLBACK_TIMEOUT), null);
-        if (loan != null) {
-          return loan;
+        Session borrowed = borrow(pool, Math.max(policy.nextLogin, Clock.now() + Timeouts.FALLBACK_TIMEOUT), null);
+        if (borrowed != null) {
+          return borrowed;
         }
       }
-      login = scarcity.startInTurn(() -> logIn(pool, seconds));
+      connecting = policy.startInTurn(() -> connectOwn(pool, seconds));
     }
-    return awaitOrBorrow(pool, login, seconds, hasRoom);
+    return awaitOrBorrow(pool, connecting, seconds, hasSpare);
   }
 
-  private boolean prefersLoan(Hikari pool, boolean hasRoom) {
-    return Clock.now() < scarcity.nextLogin || !hasRoom && isScarce() && !pool.isFull();
+  private boolean prefersLoan(Hikari pool, boolean hasSpare) {
+    return Clock.now() < policy.nextLogin || !hasSpare && isScarce() && !pool.isFull();
   }
 
   /** Prefers a loan if the login is slow, fails, or may have taken a place of the pool. */
-  private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> login, int seconds,
-      boolean hasRoom) throws SQLException {
-    boolean isSlow = !Background.endsBy(login, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
-    if ((isSlow || login.isCompletedExceptionally()) && !pool.isEmpty()) {
-      Session loan = borrow(pool, Clock.now() + (isSlow ? seconds * Timeouts.SECOND : Timeouts.FALLBACK_TIMEOUT), login);
-      if (loan != null) {
-        scarcity.noteTrouble(isSlow);
-        discard(login);
-        return loan;
+  private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> connecting, int seconds,
+      boolean hasSpare) throws SQLException {
+    boolean isSlow = !Background.endsBy(connecting, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
+    if ((isSlow || connecting.isCompletedExceptionally()) && !pool.isEmpty()) {
+      Session borrowed = borrow(pool, Clock.now() + (isSlow ? seconds * Timeouts.SECOND : Timeouts.FALLBACK_TIMEOUT), connecting);
+      if (borrowed != null) {
+        policy.noteTrouble(isSlow);
+        discard(connecting);
+        return borrowed;
       }
     }
-    Session own = await(login);
-    if (own == null || hasRoom || !scarcity.isLimitTight() || !isScarce() || pool.unopened() == 0) {
+    Session own = await(connecting);
+    if (own == null || hasSpare || !policy.isLimitTight() || !isScarce() || pool.unopened() == 0) {
       return own;
     }
     own.disconnect(); // first, because the pool may need its place to lend a connection
-    Session loan = borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
-    return loan != null ? loan : await(Background.start(() -> logIn(pool, seconds)));
+    Session borrowed = borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
+    return borrowed != null ? borrowed : await(Background.start(() -> connectOwn(pool, seconds)));
   }
 
   /** Returns null if the way to connect is unknown. */
-  private Session logIn(Hikari pool, int seconds) throws SQLException {
+  private Session connectOwn(Hikari pool, int seconds) throws SQLException {
     Session session = null;
     try {
-      session = pool.logIn(seconds);
+      session = pool.openSession(seconds);
       if (session != null) {
         // Also shows whether a pooler that has accepted the login has a session for it.
-        scarcity.count(session, pool, Clock.now() + seconds * Timeouts.SECOND);
-        scarcity.noteLogin();
-        session.yieldsToLoan = scarcity.hasLimit() && !scarcity.isLimitTight();
+        policy.count(session, pool, Clock.now() + seconds * Timeouts.SECOND);
+        policy.noteLogin();
+        session.isReplaceable = policy.hasLimit() && !policy.isLimitTight();
       }
       return session;
     } catch (SQLException error) {
@@ -150,60 +150,60 @@ final class Pool extends Source {
       }
       SQLException cause = Errors.forCaller(error);
       if (Errors.isRefusal(cause)) {
-        scarcity.noteRefusal(cause);
+        policy.noteRefusal(cause);
       }
       throw cause;
     }
   }
 
   /** Returns null if the server has refused the login, or if the way to connect is unknown. */
-  private Session await(CompletableFuture<Session> login) throws SQLException {
+  private Session await(CompletableFuture<Session> connecting) throws SQLException {
     try {
-      return login.join();
+      return connecting.join();
     } catch (CompletionException failure) {
       Throwable error = failure.getCause();
       if (Errors.isRefusal(error)) {
         return null;
       }
       isBorrowing = false;
-      throw error instanceof SQLException known
-          ? known : new SQLException(error.getMessage(), "08006", error);
+      throw error instanceof SQLException sqlError
+          ? sqlError : new SQLException(error.getMessage(), "08006", error);
     }
   }
 
   /**
    * Returns null if the pool lends no connection by that time.
    *
-   * @param login ends the wait if it succeeds; may be null
+   * @param connecting ends the wait if it succeeds; may be null
    */
-  private Session borrow(Hikari pool, long until, CompletableFuture<Session> login) {
-    CompletableFuture<Session> loan =
-        Background.start(() -> checkIfInDoubt(Session.of(pool.lend(until), true)));
+  private Session borrow(Hikari pool, long until, CompletableFuture<Session> connecting) {
+    CompletableFuture<Session> borrowed =
+        Background.start(() -> checkIfSuspect(Session.of(pool.borrow(until), true)));
     CompletableFuture<Void> decided = new CompletableFuture<>();
-    loan.whenComplete((session, error) -> decided.complete(null));
-    if (login != null) {
-      login.thenRun(() -> decided.complete(null));
+    borrowed.whenComplete((session, error) -> decided.complete(null));
+    if (connecting != null) {
+      connecting.thenRun(() -> decided.complete(null));
     }
     Background.endsBy(decided, until);
-    Session session = loan.exceptionally(error -> null).getNow(null);
+    Session session = borrowed.exceptionally(error -> null).getNow(null);
     if (session == null) {
-      discard(loan);
+      discard(borrowed);
     }
     return session;
   }
 
   /** HikariCP does not check a connection that was in use a moment ago. */
-  private Session checkIfInDoubt(Session loan) throws SQLException {
-    return Clock.now() < checksLoansUntil ? check(loan) : loan;
+  private Session checkIfSuspect(Session borrowed) throws SQLException {
+    return Clock.now() < suspectUntil ? check(borrowed) : borrowed;
   }
 
   /** Returns the session once it has responded. Ends it after an error. */
-  private static Session check(Session loan) throws SQLException {
+  private static Session check(Session borrowed) throws SQLException {
     try {
-      loan.lookUp(Clock.now() + Timeouts.DEFAULT.attemptTimeout(), Statements.BACKEND);
-      return loan;
+      borrowed.lookUp(Clock.now() + Timeouts.DEFAULT.attemptTimeout(), Statements.BACKEND);
+      return borrowed;
     } catch (SQLException error) {
-      loan.disconnect();
+      borrowed.disconnect();
       throw error;
     }
   }
@@ -231,29 +231,29 @@ final class Pool extends Source {
   @Override
   boolean isScarce() {
     Hikari pool = target.hikari;
-    return scarcity.isScarce() && pool != null && pool.size() > 1;
+    return policy.isScarce() && pool != null && pool.size() > 1;
   }
 
   @Override
   boolean hasLimit() {
     Hikari pool = target.hikari;
-    return scarcity.hasLimit() && pool != null && pool.size() > 1;
+    return policy.hasLimit() && pool != null && pool.size() > 1;
   }
 
   @Override
   boolean claimRecount() {
-    return scarcity.claimRecount();
+    return policy.claimRecount();
   }
 
   @Override
-  void recount(Session free) {
+  void checkLimit(Session free) {
     Hikari pool = target.hikari;
     // Under a generous limit, a count must not start the pool, make it grow, or join its queue.
     boolean mayBorrow = isScarce() || pool != null && pool.hasIdleConnection();
     Session session = free == null && mayBorrow ? borrowIfFree() : free;
     try {
       if (session != null && pool != null) {
-        scarcity.count(session, pool, Clock.now() + Timeouts.DEFAULT.attemptTimeout());
+        policy.count(session, pool, Clock.now() + Timeouts.DEFAULT.attemptTimeout());
       }
     } catch (SQLException expected) {
       // The calls report an outage, and the next count follows soon.
@@ -266,16 +266,16 @@ final class Pool extends Source {
   @Override
   boolean prefersLoanTo(Session own) {
     Hikari pool = target.hikari;
-    return own.yieldsToLoan && scarcity.isLimitTight() && pool != null && isScarce()
+    return own.isReplaceable && policy.isLimitTight() && pool != null && isScarce()
         && !pool.isFull();
   }
 
   @Override
   Session borrowIfFree() {
     Hikari pool = target.hikari;
-    Session loan = pool == null || pool.isFull() ? null : borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
+    Session borrowed = pool == null || pool.isFull() ? null : borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
     try {
-      return loan == null ? null : check(loan);
+      return borrowed == null ? null : check(borrowed);
     } catch (SQLException unresponsive) {
       return null;
     }
@@ -290,7 +290,7 @@ final class Pool extends Source {
   @Override
   boolean wantsLoanBack() {
     Hikari pool = target.hikari;
-    return pool != null && mayBeScarce() && scarcity.mayHaveRoom()
+    return pool != null && mayBeScarce() && policy.mayHaveRoom()
         && pool.isAwaited() && pool.isFull();
   }
 
@@ -302,7 +302,7 @@ final class Pool extends Source {
 
   /** Two less than the size of HikariCP or DBCP, also behind a proxy of Spring. */
   @Override
-  Integer usualWaits() {
+  Integer defaultWaits() {
     Target pool = target;
     if (Getters.call(pool.object, pool.sizeGetter) instanceof Integer size && size > 0) {
       return Math.max(size - 2, 1);
@@ -312,8 +312,8 @@ final class Pool extends Source {
 
   @Override
   String shortage() {
-    String why = scarcity.refusal;
-    return why == null ? super.shortage() : "the application's pool has none free, and " + why;
+    String reason = policy.refusal;
+    return reason == null ? super.shortage() : "the application's pool has none free, and " + reason;
   }
 
   /** Returns whether Spring has bound a transaction to this thread. */
@@ -328,7 +328,7 @@ final class Pool extends Source {
 
   /** A way to get a connection for HikariCP. Gives null if the library has to wait for the pool. */
   private interface Opening {
-    Session beside(Hikari pool) throws SQLException;
+    Session open(Hikari pool) throws SQLException;
   }
 
   /**

@@ -3,7 +3,7 @@ package pg_lease;
 import java.sql.SQLException;
 import java.util.function.LongSupplier;
 import pg_lease.Connections.Purpose;
-import pg_lease.Errors.Unanswered;
+import pg_lease.Errors.InDoubt;
 
 /**
  * Sends the statements that record runs. VACUUM FULL or an update can lock their table for long.
@@ -20,19 +20,19 @@ final class Records {
   }
 
   /** Sends a statement until the server answers, or until the deadline, which may move. */
-  Object insist(Tenure tenure, LongSupplier deadline, String statement, Object... values)
+  Object executeWithRetry(Tenure tenure, LongSupplier deadline, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return new Attempts(tenure, deadline, statement, values).insist();
+    return new Attempts(tenure, deadline, statement, values).executeWithRetry();
   }
 
   /** Sends a statement once. It fails at a lock. */
-  Object askWithoutWaiting(Tenure tenure, long until, String statement, Object... values)
+  Object executeWithoutWaiting(Tenure tenure, long until, String statement, Object... values)
       throws SQLException, InterruptedException {
     return new Attempts(tenure, () -> until, statement, values).send(true);
   }
 
   private final class Attempts {
-    private final Outage outage = new Outage(Timeouts.SHORT_BACKOFF);
+    private final Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
     private final Tenure tenure;
     private final LongSupplier deadline;
     private final String statement;
@@ -47,8 +47,8 @@ final class Records {
       this.values = values;
     }
 
-    Object insist() throws SQLException, InterruptedException {
-      return calls.repeat(deadline, this::pace, () -> send(false));
+    Object executeWithRetry() throws SQLException, InterruptedException {
+      return calls.retry(deadline, this::nextAttempt, () -> send(false));
     }
 
     Object send(boolean mustNotWait) throws SQLException, InterruptedException {
@@ -56,12 +56,12 @@ final class Records {
       return calls.use(Purpose.RUN, until, tenure.timeouts.renewalConnectTimeout(), session -> {
         long sent = Clock.now();
         session.mustNotWait |= mustNotWait || seemsLocked || sent < lockedUntil;
-        long limit = session.mustNotWait ? until : Math.min(until, sent + Timeouts.RECORD_LOCK_TIMEOUT);
+        long responseDeadline = session.mustNotWait ? until : Math.min(until, sent + Timeouts.RECORD_LOCK_TIMEOUT);
         try {
-          return session.ask(limit, statement, values).value();
+          return session.execute(responseDeadline, statement, values).value();
         } catch (SQLException error) {
           // An answer that is missing at its limit may have a lock as its cause.
-          if (error instanceof Unanswered && Clock.now() >= limit
+          if (error instanceof InDoubt && Clock.now() >= responseDeadline
               || Errors.has(error, Errors.LOCKED, "57014") && !mustNotWait) {
             seemsLocked = true;
             lockedUntil = Clock.now() + Timeouts.LOCKED_TABLE_WINDOW;
@@ -71,13 +71,13 @@ final class Records {
       });
     }
 
-    private long pace(SQLException error) {
+    private long nextAttempt(SQLException error) {
       if (!hasFailed) {
         hasFailed = true;
         Log.warn("the record of the run of " + tenure.title() + " waits: " + Errors.oneLine(error),
             null);
       }
-      return outage.next(deadline.getAsLong());
+      return backoff.next(deadline.getAsLong());
     }
   }
 }

@@ -7,9 +7,9 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
-import pg_lease.Errors.Crowded;
-import pg_lease.Errors.Unanswered;
-import pg_lease.Session.Answer;
+import pg_lease.Errors.NoFreeConnection;
+import pg_lease.Errors.InDoubt;
+import pg_lease.Session.Response;
 
 /**
  * Releases leases. A release that meets a fence pauses without a connection. It goes on in the
@@ -33,11 +33,11 @@ final class Releases {
   /**
    * Releases whatever that owner holds. An interrupt stays pending.
    *
-   * @param hasWorked keep applies, and a lease that has already ended is a loss
+   * @param wasUsed keep applies, and a lease that has already ended is a loss
    * @param then runs when the release has succeeded or is given up
    */
-  void release(Tenure tenure, boolean hasWorked, Runnable then) {
-    Release release = new Release(tenure, hasWorked, tenure.expiry, then);
+  void release(Tenure tenure, boolean wasUsed, Runnable then) {
+    Release release = new Release(tenure, wasUsed, tenure.expiry, then);
     long began = release.began;
     long until = Math.min(began + (tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : Timeouts.RELEASE_TIMEOUT), release.expiry);
     while (!release.attempt(until) && !release.isFenced && release.again < until) {
@@ -64,9 +64,9 @@ final class Releases {
   private final class Release {
     private final CompletableFuture<Void> done = new CompletableFuture<>();
     private final long began = Clock.now();
-    private final Outage outage = new Outage(Timeouts.BACKOFF);
+    private final Backoff backoff = new Backoff(Timeouts.BACKOFF);
     private final Tenure tenure;
-    private final boolean hasWorked;
+    private final boolean wasUsed;
     private final long expiry;
     private final Runnable then;
     private final Tenure.Fenced fenced;
@@ -78,9 +78,9 @@ final class Releases {
     private long again = began;
     private long fencePause;
 
-    Release(Tenure tenure, boolean hasWorked, long expiry, Runnable then) {
+    Release(Tenure tenure, boolean wasUsed, long expiry, Runnable then) {
       this.tenure = tenure;
-      this.hasWorked = hasWorked;
+      this.wasUsed = wasUsed;
       this.expiry = Math.min(expiry, began + tenure.timeouts.ttl);
       this.then = then;
       fenced = tenure.fenced;
@@ -121,12 +121,12 @@ final class Releases {
       List<String> unreleased = new ArrayList<>();
       for (Batches.Call call : calls) {
         try {
-          Answer answer = call.read();
-          hasMissed = hasMissed || answer != null && !(Boolean) answer.value();
-          if (answer == null) {
+          Response response = call.read();
+          hasMissed = hasMissed || response != null && !(Boolean) response.value();
+          if (response == null) {
             unreleased.add(call.name);
           }
-        } catch (Unanswered error) {
+        } catch (InDoubt error) {
           isUnsure = true;
           unreleased.add(call.name);
         }
@@ -134,7 +134,7 @@ final class Releases {
       left = unreleased;
       // After a batch that has failed, the release finds out the reason alone.
       isFenced = calls.stream().anyMatch(call -> call.isLocked);
-      tenure.isKeptByFence = isFenced && isInOwnFence
+      tenure.isBehindOwnFence = isFenced && isInOwnFence
           && Internals.showsTransaction(fenced.connection());
       if (left.isEmpty()) {
         background.run(() -> {
@@ -157,22 +157,22 @@ final class Releases {
       isFenced = false;
       try {
         if (Clock.now() < expiry) {
-          Answer answer = Interruption.defer(() -> send(until));
-          note((Boolean) answer.value(), answer.sent());
+          Response response = Interruption.defer(() -> send(until));
+          note((Boolean) response.value(), response.sent());
         }
       } catch (SQLException error) {
-        isUnsure = isUnsure || error instanceof Unanswered;
+        isUnsure = isUnsure || error instanceof InDoubt;
         isFenced = Errors.has(error, Errors.LOCKED);
-        tenure.isKeptByFence = isFenced && isInOwnFence;
-        if (isFenced || error instanceof Crowded) {
+        tenure.isBehindOwnFence = isFenced && isInOwnFence;
+        if (isFenced || error instanceof NoFreeConnection) {
           PENDING.waitFor(done);
         }
         if (isFenced) {
           pauseAtFence();
           return false;
         }
-        again = outage.next("release " + tenure.title(), error, expiry);
-        if (!Errors.isFinal(error)) {
+        again = backoff.next("release " + tenure.title(), error, expiry);
+        if (!Errors.isPermanent(error)) {
           return false;
         }
       }
@@ -180,37 +180,37 @@ final class Releases {
       return true;
     }
 
-    private Answer send(long until) throws SQLException, InterruptedException {
-      return batches.ask(call(left.get(0), until),
-          session -> sendAlone(session, answerBy(until, Clock.now()), keep()));
+    private Response send(long until) throws SQLException, InterruptedException {
+      return batches.execute(call(left.get(0), until),
+          session -> sendAlone(session, responseDeadline(until, Clock.now()), keep()));
     }
 
     private Batches.Call call(String name, long until) {
       return new Batches.Call(Batches.Kind.RELEASE, tenure, name, keep(), until,
-          sent -> answerBy(until, sent));
+          sent -> responseDeadline(until, sent));
     }
 
-    private long answerBy(long until, long sent) {
+    private long responseDeadline(long until, long sent) {
       return Math.max(until, sent + Timeouts.LOST_RELEASE_TIMEOUT);
     }
 
     private String keep() {
-      return Statements.interval(hasWorked ? tenure.keep : null);
+      return Statements.interval(wasUsed ? tenure.keep : null);
     }
 
-    private Answer sendAlone(Session session, long until, String keep) throws SQLException {
+    private Response sendAlone(Session session, long until, String keep) throws SQLException {
       try {
         return sendStatement(session, until, keep);
       } catch (SQLException error) {
         // The driver may show a later transaction, of another user of the pool.
         if (isInOwnFence && Errors.has(error, Errors.LOCKED)) {
-          isInOwnFence = session.confirms(until, Statements.IS_OPEN, fenced.transactionId());
+          isInOwnFence = session.hasRow(until, Statements.IS_OPEN, fenced.transactionId());
         }
         throw error;
       }
     }
 
-    private Answer sendStatement(Session session, long until, String keep) throws SQLException {
+    private Response sendStatement(Session session, long until, String keep) throws SQLException {
       if (isInOwnFence && session.has(until, Statements.Feature.BATCHES)) {
         try {
           return sendQuietly(session, until, keep);
@@ -221,29 +221,29 @@ final class Releases {
         }
       }
       return tenure.isSingle()
-          ? session.ask(until, Statements.RELEASE, tenure.subject(), tenure.owner, keep)
-          : session.ask(until, Statements.RELEASE_SEVERAL, Statements.array(left), tenure.owner,
+          ? session.execute(until, Statements.RELEASE, tenure.subject(), tenure.owner, keep)
+          : session.execute(until, Statements.RELEASE_SEVERAL, Statements.array(left), tenure.owner,
               keep);
     }
 
     /** Fails at a fence as the usual statement does, but leaves no ERROR in the server's log. */
-    private Answer sendQuietly(Session session, long until, String keep) throws SQLException {
-      Answer answer = session.ask(until, Statements.RELEASE_EACH, Statements.array(left),
+    private Response sendQuietly(Session session, long until, String keep) throws SQLException {
+      Response response = session.execute(until, Statements.RELEASE_EACH, Statements.array(left),
           Statements.array(left, name -> tenure.owner), Statements.array(left, name -> keep));
-      List<Object> results = Arrays.asList((Object[]) answer.value());
+      List<Object> results = Arrays.asList((Object[]) response.value());
       hasMissed = hasMissed || results.contains(0L);
       left = IntStream.range(0, results.size()).filter(i -> results.get(i) == null)
           .mapToObj(left::get).toList();
       if (!left.isEmpty()) {
         throw new SQLException("a fence is open", Errors.LOCKED);
       }
-      return new Answer(true, answer.sent(), answer.statements());
+      return new Response(true, response.sent(), response.statements());
     }
 
     private void note(boolean wasHeld, long sent) {
       if (wasHeld && !hasMissed || isUnsure) {
-        tenure.noteRelease(sent);
-      } else if (hasWorked) {
+        tenure.handleRelease(sent);
+      } else if (wasUsed) {
         tenure.lose(explainRefusal());
       }
     }
@@ -254,7 +254,7 @@ final class Releases {
     }
 
     private void end() {
-      tenure.noteRelease(began); // also if the server has never confirmed it
+      tenure.handleRelease(began); // also if the server has never confirmed it
       then.run();
       done.complete(null);
     }

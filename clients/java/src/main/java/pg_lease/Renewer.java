@@ -18,14 +18,14 @@ import pg_lease.Connections.Purpose;
  */
 final class Renewer {
   private final Connections connections;
-  private final Outage outage = new Outage(Timeouts.SHORT_BACKOFF);
+  private final Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
 
   // Guarded by this object
   private final Map<Tenure, Entry> entries = new HashMap<>();
   private Alarm next; // stays set during its round
-  private Session busy;
+  private Session activeSession;
   private Timeouts shortest; // among all leases of this round
-  private long needed; // for an answer, as the last renewal has shown
+  private long adaptiveTimeout; // for an answer, as the last renewal has shown
 
   Renewer(Connections connections) {
     this.connections = connections;
@@ -35,9 +35,9 @@ final class Renewer {
     Entry entry = new Entry(tenure, sent + tenure.timeouts.renewalInterval());
     entries.put(tenure, entry);
     connections.isRenewing = true;
-    plan(entry.dueAt);
-    if (noteTtl(tenure) && busy != null) {
-      busy.hurry(Clock.now() + patience());
+    schedule(entry.dueAt);
+    if (updateShortest(tenure) && activeSession != null) {
+      activeSession.shortenDeadline(Clock.now() + renewalTimeout());
     }
   }
 
@@ -53,20 +53,20 @@ final class Renewer {
     Entry entry = entries.remove(tenure);
     if (entries.isEmpty()) {
       connections.isRenewing = false;
-      needed = 0;
+      adaptiveTimeout = 0;
       next = Alarm.cancel(next) ? null : next;
     }
     return entry;
   }
 
-  private void plan(long time) {
+  private void schedule(long time) {
     if (next == null || time < next.time && Alarm.cancel(next)) {
       next = Alarm.at(time, () -> Background.run(this::round));
     }
   }
 
   /** Returns whether that ttl is the shortest so far. */
-  private boolean noteTtl(Tenure tenure) {
+  private boolean updateShortest(Tenure tenure) {
     boolean isShorter = shortest == null || tenure.timeouts.ttl < shortest.ttl;
     shortest = isShorter ? tenure.timeouts : shortest;
     return isShorter;
@@ -80,12 +80,12 @@ final class Renewer {
         List<Entry> batch = firstBatch(due);
         renew(batch);
         batch.clear();
-        outage.end();
+        backoff.reset();
       }
     } catch (Throwable error) {
       postpone(due, error);
     } finally {
-      planNextRound();
+      scheduleNextRound();
     }
   }
 
@@ -99,7 +99,7 @@ final class Renewer {
         expired.add(entry.tenure);
         continue;
       }
-      noteTtl(entry.tenure);
+      updateShortest(entry.tenure);
       if (entry.dueAt <= now + (entry.isLocked ? 0 : entry.tenure.timeouts.ttl / 12)) {
         due.add(entry);
       }
@@ -118,19 +118,19 @@ final class Renewer {
     return due.subList(0, count);
   }
 
-  private synchronized void planNextRound() {
+  private synchronized void scheduleNextRound() {
     next = null;
-    entries.values().stream().mapToLong(entry -> entry.dueAt).min().ifPresent(this::plan);
+    entries.values().stream().mapToLong(entry -> entry.dueAt).min().ifPresent(this::schedule);
   }
 
   private synchronized void postpone(List<Entry> due, Throwable error) {
-    long limit = due.stream().mapToLong(entry -> entry.tenure.stopWorkAt).min().orElse(0);
+    long deadline = due.stream().mapToLong(entry -> entry.tenure.lossDeadline).min().orElse(0);
     String what = due.size() == 1 ? due.get(0).tenure.title() : due.size() + " leases";
-    long again = outage.next("renew " + what, error, limit);
-    String trouble = Errors.oneLine(error);
+    long retryAt = backoff.next("renew " + what, error, deadline);
+    String reason = Errors.oneLine(error);
     for (Entry entry : due) {
-      entry.dueAt = again;
-      entry.tenure.trouble = trouble;
+      entry.dueAt = retryAt;
+      entry.tenure.renewalError = reason;
     }
   }
 
@@ -140,12 +140,12 @@ final class Renewer {
     try {
       connections.use(Purpose.RENEWAL, Clock.now() + seconds * Timeouts.SECOND, seconds, session -> {
         batch.forEach(entry -> entry.batch = done);
-        setBusy(session);
+        setActiveSession(session);
         try {
           send(session, batch);
           return null;
         } finally {
-          setBusy(null);
+          setActiveSession(null);
         }
       });
     } finally {
@@ -154,42 +154,42 @@ final class Renewer {
   }
 
   /** Returns how long an answer may take. A short ttl must not fail the renewals of long ones. */
-  private synchronized long patience() {
-    return Math.max(shortest.renewalTimeout(), needed);
+  private synchronized long renewalTimeout() {
+    return Math.max(shortest.renewalTimeout(), adaptiveTimeout);
   }
 
   /** Gives the next renewal twice the time of this one. Only an answer can lower that time. */
-  private synchronized void noteDuration(long sent, boolean isAnswered) {
-    needed = Math.max(2 * (Clock.now() - sent), isAnswered ? 0 : needed);
+  private synchronized void adaptTimeout(long sent, boolean hasResponse) {
+    adaptiveTimeout = Math.max(2 * (Clock.now() - sent), hasResponse ? 0 : adaptiveTimeout);
   }
 
   private synchronized Timeouts shortest() {
     return shortest;
   }
 
-  private synchronized void setBusy(Session session) {
-    busy = session;
+  private synchronized void setActiveSession(Session session) {
+    activeSession = session;
   }
 
   private void send(Session session, List<Entry> batch) throws SQLException {
     Object[] columns = Statements.columns(batch.stream().map(entry -> entry.tenure).toList());
     long sent = Clock.now();
-    long until = Math.min(sent + patience(),
+    long until = Math.min(sent + renewalTimeout(),
         batch.stream().mapToLong(entry -> entry.tenure.expiry).max().orElseThrow());
     try {
-      List<Object> answers =
-          Arrays.asList((Object[]) session.ask(until, Statements.RENEW_EACH, columns).value());
-      noteDuration(sent, true);
-      note(session, batch, answers, sent);
+      List<Object> results =
+          Arrays.asList((Object[]) session.execute(until, Statements.RENEW_EACH, columns).value());
+      adaptTimeout(sent, true);
+      handleResults(session, batch, results, sent);
     } catch (SQLException error) {
-      noteDuration(sent, false);
+      adaptTimeout(sent, false);
       // Before version 1.2, one locked row or one refused ttl fails the whole statement.
       if (!Errors.has(error, Errors.LOCKED, "22")
           || session.has(until, Statements.Feature.NO_WAIT)) {
         throw error;
       }
       if (batch.size() == 1) {
-        repeatSoon(batch.get(0), Errors.oneLine(error));
+        retrySoon(batch.get(0), Errors.oneLine(error));
         return;
       }
       for (Entry entry : batch) {
@@ -199,37 +199,37 @@ final class Renewer {
   }
 
   /** Notes the refused renewals last, because their reason needs another statement. */
-  private void note(Session session, List<Entry> batch, List<Object> answers, long sent) {
+  private void handleResults(Session session, List<Entry> batch, List<Object> results, long sent) {
     List<Entry> refused = new ArrayList<>();
     int first = 0;
     for (Entry entry : batch) {
-      List<Object> own = answers.subList(first, first + entry.tenure.names.size());
+      List<Object> own = results.subList(first, first + entry.tenure.names.size());
       first += own.size();
-      if (own.stream().allMatch(Boolean.FALSE::equals) && entry.tenure.mindsRefusal()) {
+      if (own.stream().allMatch(Boolean.FALSE::equals) && entry.tenure.isRefusalLoss()) {
         refused.add(entry);
       } else {
-        note(entry, own, sent, null);
+        handleResults(entry, own, sent, null);
       }
     }
     if (!refused.isEmpty()) {
-      Map<Tenure, String> reasons = Roles.explain(session, Clock.now() + patience(),
+      Map<Tenure, String> reasons = Roles.explain(session, Clock.now() + renewalTimeout(),
           refused.stream().map(entry -> entry.tenure).toList());
-      refused.forEach(entry -> note(entry, Arrays.asList(false), sent, reasons.get(entry.tenure)));
+      refused.forEach(entry -> handleResults(entry, Arrays.asList(false), sent, reasons.get(entry.tenure)));
     }
   }
 
-  private synchronized void note(Entry entry, List<Object> answers, long sent, String refusal) {
+  private synchronized void handleResults(Entry entry, List<Object> results, long sent, String refusal) {
     Tenure tenure = entry.tenure;
     if (!entries.containsKey(tenure)) {
       return;
     }
-    if (answers.contains(false)) {
-      tenure.noteRefusedRenewal(refusal);
+    if (results.contains(false)) {
+      tenure.handleRefusedRenewal(refusal);
     }
-    if (answers.contains(null)) {
-      repeatSoon(entry, "its row is locked, or the server refuses its ttl");
-    } else if (answers.contains(true)) {
-      tenure.noteRenewal(sent);
+    if (results.contains(null)) {
+      retrySoon(entry, "its row is locked, or the server refuses its ttl");
+    } else if (results.contains(true)) {
+      tenure.handleRenewal(sent);
       entry.isLocked = false;
       entry.dueAt = sent + tenure.timeouts.renewalInterval();
     } else {
@@ -237,10 +237,10 @@ final class Renewer {
     }
   }
 
-  private synchronized void repeatSoon(Entry entry, String trouble) {
+  private synchronized void retrySoon(Entry entry, String reason) {
     entry.isLocked = true;
     entry.dueAt = Clock.now() + Timeouts.LOCKED_RETRY_DELAY;
-    entry.tenure.trouble = trouble;
+    entry.tenure.renewalError = reason;
   }
 
   private static final class Entry implements Comparable<Entry> {
@@ -256,7 +256,7 @@ final class Renewer {
 
     @Override
     public int compareTo(Entry other) {
-      return isLocked == other.isLocked ? Long.compare(tenure.stopWorkAt, other.tenure.stopWorkAt)
+      return isLocked == other.isLocked ? Long.compare(tenure.lossDeadline, other.tenure.lossDeadline)
           : Boolean.compare(isLocked, other.isLocked);
     }
   }

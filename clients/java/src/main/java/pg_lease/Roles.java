@@ -15,7 +15,7 @@ final class Roles {
   /** Returns the reason for each tenure whose role this session lacks. An error gives none. */
   static Map<Tenure, String> explain(Session session, long until, List<Tenure> refused) {
     try {
-      return ask(session, until, refused, false);
+      return query(session, until, refused, false);
     } catch (SQLException error) {
       return Map.of(); // the losses are reported all the same
     }
@@ -23,33 +23,33 @@ final class Roles {
 
   /** Returns the reason for a refused release, if the library's login lacks the tenure's role. */
   static Optional<String> explainRelease(Tenure tenure) {
-    return askAlone(tenure, false);
+    return explainOne(tenure, false);
   }
 
   /** Returns why the server has refused a fence. After a change of roles, new calls log in anew. */
   static String explainFence(Tenure tenure, SQLException refusal) {
     String reason = Errors.oneLine(refusal);
     if (reason.contains("whose privileges")) { // each lost lease has the same SQLSTATE
-      reason = askAlone(tenure, true).orElse(reason);
-      tenure.login.connections.outdate();
+      reason = explainOne(tenure, true).orElse(reason);
+      tenure.components.connections.outdate();
     }
     return reason;
   }
 
-  private static Optional<String> askAlone(Tenure tenure, boolean includesOwnRole) {
+  private static Optional<String> explainOne(Tenure tenure, boolean includesOwnRole) {
     long until = Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT;
     try {
-      return Optional.ofNullable(Interruption.defer(() -> tenure.login.calls.use(Purpose.CALL,
+      return Optional.ofNullable(Interruption.defer(() -> tenure.components.calls.use(Purpose.CALL,
           until, tenure.timeouts.renewalConnectTimeout(),
-          session -> ask(session, until, List.of(tenure), includesOwnRole).get(tenure))));
+          session -> query(session, until, List.of(tenure), includesOwnRole).get(tenure))));
     } catch (SQLException error) {
       return Optional.empty();
     }
   }
 
-  private static Map<Tenure, String> ask(Session session, long until, List<Tenure> tenures,
+  private static Map<Tenure, String> query(Session session, long until, List<Tenure> tenures,
       boolean includesOwnRole) throws SQLException {
-    Object[] roles = (Object[]) session.ask(until, Statements.ROLES, includesOwnRole,
+    Object[] roles = (Object[]) session.execute(until, Statements.ROLES, includesOwnRole,
         Statements.array(tenures, tenure -> tenure.names.get(0)),
         Statements.array(tenures, tenure -> tenure.tokens.get(tenure.names.get(0)))).value();
     Map<Tenure, String> reasons = new HashMap<>();

@@ -13,7 +13,7 @@ import java.util.function.LongSupplier;
 final class Runs {
   String key; // fixed before the wait
   int attempt;
-  volatile boolean isFinishedByWork;
+  volatile boolean isFinishedByCaller;
   boolean hasSucceeded; // as the library has recorded
   volatile CompletableFuture<?> failureRecord = CompletableFuture.completedFuture(null);
 
@@ -38,13 +38,13 @@ final class Runs {
   boolean isDue(Session session, long until) throws SQLException {
     hasPeriods = session.has(until, Statements.Feature.PERIODS);
     if (hasPeriods) {
-      return read(session.ask(until, Statements.RUN_CHECK, valuesOfCheck()).value());
+      return handleCheck(session.execute(until, Statements.RUN_CHECK, valuesOfCheck()).value());
     }
     try {
       if (key == null) {
-        key = (String) session.ask(until, Statements.PERIOD, plan.every, plan.zone, start).value();
+        key = (String) session.execute(until, Statements.PERIOD, plan.every, plan.zone, start).value();
       }
-      return (Boolean) session.ask(until, Statements.RUN_DUE, tenure.subject(), key, attempts)
+      return (Boolean) session.execute(until, Statements.RUN_DUE, tenure.subject(), key, attempts)
           .value();
     } catch (SQLException error) {
       throw !Errors.has(error, "42883") ? error : new SQLException("once and oncePer need lease"
@@ -57,7 +57,7 @@ final class Runs {
   }
 
   /** Takes the answer to a check. Returns whether the key is due. */
-  private boolean read(Object check) {
+  private boolean handleCheck(Object check) {
     Object[] columns = (Object[]) check;
     key = (String) columns[0];
     if (columns[2] != null && !columns[2].equals(warning)) {
@@ -70,29 +70,29 @@ final class Runs {
 
   /** Returns false if another process has finished the key, or used its last attempt. */
   boolean start() throws SQLException, InterruptedException {
-    long until = Math.max(tenure.stopWorkAt, Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT);
+    long until = Math.max(tenure.lossDeadline, Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT);
     Object number = hasPeriods
-        ? insist(() -> until, Statements.RUN_START_PER,
+        ? executeWithRetry(() -> until, Statements.RUN_START_PER,
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
-        : insist(() -> until, Statements.RUN_START, tenure.subject(), tenure.owner, key, attempts);
+        : executeWithRetry(() -> until, Statements.RUN_START, tenure.subject(), tenure.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
     if (number == null && hasPeriods) { // an unrelated role may have run it during the wait
-      read(insist(() -> until, Statements.RUN_CHECK, valuesOfCheck()));
+      handleCheck(executeWithRetry(() -> until, Statements.RUN_CHECK, valuesOfCheck()));
     } else if (overlap != null) {
       Log.warn(overlap.toString(), null);
     }
     return number != null;
   }
 
-  private Object insist(LongSupplier deadline, String statement, Object... values)
+  private Object executeWithRetry(LongSupplier deadline, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return tenure.login.records.insist(tenure, deadline, statement, values);
+    return tenure.components.records.executeWithRetry(tenure, deadline, statement, values);
   }
 
   /** Returns how long to record an outcome from now on: up to an hour, until expiry or close(). */
   private LongSupplier recordDeadline() {
     long last = Clock.now() + Timeouts.RECORD_TIMEOUT;
-    return () -> Math.min(Math.min(tenure.expiry, tenure.recordBy), last);
+    return () -> Math.min(Math.min(tenure.expiry, tenure.recordDeadline), last);
   }
 
   /**
@@ -103,11 +103,11 @@ final class Runs {
     LongSupplier deadline = recordDeadline();
     try {
       Interruption.defer(
-          () -> insist(deadline, Statements.RUN_FINISH, tenure.subject(), token(), true, null));
+          () -> executeWithRetry(deadline, Statements.RUN_FINISH, tenure.subject(), token(), true, null));
     } catch (SQLException error) {
       // Both also follow a first statement that has succeeded, but whose answer was lost.
       if (!Errors.has(error, "55000", "LEASE")
-          || !isOnRecord(Math.max(tenure.expiry, Clock.now() + tenure.timeouts.attemptTimeout()))) {
+          || !isRecorded(Math.max(tenure.expiry, Clock.now() + tenure.timeouts.attemptTimeout()))) {
         throw error;
       }
     }
@@ -115,9 +115,9 @@ final class Runs {
   }
 
   /** Logs it if the work has rolled back its finish(), or has handed over without one. */
-  void warnUnlessOnRecord() {
+  void warnUnlessRecorded() {
     try {
-      if (!isOnRecord(Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT)) {
+      if (!isRecorded(Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT)) {
         Log.warn("the run of " + tenure.title() + " has not succeeded: no finish() was committed",
             null);
       }
@@ -126,9 +126,9 @@ final class Runs {
     }
   }
 
-  private boolean isOnRecord(long until) throws SQLException {
+  private boolean isRecorded(long until) throws SQLException {
     return "succeeded".equals(Interruption.defer(
-        () -> insist(() -> until, Statements.RUN_STATE, tenure.subject(), key, token())));
+        () -> executeWithRetry(() -> until, Statements.RUN_STATE, tenure.subject(), key, token())));
   }
 
   private long token() {
@@ -153,14 +153,14 @@ final class Runs {
     LongSupplier deadline = () -> tenure.isLost() ? until : whileHeld.getAsLong();
     Object[] values = {tenure.subject(), token(), false, detail};
     try {
-      Interruption.defer(() -> isFinishedByWork
-          ? tenure.login.records.askWithoutWaiting(tenure, until, Statements.RUN_FINISH, values)
-          : insist(deadline, Statements.RUN_FINISH, values));
+      Interruption.defer(() -> isFinishedByCaller
+          ? tenure.components.records.executeWithoutWaiting(tenure, until, Statements.RUN_FINISH, values)
+          : executeWithRetry(deadline, Statements.RUN_FINISH, values));
     } catch (SQLException error) {
       String plain = detail.replaceAll("\\P{ASCII}", "?");
       // The run is already finished, or the open transaction of the work decides.
       boolean isDecided =
-          Errors.has(error, "55000") || isFinishedByWork && Errors.has(error, Errors.LOCKED);
+          Errors.has(error, "55000") || isFinishedByCaller && Errors.has(error, Errors.LOCKED);
       if (Errors.has(error, "22P05") && !plain.equals(detail)) { // not in the database's encoding
         recordFailure(plain);
       } else if (!isDecided && !Errors.has(error, "LEASE")) {

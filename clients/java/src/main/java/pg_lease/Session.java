@@ -12,7 +12,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import org.postgresql.PGConnection;
 import org.postgresql.PGStatement;
-import pg_lease.Errors.Unanswered;
+import pg_lease.Errors.InDoubt;
 
 /**
  * One connection to the server, for one thread at a time.
@@ -24,29 +24,29 @@ final class Session {
   // pgbouncer 1.18 crashes if the sender of a cancel request disconnects too early.
   static final Exit CANCELS = new Exit(Timeouts.CANCEL_EXIT_TIMEOUT);
 
-  private static final int BUSY = 50; // after so many statements, it pays to prepare them
+  private static final int PREPARE_AFTER = 50; // after so many statements, it pays to prepare them
 
   final boolean isBorrowed; // from a pool of the application
-  AtomicReference<Statements> known; // to the Leases object that uses this session
+  AtomicReference<Statements> installation; // to the Leases object that uses this session
   long closeAt; // if it stays idle
   long retireAt = Timeouts.NEVER;
   long lastUse = Clock.now();
-  boolean yieldsToLoan; // under a tight CONNECTION LIMIT
+  boolean isReplaceable; // under a tight CONNECTION LIMIT
   boolean mustNotWait; // for a lock, until the session is given back
   boolean isInterruptible; // an interrupt shortens the time limit, until the session is given back
-  boolean isIrreplaceable; // for the renewals, so no interrupt may cut it
+  boolean isEssential; // for the renewals, so no interrupt may cut it
 
   private final Connection db;
   private final PGConnection driver; // null if a wrapper hides it
   private final Socket socket; // null if the driver hides it
   private final int networkTimeout; // of the pool
   private final boolean isAutoCommit;
-  private volatile boolean isSpoiled;
+  private volatile boolean isUnusable;
   private volatile boolean isBroken;
   private Statements statements; // of the last call
-  private long asked;
+  private long statementCount;
   private boolean isDirect; // known to have no pooler before the server
-  private Alarm limit; // while a statement runs
+  private Alarm timeoutAlarm; // while a statement runs
 
   private Session(Connection db, boolean mayBePooled) throws SQLException {
     this.db = db;
@@ -94,19 +94,19 @@ final class Session {
 
   /** Returns whether the database has a feature. Throws as ask() does. */
   boolean has(long until, Statements.Feature feature) throws SQLException {
-    Statements found = known.get(); // any statement finds it
-    return (found == null ? ask(until, Statements.BACKEND).statements : found).has(feature);
+    Statements found = installation.get(); // any statement finds it
+    return (found == null ? execute(until, Statements.BACKEND).statements : found).has(feature);
   }
 
   /** Sends one of the Statements. Throws Unanswered if there is no answer by that time. */
-  Answer ask(long until, String statement, Object... values) throws SQLException {
-    return within(until, () -> {
+  Response execute(long until, String statement, Object... values) throws SQLException {
+    return withDeadline(until, () -> {
       long sent = Clock.now();
       try {
-        return new Answer(send(statement, values), sent, statements);
+        return new Response(send(statement, values), sent, statements);
       } catch (SQLException error) {
         if (statements != null && Errors.has(error, "42", "3F")) {
-          known.set(statements.without(statement));
+          installation.set(statements.without(statement));
         }
         throw error;
       }
@@ -114,14 +114,14 @@ final class Session {
   }
 
   /** Returns whether a query of the catalogs has a row that the role may read. Throws as ask(). */
-  boolean confirms(long until, String query, Object... values) throws SQLException {
+  boolean hasRow(long until, String query, Object... values) throws SQLException {
     return lookUp(until, query, values) != null;
   }
 
   /** Returns the first value of such a query, or null without a row or the right to read it. */
   Object lookUp(long until, String query, Object... values) throws SQLException {
     try {
-      return within(until, () -> firstValue(db, query, values));
+      return withDeadline(until, () -> firstValue(db, query, values));
     } catch (SQLException error) {
       if (Errors.has(error, "42501")) {
         return null;
@@ -131,37 +131,37 @@ final class Session {
   }
 
   /** Returns whether the server is less than half full, with no pooler or CONNECTION LIMIT. */
-  boolean hasRoom(long until) throws SQLException {
-    return driver != null && confirms(until, Statements.HAS_ROOM, driver.getBackendPID());
+  boolean hasSpareConnections(long until) throws SQLException {
+    return driver != null && hasRow(until, Statements.HAS_SPARE_CONNECTIONS, driver.getBackendPID());
   }
 
-  private <T> T within(long until, Interruption.DriverCall<T> call) throws SQLException {
+  private <T> T withDeadline(long until, Interruption.DriverCall<T> call) throws SQLException {
     long sent = Clock.now();
-    setLimit(until);
-    Interruption.DriverCall<T> limited = () -> {
+    startTimeout(until);
+    Interruption.DriverCall<T> timed = () -> {
       try {
         T result = call.run();
         Log.endOutage();
         return result;
       } catch (SQLException | RuntimeException error) {
-        throw explain(error, sent);
+        throw translate(error, sent);
       } finally {
-        endLimit();
+        stopTimeout();
         lastUse = Clock.now();
       }
     };
-    return isInterruptible && !isIrreplaceable
-        ? Interruption.shield(limited, () -> hurry(Clock.now() + Timeouts.INTERRUPT_TIMEOUT))
-        : Interruption.shield(limited);
+    return isInterruptible && !isEssential
+        ? Interruption.shield(timed, () -> shortenDeadline(Clock.now() + Timeouts.INTERRUPT_TIMEOUT))
+        : Interruption.shield(timed);
   }
 
   private Object send(String statement, Object[] values) throws SQLException {
-    statements = known.get();
+    statements = installation.get();
     if (statements == null) {
       statements = Statements.of((Object[]) firstValue(db, Statements.FIND));
-      known.set(statements);
+      installation.set(statements);
     }
-    if (++asked == BUSY && driver != null) {
+    if (++statementCount == PREPARE_AFTER && driver != null) {
       isDirect = hasNoPooler();
     }
     String text = statements.text(statement);
@@ -170,7 +170,7 @@ final class Session {
         return query(db, isDirect, mustNotWait ? Statements.LIMIT_LOCKS + text : text, values);
       } catch (SQLException error) {
         // With REPEATABLE READ or SERIALIZABLE as the default, a new snapshot gives the answer.
-        if (!Errors.has(error, "40001") || isSpoiled || db.isClosed()) {
+        if (!Errors.has(error, "40001") || isUnusable || db.isClosed()) {
           throw error;
         }
       }
@@ -182,48 +182,48 @@ final class Session {
     return firstValue(db, Statements.BACKEND).equals(driver.getBackendPID());
   }
 
-  private SQLException explain(Exception error, long sent) throws SQLException {
-    boolean isLate = !endLimit();
-    boolean isOver = isLate || error instanceof RuntimeException || Errors.has(error, "08", "57P")
+  private SQLException translate(Exception error, long sent) throws SQLException {
+    boolean isTimedOut = !stopTimeout();
+    boolean isDead = isTimedOut || error instanceof RuntimeException || Errors.has(error, "08", "57P")
         || db.isClosed();
-    if (isOver || Errors.has(error, "25006")) { // 25006: a standby
-      isSpoiled = true;
+    if (isDead || Errors.has(error, "25006")) { // 25006: a standby
+      isUnusable = true;
       isBroken = true;
     }
-    if (isLate) {
-      return new Unanswered(sent);
+    if (isTimedOut) {
+      return new InDoubt(sent);
     }
-    if (!isOver) {
+    if (!isDead) {
       return (SQLException) error;
     }
     requestCancel(); // the server may still run the statement
-    return new Unanswered(error);
+    return new InDoubt(error);
   }
 
-  private synchronized void setLimit(long until) {
-    limit = Alarm.at(until, () -> Background.run(this::cut));
+  private synchronized void startTimeout(long until) {
+    timeoutAlarm = Alarm.at(until, () -> Background.run(this::cancelAndAbort));
   }
 
-  private void cut() {
-    isSpoiled = true;
+  private void cancelAndAbort() {
+    isUnusable = true;
     Background.endsBy(requestCancel(), Clock.now() + Timeouts.ABORT_DELAY);
     abort();
   }
 
   /** Returns false if the time has run out. */
-  private synchronized boolean endLimit() {
-    boolean isInTime = limit == null || Alarm.cancel(limit);
+  private synchronized boolean stopTimeout() {
+    boolean isInTime = timeoutAlarm == null || Alarm.cancel(timeoutAlarm);
     if (!isInTime) {
-      isSpoiled = true;
+      isUnusable = true;
     }
-    limit = null;
+    timeoutAlarm = null;
     return isInTime;
   }
 
   /** Shortens the time limit of a running statement. Any thread may call this. */
-  synchronized void hurry(long until) {
-    if (limit != null && until < limit.time && Alarm.cancel(limit)) {
-      setLimit(until);
+  synchronized void shortenDeadline(long until) {
+    if (timeoutAlarm != null && until < timeoutAlarm.time && Alarm.cancel(timeoutAlarm)) {
+      startTimeout(until);
     }
   }
 
@@ -254,24 +254,24 @@ final class Session {
   }
 
   /** Ends a statement that another thread has sent, and waits a short time for its answer. */
-  void cancel(CompletableFuture<?> answer) {
+  void cancel(CompletableFuture<?> response) {
     long until = Clock.now() + Timeouts.CANCEL_TIMEOUT;
     boolean isFinished = true;
     // The server ignores a request that comes before the statement.
-    while (!answer.isDone() && Clock.now() < until) {
+    while (!response.isDone() && Clock.now() < until) {
       isFinished = Background.endsBy(requestCancel(), until);
-      Background.endsBy(answer, Math.min(until, Clock.now() + Timeouts.CHECK_INTERVAL));
+      Background.endsBy(response, Math.min(until, Clock.now() + Timeouts.CHECK_INTERVAL));
     }
-    boolean isCancelled = answer.handle((value, error) -> Errors.has(error, "57014")).getNow(false);
-    if (!isFinished || !answer.isDone() || !isCancelled && mayMeetLateCancel()) {
-      isSpoiled = true;
+    boolean isCancelled = response.handle((value, error) -> Errors.has(error, "57014")).getNow(false);
+    if (!isFinished || !response.isDone() || !isCancelled && mayMeetLateCancel()) {
+      isUnusable = true;
     }
   }
 
   /** The server has acted on a cancel request when it hangs up. A pooler may forward it later. */
   private boolean mayMeetLateCancel() {
     try {
-      return isSpoiled || driver == null || !within(Clock.now() + Timeouts.CANCEL_TIMEOUT, this::hasNoPooler);
+      return isUnusable || driver == null || !withDeadline(Clock.now() + Timeouts.CANCEL_TIMEOUT, this::hasNoPooler);
     } catch (SQLException error) {
       return true;
     }
@@ -285,8 +285,8 @@ final class Session {
     if (socket == null) {
       return false;
     }
-    try (Socket trial = new Socket()) {
-      trial.connect(socket.getRemoteSocketAddress(), Timeouts.PORT_CHECK_MILLISECONDS);
+    try (Socket probe = new Socket()) {
+      probe.connect(socket.getRemoteSocketAddress(), Timeouts.PORT_CHECK_MILLISECONDS);
       return false;
     } catch (IOException | IllegalArgumentException error) { // the latter: no address of TCP
       return error instanceof ConnectException;
@@ -314,13 +314,13 @@ final class Session {
     }
   }
 
-  void spoil() {
-    isSpoiled = true;
+  void markUnusable() {
+    isUnusable = true;
   }
 
   /** Returns whether this session must not be used again. */
-  boolean isSpoiled() {
-    return isSpoiled;
+  boolean isUnusable() {
+    return isUnusable;
   }
 
   /** Returns whether the network or the server has spoiled this session. */
@@ -336,17 +336,17 @@ final class Session {
         // Reads the last message of the server. Without one, this waits for a millisecond.
         Interruption.shield(driver::getNotifications);
       }
-      isSpoiled = db.isClosed();
+      isUnusable = db.isClosed();
     } catch (IOException | SQLException error) {
-      isSpoiled = true;
+      isUnusable = true;
     }
-    return isSpoiled;
+    return isUnusable;
   }
 
   /** Ends the connection, or returns it to its pool. A pool also needs close() after abort(). */
   void disconnect() {
     try (db) {
-      if (isSpoiled) {
+      if (isUnusable) {
         abort();
       }
       if (isBorrowed) {
@@ -367,6 +367,6 @@ final class Session {
   }
 
   /** The first value of a result, and when and to which installation its statement was sent. */
-  record Answer(Object value, long sent, Statements statements) {
+  record Response(Object value, long sent, Statements statements) {
   }
 }

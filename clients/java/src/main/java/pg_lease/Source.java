@@ -26,7 +26,7 @@ abstract class Source {
   abstract Session connect(int seconds) throws SQLException;
 
   /** Connects as above, but prefers a login to a loan. */
-  Session connectBesidePool(int seconds) throws SQLException {
+  Session connectPreferringOwn(int seconds) throws SQLException {
     return connect(seconds);
   }
 
@@ -70,7 +70,7 @@ abstract class Source {
    *
    * @param free null: a connection is borrowed for the count
    */
-  void recount(Session free) {
+  void checkLimit(Session free) {
   }
 
   /** Returns whether a connection of the library's own should now make way for a loan. */
@@ -99,7 +99,7 @@ abstract class Source {
   }
 
   /** Returns how many connections may wait, or null if the source sets no limit. */
-  Integer usualWaits() {
+  Integer defaultWaits() {
     return null;
   }
 

@@ -65,7 +65,7 @@ final class Statements {
         AND (datconnlimit < 0 OR (in_database + more) <= (datconnlimit / 2))
       """.replaceAll(" (<=|[=<+/]) ", " OPERATOR(pg_catalog.$1) ").replace('\n', ' ');
   // A pooler has a limit that the server does not know. It announces a process ID of its own.
-  static final String HAS_ROOM = "SELECT 1 " + LIMITS + "OPERATOR(pg_catalog.<) 0"
+  static final String HAS_SPARE_CONNECTIONS = "SELECT 1 " + LIMITS + "OPERATOR(pg_catalog.<) 0"
       + " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ?"
       + " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
       + " FROM pg_catalog.pg_stat_database)"
@@ -123,7 +123,7 @@ final class Statements {
   static final String RUN_DUE = "SELECT @.lease_run_due(?, ?, ?)";
   static final String RUN_START = "SELECT @.lease_run_start(?, ?, ?, ?)";
   static final String RUN_FINISH = "SELECT @.lease_run_finish(?, ?, ?, ?)";
-  static final String RUN_FINISH_BY_WORK =
+  static final String RUN_FINISH_BY_CALLER =
       "SELECT " + TRANSACTION + " FROM @.lease_run_finish(?, ?, ?, ?)";
   static final String RUN_STATE =
       "SELECT state FROM @.lease_runs WHERE name = ? AND key = ? AND token = ?"

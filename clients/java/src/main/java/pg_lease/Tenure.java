@@ -29,33 +29,33 @@ final class Tenure {
 
   final List<String> names; // sorted: the order in which all processes lock several leases
   final String owner = PROCESS + Long.toHexString(RANDOM.nextLong());
-  final Thread taker = Thread.currentThread();
-  final CountDownLatch over = new CountDownLatch(1); // ends each sleep
-  final CompletableFuture<Void> gone = new CompletableFuture<>(); // after its release
-  volatile Login login; // changes only before the grant
+  final Thread acquirer = Thread.currentThread();
+  final CountDownLatch stopSignal = new CountDownLatch(1); // ends each sleep
+  final CompletableFuture<Void> ended = new CompletableFuture<>(); // after its release
+  volatile Components components; // changes only before the grant
   volatile Timeouts timeouts;
   volatile Duration keep;
   volatile Statements statements;
   volatile Fenced fenced; // the transaction of the last fence, or null
   volatile Map<String, Long> tokens = Map.of();
   volatile long expiry = Timeouts.NEVER;
-  volatile long stopWorkAt = Timeouts.NEVER;
-  volatile long recordBy = Timeouts.NEVER; // for its run, after close()
-  volatile String trouble; // of the last renewal
+  volatile long lossDeadline = Timeouts.NEVER;
+  volatile long recordDeadline = Timeouts.NEVER; // for its run, after close()
+  volatile String renewalError; // of the last renewal
   volatile boolean isStopped; // the work has ended
   volatile boolean isHandedOver;
-  volatile boolean isKeptByFence; // of its own work, at the last attempt to release it
+  volatile boolean isBehindOwnFence; // of its own work, at the last attempt to release it
 
   private final Events events;
 
   // Guarded by this object
   private final List<Lease.Reaction> reactions = new ArrayList<>();
-  private final List<CompletableFuture<?>> running = new ArrayList<>();
+  private final List<CompletableFuture<?>> runningReactions = new ArrayList<>();
   private Runnable signal = () -> { };
-  private Alarm deadline;
+  private Alarm lossAlarm;
   private long confirmedAt; // by the answer to the grant or to the last renewal
   private boolean isReleased;
-  private String why; // the lease was lost
+  private String lossReason; // the lease was lost
   private boolean isHandingOver;
   private String refusal; // of a renewal
 
@@ -92,7 +92,7 @@ final class Tenure {
   }
 
   /** Returns whether the lease was granted, and its work has not ended. */
-  boolean hasWork() {
+  boolean isInUse() {
     return !tokens.isEmpty() && !isStopped;
   }
 
@@ -114,7 +114,7 @@ final class Tenure {
   }
 
   /** Notes a renewal that was sent at that time. */
-  synchronized void noteRenewal(long sent) {
+  synchronized void handleRenewal(long sent) {
     countFrom(sent);
     confirmedAt = Clock.now();
     if (!hasHadLastEvent()) { // renewals go on after a loss
@@ -123,7 +123,7 @@ final class Tenure {
   }
 
   /** Notes a release or hand-over that was sent at that time. A lost lease has had its event. */
-  synchronized void noteRelease(long sent) {
+  synchronized void handleRelease(long sent) {
     if (!hasHadLastEvent()) {
       isReleased = true;
       events.send("release", tokens, sent);
@@ -131,31 +131,31 @@ final class Tenure {
   }
 
   private boolean hasHadLastEvent() {
-    return why != null || isReleased;
+    return lossReason != null || isReleased;
   }
 
   /** Lets the ttl count from that time. */
   synchronized void countFrom(long sent) {
     if (!isLost() && !isStopped) {
-      stopWorkAt = sent + timeouts.timeUntilLoss();
-      Alarm earlier = deadline;
-      deadline = Alarm.at(stopWorkAt, this::isLost);
+      lossDeadline = sent + timeouts.timeUntilLoss();
+      Alarm earlier = lossAlarm;
+      lossAlarm = Alarm.at(lossDeadline, this::isLost);
       Alarm.cancel(earlier);
     }
     expiry = sent + timeouts.ttl;
-    trouble = null;
+    renewalError = null;
   }
 
   /** Reads the clock, and tells the work if its time is over. */
   synchronized boolean isLost() {
-    if (why == null && !isStopped && Clock.now() >= stopWorkAt) {
-      lose(Objects.requireNonNullElse(trouble, "it was not renewed in time"), Log.LOSSES::warn);
+    if (lossReason == null && !isStopped && Clock.now() >= lossDeadline) {
+      lose(Objects.requireNonNullElse(renewalError, "it was not renewed in time"), Log.LOSSES::warn);
     }
-    return why != null;
+    return lossReason != null;
   }
 
-  synchronized String why() {
-    return why;
+  synchronized String lossReason() {
+    return lossReason;
   }
 
   void lose(String reason) {
@@ -164,20 +164,20 @@ final class Tenure {
 
   private synchronized void lose(String reason, BiConsumer<String, Throwable> log) {
     if (!hasHadLastEvent()) {
-      why = reason;
-      Alarm.cancel(deadline);
-      over.countDown();
+      lossReason = reason;
+      Alarm.cancel(lossAlarm);
+      stopSignal.countDown();
       if (!isStopped) {
         signal.run();
       }
       react();
       events.send("loss", tokens, confirmedAt);
-      log.accept("lost " + title() + ": " + why, null);
+      log.accept("lost " + title() + ": " + lossReason, null);
     }
   }
 
   /** Sets what tells the work of a loss. The thread that notices the loss runs it at once. */
-  synchronized void signalBy(Runnable action) {
+  synchronized void setLossSignal(Runnable action) {
     signal = action;
     if (isLost() && !isStopped) {
       action.run();
@@ -194,7 +194,7 @@ final class Tenure {
   private void react() {
     while (!isStopped && !reactions.isEmpty()) {
       Lease.Reaction reaction = reactions.remove(0);
-      running.add(Background.start(() -> {
+      runningReactions.add(Background.start(() -> {
         reaction.run();
         return null;
       }).exceptionally(error -> {
@@ -208,9 +208,9 @@ final class Tenure {
   synchronized List<CompletableFuture<?>> stop() {
     isLost(); // the time counts until now
     isStopped = true;
-    Alarm.cancel(deadline);
-    over.countDown();
-    return running;
+    Alarm.cancel(lossAlarm);
+    stopSignal.countDown();
+    return runningReactions;
   }
 
   /** Until the end of the hand-over, a refused renewal is no loss. The clock still counts. */
@@ -220,22 +220,22 @@ final class Tenure {
 
   synchronized void endHandOver(boolean isDone, long sent) {
     isHandingOver = false;
-    if (isDone && why == null) {
+    if (isDone && lossReason == null) {
       isHandedOver = true;
-      noteRelease(sent);
+      handleRelease(sent);
       stop();
     } else if (refusal != null) {
-      noteRefusedRenewal(refusal);
+      handleRefusedRenewal(refusal);
     }
   }
 
   /** Returns whether a refused renewal would now be reported as a loss. */
-  synchronized boolean mindsRefusal() {
+  synchronized boolean isRefusalLoss() {
     return !isHandingOver && !hasHadLastEvent();
   }
 
   /** Takes the reason, or null if no special one is known. */
-  synchronized void noteRefusedRenewal(String reason) {
+  synchronized void handleRefusedRenewal(String reason) {
     refusal = Objects.requireNonNullElse(reason, "it has expired or was broken");
     if (!isHandingOver) {
       lose(refusal);

@@ -11,24 +11,24 @@ final class Tenures {
   private final Set<Tenure> all = ConcurrentHashMap.newKeySet();
   private final Map<String, Tenure> held = new ConcurrentHashMap<>();
 
-  void add(Tenure tenure, Login login) {
-    tenure.login = login;
+  void add(Tenure tenure, Components components) {
+    tenure.components = components;
     all.add(tenure);
-    login.connections.count(1);
+    components.connections.addTenures(1);
   }
 
   /** Lets another Login serve a tenure that has no grant yet. */
-  void move(Tenure tenure, Login login) {
-    Login earlier = tenure.login;
-    add(tenure, login);
-    earlier.connections.count(-1);
+  void move(Tenure tenure, Components components) {
+    Components earlier = tenure.components;
+    add(tenure, components);
+    earlier.connections.addTenures(-1);
   }
 
   /** Watches and renews a lease whose grant was requested at that time. */
   void hold(Tenure tenure, long sent) {
     tenure.countFrom(sent);
     tenure.names.forEach(name -> held.put(name, tenure));
-    tenure.login.renewer.add(tenure, sent);
+    tenure.components.renewer.add(tenure, sent);
   }
 
   /** Returns the latest tenure with that name whose work has not ended, or null. */
@@ -37,34 +37,34 @@ final class Tenures {
   }
 
   /** Returns a tenure with other names that the same thread has taken and still holds, or null. */
-  Tenure otherOfTaker(Tenure tenure) {
-    return held.values().stream().filter(other -> other.taker == tenure.taker && !other.isLost()
+  Tenure otherOfAcquirer(Tenure tenure) {
+    return held.values().stream().filter(other -> other.acquirer == tenure.acquirer && !other.isLost()
         && Collections.disjoint(other.names, tenure.names)).findAny().orElse(null);
   }
 
   /** Returns a tenure that this thread has released inside its open fence, or null. */
-  Tenure keptByFence() {
+  Tenure behindOwnFence() {
     Thread thread = Thread.currentThread();
-    return all.stream().filter(each -> each.taker == thread && each.isKeptByFence)
+    return all.stream().filter(each -> each.acquirer == thread && each.isBehindOwnFence)
         .findAny().orElse(null);
   }
 
   /** Ends the renewals and releases the lease. */
-  void release(Tenure tenure, boolean hasWorked) {
+  void release(Tenure tenure, boolean wasUsed) {
     forget(tenure);
-    tenure.login.releases.release(tenure, hasWorked, () -> leave(tenure));
+    tenure.components.releases.release(tenure, wasUsed, () -> leave(tenure));
   }
 
   /** Releases the lease in the background when a step has ended. Renewals go on until then. */
-  void releaseAfter(CompletableFuture<?> step, Tenure tenure, boolean hasWorked) {
+  void releaseAfter(CompletableFuture<?> step, Tenure tenure, boolean wasUsed) {
     forgetNames(tenure);
-    Releases.PENDING.waitFor(tenure.gone);
-    step.whenCompleteAsync((value, error) -> release(tenure, hasWorked), Background::run);
+    Releases.PENDING.waitFor(tenure.ended);
+    step.whenCompleteAsync((value, error) -> release(tenure, wasUsed), Background::run);
   }
 
   /** Releases a grant that came after its caller had given up, once the tenure is over. */
   void releaseLateGrant(Tenure tenure) {
-    tenure.gone.thenRun(() -> tenure.login.releases.releaseLater(tenure));
+    tenure.ended.thenRun(() -> tenure.components.releases.releaseLater(tenure));
   }
 
   /** Ends a tenure that needs no release. */
@@ -75,7 +75,7 @@ final class Tenures {
 
   private void forget(Tenure tenure) {
     forgetNames(tenure);
-    tenure.login.renewer.remove(tenure);
+    tenure.components.renewer.remove(tenure);
   }
 
   private void forgetNames(Tenure tenure) {
@@ -83,25 +83,25 @@ final class Tenures {
   }
 
   private void leave(Tenure tenure) {
-    if (tenure.gone.complete(null)) {
+    if (tenure.ended.complete(null)) {
       all.remove(tenure);
-      tenure.login.connections.count(-1);
+      tenure.components.connections.addTenures(-1);
     }
   }
 
   /** Tells each work of its loss. */
   void loseAll(String reason) {
-    all.stream().filter(Tenure::hasWork).forEach(tenure -> tenure.lose(reason));
+    all.stream().filter(Tenure::isInUse).forEach(tenure -> tenure.lose(reason));
   }
 
   /** Waits until all calls have ended and all leases are released, except this thread's work. */
   void close(long until) {
-    all.forEach(tenure -> tenure.recordBy = until - Timeouts.LOST_RELEASE_TIMEOUT);
+    all.forEach(tenure -> tenure.recordDeadline = until - Timeouts.LOST_RELEASE_TIMEOUT);
     for (Tenure tenure : all) {
-      if (tenure.taker != Thread.currentThread() || !tenure.hasWork()) {
-        Background.endsBy(tenure.gone, until);
+      if (tenure.acquirer != Thread.currentThread() || !tenure.isInUse()) {
+        Background.endsBy(tenure.ended, until);
       }
     }
-    all.forEach(tenure -> tenure.login.releases.close());
+    all.forEach(tenure -> tenure.components.releases.close());
   }
 }

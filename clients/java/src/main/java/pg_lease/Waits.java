@@ -18,18 +18,18 @@ import java.util.function.Supplier;
  * the last seat adds one, while the server has room.
  */
 final class Waits {
-  private static final int LEAST = 4; // seats, without a limit
+  private static final int MIN_SLOTS = 4; // seats, without a limit
 
   private final Supplier<Integer> limit; // gives null if there is none
 
   // Guarded by this object
-  private final Map<List<String>, Set<Place>> queues = new HashMap<>();
-  private final Set<Place> standing = new LinkedHashSet<>();
-  private int seated;
-  private int room = LEAST; // the seats, without a limit
-  private boolean hasToldOfPolls;
+  private final Map<List<String>, Set<Position>> queues = new HashMap<>();
+  private final Set<Position> polling = new LinkedHashSet<>();
+  private int usedSlots;
+  private int autoSlots = MIN_SLOTS; // the seats, without a limit
+  private boolean hasWarnedOfPolling;
   private boolean isServerFull;
-  private int seatsAtShortage = Integer.MAX_VALUE;
+  private int slotsAtShortage = Integer.MAX_VALUE;
   private long shortageAt = Clock.now();
 
   private volatile boolean isClosed;
@@ -38,72 +38,72 @@ final class Waits {
     this.limit = limit;
   }
 
-  synchronized Place join(List<String> names) {
-    Set<Place> queue = queues.computeIfAbsent(names, key -> new LinkedHashSet<>());
-    Place place = new Place(names);
-    place.isFirst = queue.isEmpty();
-    queue.add(place);
-    return place;
+  synchronized Position join(List<String> names) {
+    Set<Position> queue = queues.computeIfAbsent(names, key -> new LinkedHashSet<>());
+    Position position = new Position(names);
+    position.isFirst = queue.isEmpty();
+    queue.add(position);
+    return position;
   }
 
   /** Returns whether the thread has a seat. If not, it gets one when its turn comes. */
-  synchronized boolean seat(Place place) {
-    if (!place.isSeated) {
-      standing.add(place);
-      giveSeat();
+  synchronized boolean requestSlot(Position position) {
+    if (!position.hasSlot) {
+      polling.add(position);
+      assignSlot();
     }
-    if (!place.isSeated && isServerFull && seated >= room && !hasToldOfPolls) {
-      hasToldOfPolls = true;
+    if (!position.hasSlot && isServerFull && usedSlots >= autoSlots && !hasWarnedOfPolling) {
+      hasWarnedOfPolling = true;
       Log.warn("further awaited names are polled, and have no place in the server's queue,"
           + " because connections are scarce: LeaseSettings.waits() sets how many get one", null);
     }
-    return place.isSeated;
+    return position.hasSlot;
   }
 
   /** Returns whether the thread that has just got its connection has to call noteRoom(). */
-  synchronized boolean needsRoom() {
-    return seated >= LEAST && limit.get() == null;
+  synchronized boolean needsSpareCheck() {
+    return usedSlots >= MIN_SLOTS && limit.get() == null;
   }
 
   /** Notes whether the server can spare a connection for another name. */
-  synchronized void noteRoom(boolean hasRoom) {
-    isServerFull = !hasRoom;
-    room = Math.max(hasRoom ? seated + 1 : seated - 1, LEAST);
-    giveSeat();
+  synchronized void setHasSpare(boolean hasSpare) {
+    isServerFull = !hasSpare;
+    autoSlots = Math.max(hasSpare ? usedSlots + 1 : usedSlots - 1, MIN_SLOTS);
+    assignSlot();
   }
 
-  private void giveSeat() {
-    if (!standing.isEmpty() && seated < Objects.requireNonNullElse(limit.get(), room)
-        && seated < seatsAtShortage + (Clock.now() - shortageAt) / Timeouts.SLOT_RECOVERY_INTERVAL) {
-      Place oldest = standing.iterator().next();
-      standing.remove(oldest);
-      oldest.isSeated = true;
-      seated++;
+  private void assignSlot() {
+    if (!polling.isEmpty() && usedSlots < Objects.requireNonNullElse(limit.get(), autoSlots)
+        && usedSlots < slotsAtShortage + (Clock.now() - shortageAt) / Timeouts.SLOT_RECOVERY_INTERVAL) {
+      Position oldest = polling.iterator().next();
+      polling.remove(oldest);
+      oldest.hasSlot = true;
+      usedSlots++;
     }
   }
 
   /** Takes the thread's seat away for a while, because there is no connection for it. */
-  synchronized void unseat(Place place) {
-    if (place.isSeated) {
-      place.isSeated = false;
-      seatsAtShortage = --seated;
+  synchronized void revokeSlot(Position position) {
+    if (position.hasSlot) {
+      position.hasSlot = false;
+      slotsAtShortage = --usedSlots;
       shortageAt = Clock.now();
     }
   }
 
-  synchronized void leave(Place place) {
-    standing.remove(place);
-    if (place.isSeated) {
-      room = Math.max(Math.min(room, seated), LEAST);
-      seated--;
-      giveSeat();
+  synchronized void leave(Position position) {
+    polling.remove(position);
+    if (position.hasSlot) {
+      autoSlots = Math.max(Math.min(autoSlots, usedSlots), MIN_SLOTS);
+      usedSlots--;
+      assignSlot();
     }
-    Set<Place> queue = queues.get(place.names);
-    queue.remove(place);
+    Set<Position> queue = queues.get(position.names);
+    queue.remove(position);
     if (queue.isEmpty()) {
-      queues.remove(place.names);
-    } else if (place.isFirst) {
-      Place next = queue.iterator().next();
+      queues.remove(position.names);
+    } else if (position.isFirst) {
+      Position next = queue.iterator().next();
       next.isFirst = true;
       next.wake();
     }
@@ -137,18 +137,18 @@ final class Waits {
   /** Ends all waits. */
   synchronized void close() {
     isClosed = true;
-    queues.values().forEach(queue -> queue.forEach(Place::wake));
+    queues.values().forEach(queue -> queue.forEach(Position::wake));
   }
 
   /** The place of a thread in a queue. */
-  static final class Place {
+  static final class Position {
     volatile boolean isFirst;
 
     private final Thread thread = Thread.currentThread();
     private final List<String> names;
-    private boolean isSeated;
+    private boolean hasSlot;
 
-    private Place(List<String> names) {
+    private Position(List<String> names) {
       this.names = names;
     }
 

@@ -162,7 +162,7 @@ final class HikariTest extends Fixture {
     Pool source = new Pool(pool);
     Session waiting = source.connect(10);
     closing(waiting::disconnect);
-    source.recount(null);
+    source.checkLimit(null);
     assertFalse(pool.isRunning());
   }
 

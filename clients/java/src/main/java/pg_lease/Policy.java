@@ -14,8 +14,8 @@ import javax.sql.DataSource;
  * <p>Connections are scarce for a minute after a failed or slow login, and under a tight CONNECTION
  * LIMIT: one of which less than half would be free with this pool fully connected.
  */
-final class Scarcity {
-  private static final Map<DataSource, Scarcity> BY_POOL = new WeakHashMap<>();
+final class Policy {
+  private static final Map<DataSource, Policy> BY_POOL = new WeakHashMap<>();
 
   volatile long nextLogin = Long.MIN_VALUE;
   volatile String refusal; // of the last login, or null
@@ -32,11 +32,11 @@ final class Scarcity {
   private long turnEnds;
   private long nextRecount = Long.MIN_VALUE;
 
-  private Scarcity() {
+  private Policy() {
   }
 
-  static synchronized Scarcity of(DataSource pool) {
-    return BY_POOL.computeIfAbsent(pool, key -> new Scarcity());
+  static synchronized Policy of(DataSource pool) {
+    return BY_POOL.computeIfAbsent(pool, key -> new Policy());
   }
 
   boolean hasLimit() {
@@ -53,8 +53,8 @@ final class Scarcity {
 
   /** Returns whether there is a limit above that number, and logins have had no trouble. */
   boolean hasLimitAbove(int connections) {
-    Integer known = limit;
-    return known != null && known > connections && Clock.now() >= scarceUntil;
+    Integer installation = limit;
+    return installation != null && installation > connections && Clock.now() >= scarceUntil;
   }
 
   /** Returns whether a login is worth trying although the library has a connection. */
@@ -74,10 +74,10 @@ final class Scarcity {
       other = turn;
       until = turnEnds;
       if (isKnown && !hasLimit() && !isScarce() || other.isDone() || Clock.now() >= until) {
-        CompletableFuture<Session> login = Background.start(logIn);
-        turn = login.handle((session, error) -> null);
+        CompletableFuture<Session> components = Background.start(logIn);
+        turn = components.handle((session, error) -> null);
         turnEnds = Clock.now() + Timeouts.FALLBACK_TIMEOUT;
-        return login;
+        return components;
       }
     }
     Background.endsBy(other, until);
@@ -98,7 +98,7 @@ final class Scarcity {
   void count(Session session, Hikari pool, long until) throws SQLException {
     Integer found = (Integer) session.lookUp(until, Statements.CONNECTION_LIMIT);
     isLimitTight =
-        found != null && !session.confirms(until, Statements.IS_LIMIT_GENEROUS, pool.unopened());
+        found != null && !session.hasRow(until, Statements.IS_LIMIT_GENEROUS, pool.unopened());
     limit = found;
   }
 
