@@ -327,7 +327,7 @@ final class Acquisition {
             Clock.now() + (session.isBorrowed ? Timeouts.CHECK_INTERVAL : Timeouts.MAX_SLEEP));
         isPoolShort = !hasResponse && session.isBorrowed && connections.isPoolShort()
             && !session.isPortClosed();
-        shouldBorrow = !hasResponse && connections.source.prefersLoanTo(session)
+        shouldBorrow = !hasResponse && connections.policy.shouldReplaceOwn(session)
             && !session.isPortClosed();
       } while (!hasResponse && !isPoolShort && !shouldBorrow && !connections.isOutdated());
     } finally {

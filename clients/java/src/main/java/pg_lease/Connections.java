@@ -25,6 +25,7 @@ import pg_lease.Errors.ConnectionError;
  */
 final class Connections {
   final Source source;
+  final Policy policy;
   final int connectSeconds; // the driver's limit for a call that holds nothing yet
   final long connectTimeout; // until a call has a session
   final AtomicReference<Statements> statements = new AtomicReference<>(); // null: unknown
@@ -56,6 +57,7 @@ final class Connections {
 
   Connections(Source source, int connections) {
     this.source = source;
+    policy = source.policy;
     int seconds = Math.max(source.connectTimeout(), Timeouts.CONNECT_TIMEOUT_SECONDS);
     connectTimeout = seconds * Timeouts.SECOND;
     connectSeconds = seconds + 1; // the call gives up before the driver, and so names the cause
@@ -141,7 +143,7 @@ final class Connections {
     int queued = (int) requests.stream().filter(each -> each.purpose == Purpose.WAIT).count();
     int ownReserved = reserved != null && !reserved.isBorrowed ? 1 : 0;
     int own = waiterSessions.size() - borrowed + connectingWaiters.size() + ownReserved;
-    if (isOutdated() || !source.prefersLoginForWait(borrowed + queued, own)) {
+    if (isOutdated() || !policy.shouldConnectForWaiter(borrowed + queued, own)) {
       return false;
     }
     connectingWaiters.add(waiter);
@@ -308,7 +310,7 @@ final class Connections {
   }
 
   private boolean leaveIdle(Session session) {
-    if (session.isUnusable() || session.isBorrowed || isOutdated || source.isScarce()) {
+    if (session.isUnusable() || session.isBorrowed || isOutdated || policy.prefersPool()) {
       return false;
     }
     long now = Clock.now();
@@ -340,7 +342,7 @@ final class Connections {
       }
     }
     boolean replacesReserved = reserved != null && !isOutdated
-        && (session.isBorrowed ? source.prefersLoanTo(reserved) : reserved.isBorrowed);
+        && (session.isBorrowed ? policy.shouldReplaceOwn(reserved) : reserved.isBorrowed);
     if (!replacesReserved && (reserved != null || tenures <= inUse(Purpose.WAIT))) {
       return session;
     }
@@ -355,7 +357,7 @@ final class Connections {
 
   /** Logs in to replace a kept session as soon as the application needs its whole pool. */
   private void watchBorrowed() {
-    if (isWatchingBorrowed || reserved == null || !reserved.isBorrowed || !source.mayBeScarce()) {
+    if (isWatchingBorrowed || reserved == null || !reserved.isBorrowed || !policy.mayPreferPool()) {
       return;
     }
     isWatchingBorrowed = true;
@@ -364,7 +366,7 @@ final class Connections {
 
   private synchronized void checkBorrowed() {
     isWatchingBorrowed = false;
-    if (reserved != null && reserved.isBorrowed && source.wantsLoanBack()) {
+    if (reserved != null && reserved.isBorrowed && policy.shouldReplaceBorrowed()) {
       openSpare();
     }
     watchBorrowed();
@@ -381,7 +383,7 @@ final class Connections {
 
   /** Other processes can fill a CONNECTION LIMIT at any time, or stop filling it. */
   private synchronized void scheduleLimitCheck() {
-    if (!isLimitCheckScheduled && source.hasLimit()) {
+    if (!isLimitCheckScheduled && policy.hasLimit()) {
       isLimitCheckScheduled = true;
       Alarm.at(Clock.now() + Timeouts.LIMIT_CHECK_INTERVAL, () -> Background.run(this::checkLimit));
     }
@@ -397,10 +399,10 @@ final class Connections {
         return;
       }
     }
-    if (source.claimRecount() && !checkLimitOnFreeSession() && (isInUse || source.isScarce())) {
+    if (policy.claimLimitCheck() && !checkLimitOnFreeSession() && (isInUse || policy.prefersPool())) {
       source.checkLimit(null);
     }
-    if (source.isScarce()) {
+    if (policy.prefersPool()) {
       Idle.close(idleKey);
       Session borrowed = shouldReplaceReserved() ? source.borrowIfFree() : null;
       if (borrowed != null) {
@@ -435,7 +437,7 @@ final class Connections {
   }
 
   private synchronized boolean shouldReplaceReserved() {
-    return reserved != null && source.prefersLoanTo(reserved);
+    return reserved != null && policy.shouldReplaceOwn(reserved);
   }
 
   /** Counts tenures that begin or end. No session is kept after the last of them. */
@@ -466,17 +468,17 @@ final class Connections {
    * the library ends up with one connection of a pool that has no other, and calls can use it.
    */
   synchronized boolean isPoolShort() {
-    boolean isScarce = source.mayBeScarce();
-    if (Clock.now() < nextPoolCheck || !source.isBorrowing && !isScarce) {
+    boolean mayPreferPool = policy.mayPreferPool();
+    if (Clock.now() < nextPoolCheck || !source.isBorrowing && !mayPreferPool) {
       return false;
     }
     nextPoolCheck = Clock.now() + Timeouts.CHECK_INTERVAL;
     boolean hasSeveral = inUse(Purpose.WAIT) > 1 || reserved != null || isRenewing;
-    if (hasSeveral && !isScarce) { // there, the answer could be a login
+    if (hasSeveral && !mayPreferPool) { // there, the answer could be a login
       openSpare(); // shows whether the pool has a connection
     }
-    boolean isShort = isSourceStalled(Timeouts.SHARE_DELAY) || isScarce && source.isAwaited();
-    return isShort && (hasSeveral || !requests.isEmpty()) || source.wantsLoanBack();
+    boolean isShort = isSourceStalled(Timeouts.SHARE_DELAY) || mayPreferPool && policy.isPoolAwaited();
+    return isShort && (hasSeveral || !requests.isEmpty()) || policy.shouldReplaceBorrowed();
   }
 
   /** Keeps no idle session from now on. Work that still runs can release its lease. */

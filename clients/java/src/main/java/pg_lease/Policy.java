@@ -8,121 +8,200 @@ import java.util.concurrent.CompletableFuture;
 import javax.sql.DataSource;
 
 /**
- * What the library's own logins have shown about the room beside a pool. All Leases objects of the
- * pool share it, so that an object for each request does not repeat a refused login.
+ * Decides between an own connection and one that is borrowed from HikariCP. {@link Pool} and
+ * {@link Connections} act on these decisions. The first matching row applies:
  *
- * <p>Connections are scarce for a minute after a failed or slow login, and under a tight CONNECTION
- * LIMIT: one of which less than half would be free with this pool fully connected.
+ * <ol>
+ *   <li>A URL or a connect function gives own connections, and a pool whose settings the library
+ *       cannot read gives borrowed ones. There is nothing to decide, so every answer is false.
+ *   <li>If connecting was refused or slow in the last few seconds, borrow.
+ *   <li>If the pool has only one connection, or all its connections are in use, connect.
+ *   <li>If connecting failed or was slow in the last minute, borrow.
+ *   <li>If the CONNECTION LIMIT is tight, borrow. It is tight if less than half of it would be free
+ *       with this pool fully connected.
+ *   <li>Otherwise connect, and borrow only if that fails or is slow.
+ * </ol>
+ *
+ * <p>Any thread may call it. Only {@link #startConnecting} and the methods with a session block.
  */
 final class Policy {
-  private static final Map<DataSource, Policy> BY_POOL = new WeakHashMap<>();
+  private static final Map<DataSource, History> HISTORIES = new WeakHashMap<>();
 
-  volatile long nextLogin = Long.MIN_VALUE;
-  volatile String refusal; // of the last login, or null
+  /** The pool as of the last connection, or null unless the library can read its settings. */
+  volatile Hikari hikari;
 
-  private final Log.Topic refusals = new Log.Topic();
-  private volatile Integer limit; // the CONNECTION LIMIT of the role or the database, or null
-  private volatile boolean isLimitTight; // at the last count
-  private volatile boolean isKnown; // a login has succeeded
-  private volatile long scarceUntil = Long.MIN_VALUE;
-  private volatile long refusedUntil = Long.MIN_VALUE;
+  private final History history;
 
-  // Guarded by this object
-  private CompletableFuture<Void> turn = CompletableFuture.completedFuture(null); // of a login
-  private long turnEnds;
-  private long nextRecount = Long.MIN_VALUE;
-
-  private Policy() {
-  }
-
-  static synchronized Policy of(DataSource pool) {
-    return BY_POOL.computeIfAbsent(pool, key -> new Policy());
-  }
-
-  boolean hasLimit() {
-    return limit != null;
-  }
-
-  boolean isLimitTight() {
-    return isLimitTight;
-  }
-
-  boolean isScarce() {
-    return isLimitTight || Clock.now() < scarceUntil;
-  }
-
-  /** Returns whether there is a limit above that number, and logins have had no trouble. */
-  boolean hasLimitAbove(int connections) {
-    Integer installation = limit;
-    return installation != null && installation > connections && Clock.now() >= scarceUntil;
-  }
-
-  /** Returns whether a login is worth trying although the library has a connection. */
-  boolean mayHaveRoom() {
-    return Clock.now() >= Math.max(nextLogin, refusedUntil);
+  /** Creates the policy for a data source, which is null for a URL or a connect function. */
+  Policy(DataSource source) {
+    synchronized (HISTORIES) {
+      history = HISTORIES.computeIfAbsent(source, key -> new History());
+    }
   }
 
   /**
-   * Starts a login. Where it may be refused, one login goes at a time, for a second at most.
+   * Returns whether the next connection should be borrowed.
    *
-   * @return null after a wait for another login, whose outcome may change the caller's choice
+   * @param hasSpare whether the limit is known to have a spare connection for this caller
    */
-  CompletableFuture<Session> startInTurn(Callable<Session> logIn) {
-    CompletableFuture<Void> other;
+  boolean shouldBorrow(Hikari pool, boolean hasSpare) {
+    return Clock.now() < history.reconnectAt || !hasSpare && prefersPool() && !pool.isFull();
+  }
+
+  /** Returns until when to wait for the pool, before the library connects after all. */
+  long borrowDeadline() {
+    return Math.max(history.reconnectAt, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
+  }
+
+  /** Returns whether an own connection could use up a slot that the application needs. */
+  boolean prefersPool() {
+    return (history.hasFailedRecently() || history.isLimitTight) && canSharePool();
+  }
+
+  boolean isLimitTight() {
+    return history.isLimitTight && canSharePool();
+  }
+
+  /** Returns whether a CONNECTION LIMIT applies, so that it has to be checked regularly. */
+  boolean hasLimit() {
+    return history.limit != null && canSharePool();
+  }
+
+  /** Returns whether the pool is preferred, or may have been when a connection was borrowed. */
+  boolean mayPreferPool() {
+    return prefersPool() || hasLimit();
+  }
+
+  /** The only connection of a pool is left to the application. */
+  private boolean canSharePool() {
+    Hikari pool = hikari;
+    return pool != null && pool.size() > 1;
+  }
+
+  /**
+   * Returns whether another waiter should connect although the pool is preferred. Waiters leave one
+   * of the pool's connections to the library's calls, and one to the application.
+   */
+  boolean shouldConnectForWaiter(int borrowed, int own) {
+    Hikari pool = hikari;
+    Integer limit = history.limit;
+    return prefersPool() && pool != null && borrowed >= pool.size() - 2
+        && limit != null && limit > pool.size() + own && !history.hasFailedRecently();
+  }
+
+  /** Returns whether a borrowed connection should replace this one, because the limit is tight. */
+  boolean shouldReplaceOwn(Session own) {
+    Hikari pool = hikari;
+    return own.isReplaceable && isLimitTight() && pool != null && !pool.isFull();
+  }
+
+  /** Returns whether an own connection should replace a borrowed one that the application needs. */
+  boolean shouldReplaceBorrowed() {
+    Hikari pool = hikari;
+    return pool != null && mayPreferPool() && pool.isAwaited() && pool.isFull()
+        && Clock.now() >= Math.max(history.reconnectAt, history.refusedUntil);
+  }
+
+  /** Returns whether threads are known to be waiting for the pool. */
+  boolean isPoolAwaited() {
+    Hikari pool = hikari;
+    return pool != null && pool.isAwaited();
+  }
+
+  /** Returns why the server has refused the last own connection, or null if it has not. */
+  String refusal() {
+    return history.refusal;
+  }
+
+  /**
+   * Starts to connect in the background. While the server might refuse, an attempt first waits for
+   * the previous one, up to the fallback timeout.
+   *
+   * @return null after such a wait, because the previous result may change the caller's choice
+   */
+  CompletableFuture<Session> startConnecting(Callable<Session> connect) {
+    CompletableFuture<Void> previous;
     long until;
-    synchronized (this) {
-      other = turn;
-      until = turnEnds;
-      if (isKnown && !hasLimit() && !isScarce() || other.isDone() || Clock.now() >= until) {
-        CompletableFuture<Session> components = Background.start(logIn);
-        turn = components.handle((session, error) -> null);
-        turnEnds = Clock.now() + Timeouts.FALLBACK_TIMEOUT;
-        return components;
+    synchronized (history) {
+      previous = history.attempt;
+      until = history.attemptDeadline;
+      if (history.hasConnected && history.limit == null && !history.hasFailedRecently()
+          || previous.isDone() || Clock.now() >= until) {
+        CompletableFuture<Session> connecting = Background.start(connect);
+        history.attempt = connecting.handle((session, error) -> null);
+        history.attemptDeadline = Clock.now() + Timeouts.FALLBACK_TIMEOUT;
+        return connecting;
       }
     }
-    Background.endsBy(other, until);
+    Background.endsBy(previous, until);
     return null;
   }
 
-  /** Returns whether the caller should count, because no other object has just done so. */
-  synchronized boolean claimRecount() {
-    long now = Clock.now();
-    boolean isDue = now >= nextRecount;
-    if (isDue) {
-      nextRecount = now + Timeouts.MIN_LIMIT_CHECK_INTERVAL;
-    }
-    return isDue;
-  }
-
-  /** Reads the CONNECTION LIMIT, and counts the open connections of all processes against it. */
-  void count(Session session, Hikari pool, long until) throws SQLException {
-    Integer found = (Integer) session.lookUp(until, Statements.CONNECTION_LIMIT);
-    isLimitTight =
-        found != null && !session.hasRow(until, Statements.IS_LIMIT_GENEROUS, pool.unopened());
-    limit = found;
-  }
-
-  void noteLogin() {
-    isKnown = true;
-    refusal = null;
-  }
-
-  /** Notes a login that has failed or is slow, while the pool has served. */
-  void noteTrouble(boolean isSlow) {
-    long now = Clock.now();
-    scarceUntil = now + Timeouts.CONNECT_FAILURE_WINDOW;
-    if (isSlow) { // more of them would pile up
-      nextLogin = now + Timeouts.RECONNECT_DELAY;
+  /** Returns whether the caller should check the limit, because no other has just done so. */
+  boolean claimLimitCheck() {
+    synchronized (history) {
+      boolean isDue = Clock.now() >= history.nextLimitCheck;
+      if (isDue) {
+        history.nextLimitCheck = Clock.now() + Timeouts.MIN_LIMIT_CHECK_INTERVAL;
+      }
+      return isDue;
     }
   }
 
-  void noteRefusal(SQLException error) {
-    long now = Clock.now();
-    nextLogin = now + Timeouts.RECONNECT_DELAY;
-    scarceUntil = now + Timeouts.CONNECT_FAILURE_WINDOW;
-    refusedUntil = now + Timeouts.CONNECT_FAILURE_WINDOW;
-    String why = "a connection of the library's own failed: " + Errors.oneLine(error);
-    refusal = why;
-    refusals.warn("borrowing from the pool, because " + why, null);
+  /** Reads the CONNECTION LIMIT, and compares it with the open connections of all processes. */
+  void checkLimit(Session session, Hikari pool, long until) throws SQLException {
+    Integer limit = (Integer) session.lookUp(until, Statements.CONNECTION_LIMIT);
+    history.isLimitTight =
+        limit != null && !session.hasRow(until, Statements.IS_LIMIT_GENEROUS, pool.unopened());
+    history.limit = limit;
+  }
+
+  /** Checks the limit on a new connection, which also shows that a pooler has a backend for it. */
+  void handleConnected(Session own, Hikari pool, long until) throws SQLException {
+    checkLimit(own, pool, until);
+    history.hasConnected = true;
+    history.refusal = null;
+    own.isReplaceable = history.limit != null && !history.isLimitTight;
+  }
+
+  /** Remembers that the pool has provided a connection when connecting failed or was slow. */
+  void handleFallback(boolean wasSlow) {
+    history.failedUntil = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
+    if (wasSlow) { // Further slow attempts would pile up.
+      history.reconnectAt = Clock.now() + Timeouts.RECONNECT_DELAY;
+    }
+  }
+
+  /** Remembers and logs that the server has refused an own connection. */
+  void handleRefusal(SQLException error) {
+    history.reconnectAt = Clock.now() + Timeouts.RECONNECT_DELAY;
+    history.failedUntil = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
+    history.refusedUntil = history.failedUntil;
+    String reason = "a connection of the library's own failed: " + Errors.oneLine(error);
+    history.refusal = reason;
+    history.refusals.warn("borrowing from the pool, because " + reason, null);
+  }
+
+  /**
+   * What the library has learned about connecting next to one pool. All Leases objects of the pool
+   * share it, so that an object per request does not retry a refused connection. Its lock protects
+   * the fields that are not volatile.
+   */
+  private static final class History {
+    final Log.Topic refusals = new Log.Topic();
+    volatile Integer limit; // The lower CONNECTION LIMIT of the role and the database, or null.
+    volatile boolean isLimitTight;
+    volatile boolean hasConnected;
+    volatile String refusal;
+    volatile long reconnectAt = Long.MIN_VALUE; // The library does not connect before this time.
+    volatile long failedUntil = Long.MIN_VALUE; // The end of the connect failure window.
+    volatile long refusedUntil = Long.MIN_VALUE; // The end of that window, for refusals only.
+    CompletableFuture<Void> attempt = CompletableFuture.completedFuture(null);
+    long attemptDeadline;
+    long nextLimitCheck = Long.MIN_VALUE;
+
+    boolean hasFailedRecently() {
+      return Clock.now() < failedUntil;
+    }
   }
 }

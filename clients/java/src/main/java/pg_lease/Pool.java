@@ -29,15 +29,21 @@ final class Pool extends Source {
       "org.springframework.transaction.support.TransactionSynchronizationManager";
 
   private final DataSource source;
-  private final Policy policy;
   private volatile Target target; // as of the last connection
   private volatile long suspectUntil = Long.MIN_VALUE;
 
   Pool(DataSource source) {
-    super(source, false);
+    super(source, new Policy(source), false);
     this.source = source;
-    policy = Policy.of(source);
-    target = Target.of(source);
+    findTarget();
+  }
+
+  /** Looks up the pool behind the proxies. Returns null unless its settings are readable. */
+  private Hikari findTarget() {
+    Target found = Target.of(source);
+    target = found;
+    policy.hikari = found.hikari;
+    return found.hikari;
   }
 
   @Override
@@ -58,29 +64,20 @@ final class Pool extends Source {
   Session connectForRenewal(int seconds) throws SQLException {
     suspectUntil = Clock.now() + seconds * Timeouts.SECOND;
     return open(pool -> {
-      boolean prefersLoan = prefersLoan(pool, false);
-      Session session = prefersLoan ? borrow(pool, Clock.now() + Timeouts.RENEWAL_BORROW_TIMEOUT, null) : null;
+      boolean shouldBorrow = policy.shouldBorrow(pool, false);
+      Session session = shouldBorrow ? borrow(pool, Clock.now() + Timeouts.RENEWAL_BORROW_TIMEOUT, null) : null;
       if (session == null) {
         session = awaitOrBorrow(pool, Background.start(() -> connectOwn(pool, seconds)), seconds, true);
       }
-      if (session != null && prefersLoan) {
+      if (session != null && shouldBorrow) {
         session.isReplaceable = !session.isBorrowed;
       }
       return session;
     });
   }
 
-  /** Waits that borrow leave one connection of the pool to calls, and one to the work. */
-  @Override
-  boolean prefersLoginForWait(int loans, int own) {
-    Hikari pool = target.hikari;
-    return isScarce() && pool != null && loans >= pool.size() - 2
-        && policy.hasLimitAbove(pool.size() + own);
-  }
-
   private Session open(Opening opening) throws SQLException {
-    target = Target.of(source); // a proxy may have a new one
-    Hikari pool = target.hikari;
+    Hikari pool = findTarget(); // A proxy may have switched to another pool.
     Session session = pool == null ? null : opening.open(pool);
     if (session == null) {
       isBorrowing = !(source instanceof PGSimpleDataSource);
@@ -95,20 +92,16 @@ final class Pool extends Source {
   private Session borrowOrConnect(Hikari pool, int seconds, boolean hasSpare) throws SQLException {
     CompletableFuture<Session> connecting = null;
     while (connecting == null) {
-      if (prefersLoan(pool, hasSpare)) {
+      if (policy.shouldBorrow(pool, hasSpare)) {
         isBorrowing = true;
-        Session borrowed = borrow(pool, Math.max(policy.nextLogin, Clock.now() + Timeouts.FALLBACK_TIMEOUT), null);
+        Session borrowed = borrow(pool, policy.borrowDeadline(), null);
         if (borrowed != null) {
           return borrowed;
         }
       }
-      connecting = policy.startInTurn(() -> connectOwn(pool, seconds));
+      connecting = policy.startConnecting(() -> connectOwn(pool, seconds));
     }
     return awaitOrBorrow(pool, connecting, seconds, hasSpare);
-  }
-
-  private boolean prefersLoan(Hikari pool, boolean hasSpare) {
-    return Clock.now() < policy.nextLogin || !hasSpare && isScarce() && !pool.isFull();
   }
 
   /** Prefers a loan if the login is slow, fails, or may have taken a place of the pool. */
@@ -118,13 +111,13 @@ final class Pool extends Source {
     if ((isSlow || connecting.isCompletedExceptionally()) && !pool.isEmpty()) {
       Session borrowed = borrow(pool, Clock.now() + (isSlow ? seconds * Timeouts.SECOND : Timeouts.FALLBACK_TIMEOUT), connecting);
       if (borrowed != null) {
-        policy.noteTrouble(isSlow);
+        policy.handleFallback(isSlow);
         discard(connecting);
         return borrowed;
       }
     }
     Session own = await(connecting);
-    if (own == null || hasSpare || !policy.isLimitTight() || !isScarce() || pool.unopened() == 0) {
+    if (own == null || hasSpare || !policy.isLimitTight() || pool.unopened() == 0) {
       return own;
     }
     own.disconnect(); // first, because the pool may need its place to lend a connection
@@ -138,10 +131,7 @@ final class Pool extends Source {
     try {
       session = pool.openSession(seconds);
       if (session != null) {
-        // Also shows whether a pooler that has accepted the login has a session for it.
-        policy.count(session, pool, Clock.now() + seconds * Timeouts.SECOND);
-        policy.noteLogin();
-        session.isReplaceable = policy.hasLimit() && !policy.isLimitTight();
+        policy.handleConnected(session, pool, Clock.now() + seconds * Timeouts.SECOND);
       }
       return session;
     } catch (SQLException error) {
@@ -150,7 +140,7 @@ final class Pool extends Source {
       }
       SQLException cause = Errors.forCaller(error);
       if (Errors.isRefusal(cause)) {
-        policy.noteRefusal(cause);
+        policy.handleRefusal(cause);
       }
       throw cause;
     }
@@ -227,33 +217,15 @@ final class Pool extends Source {
         ? connectTimeoutOf(String.valueOf(get(pool, "getJdbcUrl")), given) : 0;
   }
 
-  /** The only connection of a pool is left to the work. */
-  @Override
-  boolean isScarce() {
-    Hikari pool = target.hikari;
-    return policy.isScarce() && pool != null && pool.size() > 1;
-  }
-
-  @Override
-  boolean hasLimit() {
-    Hikari pool = target.hikari;
-    return policy.hasLimit() && pool != null && pool.size() > 1;
-  }
-
-  @Override
-  boolean claimRecount() {
-    return policy.claimRecount();
-  }
-
   @Override
   void checkLimit(Session free) {
     Hikari pool = target.hikari;
     // Under a generous limit, a count must not start the pool, make it grow, or join its queue.
-    boolean mayBorrow = isScarce() || pool != null && pool.hasIdleConnection();
+    boolean mayBorrow = policy.prefersPool() || pool != null && pool.hasIdleConnection();
     Session session = free == null && mayBorrow ? borrowIfFree() : free;
     try {
       if (session != null && pool != null) {
-        policy.count(session, pool, Clock.now() + Timeouts.DEFAULT.attemptTimeout());
+        policy.checkLimit(session, pool, Clock.now() + Timeouts.DEFAULT.attemptTimeout());
       }
     } catch (SQLException expected) {
       // The calls report an outage, and the next count follows soon.
@@ -261,13 +233,6 @@ final class Pool extends Source {
     if (free == null && session != null) {
       session.disconnect();
     }
-  }
-
-  @Override
-  boolean prefersLoanTo(Session own) {
-    Hikari pool = target.hikari;
-    return own.isReplaceable && policy.isLimitTight() && pool != null && isScarce()
-        && !pool.isFull();
   }
 
   @Override
@@ -279,19 +244,6 @@ final class Pool extends Source {
     } catch (SQLException unresponsive) {
       return null;
     }
-  }
-
-  @Override
-  boolean isAwaited() {
-    Hikari pool = target.hikari;
-    return pool != null && pool.isAwaited();
-  }
-
-  @Override
-  boolean wantsLoanBack() {
-    Hikari pool = target.hikari;
-    return pool != null && mayBeScarce() && policy.mayHaveRoom()
-        && pool.isAwaited() && pool.isFull();
   }
 
   @Override
@@ -312,7 +264,7 @@ final class Pool extends Source {
 
   @Override
   String shortage() {
-    String reason = policy.refusal;
+    String reason = policy.refusal();
     return reason == null ? super.shortage() : "the application's pool has none free, and " + reason;
   }
 

@@ -14,11 +14,13 @@ abstract class Source {
   private static final Pattern CONNECT_TIMEOUT = Pattern.compile("[?&]connectTimeout=([^&]*)");
 
   final Object identity; // equal for sources with the same connections
+  final Policy policy;
   volatile boolean isBorrowing; // from a pool, for all that is known
   volatile boolean hasConnected; // at least once
 
-  Source(Object identity, boolean isBorrowing) {
+  Source(Object identity, Policy policy, boolean isBorrowing) {
     this.identity = identity;
+    this.policy = policy;
     this.isBorrowing = isBorrowing;
   }
 
@@ -35,34 +37,9 @@ abstract class Source {
     return connect(seconds);
   }
 
-  /** Returns whether a further wait should log in, beside so many loans and own connections. */
-  boolean prefersLoginForWait(int loans, int own) {
-    return false;
-  }
-
   /** Returns the application's connectTimeout for the driver, in seconds, or 0. */
   int connectTimeout() {
     return 0;
-  }
-
-  /** Returns whether a connection of the library's own could take the place of the pool's. */
-  boolean isScarce() {
-    return false;
-  }
-
-  /** Returns whether a CONNECTION LIMIT decides between logins and loans. */
-  boolean hasLimit() {
-    return false;
-  }
-
-  /** Returns whether connections are scarce, or may have been when a connection was borrowed. */
-  final boolean mayBeScarce() {
-    return isScarce() || hasLimit();
-  }
-
-  /** Returns whether the caller should call recount(), because no other has just done so. */
-  boolean claimRecount() {
-    return false;
   }
 
   /**
@@ -73,24 +50,9 @@ abstract class Source {
   void checkLimit(Session free) {
   }
 
-  /** Returns whether a connection of the library's own should now make way for a loan. */
-  boolean prefersLoanTo(Session own) {
-    return false;
-  }
-
   /** Returns a borrowed connection that has just responded, or null if the pool has none free. */
   Session borrowIfFree() {
     return null;
-  }
-
-  /** Returns whether threads are known to wait for the application's pool. */
-  boolean isAwaited() {
-    return false;
-  }
-
-  /** Returns whether the pool needs all its connections, and a login may replace a loan. */
-  boolean wantsLoanBack() {
-    return false;
   }
 
   /** Returns the user of the next connection, or null if the source does not tell. */
@@ -120,7 +82,7 @@ abstract class Source {
   }
 
   static Source of(Leases.Connector connector) {
-    return new Source(connector, true) {
+    return new Source(connector, new Policy(null), true) {
       @Override
       Session connect(int seconds) throws SQLException {
         return adopt(connector.connect());
@@ -136,7 +98,7 @@ abstract class Source {
       throw new IllegalArgumentException("no driver for the URL: it must have the form"
           + " jdbc:postgresql://host/database, and pgjdbc must be on the class path", error);
     }
-    return new Source(Arrays.asList(url, user, password), false) {
+    return new Source(Arrays.asList(url, user, password), new Policy(null), false) {
       @Override
       int connectTimeout() {
         return connectTimeoutOf(url, new Properties());
