@@ -73,7 +73,7 @@ public final class Lease implements AutoCloseable {
 
   /** Returns whether the work has to stop. Reads the clock, and does not wait. */
   public boolean lost() {
-    return tenure.isLost() || tenure.isStopped;
+    return tenure.isLost() || tenure.isStopped();
   }
 
   /**

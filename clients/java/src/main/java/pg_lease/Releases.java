@@ -12,15 +12,20 @@ import pg_lease.Errors.InDoubt;
 import pg_lease.Session.Response;
 
 /**
- * Releases leases. A release that meets a fence pauses without a connection. It goes on in the
- * background, because the fence may belong to the caller's own transaction. So does a release
- * without an answer, until the lease has expired.
+ * Releases leases. Each release goes through the states of {@link State}, and ends with a
+ * {@link Result}.
  *
- * <p>Releases that have met a fence are repeated in batches, so that they keep up with any number
- * of transactions. One thread at a time does all other background work.
+ * <p>If the response to a release is lost, the release is in doubt and is sent again until the
+ * lease expires. "Not held" then counts as unknown, because the first statement may have been what
+ * freed the lease.
+ *
+ * <p>The immediate release runs in the caller's thread. Deferred releases join the {@link Batches},
+ * so that they keep up with any number of transactions, and all other retries share one background
+ * thread. A release needs no lock, because it belongs to one thread at a time.
  */
 final class Releases {
-  static final Exit PENDING = new Exit(Timeouts.CLOSE_TIMEOUT); // a process may exit right after its commit
+  /** The releases that delay the exit of the process, which may come right after a commit. */
+  static final Exit PENDING = new Exit(Timeouts.CLOSE_TIMEOUT);
 
   private final Batches batches;
   private final Background.Serial background = new Background.Serial(Integer.MAX_VALUE);
@@ -31,36 +36,56 @@ final class Releases {
   }
 
   /**
-   * Releases whatever that owner holds. An interrupt stays pending.
+   * Releases whatever the tenure's owner holds. Returns when the release is done, or when it has
+   * moved to the background. An interrupt stays pending.
    *
-   * @param wasUsed keep applies, and a lease that has already ended is a loss
-   * @param then runs when the release has succeeded or is given up
+   * @param wasUsed whether the application has used the lease. If so, the option keep applies, and
+   *     "not held" is a loss.
+   * @param onDone runs when the release is done
    */
-  void release(Tenure tenure, boolean wasUsed, Runnable then) {
-    Release release = new Release(tenure, wasUsed, tenure.expiry, then);
-    long began = release.began;
-    long until = Math.min(began + (tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : Timeouts.RELEASE_TIMEOUT), release.expiry);
-    while (!release.attempt(until) && !release.isFenced && release.again < until) {
-      Interruption.defer(release::pause);
+  void release(Tenure tenure, boolean wasUsed, Runnable onDone) {
+    Release release = new Release(tenure, wasUsed, tenure.expiry, onDone);
+    long timeout = tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : Timeouts.RELEASE_TIMEOUT;
+    long until = Math.min(release.began + timeout, release.expiry);
+    while (release.attempt(until) == State.IMMEDIATE && release.retryAt < until) {
+      Interruption.defer(release::sleepUntilRetry);
     }
-    release.repeatLater();
-    if (release.isFenced && !release.isInOwnFence) {
-      Background.endsBy(release.done, began + Timeouts.FENCE_TIMEOUT);
+    // Another thread's fence may end soon, but the caller's own cannot end while the caller waits.
+    boolean waitsForFence = release.state == State.DEFERRED && !release.isInOwnFence;
+    release.continueInBackground();
+    if (waitsForFence) {
+      Background.endsBy(release.done, release.began + Timeouts.FENCE_TIMEOUT);
     }
   }
 
-  /** Releases in the background whatever that owner has got by now. */
+  /** Releases, in the background, a lease that was granted after its caller had left. */
   void releaseLater(Tenure tenure) {
     Release release = new Release(tenure, false, Timeouts.NEVER, () -> { });
     PENDING.waitFor(release.done);
-    release.repeatLater();
+    release.continueInBackground();
   }
 
-  /** From now on, a release that finds no server is not repeated in the background. */
+  /** Makes retrying releases give up after their next attempt. Deferred releases continue. */
   void close() {
     isClosed = true;
   }
 
+  private enum State {
+    /** The caller sends the release, and waits up to the release timeout. */
+    IMMEDIATE,
+    /** An open transaction has fenced the lease. No connection is held between attempts. */
+    DEFERRED,
+    /** The server has not responded, so the library retries in the background, with backoff. */
+    RETRYING,
+    /** The server has responded, the error is permanent, or the lease has expired. */
+    DONE
+  }
+
+  private enum Result {
+    RELEASED, NOT_HELD, UNKNOWN
+  }
+
+  /** The release of one tenure. */
   private final class Release {
     private final CompletableFuture<Void> done = new CompletableFuture<>();
     private final long began = Clock.now();
@@ -68,121 +93,141 @@ final class Releases {
     private final Tenure tenure;
     private final boolean wasUsed;
     private final long expiry;
-    private final Runnable then;
+    private final Runnable onDone;
     private final Tenure.Fenced fenced;
-    private volatile boolean isInOwnFence; // the transaction of its work seems to be open
-    private List<String> left; // to release; only a release in its own fence can be partial
-    private boolean hasMissed; // a lease that had already ended
-    private boolean isUnsure; // an earlier statement may have succeeded
-    private boolean isFenced; // at the last attempt
-    private long again = began;
-    private long fencePause;
+    private State state = State.IMMEDIATE;
+    // The transaction that the application has fenced with this lease seems to be open.
+    private volatile boolean isInOwnFence;
+    // The names that are still held. Only a release behind its own fence can be partial.
+    private List<String> remaining;
+    private boolean wasAnyNotHeld;
+    private boolean isInDoubt;
+    private long retryAt = began;
+    private long fenceBackoff;
 
-    Release(Tenure tenure, boolean wasUsed, long expiry, Runnable then) {
+    Release(Tenure tenure, boolean wasUsed, long expiry, Runnable onDone) {
       this.tenure = tenure;
       this.wasUsed = wasUsed;
       this.expiry = Math.min(expiry, began + tenure.timeouts.ttl);
-      this.then = then;
+      this.onDone = onDone;
       fenced = tenure.fenced;
       isInOwnFence = fenced != null && Internals.showsTransaction(fenced.connection());
-      fencePause = isInOwnFence ? Timeouts.OWN_FENCE_BACKOFF : Timeouts.FENCE_BACKOFF;
-      left = tenure.names;
+      fenceBackoff = isInOwnFence ? Timeouts.OWN_FENCE_BACKOFF : Timeouts.FENCE_BACKOFF;
+      remaining = tenure.names;
     }
 
-    private Void pause() throws InterruptedException {
-      TimeUnit.NANOSECONDS.sleep(again - Clock.now());
+    /** Sends the release once, waits for the response, and returns the new state. */
+    State attempt(long until) {
+      if (Clock.now() >= expiry) {
+        return finish(Result.UNKNOWN, began);
+      }
+      try {
+        Response response = Interruption.defer(() -> batches.execute(call(remaining.get(0), until),
+            session -> sendAlone(session, responseDeadline(until, Clock.now()), keep())));
+        return finish(resultOf((Boolean) response.value()), response.sent());
+      } catch (SQLException error) {
+        return handleError(error);
+      }
+    }
+
+    private State handleError(SQLException error) {
+      boolean isFenced = Errors.has(error, Errors.LOCKED);
+      isInDoubt = isInDoubt || error instanceof InDoubt;
+      tenure.isBehindOwnFence = isFenced && isInOwnFence;
+      if (isFenced || error instanceof NoFreeConnection) {
+        PENDING.waitFor(done);
+      }
+      if (isFenced) {
+        return retryAfterFenceBackoff(State.DEFERRED);
+      }
+      retryAt = backoff.next("release " + tenure.title(), error, expiry);
+      state = state == State.IMMEDIATE ? State.IMMEDIATE : State.RETRYING;
+      return Errors.isPermanent(error) ? finish(Result.UNKNOWN, began) : state;
+    }
+
+    private Void sleepUntilRetry() throws InterruptedException {
+      TimeUnit.NANOSECONDS.sleep(retryAt - Clock.now());
       return null;
     }
 
-    void repeatLater() {
-      if (done.isDone()) {
-        return;
-      }
-      boolean fitsBatch = isFenced && again < expiry && (tenure.isSingle() || isInOwnFence);
-      Alarm.at(again, fitsBatch && batches.isSupported()
-          ? this::repeatInBatch : () -> background.run(this::repeatAndWait));
+    private State retryAfterFenceBackoff(State next) {
+      retryAt = Clock.now() + fenceBackoff;
+      fenceBackoff = Math.min(2 * fenceBackoff, Timeouts.MAX_FENCE_BACKOFF);
+      state = next;
+      return state;
     }
 
-    private void repeatAndWait() {
-      if (!attempt(Math.min(Clock.now() + Timeouts.RELEASE_TIMEOUT, expiry)) && isClosed && !isFenced) {
-        end();
+    /** Schedules the next attempt, unless the release is done. */
+    void continueInBackground() {
+      state = state == State.IMMEDIATE ? State.RETRYING : state;
+      if (state == State.DEFERRED && retryAt < expiry && (tenure.isSingle() || isInOwnFence)
+          && batches.isSupported()) {
+        Alarm.at(retryAt, this::retryInBatch);
+      } else if (state != State.DONE) {
+        Alarm.at(retryAt, () -> background.run(this::retryAlone));
       }
-      repeatLater();
     }
 
-    private void repeatInBatch() {
+    /** Runs in the clock's thread, so it must not block. */
+    private void retryInBatch() {
       long until = Math.min(Clock.now() + Timeouts.RELEASE_TIMEOUT, expiry);
-      List<Batches.Call> calls = left.stream().map(name -> call(name, until)).toList();
-      batches.submit(calls).thenRun(() -> noteBatch(calls));
+      List<Batches.Call> calls = remaining.stream().map(name -> call(name, until)).toList();
+      batches.submit(calls).thenRun(() -> handleBatch(calls));
     }
 
-    /** Runs in the thread that sends the batches, so it must not wait. */
-    private void noteBatch(List<Batches.Call> calls) {
-      List<String> unreleased = new ArrayList<>();
+    /** Runs in the thread that sends the batches, so it must not block. */
+    private void handleBatch(List<Batches.Call> calls) {
+      remaining = new ArrayList<>();
       for (Batches.Call call : calls) {
         try {
           Response response = call.read();
-          hasMissed = hasMissed || response != null && !(Boolean) response.value();
+          wasAnyNotHeld = wasAnyNotHeld || response != null && !(Boolean) response.value();
           if (response == null) {
-            unreleased.add(call.name);
+            remaining.add(call.name);
           }
         } catch (InDoubt error) {
-          isUnsure = true;
-          unreleased.add(call.name);
+          isInDoubt = true;
+          remaining.add(call.name);
         }
       }
-      left = unreleased;
-      // After a batch that has failed, the release finds out the reason alone.
-      isFenced = calls.stream().anyMatch(call -> call.isLocked);
+      boolean isFenced = calls.stream().anyMatch(call -> call.isLocked);
       tenure.isBehindOwnFence = isFenced && isInOwnFence
           && Internals.showsTransaction(fenced.connection());
-      if (left.isEmpty()) {
-        background.run(() -> {
-          note(true, calls.get(0).sent);
-          end();
-        });
+      if (remaining.isEmpty()) {
+        background.run(() -> finish(resultOf(true), calls.get(0).sent));
       } else {
-        pauseAtFence();
-        repeatLater();
+        // If the whole batch has failed, the release is retried alone to learn the reason.
+        retryAfterFenceBackoff(isFenced ? State.DEFERRED : State.RETRYING);
+        continueInBackground();
       }
     }
 
-    private void pauseAtFence() {
-      again = Clock.now() + fencePause;
-      fencePause = Math.min(2 * fencePause, Timeouts.MAX_FENCE_BACKOFF);
-    }
-
-    /** Asks once. Returns false if the release has to be repeated. */
-    boolean attempt(long until) {
-      isFenced = false;
-      try {
-        if (Clock.now() < expiry) {
-          Response response = Interruption.defer(() -> send(until));
-          note((Boolean) response.value(), response.sent());
-        }
-      } catch (SQLException error) {
-        isUnsure = isUnsure || error instanceof InDoubt;
-        isFenced = Errors.has(error, Errors.LOCKED);
-        tenure.isBehindOwnFence = isFenced && isInOwnFence;
-        if (isFenced || error instanceof NoFreeConnection) {
-          PENDING.waitFor(done);
-        }
-        if (isFenced) {
-          pauseAtFence();
-          return false;
-        }
-        again = backoff.next("release " + tenure.title(), error, expiry);
-        if (!Errors.isPermanent(error)) {
-          return false;
-        }
+    private void retryAlone() {
+      long until = Math.min(Clock.now() + Timeouts.RELEASE_TIMEOUT, expiry);
+      if (attempt(until) == State.RETRYING && isClosed) {
+        finish(Result.UNKNOWN, began);
       }
-      end();
-      return true;
+      continueInBackground();
     }
 
-    private Response send(long until) throws SQLException, InterruptedException {
-      return batches.execute(call(left.get(0), until),
-          session -> sendAlone(session, responseDeadline(until, Clock.now()), keep()));
+    private Result resultOf(boolean wasHeld) {
+      if (wasHeld && !wasAnyNotHeld) {
+        return Result.RELEASED;
+      }
+      return isInDoubt ? Result.UNKNOWN : Result.NOT_HELD;
+    }
+
+    /** Emits the last event. An unknown result is a success, because the lease was still valid. */
+    private State finish(Result result, long sent) {
+      if (result == Result.NOT_HELD && wasUsed) {
+        String reason = "it had ended before the work";
+        tenure.lose(tenure.isLost() ? reason : Roles.explainRelease(tenure).orElse(reason));
+      }
+      tenure.handleRelease(result == Result.NOT_HELD ? began : sent);
+      state = State.DONE;
+      onDone.run();
+      done.complete(null);
+      return state;
     }
 
     private Batches.Call call(String name, long until) {
@@ -222,41 +267,22 @@ final class Releases {
       }
       return tenure.isSingle()
           ? session.execute(until, Statements.RELEASE, tenure.subject(), tenure.owner, keep)
-          : session.execute(until, Statements.RELEASE_SEVERAL, Statements.array(left), tenure.owner,
+          : session.execute(until, Statements.RELEASE_SEVERAL, Statements.array(remaining), tenure.owner,
               keep);
     }
 
     /** Fails at a fence as the usual statement does, but leaves no ERROR in the server's log. */
     private Response sendQuietly(Session session, long until, String keep) throws SQLException {
-      Response response = session.execute(until, Statements.RELEASE_EACH, Statements.array(left),
-          Statements.array(left, name -> tenure.owner), Statements.array(left, name -> keep));
+      Response response = session.execute(until, Statements.RELEASE_EACH, Statements.array(remaining),
+          Statements.array(remaining, name -> tenure.owner), Statements.array(remaining, name -> keep));
       List<Object> results = Arrays.asList((Object[]) response.value());
-      hasMissed = hasMissed || results.contains(0L);
-      left = IntStream.range(0, results.size()).filter(i -> results.get(i) == null)
-          .mapToObj(left::get).toList();
-      if (!left.isEmpty()) {
+      wasAnyNotHeld = wasAnyNotHeld || results.contains(0L);
+      remaining = IntStream.range(0, results.size()).filter(i -> results.get(i) == null)
+          .mapToObj(remaining::get).toList();
+      if (!remaining.isEmpty()) {
         throw new SQLException("a fence is open", Errors.LOCKED);
       }
       return new Response(true, response.sent(), response.statements());
-    }
-
-    private void note(boolean wasHeld, long sent) {
-      if (wasHeld && !hasMissed || isUnsure) {
-        tenure.handleRelease(sent);
-      } else if (wasUsed) {
-        tenure.lose(explainRefusal());
-      }
-    }
-
-    private String explainRefusal() {
-      String usual = "it had ended before the work";
-      return tenure.isLost() ? usual : Roles.explainRelease(tenure).orElse(usual);
-    }
-
-    private void end() {
-      tenure.handleRelease(began); // also if the server has never confirmed it
-      then.run();
-      done.complete(null);
     }
   }
 }

@@ -140,7 +140,7 @@ final class Runs {
    * seconds for {@link #failureRecord}, because it has an exception to throw.
    */
   void fail(Throwable cause) {
-    if (!tenure.isStopped) {
+    if (!tenure.isStopped()) {
       String detail = cause.toString().replace('\0', ' ');
       failureRecord = Background.start(Executors.callable(() -> recordFailure(detail)));
       Background.endsBy(failureRecord, Clock.now() + Timeouts.FAILURE_RECORD_TIMEOUT);

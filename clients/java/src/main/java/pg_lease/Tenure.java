@@ -42,11 +42,11 @@ final class Tenure {
   volatile long lossDeadline = Timeouts.NEVER;
   volatile long recordDeadline = Timeouts.NEVER; // for its run, after close()
   volatile String renewalError; // of the last renewal
-  volatile boolean isStopped; // the work has ended
   volatile boolean isHandedOver;
   volatile boolean isBehindOwnFence; // of its own work, at the last attempt to release it
 
   private final Events events;
+  private volatile State state = State.ACQUIRING;
 
   // Guarded by this object
   private final List<Lease.Reaction> reactions = new ArrayList<>();
@@ -54,7 +54,6 @@ final class Tenure {
   private Runnable signal = () -> { };
   private Alarm lossAlarm;
   private long confirmedAt; // by the answer to the grant or to the last renewal
-  private boolean isReleased;
   private String lossReason; // the lease was lost
   private boolean isHandingOver;
   private String refusal; // of a renewal
@@ -93,7 +92,13 @@ final class Tenure {
 
   /** Returns whether the lease was granted, and its work has not ended. */
   boolean isInUse() {
-    return !tokens.isEmpty() && !isStopped;
+    State current = state;
+    return current == State.HELD || current == State.LOST;
+  }
+
+  /** Returns whether the application has finished with the lease. */
+  boolean isStopped() {
+    return state == State.RELEASING || state == State.ENDED;
   }
 
   /**
@@ -109,6 +114,7 @@ final class Tenure {
     }
     statements = installation;
     tokens = Collections.unmodifiableMap(all);
+    state = State.HELD;
     confirmedAt = Clock.now();
     events.send("grant", tokens, began);
   }
@@ -125,18 +131,20 @@ final class Tenure {
   /** Notes a release or hand-over that was sent at that time. A lost lease has had its event. */
   synchronized void handleRelease(long sent) {
     if (!hasHadLastEvent()) {
-      isReleased = true;
       events.send("release", tokens, sent);
+    }
+    if (state != State.LOST) { // LeaseTesting releases a lease that is still in use.
+      state = State.ENDED;
     }
   }
 
   private boolean hasHadLastEvent() {
-    return lossReason != null || isReleased;
+    return lossReason != null || state == State.ENDED;
   }
 
   /** Lets the ttl count from that time. */
   synchronized void countFrom(long sent) {
-    if (!isLost() && !isStopped) {
+    if (!isLost() && !isStopped()) {
       lossDeadline = sent + timeouts.timeUntilLoss();
       Alarm earlier = lossAlarm;
       lossAlarm = Alarm.at(lossDeadline, this::isLost);
@@ -148,7 +156,7 @@ final class Tenure {
 
   /** Reads the clock, and tells the work if its time is over. */
   synchronized boolean isLost() {
-    if (lossReason == null && !isStopped && Clock.now() >= lossDeadline) {
+    if (lossReason == null && !isStopped() && Clock.now() >= lossDeadline) {
       lose(Objects.requireNonNullElse(renewalError, "it was not renewed in time"), Log.LOSSES::warn);
     }
     return lossReason != null;
@@ -167,7 +175,8 @@ final class Tenure {
       lossReason = reason;
       Alarm.cancel(lossAlarm);
       stopSignal.countDown();
-      if (!isStopped) {
+      if (!isStopped()) {
+        state = State.LOST;
         signal.run();
       }
       react();
@@ -179,7 +188,7 @@ final class Tenure {
   /** Sets what tells the work of a loss. The thread that notices the loss runs it at once. */
   synchronized void setLossSignal(Runnable action) {
     signal = action;
-    if (isLost() && !isStopped) {
+    if (isLost() && !isStopped()) {
       action.run();
     }
   }
@@ -192,7 +201,7 @@ final class Tenure {
   }
 
   private void react() {
-    while (!isStopped && !reactions.isEmpty()) {
+    while (!isStopped() && !reactions.isEmpty()) {
       Lease.Reaction reaction = reactions.remove(0);
       runningReactions.add(Background.start(() -> {
         reaction.run();
@@ -207,7 +216,7 @@ final class Tenure {
   /** Notes the end of the work. Returns the reactions that have started. */
   synchronized List<CompletableFuture<?>> stop() {
     isLost(); // the time counts until now
-    isStopped = true;
+    state = isStopped() ? state : State.RELEASING;
     Alarm.cancel(lossAlarm);
     stopSignal.countDown();
     return runningReactions;
@@ -248,6 +257,11 @@ final class Tenure {
     } catch (UnknownHostException error) {
       return "localhost";
     }
+  }
+
+  /** The states of the design page. A tenure only moves forward in this order. */
+  private enum State {
+    ACQUIRING, HELD, LOST, RELEASING, ENDED
   }
 
   /** A transaction of the application that has passed a fence. */
