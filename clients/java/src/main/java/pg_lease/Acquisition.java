@@ -12,10 +12,11 @@ import pg_lease.Errors.InDoubt;
 import pg_lease.Session.Response;
 
 /**
- * Takes a lease in the caller's thread: tries, waits, and asks again after an error.
+ * Acquires a lease: makes an attempt, waits if the caller wants to, and retries after errors. It
+ * runs in the caller's thread, and needs no lock.
  *
- * <p>Invariant: an acquisition that fails releases what the server may have granted. An interrupt
- * ends it within about two seconds, and the release then goes on in the background.
+ * <p>Invariant: an acquisition that fails releases whatever the server may have granted. An
+ * interrupt ends it within about two seconds, and the release then continues in the background.
  */
 final class Acquisition {
   private final Components.Provider provider;
@@ -27,16 +28,20 @@ final class Acquisition {
   private final long waitDeadline;
   private final boolean isLock;
   private final Backoff backoff = new Backoff(Timeouts.BACKOFF);
-  private Connections connections; // of the tenure's Login
+  private Connections connections;
   private Waits.Position position;
-  private boolean shouldAttempt = true; // before a wait, which needs a connection of its own
-  private boolean mayHold; // one of the names, for all that the server has answered
+  // An attempt comes first, because a wait occupies a connection.
+  private boolean shouldAttempt = true;
+  private boolean mayHold; // The server may have granted at least one of the names.
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
   private long inDoubtDeadline;
   private boolean hasMetDroppedRole;
   private long cleanupTimeout = Timeouts.CLEANUP_TIMEOUT;
 
-  /** A request, unlike a leader, may have a connection of the pool while it waits. */
+  /**
+   * Creates an acquisition. The caller of a lock, unlike a leader, may have a connection of the
+   * pool checked out while it waits.
+   */
   Acquisition(Components.Provider provider, Waits waits, Tenures tenures, Tenure tenure, boolean isLock) {
     this.provider = provider;
     this.waits = waits;
@@ -48,9 +53,9 @@ final class Acquisition {
   }
 
   /**
-   * Returns false if the lease was not available within the wait, or if the run is not due.
+   * Returns false if the lease did not become available in time, or if the run is not due.
    *
-   * @param run null: the work is no run
+   * @param run null without the option once or oncePer
    */
   boolean acquire(Runs run) throws SQLException, InterruptedException {
     boolean isHeld = false;
@@ -97,7 +102,7 @@ final class Acquisition {
     }
   }
 
-  /** Sends statements that change nothing. They outlast the same errors as the wait does. */
+  /** Sends statements that change nothing, and retries them after the same errors as a wait. */
   private <T> T query(Purpose purpose, Query<T> statements)
       throws SQLException, InterruptedException {
     Connections.Use<T> use = session -> {
@@ -106,7 +111,8 @@ final class Acquisition {
         return statements.on(session, responseDeadline(Clock.now()));
       } catch (SQLException error) {
         if (session.mustNotWait && Errors.has(error, Errors.LOCKED)) {
-          inDoubtDeadline = began + timeouts.attemptTimeout(); // as long as another session would have waited
+          // Retry for as long as another session would have waited for the lock.
+          inDoubtDeadline = began + timeouts.attemptTimeout();
         }
         throw error;
       }
@@ -115,7 +121,7 @@ final class Acquisition {
         () -> tenure.components.calls.use(purpose, connectDeadline(), connections.connectSeconds, use));
   }
 
-  /** Goes on as the application's current user, whose transactions are going to pass the fence. */
+  /** Switches to the pool's current user, whose transactions will have to pass the fence. */
   private void followUser() {
     if (connections.isOutdated()) {
       tenures.move(tenure, provider.current());
@@ -124,8 +130,9 @@ final class Acquisition {
   }
 
   /**
-   * Returns whether a request depends on a pool that has given no connection since the call. Such
-   * requests may have all connections themselves, so their waits must end.
+   * Returns whether this looks like an application request, and its pool has provided no connection
+   * since the call began. Such requests may have checked out the whole pool themselves, so their
+   * waits must time out.
    */
   private boolean isStarved() {
     return connections.source.isBorrowing && connections.lastUse < began
@@ -141,7 +148,7 @@ final class Acquisition {
     if (isStarved()) {
       return Math.max(firstDeadline, now + Timeouts.SHARE_DELAY);
     }
-    // A short wait does not shorten the first login.
+    // A short wait does not shorten the timeout of the first connection.
     return Math.max(Math.max(waitDeadline, firstDeadline), now + timeouts.renewalConnectTimeout() * Timeouts.SECOND);
   }
 
@@ -171,7 +178,7 @@ final class Acquisition {
     return waits.await(condition, deadline);
   }
 
-  /** Two holders that wait for each other both renew, so their waits would last in silence. */
+  /** Two holders that wait for each other keep renewing, so nothing else would report it. */
   private void warnAboutDeadlock() {
     Tenure held = tenures.otherOfAcquirer(tenure);
     Tenure fenced = tenures.behindOwnFence();
@@ -185,7 +192,7 @@ final class Acquisition {
     }
   }
 
-  /** Repeats a step after errors, during the wait and for a while after a lost answer. */
+  /** Retries a step until the wait ends, or for longer while an attempt is in doubt. */
   private <T> T retry(Interruption.Step<T, SQLException> step)
       throws SQLException, InterruptedException {
     while (true) {
@@ -213,7 +220,7 @@ final class Acquisition {
           throw Errors.forCaller(error);
         }
         if (error instanceof InDoubt && now - started > Timeouts.BACKOFF_RESET_DELAY) {
-          backoff.reset(); // the server was there until now
+          backoff.reset(); // The server was reachable until now.
         }
         await(() -> false, backoff.next("take " + tenure.title(), error, deadline));
       }
@@ -263,12 +270,14 @@ final class Acquisition {
       if (timeouts.waitTimeout == 0 || !Errors.has(error, "42501")) {
         throw error;
       }
-      // A role may have the right to wait, but not to try.
+      // A role may have the privilege for lease_acquire, but not for lease_try.
       return sendWait(session, deadline, Duration.ZERO);
     }
   }
 
-  /** A try that an interrupt has cut short may reach the server after the first release. */
+  /**
+   * An interrupted attempt may reach the server after the first release, so a second one follows.
+   */
   private void releaseAgainAt(long deadline) {
     Alarm.at(deadline, () -> Background.run(() -> {
       if (!waits.isClosed()) {
@@ -282,20 +291,20 @@ final class Acquisition {
         tenure.subject(), tenure.owner, tenure.ttl(), Statements.interval(wait));
   }
 
-  /** All threads poll at the same moments, so that their tries share statements. */
+  /** All threads poll at the same moments, so that their attempts share a batch. */
   private Response poll() throws SQLException, InterruptedException {
     await(() -> false, Math.min(waitDeadline, (Clock.now() / Timeouts.POLL_INTERVAL + 1) * Timeouts.POLL_INTERVAL));
     return attempt(Kind.POLL);
   }
 
-  /** Returns null if the wait has ended without an answer, and has to go on. */
+  /** Waits in the server's queue. Returns null if the wait was cut short and has to start again. */
   private Response waitOnServer() throws SQLException, InterruptedException {
     long deadline = Math.min(connectDeadline(),
         Clock.now() + (connections.source.isBorrowing ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTimeout));
     try {
       return connections.use(Purpose.WAIT, deadline, connections.connectSeconds, this::waitOn);
     } catch (SQLException error) {
-      boolean isCancelled = Errors.has(error, "57014"); // statement_timeout is no outage
+      boolean isCancelled = Errors.has(error, "57014"); // A statement_timeout is not an outage.
       mayHold = mayHold || isCancelled || error instanceof InDoubt;
       if (error instanceof NoFreeConnection || Errors.has(error.getCause(), "53300")) {
         waits.revokeSlot(position);
@@ -333,8 +342,9 @@ final class Acquisition {
     } finally {
       if (!hasResponse) {
         mayHold = true;
-        session.cancel(response); // a release before its answer would miss a late grant
-        cleanupTimeout = response.isDone() ? Timeouts.CLEANUP_TIMEOUT : 0; // the cancel has used up the time
+        session.cancel(response); // A release before the response would miss a late grant.
+        // The caller does not wait again if cancelling has already timed out.
+        cleanupTimeout = response.isDone() ? Timeouts.CLEANUP_TIMEOUT : 0;
       }
     }
     if (isPoolShort) {
@@ -350,7 +360,7 @@ final class Acquisition {
     }
   }
 
-  /** Begins the tenure if the answer is a grant. */
+  /** Begins the tenure and returns true if the response is a grant. */
   private boolean handleResponse(Response response) throws SQLException, InterruptedException {
     if (response == null) {
       return false;
@@ -359,7 +369,7 @@ final class Acquisition {
     mayHold = mayHold || isGranted;
     long sent = response.sent();
     if (isGranted && Clock.now() - sent > timeouts.renewalInterval()) {
-      // The grant came at an unknown time since then. A renewal has a better one.
+      // The grant may be almost as old as the request, so a renewal restarts the TTL.
       sent = Clock.now();
       isGranted = (Boolean) executeOnce(sent + timeouts.ttl / 2, Statements.RENEW,
           tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
@@ -367,7 +377,7 @@ final class Acquisition {
     if (isGranted) {
       tenure.grant(response.value(), response.statements(), began);
       tenures.hold(tenure, sent);
-    } else if (mayHold && !tenure.isSingle()) { // some may be left
+    } else if (mayHold && !tenure.isSingle()) { // Some of the names may still be held.
       executeOnce(responseDeadline(Clock.now()),
           Statements.RELEASE_SEVERAL, tenure.array(), tenure.owner, null);
     }
@@ -383,7 +393,7 @@ final class Acquisition {
     });
   }
 
-  /** Statements whose answers must come by a time. */
+  /** Statements whose responses must arrive by a deadline. */
   private interface Query<T> {
     T on(Session session, long deadline) throws SQLException;
   }

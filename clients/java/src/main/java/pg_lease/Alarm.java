@@ -4,10 +4,12 @@ import java.util.TreeSet;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * Runs an action at a time of the {@link Clock}. One thread serves all alarms, while there are any.
+ * Runs an action at a time of the {@link Clock}. Any thread may set or cancel an alarm. One thread,
+ * the clock's thread, fires all of them, and exits when there are none. The lock of the class
+ * protects the static fields.
  *
- * <p>Invariant: an action only sets flags, interrupts threads, and hands tasks to the
- * {@link Background}. So each work learns of its loss in time.
+ * <p>Invariant: an action never blocks. It only sets flags, interrupts threads, and hands tasks to
+ * the {@link Background}, so every loss is signalled on time.
  */
 final class Alarm implements Comparable<Alarm> {
   private static final TreeSet<Alarm> PENDING = new TreeSet<>();
@@ -39,7 +41,7 @@ final class Alarm implements Comparable<Alarm> {
     return alarm;
   }
 
-  /** Returns false if it is too late, or if the alarm is null. */
+  /** Returns false if the alarm has already fired, or is null. */
   static synchronized boolean cancel(Alarm alarm) {
     return alarm != null && PENDING.remove(alarm);
   }
@@ -62,10 +64,10 @@ final class Alarm implements Comparable<Alarm> {
     }
   }
 
-  /** Returns an action that is due, a pause, or null if the thread has to end. */
+  /** Returns an action that is due, an action that sleeps, or null if the thread should exit. */
   private static synchronized Runnable nextStep() {
     if (PENDING.isEmpty()) {
-      if (countWhenIdle == count) { // no alarm was set during the last pause
+      if (countWhenIdle == count) { // No alarm was set during the last sleep.
         thread = null;
         return null;
       }
@@ -75,7 +77,7 @@ final class Alarm implements Comparable<Alarm> {
     long next = PENDING.isEmpty() ? Timeouts.NEVER : PENDING.first().time;
     long pause = Math.min(next - now, Timeouts.MAX_SLEEP);
     wakesAt = now + pause;
-    Thread.interrupted(); // means nothing here, and would end each pause at once
+    Thread.interrupted(); // A pending interrupt would end every sleep immediately.
     return pause <= 0 ? PENDING.pollFirst().action : () -> LockSupport.parkNanos(pause);
   }
 

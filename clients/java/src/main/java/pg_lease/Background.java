@@ -12,11 +12,11 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
-/** Runs tasks that may block in other threads. These threads end when they are idle. */
+/** Runs tasks that may block on daemon threads, which exit when idle. Any thread may call it. */
 final class Background {
   private static final ThreadPoolExecutor THREADS = new ThreadPoolExecutor(0, Integer.MAX_VALUE,
       Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Background::thread);
-  // Starts the tasks of the alarms, whose own thread must not wait for a new thread.
+  // Creating a thread can take long, so this executor does it on behalf of the clock's thread.
   private static final ThreadPoolExecutor STARTER = new ThreadPoolExecutor(0, 1,
       Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), Background::thread);
 
@@ -54,12 +54,12 @@ final class Background {
     return result;
   }
 
-  /** Returns whether a call has ended by that time. An interrupt stays pending. */
+  /** Waits like {@link #await}, but leaves an interrupt pending instead of throwing. */
   static boolean endsBy(Future<?> call, long time) {
     return call.isDone() || Interruption.defer(() -> await(call, time));
   }
 
-  /** Returns whether a call has ended by that time. */
+  /** Waits for a call until that time, and returns whether it has finished. */
   static boolean await(Future<?> call, long time) throws InterruptedException {
     try {
       call.get(time - Clock.now(), TimeUnit.NANOSECONDS);
@@ -69,9 +69,9 @@ final class Background {
     }
   }
 
-  /** Runs tasks one after the other, so that their number does not add threads. */
+  /** Runs tasks in order on one thread at a time. Its lock protects the queue. */
   static final class Serial {
-    private final Queue<Runnable> tasks = new ArrayDeque<>(); // the first one runs
+    private final Queue<Runnable> tasks = new ArrayDeque<>(); // The first task is running.
     private final int capacity;
 
     Serial(int capacity) {
@@ -90,7 +90,7 @@ final class Background {
       return true;
     }
 
-    /** Waits for the tasks that are in the queue now, at most until that time. */
+    /** Waits for the tasks that are queued now, up to a deadline. */
     void finish(long until) {
       CompletableFuture<Void> reached = new CompletableFuture<>();
       if (run(() -> reached.complete(null))) {
@@ -102,7 +102,7 @@ final class Background {
       for (Runnable task = first; task != null; task = next()) {
         try {
           task.run();
-        } catch (Throwable error) { // The next tasks must run. The log may be what has failed.
+        } catch (Throwable error) { // The log may be what has failed, so it is not used here.
           error.printStackTrace();
         }
       }

@@ -1,6 +1,6 @@
 package pg_lease;
 
-/** Paces the repetitions of a call that fails. Only its first error is logged. */
+/** Paces the retries of a failing call, and logs its first error. One thread uses it at a time. */
 final class Backoff {
   private final long minDelay;
   private int errors;
@@ -10,7 +10,7 @@ final class Backoff {
     this.minDelay = minDelay;
   }
 
-  /** Logs the first error. Returns when to repeat the call, like the method below. */
+  /** Logs the error if it is the first, and returns the time of the next attempt. */
   long next(String what, Throwable error, long deadline) {
     if (errors == 0) {
       Log.FAILED_CALLS.warn("could not " + what + ": " + Errors.oneLine(error), null);
@@ -19,8 +19,8 @@ final class Backoff {
   }
 
   /**
-   * Returns when to repeat the call. The first time, that is at once. Then the pauses get longer,
-   * but leave time for some more tries before the limit.
+   * Returns the time of the next attempt. The first retry is immediate. The delays then grow, but
+   * leave time for several more attempts before the deadline.
    */
   long next(long deadline) {
     long now = Clock.now();

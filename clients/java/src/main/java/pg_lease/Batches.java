@@ -14,20 +14,24 @@ import pg_lease.Errors.InDoubt;
 import pg_lease.Session.Response;
 
 /**
- * Sends the tries and releases of concurrent callers as one statement, with one commit.
+ * Combines the attempts and releases of concurrent callers into one statement with one commit.
  *
- * <p>Invariant: a call gets the answer that it would have got alone, or it is then sent alone. A
- * thread of the library sends each batch, so no caller's interrupt or time limit reaches another.
+ * <p>Invariant: a call either gets the response that it would have got alone, or is sent again
+ * alone.
+ *
+ * <p>Any thread may queue a call. A background thread, the sender, sends each batch, so that one
+ * caller's interrupt or timeout cannot affect another. The lock of this object protects the queue
+ * and the counters, and is never held during a statement.
  */
 final class Batches {
-  private static final int MAX_SIZE = 64; // a transaction's usual share of the server's lock table
-  private static final int RELEASES_EVERY = 4; // batches
+  private static final int MAX_SIZE = 64; // This is the default of max_locks_per_transaction.
+  private static final int RELEASES_EVERY = 4; // Every fourth batch has only releases.
 
   private final Connections connections;
   private final Calls calls;
-  private final int maxStatements; // statements that may be under way
+  private final int maxStatements;
 
-  // Guarded by this object
+  // These fields are guarded by this object.
   private final Set<Call> unsent = new LinkedHashSet<>();
   private int soloCalls;
   private int senders;
@@ -41,7 +45,7 @@ final class Batches {
   }
 
   /**
-   * Returns the answer to a call: a token or null for a try, and a Boolean for a release.
+   * Returns the response to a call: a token or null for an attempt, and a Boolean for a release.
    *
    * @param single sends the call alone
    */
@@ -60,7 +64,7 @@ final class Batches {
     return response != null ? response : sendAlone(call, single);
   }
 
-  /** Queues calls whose caller does not wait. It has to read each call when all are answered. */
+  /** Queues calls without waiting. When the future completes, the caller must read each call. */
   synchronized CompletableFuture<Void> submit(List<Call> queued) {
     unsent.addAll(queued);
     startSenderIfNeeded();
@@ -82,7 +86,8 @@ final class Batches {
   }
 
   private synchronized boolean join(Call call) {
-    // The way through another thread pays only for a call that would wait, or go that way anyway.
+    // Handing a call to the sender is worthwhile only if the call would otherwise have to wait, or
+    // would need another thread anyway.
     boolean shouldBatch = senders > 0 || soloCalls >= maxStatements || Interruption.closesSockets();
     if (!call.tenure.isSingle() || call.kind != Kind.POLL && !(shouldBatch && isSupported())) {
       soloCalls++;
@@ -115,12 +120,12 @@ final class Batches {
         call.isAbandoned = true;
         throw error;
       }
-      Thread.currentThread().interrupt(); // the caller has to see a grant to release it
+      Thread.currentThread().interrupt(); // The caller has to see a grant to release it.
       return call.read();
     }
   }
 
-  /** Waits within the caller's own time limits. Returns null if the call has to go alone. */
+  /** Waits until the call's own deadlines. Returns null if the call has to be sent alone. */
   private Response await(Call call) throws SQLException, InterruptedException {
     while (!call.response.isDone()) {
       long now = Clock.now();
@@ -153,7 +158,7 @@ final class Batches {
       } catch (InDoubt error) {
         inDoubt = Errors.forCaller(error);
       } catch (SQLException | InterruptedException | RuntimeException | Error error) {
-        // One call may be the cause. Each finds out alone.
+        // A single call may have caused the error, so each is sent again alone.
         fill(batch);
       }
       isSlow = !Alarm.cancel(slow);
@@ -173,14 +178,14 @@ final class Batches {
     return shouldContinue;
   }
 
-  /** Moves the oldest calls into a batch that has none yet, with the releases first. */
+  /** Moves the oldest calls into the batch, releases first, unless it has already been filled. */
   private synchronized void fill(List<Call> batch) {
     if (!batch.isEmpty()) {
       return;
     }
     long now = Clock.now();
-    // Releases by themselves wait for no disk. Callers that repeat then fall into step, so that all
-    // their tries share one commit.
+    // A batch of only releases needs no WAL flush. It also brings callers that loop into step, so
+    // that all their attempts share one commit.
     boolean isForReleases = ++batchCount % RELEASES_EVERY == 0
         && unsent.stream().anyMatch(call -> call.kind == Kind.RELEASE);
     for (Iterator<Call> all = unsent.iterator(); all.hasNext() && batch.size() < MAX_SIZE;) {
@@ -194,7 +199,7 @@ final class Batches {
     }
   }
 
-  /** Returns null if each call has to go alone. */
+  /** Returns null if each call has to be sent alone. */
   private Response send(Session session, List<Call> batch) throws SQLException {
     fill(batch);
     long until = Long.MIN_VALUE;
@@ -222,7 +227,7 @@ final class Batches {
     }
   }
 
-  /** Wakes the callers, and lets them run, because many are about to join the next batch. */
+  /** Wakes the callers and yields to them, because many are about to join the next batch. */
   private static void deliver(List<Call> batch, Response response, SQLException inDoubt) {
     AtomicInteger unread = new AtomicInteger(batch.size());
     for (int i = 0; i < batch.size(); i++) {
@@ -239,17 +244,17 @@ final class Batches {
     }
   }
 
-  /** A poll is a try that goes in a batch even if it is alone, or if the server is old. */
+  /** A poll is an attempt that is batched even if it is alone, or if the server is old. */
   enum Kind {
     TRY, POLL, RELEASE
   }
 
-  /** A try or release of one name of a tenure. */
+  /** An attempt or a release for one name of a tenure. */
   static final class Call {
     final String name;
     volatile long sent = Timeouts.NEVER;
-    boolean isAbandoned; // by its caller, although it was sent
-    boolean isLocked; // its batch has skipped it, because it would have had to wait
+    boolean isAbandoned; // The caller left after the call had been sent.
+    boolean isLocked; // The batch skipped the call, because it would have had to wait for a lock.
 
     private final CompletableFuture<Response> response = new CompletableFuture<>();
     private final Kind kind;
@@ -257,14 +262,14 @@ final class Batches {
     private final String interval;
     private final long connectDeadline;
     private final LongUnaryOperator responseDeadline;
-    private AtomicInteger unread; // callers of its batch
+    private AtomicInteger unread; // This counts the callers of the batch that have yet to wake up.
     private SQLException inDoubt;
 
     /**
      * Describes a call.
      *
-     * @param interval the ttl or keep, as an interval
-     * @param responseDeadline gives the time limit of a statement that is sent at a time
+     * @param interval the TTL of an attempt, or the option keep of a release
+     * @param responseDeadline maps the time of sending to the deadline for the response
      */
     Call(Kind kind, Tenure tenure, String name, String interval, long connectDeadline,
         LongUnaryOperator responseDeadline) {
@@ -276,7 +281,7 @@ final class Batches {
       this.responseDeadline = responseDeadline;
     }
 
-    /** Runs an action after the batch of this try, unless the server has surely granted nothing. */
+    /** Runs an action after the batch of this attempt, if the server may have granted the lease. */
     void ifGranted(Runnable action) {
       response.thenAccept(result -> {
         if (inDoubt != null || result != null && result.value() != null) {
@@ -292,7 +297,7 @@ final class Batches {
       return number == 0 ? null : number;
     }
 
-    /** Returns the answer of the batch, or null if the call has to go alone. */
+    /** Returns this call's part of the response, or null if the call has to be sent alone. */
     Response read() throws InDoubt {
       unread.decrementAndGet();
       if (inDoubt != null) {

@@ -8,7 +8,10 @@ import java.util.function.ToLongFunction;
 import pg_lease.Connections.Purpose;
 import pg_lease.Errors.ConnectionError;
 
-/** Limits how many short statements are under way, and repeats those that may be repeated. */
+/**
+ * Limits how many short statements run at once, and retries those that are safe to retry. Any
+ * thread may call it, and blocks while it waits for a slot, a session and the server.
+ */
 final class Calls {
   private final Connections connections;
   private final Semaphore slots;
@@ -19,9 +22,10 @@ final class Calls {
   }
 
   /**
-   * Makes a call, if there is a session by that time, and within the time for a login.
+   * Runs a call on a session. Fails if none is available by the deadline or within the connect
+   * timeout.
    *
-   * @param seconds for a new connection
+   * @param seconds the driver's timeout for a new connection
    */
   <T> T use(Purpose purpose, long until, int seconds, Connections.Use<T> call)
       throws SQLException, InterruptedException {
@@ -37,14 +41,14 @@ final class Calls {
     }
   }
 
-  /** Sends a statement once. The connection and the answer must come by that time. */
+  /** Sends a statement once. The deadline covers both the connection and the response. */
   private Object execute(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
     return use(Purpose.CALL, until, timeouts.renewalConnectTimeout(),
         session -> session.execute(until, statement, values)).value();
   }
 
-  /** Sends a statement until the server answers, or until that time. */
+  /** Retries a statement until the server responds or the deadline passes. */
   Object executeWithRetry(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
     Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
@@ -53,9 +57,9 @@ final class Calls {
   }
 
   /**
-   * Repeats a step after errors that may pass, until the deadline, which may move.
+   * Retries a step after transient errors until the deadline, which may move.
    *
-   * @param nextAttempt gives the time of the next try
+   * @param nextAttempt returns the time of the next attempt after an error
    */
   Object retry(LongSupplier deadline, ToLongFunction<SQLException> nextAttempt,
       Interruption.Step<Object, SQLException> step) throws SQLException, InterruptedException {
@@ -75,7 +79,7 @@ final class Calls {
         : Errors.has(error, "40", "53", "57", "25006", Errors.LOCKED);
   }
 
-  /** Returns false as soon as that time is past the deadline. */
+  /** Sleeps until that time. Returns false as soon as the deadline comes before it. */
   private static boolean sleep(long until, LongSupplier deadline) throws InterruptedException {
     while (until < deadline.getAsLong()) {
       long left = until - Clock.now();

@@ -6,22 +6,23 @@ import java.nio.file.Path;
 import java.util.function.LongSupplier;
 
 /**
- * A clock that cannot be set, and that also runs while the machine is suspended.
+ * A monotonic clock that keeps counting while the machine is suspended.
  *
- * <p>Java has only clocks with one of these properties. If they move apart, the machine was
- * suspended, or its time was set. Linux then tells the time since its start, but reading that is
- * slow.
+ * <p>Java's monotonic clock stops during a suspension, and its wall clock can be set. When the two
+ * drift apart, this class reads Linux's uptime, which is correct in both cases but slow to read.
+ *
+ * <p>Any thread may read the clock. Its lock protects only that comparison.
  */
 final class Clock {
   private static final long TOLERANCE = 10 * Timeouts.MILLISECOND;
   private static final Clock SYSTEM =
       new Clock(System::nanoTime, System::currentTimeMillis, Clock::uptime);
 
-  private final LongSupplier awake; // in nanoseconds; stands still while the machine is suspended
-  private final LongSupplier calendar; // in milliseconds; may be set
-  private final LongSupplier uptime; // in nanoseconds; slow
+  private final LongSupplier awake; // It counts nanoseconds, and stops during a suspension.
+  private final LongSupplier calendar; // It counts milliseconds, and may be set.
+  private final LongSupplier uptime; // It counts nanoseconds.
   private volatile long suspended;
-  private volatile long difference; // between the first two clocks
+  private volatile long difference; // This is calendar minus awake, as of the last comparison.
 
   Clock(LongSupplier awake, LongSupplier calendar, LongSupplier uptime) {
     this.awake = awake;
@@ -62,7 +63,7 @@ final class Clock {
     try {
       String seconds = Files.readString(Path.of("/proc/uptime")).split(" ")[0];
       return (long) (Double.parseDouble(seconds) * Timeouts.SECOND);
-    } catch (IOException error) { // not Linux
+    } catch (IOException error) { // Other systems have no such file.
       return 0;
     }
   }

@@ -14,42 +14,52 @@ import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Errors.ConnectionError;
 
 /**
- * Lends sessions to the renewer, the calls and the waits of a {@link Components}.
+ * Hands out sessions to the renewer, the calls and the waiters of one database user.
  *
- * <p>Invariant: while a lease is held or awaited, the last session is not given away. Renewals go
- * first on that session, and calls use it if no other comes at once. So a full pool or server costs
- * no lease. Other sessions go back to their pool, or are {@link Idle}.
+ * <p>A request gets an {@link Idle} session if there is one. Otherwise it queues while a background
+ * thread asks the {@link Source}, which connects or borrows as the {@link Policy} decides.
  *
- * <p>When the source has a new user, this object is outdated. Its leases then share the last
- * session, because the new user may lack the right to renew and release them.
+ * <p>Invariant: while a lease is held or awaited, one session stays reserved. Renewals have
+ * priority on it, and calls use it only if they get no other, so a full pool or server costs no
+ * lease.
+ *
+ * <p>When the source switches to another user, this object becomes outdated. Its leases then share
+ * the reserved session, because the new user may lack the privileges to renew and release them.
+ *
+ * <p>Any thread may call it. Its lock protects the queue, the reserved session and the counters,
+ * and is never held while connecting or during a statement.
  */
 final class Connections {
   final Source source;
   final Policy policy;
-  final int connectSeconds; // the driver's limit for a call that holds nothing yet
-  final long connectTimeout; // until a call has a session
-  final AtomicReference<Statements> statements = new AtomicReference<>(); // null: unknown
+  final int connectSeconds; // The driver gets this timeout while nothing is held.
+  final long connectTimeout; // A call waits this long for a session.
+  // It holds null until a session has found the installation.
+  final AtomicReference<Statements> statements = new AtomicReference<>();
   volatile boolean isRenewing;
-  volatile long lastUse = Long.MIN_VALUE; // of a session
+  volatile long lastUse = Long.MIN_VALUE; // A call last finished with a session at this time.
 
   private final long created = Clock.now();
   private final Object user;
-  private final Object idleKey; // of the idle sessions
+  private final Object idleKey;
   private volatile long maxIdle;
-  private volatile long idleUntil = Long.MIN_VALUE; // of the session that was left idle last
-  private volatile boolean isPoolSuspect; // since the last renewal that had an answer
+  // The latest idle session is closed at this time.
+  private volatile long idleUntil = Long.MIN_VALUE;
+  private volatile boolean isPoolSuspect; // A session has broken since the last successful renewal.
   private volatile boolean isOutdated;
   private volatile CompletableFuture<Void> limitCheck = CompletableFuture.completedFuture(null);
   private volatile long limitCheckDeadline = Long.MIN_VALUE;
 
-  // Guarded by this object
-  private final Deque<Request> requests = new ArrayDeque<>(); // that wait for a session
-  private final Deque<Long> openings = new ArrayDeque<>(); // since when the source is being asked
-  private final Set<Request> connectingWaiters = new HashSet<>(); // waits that take no other session
-  private final Set<Session> waiterSessions = new HashSet<>(); // lent to waits
+  // These fields are guarded by this object.
+  private final Deque<Request> requests = new ArrayDeque<>();
+  // It has the start time of each pending request to the source.
+  private final Deque<Long> openings = new ArrayDeque<>();
+  // These waiters accept only the connection that is being opened for them.
+  private final Set<Request> connectingWaiters = new HashSet<>();
+  private final Set<Session> waiterSessions = new HashSet<>();
   private final int[] inUse = new int[Purpose.values().length];
   private Session reserved;
-  private int tenures; // from their call to their release
+  private int tenures; // A tenure counts from its first attempt until its release.
   private long refusedUntil = Long.MIN_VALUE;
   private long nextPoolCheck = Long.MIN_VALUE;
   private boolean isWatchingBorrowed;
@@ -60,10 +70,11 @@ final class Connections {
     policy = source.policy;
     int seconds = Math.max(source.connectTimeout(), Timeouts.CONNECT_TIMEOUT_SECONDS);
     connectTimeout = seconds * Timeouts.SECOND;
-    connectSeconds = seconds + 1; // the call gives up before the driver, and so names the cause
+    // The call times out before the driver, so that its error can name the cause.
+    connectSeconds = seconds + 1;
     user = source.user();
     idleKey = Arrays.asList(source.identity, user);
-    maxIdle = 2L * connections; // as many again for waits
+    maxIdle = 2L * connections; // Waiters may leave as many idle sessions as calls.
   }
 
   boolean isOutdated() {
@@ -73,16 +84,16 @@ final class Connections {
     return isOutdated;
   }
 
-  /** Notes that the application has a new user, although the source may not tell. */
+  /** Marks this object as outdated, even if the source does not show its new user. */
   void outdate() {
     isOutdated = true;
     Background.run(this::close);
   }
 
   /**
-   * Lends a session to a call, if there is one by that time.
+   * Runs a call on a session. Fails if none is available by the deadline.
    *
-   * @param seconds for a new connection
+   * @param seconds the driver's timeout for a new connection
    */
   <T> T use(Purpose purpose, long until, int seconds, Use<T> call)
       throws SQLException, InterruptedException {
@@ -114,7 +125,8 @@ final class Connections {
   }
 
   private Session take(Request request, long until) throws ConnectionError, InterruptedException {
-    if (!limitCheck.isDone()) { // its session is about to be free, so no second one is needed
+    if (!limitCheck.isDone()) {
+      // The check is about to free its session, which saves a new connection.
       Background.await(limitCheck, Math.min(limitCheckDeadline, until));
     }
     boolean connects = request.purpose == Purpose.WAIT && connectForWaiter(request);
@@ -137,7 +149,7 @@ final class Connections {
     }
   }
 
-  /** Returns whether the wait gets a login, because its loan would be in the application's way. */
+  /** Starts to connect and returns true if the waiter would otherwise crowd the pool. */
   private synchronized boolean connectForWaiter(Request waiter) {
     int borrowed = (int) waiterSessions.stream().filter(session -> session.isBorrowed).count();
     int queued = (int) requests.stream().filter(each -> each.purpose == Purpose.WAIT).count();
@@ -168,7 +180,7 @@ final class Connections {
     return isAwaited;
   }
 
-  /** Returns the error for a call that has waited for a session in vain. */
+  /** Returns the error for a call that has timed out waiting for a session. */
   NoFreeConnection shortage() {
     return new NoFreeConnection("no connection became available in time: " + source.shortage(), null);
   }
@@ -201,12 +213,12 @@ final class Connections {
     return isRenewing && inUse(Purpose.RENEWAL) == 0;
   }
 
-  /** Returns whether a statement has waited long enough to take the renewer's session. */
+  /** Returns whether a statement has waited long enough to use the reserved session. */
   private boolean hasNoOtherSession(Purpose purpose) {
     return purpose != Purpose.WAIT && isSourceStalled(purpose == Purpose.RUN ? Timeouts.RUN_SHARE_DELAY : Timeouts.SHARE_DELAY);
   }
 
-  /** Returns whether the source gives no connection within that time. */
+  /** Returns whether the source is failing, or has provided no connection for that long. */
   private boolean isSourceStalled(long delay) {
     long now = Clock.now();
     return isOutdated || now < refusedUntil
@@ -243,7 +255,7 @@ final class Connections {
     }
   }
 
-  /** Asks the source, unless enough recent openings are under way. */
+  /** Asks the source for a connection, unless enough recent requests to it are pending. */
   private void openFor(Request request) {
     if (isOutdated && (reserved != null || Arrays.stream(inUse).sum() > 0)) {
       return;
@@ -256,12 +268,12 @@ final class Connections {
     }
   }
 
-  /** Returns whether this is a renewal whose usual session is lost, or hangs in a count. */
+  /** Returns whether this is a renewal whose session has broken, or hangs in a limit check. */
   private boolean suspectsPool(Request request) {
     return request.purpose == Purpose.RENEWAL && (isPoolSuspect || !limitCheck.isDone());
   }
 
-  /** Another thread connects, because Spring may answer this one with its open transaction. */
+  /** Connects in another thread, because Spring may give this one its open transaction. */
   private void open(Request request) {
     Long began = Clock.now();
     openings.addLast(began);
@@ -296,10 +308,10 @@ final class Connections {
     requests.stream().filter(each -> each.refusal == null).findFirst().ifPresent(this::openFor);
   }
 
-  /** Takes back a session that was lent for that purpose. Null: it was not lent. */
+  /** Takes back a session that was used for that purpose, which is null for a new session. */
   private void giveBack(Session session, Purpose purpose) {
     Session spare = assignOrReserve(session, purpose);
-    if (session.isBroken()) { // the others probably share its fault
+    if (session.isBroken()) { // The other sessions are now suspect.
       isPoolSuspect = true;
       Idle.close(idleKey);
       dropReserved(true);
@@ -314,21 +326,21 @@ final class Connections {
       return false;
     }
     long now = Clock.now();
-    // A young object may be made for one request, so its connections close soon.
+    // A new Leases object may exist for only one request, so its connections close sooner.
     long idleTimeout = Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
     long until = Math.min(session.lastUse + idleTimeout, session.retireAt);
     idleUntil = until;
     return now < until && Idle.put(idleKey, session, maxIdle, until);
   }
 
-  /** Passes a session to the first request, or keeps it. Returns a spare session, or null. */
+  /** Assigns a session to the first request, or reserves it. Returns a spare session, or null. */
   private synchronized Session assignOrReserve(Session session, Purpose purpose) {
     if (purpose != null) {
       inUse[purpose.ordinal()]--;
       waiterSessions.remove(session);
     }
     if (session.isUnusable()) {
-      if (isOutdated) { // its requests have waited for this session
+      if (isOutdated) { // The queued requests have been waiting for this session.
         openForNext();
       }
       return session;
@@ -348,14 +360,14 @@ final class Connections {
     }
     final Session replaced = takeReserved();
     reserved = session;
-    if (purpose == null) { // a request may have opened it
+    if (purpose == null) { // The session may have been opened for a request that is still queued.
       openForNext();
     }
     watchBorrowed();
     return replaced;
   }
 
-  /** Logs in to replace a kept session as soon as the application needs its whole pool. */
+  /** Replaces a borrowed reserved session as soon as the application needs its whole pool. */
   private void watchBorrowed() {
     if (isWatchingBorrowed || reserved == null || !reserved.isBorrowed || !policy.mayPreferPool()) {
       return;
@@ -372,7 +384,7 @@ final class Connections {
     watchBorrowed();
   }
 
-  /** Asks the source without a request, unless an opening is under way. */
+  /** Asks the source for a connection that no request needs yet, unless one is pending. */
   private void openSpare() {
     if (openings.isEmpty() && !isOutdated()) {
       Request placeholder = new Request(Purpose.WAIT, connectSeconds);
@@ -381,7 +393,7 @@ final class Connections {
     }
   }
 
-  /** Other processes can fill a CONNECTION LIMIT at any time, or stop filling it. */
+  /** Other processes can fill or free a CONNECTION LIMIT at any time. */
   private synchronized void scheduleLimitCheck() {
     if (!isLimitCheckScheduled && policy.hasLimit()) {
       isLimitCheckScheduled = true;
@@ -389,7 +401,7 @@ final class Connections {
     }
   }
 
-  /** Counts the server's connections. Under a tight limit, gives up those that it can spare. */
+  /** Checks the limit. If the pool is now preferred, gives up the library's own connections. */
   private void checkLimit() {
     boolean isInUse;
     synchronized (this) {
@@ -430,7 +442,7 @@ final class Connections {
     }
     long idleSince = free.lastUse;
     source.checkLimit(free);
-    free.lastUse = idleSince; // the counts must not keep an idle connection open
+    free.lastUse = idleSince; // The checks must not keep an idle connection open.
     giveBack(free, Purpose.CALL);
     done.complete(null);
     return true;
@@ -440,7 +452,7 @@ final class Connections {
     return reserved != null && policy.shouldReplaceOwn(reserved);
   }
 
-  /** Counts tenures that begin or end. No session is kept after the last of them. */
+  /** Counts tenures that begin or end. No session stays reserved after the last one. */
   void addTenures(int delta) {
     synchronized (this) {
       tenures += delta;
@@ -464,8 +476,8 @@ final class Connections {
   }
 
   /**
-   * Returns whether a wait has to give up its borrowed session. Waiters ask from time to time. So
-   * the library ends up with one connection of a pool that has no other, and calls can use it.
+   * Returns whether a waiter has to give up its borrowed session. Waiters check this regularly, so
+   * that the library ends up with only one connection of an exhausted pool, which calls can use.
    */
   synchronized boolean isPoolShort() {
     boolean mayPreferPool = policy.mayPreferPool();
@@ -474,14 +486,14 @@ final class Connections {
     }
     nextPoolCheck = Clock.now() + Timeouts.CHECK_INTERVAL;
     boolean hasSeveral = inUse(Purpose.WAIT) > 1 || reserved != null || isRenewing;
-    if (hasSeveral && !mayPreferPool) { // there, the answer could be a login
-      openSpare(); // shows whether the pool has a connection
+    if (hasSeveral && !mayPreferPool) { // With HikariCP, this could open an own connection.
+      openSpare(); // This shows whether the pool has a free connection.
     }
     boolean isShort = isSourceStalled(Timeouts.SHARE_DELAY) || mayPreferPool && policy.isPoolAwaited();
     return isShort && (hasSeveral || !requests.isEmpty()) || policy.shouldReplaceBorrowed();
   }
 
-  /** Keeps no idle session from now on. Work that still runs can release its lease. */
+  /** Keeps no idle sessions from now on. Callbacks that still run can release their leases. */
   void close() {
     maxIdle = 0;
     Idle.close(idleKey);
@@ -489,7 +501,7 @@ final class Connections {
 
   enum Purpose {
     RENEWAL, CALL, WAIT,
-    /** A call about runs. It can wait for their table, where renewals would pass. */
+    /** A call about runs, which can block on their table although renewals would not. */
     RUN
   }
 
@@ -502,7 +514,7 @@ final class Connections {
     final CompletableFuture<Session> result = new CompletableFuture<>();
     final Purpose purpose;
     final int seconds;
-    ConnectionError refusal; // of its own connection
+    ConnectionError refusal; // The server has refused the connection for this request.
 
     Request(Purpose purpose, int seconds) {
       this.purpose = purpose;

@@ -5,22 +5,22 @@ import java.util.Objects;
 import java.util.stream.Stream;
 import org.postgresql.util.PSQLException;
 
-/** Tells what an error of the driver means, and has the errors that stay inside the library. */
+/** Classifies the driver's errors, and defines the errors that stay inside the library. */
 final class Errors {
   static final String LOCKED = "55P03";
 
   private Errors() {
   }
 
-  /** Returns whether the SQLSTATE begins with one of these texts. */
+  /** Returns whether the SQLSTATE begins with one of these prefixes. */
   static boolean has(Throwable error, String... states) {
     return error instanceof SQLException refusal
         && Stream.of(states).anyMatch(String.valueOf(refusal.getSQLState())::startsWith);
   }
 
   /**
-   * Returns whether the same statement would fail again. Without a SQLSTATE, the driver has refused
-   * it.
+   * Returns whether a retry would fail in the same way. An error without a SQLSTATE means that the
+   * driver has rejected the statement.
    */
   static boolean isPermanent(SQLException error) {
     String state = error.getSQLState();
@@ -30,12 +30,13 @@ final class Errors {
 
   /** Returns whether the server refuses the user, the password or the database. */
   static boolean isAuthError(SQLException error) {
-    return has(error.getCause(), "28", "3D", "08004"); // 08004: no password
+    return has(error.getCause(), "28", "3D", "08004"); // 08004 means that the password is missing.
   }
 
-  /** Returns whether a connection has failed although the server or the pool is there. */
+  /** Returns whether connecting has failed although the server or the pool is reachable. */
   static boolean isRefusal(Throwable error) {
-    return has(error, "53", "28", "08004", "08P01") || isFromPool(error); // 08P01: pgbouncer
+    // 08P01 comes from pgbouncer.
+    return has(error, "53", "28", "08004", "08P01") || isFromPool(error);
   }
 
   /** Returns whether the role of the session no longer exists. */
@@ -44,14 +45,14 @@ final class Errors {
         && "GetUserNameFromId".equals(serverError.getServerErrorMessage().getRoutine());
   }
 
-  /** A pool that is full or closed has no SQLSTATE to tell. */
+  /** The error of a full or closed pool has no SQLSTATE. */
   private static boolean isFromPool(Throwable error) {
     return error instanceof SQLException && Stream.iterate(error, Objects::nonNull,
         Throwable::getCause).limit(10).noneMatch(cause -> cause instanceof SQLException refusal
             && refusal.getSQLState() != null);
   }
 
-  /** Returns the error for a connection that has failed. */
+  /** Wraps an error that occurred while connecting. */
   static ConnectionError connectionError(Throwable error) {
     return isFromPool(error)
         ? new NoFreeConnection(error.getMessage(), error) : new ConnectionError(error.getMessage(), error);
@@ -76,7 +77,7 @@ final class Errors {
     return origin;
   }
 
-  /** There is no connection, so the server was not asked. */
+  /** The statement has no response, because there is no working connection. */
   static class ConnectionError extends SQLException {
     private static final long serialVersionUID = 1L;
 
@@ -85,7 +86,7 @@ final class Errors {
     }
   }
 
-  /** No connection came in time, or the pool has none. */
+  /** No connection became available in time, so the statement was not sent. */
   static final class NoFreeConnection extends ConnectionError {
     private static final long serialVersionUID = 1L;
 
@@ -94,7 +95,7 @@ final class Errors {
     }
   }
 
-  /** The connection was lost before the answer. The server may have done what it was asked. */
+  /** The statement was sent, but its response was lost, so it may have taken effect. */
   static final class InDoubt extends ConnectionError {
     private static final long serialVersionUID = 1L;
 

@@ -4,11 +4,14 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.function.Consumer;
 
-/** Passes events to the application's function, in their order and in a separate thread. */
+/**
+ * Delivers events to the application's listener, in order and on a separate thread. Any thread may
+ * send an event, and none blocks: if the queue is full, the event is dropped.
+ */
 final class Events {
-  private static final int CAPACITY = 30_000; // a round of renewals may have 10,000
+  private static final int CAPACITY = 30_000; // One round of renewals may produce 10,000 events.
 
-  private final Consumer<LeaseEvent> listener; // or null
+  private final Consumer<LeaseEvent> listener; // It is null without onEvent.
   private final Background.Serial queue = new Background.Serial(CAPACITY);
   private final Log.Topic errors = new Log.Topic();
   private final Log.Topic drops = new Log.Topic();
@@ -17,7 +20,7 @@ final class Events {
     this.listener = listener;
   }
 
-  /** Reports an event for each lease, with the latency since that time. Never waits. */
+  /** Queues an event for each lease, with the latency since that time. */
   void send(String kind, Map<String, Long> tokens, long since) {
     if (listener == null) {
       return;
@@ -39,7 +42,7 @@ final class Events {
     }
   }
 
-  /** Waits for the events so far, at most until that time. */
+  /** Waits for the events that are queued now, up to a deadline. */
   void finish(long until) {
     if (listener != null) {
       queue.finish(until);

@@ -4,11 +4,14 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** Lets the process wait for tasks in the background before it exits, for a limited time. */
+/**
+ * Delays the exit of the process until background tasks have finished, up to a timeout. Any thread
+ * may add a task. The lock of this object protects the shutdown hook.
+ */
 final class Exit {
   private final Set<CompletableFuture<?>> pending = ConcurrentHashMap.newKeySet();
   private final long timeout;
-  private Thread hook; // while tasks are pending
+  private Thread hook; // It is registered only while tasks are pending.
 
   Exit(long timeout) {
     this.timeout = timeout;
@@ -36,7 +39,7 @@ final class Exit {
         Runtime.getRuntime().addShutdownHook(hook);
       }
     } catch (IllegalStateException expected) {
-      // The process already exits.
+      // The process is already exiting.
     }
     return isChanged;
   }

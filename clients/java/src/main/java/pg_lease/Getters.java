@@ -16,7 +16,7 @@ final class Getters {
   static Method find(Object object, String name) {
     try {
       Method getter = object.getClass().getMethod(name);
-      getter.trySetAccessible(); // its class may be private
+      getter.trySetAccessible(); // The getter's class may be private.
       return getter;
     } catch (NoSuchMethodException absent) {
       return null;

@@ -10,7 +10,7 @@ import java.util.Properties;
 import javax.sql.DataSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
-/** Reads the settings and the state of a HikariDataSource, and logs in as it does. */
+/** Reads the settings and the state of a HikariDataSource, and connects in the same way. */
 final class Hikari {
   private static final String POOL = "com.zaxxer.hikari.HikariDataSource";
   private static final String DRIVER = "com.zaxxer.hikari.util.DriverDataSource";
@@ -21,7 +21,7 @@ final class Hikari {
     this.pool = pool;
   }
 
-  /** Returns null for another class. A subclass may choose the database or the password itself. */
+  /** Returns null for any other class. A subclass might choose the database or the password. */
   static Hikari of(Object pool) {
     return pool.getClass().getName().equals(POOL) ? new Hikari((DataSource) pool) : null;
   }
@@ -56,17 +56,17 @@ final class Hikari {
     return running != null && get(running, getter) instanceof Integer count ? count : 0;
   }
 
-  /** Borrows a connection. The pool should give up at that time, but its checks can take longer. */
+  /** Borrows a connection. The pool's validation can make this outlast the deadline. */
   Connection borrow(long until) throws SQLException, ReflectiveOperationException {
     Object running = get(pool, "getHikariPoolMXBean");
     if (running == null) {
-      return pool.getConnection(); // starts it
+      return pool.getConnection(); // This starts the pool.
     }
     return (Connection) running.getClass().getMethod("getConnection", long.class)
         .invoke(running, Math.max(until - Clock.now(), 0) / Timeouts.MILLISECOND);
   }
 
-  /** Opens a connection beside the pool. Returns null if the way to connect is unknown. */
+  /** Opens an own connection. Returns null if the pool's way of connecting is unknown. */
   Session openSession(int seconds) throws SQLException {
     Connection db = connect(seconds);
     if (db == null) {
@@ -100,7 +100,8 @@ final class Hikari {
     String password = (String) get(credentials, "getPassword");
     DataSource inner = (DataSource) get(pool, "getDataSource");
     if (inner == null && get(pool, "getDataSourceClassName") != null) {
-      if (!pool.isWrapperFor(PGSimpleDataSource.class)) { // another class, or no start so far
+      if (!pool.isWrapperFor(PGSimpleDataSource.class)) {
+        // The pool uses another class, or has not started yet.
         return null;
       }
       inner = pool.unwrap(PGSimpleDataSource.class);
@@ -117,8 +118,8 @@ final class Hikari {
   }
 
   /**
-   * Returns HikariCP's own way to the driver, or null. Its versions differ in whether a property
-   * counts that is no String, such as true for "ssl". The driver would ignore that property.
+   * Returns HikariCP's wrapper around the driver, or null. Its versions differ in whether they pass
+   * on a property that is not a String, such as true for "ssl", which the driver would ignore.
    */
   private DataSource driverOf(String url, Properties settings) {
     try {
@@ -130,7 +131,7 @@ final class Hikari {
     }
   }
 
-  /** Returns an object with the user and the password. Older versions have fewer places for it. */
+  /** Returns the object that has the user and the password, which depends on the version. */
   private Object credentials() {
     Object provider = get(pool, "getCredentialsProvider");
     return provider != null ? get(provider, "getCredentials")

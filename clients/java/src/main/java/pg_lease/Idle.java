@@ -8,11 +8,14 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * The idle sessions of the process. Leases objects with the same source and user share them, so
- * that a new object for each request does not fill the server. A key stands for both.
+ * The idle sessions of the process, by source and user. Leases objects share them, so that an
+ * object per request does not fill the server.
+ *
+ * <p>Any thread may call it. The lock of the class protects all fields, and is not held while a
+ * session is closed.
  */
 final class Idle {
-  // The last used comes first.
+  // The most recently used session comes first.
   private static final Map<Object, Deque<Session>> SESSIONS = new HashMap<>();
   private static boolean isSweepScheduled;
 
@@ -23,7 +26,7 @@ final class Idle {
   static synchronized Session take(Object key) {
     Deque<Session> sessions = SESSIONS.get(key);
     Session session = sessions == null ? null : sessions.peekFirst();
-    // After a pause of the process, a call can come before the sweep.
+    // After a pause of the process, a call can find a session that the sweep should have closed.
     return session == null || session.closeAt <= Clock.now() ? null : sessions.pollFirst();
   }
 
@@ -35,7 +38,7 @@ final class Idle {
     return sessions.size() < maxIdle && sessions.offerFirst(session);
   }
 
-  /** Ends the idle sessions of a key. */
+  /** Closes the idle sessions of a key. */
   static void close(Object key) {
     Deque<Session> sessions;
     synchronized (Idle.class) {

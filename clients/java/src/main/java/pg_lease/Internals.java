@@ -8,9 +8,9 @@ import jdk.net.ExtendedSocketOptions;
 import org.postgresql.PGConnection;
 
 /**
- * Does what the driver has no public interface for, by reflection.
+ * Uses reflection for what the driver has no public interface for.
  *
- * <p>Invariant: if the driver changes, only that feature is missing.
+ * <p>Invariant: if the driver's internals change, only the affected feature stops working.
  */
 final class Internals {
   private static final int KEEPALIVE_PROBES = 3;
@@ -30,8 +30,8 @@ final class Internals {
   }
 
   /**
-   * Lets a silent connection notice within a minute that the machine of the server has vanished.
-   * The system's default is two hours. A socket factory would not reach the connections of a pool.
+   * Enables TCP keepalive, so that a quiet connection notices a vanished server within a minute
+   * instead of two hours. A socket factory could not do this for the connections of a pool.
    */
   static void keepAlive(Socket socket) {
     try {
@@ -61,7 +61,7 @@ final class Internals {
     try {
       call(call(driver, "getQueryExecutor"), "sendQueryCancel");
     } catch (ReflectiveOperationException | RuntimeException expected) {
-      // The statement goes on until the server notices that its client is gone.
+      // The statement continues until the server notices that its client is gone.
     }
   }
 

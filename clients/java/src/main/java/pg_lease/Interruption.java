@@ -6,10 +6,12 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 
 /**
- * Interrupts the thread that works, if the lease is lost. The clock's own thread does that, because
- * a new thread can start seconds later on a busy machine.
+ * Interrupts the application's thread when its lease is lost, and has helpers for interrupts.
  *
- * <p>Invariant: the thread is not interrupted after {@link #end}, because it then does other work.
+ * <p>The thread that notices the loss sends the interrupt itself, because a new thread can start
+ * seconds late on a busy machine. The lock of this object protects both flags.
+ *
+ * <p>Invariant: no interrupt is sent after {@link #end}, because the thread then runs other code.
  */
 final class Interruption {
   private final Thread worker = Thread.currentThread();
@@ -30,11 +32,11 @@ final class Interruption {
   synchronized void end() {
     isEnded = true;
     if (isSent && worker == Thread.currentThread()) {
-      Thread.interrupted(); // clears what the work has not noticed
+      Thread.interrupted(); // This clears an interrupt that the callback has not noticed.
     }
   }
 
-  /** Returns whether the work has failed because of this interruption. */
+  /** Returns whether this interrupt has caused the callback's error. */
   synchronized boolean explains(Throwable error) {
     return isSent && (error instanceof InterruptedException
         || error instanceof ClosedByInterruptException
@@ -47,7 +49,7 @@ final class Interruption {
     }
   }
 
-  /** Repeats a step until no interrupt ends it. An interrupt stays pending. */
+  /** Retries a step until it finishes without an interrupt, and then restores the interrupt. */
   static <T, E extends Exception> T defer(Step<T, E> step) throws E {
     boolean isInterrupted = false;
     try {
@@ -65,17 +67,17 @@ final class Interruption {
     }
   }
 
-  /** Returns whether an interrupt would close a socket that this thread uses: it is virtual. */
+  /** Returns whether this thread is virtual, in which case an interrupt closes its socket. */
   static boolean closesSockets() {
     return Thread.currentThread().getClass().getName().equals("java.lang.VirtualThread");
   }
 
-  /** Makes a call of the driver so that no interrupt ends it. An interrupt stays pending. */
+  /** Calls the driver so that no interrupt can abort the call. An interrupt stays pending. */
   static <T> T shield(DriverCall<T> call) throws SQLException {
     return closesSockets() ? join(Background.start(call::run)) : call.run();
   }
 
-  /** Makes a call like the method above, and runs an action soon after an interrupt. */
+  /** Calls the driver in the same way, and runs an action soon after an interrupt. */
   static <T> T shield(DriverCall<T> call, Runnable onInterrupt) throws SQLException {
     if (!closesSockets()) {
       Watch watch = new Watch(onInterrupt);
@@ -107,11 +109,14 @@ final class Interruption {
     }
   }
 
-  /** Polls the interrupt flag of a thread, which cannot notice it while it reads from a socket. */
+  /**
+   * Polls the interrupt flag of a thread that reads from a socket. The checks run in the clock's
+   * thread, and the lock of this object keeps them from running after the end.
+   */
   private static final class Watch {
     private final Thread watched = Thread.currentThread();
     private final Runnable onInterrupt;
-    private Alarm next; // null after the end
+    private Alarm next; // It is null after the end.
 
     Watch(Runnable onInterrupt) {
       this.onInterrupt = onInterrupt;

@@ -10,8 +10,11 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * A lease that is held, or several that were taken together. They are lost as soon as one of them
- * is lost. A try statement with this resource releases them at the end.
+ * A lease that this process holds. The library renews it in the background until you release it,
+ * which is easiest with try-with-resources.
+ *
+ * <p>If you acquire a list of names, one Lease stands for all of them, and is lost as soon as any
+ * of them is lost. A Lease belongs to no thread, so any thread may use or release it.
  */
 public final class Lease implements AutoCloseable {
   // After these SQLSTATEs, the statement is rolled back. Other errors can come after the commit.
@@ -21,7 +24,7 @@ public final class Lease implements AutoCloseable {
   final Tenure tenure;
 
   private final Tenures tenures;
-  private final Runs run; // null without the option once or oncePer
+  private final Runs run; // It is null without the option once or oncePer.
   private final Object handingOver = new Object();
   private final AtomicBoolean isEnding = new AtomicBoolean();
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
@@ -32,7 +35,7 @@ public final class Lease implements AutoCloseable {
     this.run = run;
   }
 
-  /** Returns the name of the lease. Several leases have names(). */
+  /** Returns the name of the lease. If you acquired several names, use {@link #names}. */
   public String name() {
     if (!tenure.isSingle()) {
       throw new IllegalStateException(
@@ -46,12 +49,12 @@ public final class Lease implements AutoCloseable {
     return tenure.names;
   }
 
-  /** Returns the owner in the view leases. Each lease that is taken has its own. */
+  /** Returns the owner, as shown in the view {@code leases}. Each acquisition has a new owner. */
   public String owner() {
     return tenure.owner;
   }
 
-  /** Returns the fencing token, which is larger than all earlier ones of this lease. */
+  /** Returns the fencing token, which is larger than all earlier tokens for this name. */
   public long token() {
     return tenure.tokens.get(name());
   }
@@ -66,20 +69,24 @@ public final class Lease implements AutoCloseable {
     return run == null ? null : run.key;
   }
 
-  /** Returns the number of this attempt at the key, from 1. Without a key it is 0. */
+  /** Returns the number of this attempt at the run, starting at 1, or 0 if there is no run. */
   public int runAttempt() {
     return run == null ? 0 : run.attempt;
   }
 
-  /** Returns whether the work has to stop. Reads the clock, and does not wait. */
+  /**
+   * Returns true if your code has to stop, because the lease was lost, released or handed over.
+   * This only reads the local clock, so it never waits for the server.
+   */
   public boolean lost() {
     return tenure.isLost() || tenure.isStopped();
   }
 
   /**
-   * Call this before each step that cannot be undone. Reads the clock, and does not wait.
+   * Throws if the lease is no longer held. Call it before each step that you cannot undo. This only
+   * reads the local clock, so it never waits for the server.
    *
-   * @throws Lost if the work has to stop
+   * @throws Lost if the lease was lost, released or handed over
    */
   public void check() {
     if (lost()) {
@@ -88,7 +95,7 @@ public final class Lease implements AutoCloseable {
   }
 
   /**
-   * Waits for that time.
+   * Sleeps for the given duration, unless the lease is lost first.
    *
    * @throws Lost as soon as the lease is lost
    */
@@ -99,25 +106,29 @@ public final class Lease implements AutoCloseable {
       try {
         tenure.stopSignal.await(Math.min(left, Timeouts.MAX_SLEEP), TimeUnit.NANOSECONDS);
       } catch (InterruptedException error) {
-        check(); // perhaps because of the loss
+        check(); // The loss may have caused the interrupt.
         throw error;
       }
     }
   }
 
   /**
-   * Runs a function once, in a separate thread, if the lease is lost before the work ends. This can
-   * end a long statement: {@code lease.onLost(statement::cancel)}. On a busy machine, that thread
-   * can start after the expiry. The interrupt of run() needs no new thread, so it comes in time.
+   * Registers a function that runs once, on a separate thread, if the lease is lost while you are
+   * using it. Use it to stop code that ignores interrupts, for example with
+   * {@code lease.onLost(statement::cancel)}.
+   *
+   * <p>On a busy machine, that thread can start after the lease has expired. The interrupt that
+   * {@code run} sends needs no new thread, so it arrives on time.
    */
   public void onLost(Reaction reaction) {
     tenure.onLost(reaction);
   }
 
   /**
-   * Lets the transaction of a connection commit only before the next owner gets the lease. Call it
-   * first in the transaction that writes.
+   * Fences a transaction, so that it can commit only before the next owner acquires the lease. Call
+   * it at the start of the transaction that writes.
    *
+   * @param db a connection that is not in autocommit mode
    * @throws Lost if the lease is lost
    */
   public void fence(Connection db) throws SQLException {
@@ -126,16 +137,18 @@ public final class Lease implements AutoCloseable {
   }
 
   /**
-   * Fences the transaction of a connection, and records the success of the run in it. So its writes
-   * commit at most once for the key. After a rollback, the run has not succeeded.
+   * Fences a transaction and records the success of the run in it, so that its writes commit at
+   * most once per key. If the transaction rolls back, the run has not succeeded.
    *
+   * @param db a connection that is not in autocommit mode
    * @throws Lost if the lease is lost
    */
   public void finish(Connection db) throws SQLException {
     if (run == null) {
       throw new IllegalStateException("finish() needs the option once or oncePer");
     }
-    run.isFinishedByCaller = true; // also if the call fails, and the work goes on after its rollback
+    // This also holds if the call fails, because the callback may roll back and continue.
+    run.isFinishedByCaller = true;
     passFence("finish()", db, Statements.RUN_FINISH_BY_CALLER, name(), token(), true, null);
   }
 
@@ -153,7 +166,7 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Throws Lost if the error is that of a fence. Otherwise returns the error. */
+  /** Throws Lost if the server has refused a fence. Otherwise returns the error. */
   private SQLException unlessLost(SQLException error) {
     if (Errors.has(error, "LEASE")) {
       tenure.lose(Roles.explainFence(tenure, error));
@@ -167,9 +180,11 @@ public final class Lease implements AutoCloseable {
   }
 
   /**
-   * Sets a text that all roles can read in the view leases until the tenure ends. Null removes the
-   * text. The connection needs the role that has taken the lease, but no transaction.
+   * Sets a note, such as the progress of a job, that all roles can read in the view {@code leases}
+   * until the tenure ends.
    *
+   * @param db a connection with the role that acquired the lease. It needs no transaction.
+   * @param note the text, or null to remove the note
    * @throws Lost if the lease is lost
    */
   public void setNote(Connection db, String note) throws SQLException {
@@ -180,21 +195,22 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Gives the lease to the first process in the queue, like the method below. */
+  /** Hands the lease over to the first waiter. See {@link #handOver(Connection, String)}. */
   public boolean handOver(Connection db) throws SQLException {
     return handOver(db, null);
   }
 
   /**
-   * Gives the lease to another owner. Call it between two steps of the work. After true, the work
-   * has to stop, and run() and close() report no loss.
+   * Hands the lease over to another owner. Call it between two steps of your job, and stop if it
+   * returns true. In that case {@code run} and {@code close} do not report a loss.
    *
-   * @param db in autocommit mode, with the role that has taken the lease
-   * @param successor null: the first process in the queue
-   * @return false if the lease is still held: no process waits, or the server has just recovered
-   * @throws Lost if the lease had ended, or if the outcome is unknown. The call waits for the
-   *     answer for one ttl, at most 10 seconds, and then closes the connection.
-   * @throws SQLException if the call has changed nothing
+   * @param db a connection in autocommit mode, with the role that acquired the lease
+   * @param successor the next owner, or null for the first waiter
+   * @return false if you still hold the lease, because nobody is waiting or the server has just
+   *     recovered
+   * @throws Lost if the lease had ended, or if the result is unknown. The call waits one TTL for
+   *     the response, at most 10 seconds, and then closes the connection.
+   * @throws SQLException if the call failed without changing anything
    */
   public boolean handOver(Connection db, String successor) throws SQLException {
     if (!tenure.isSingle()) {
@@ -232,7 +248,7 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Returns the outcome. The driver closes the connection if there is no answer in time. */
+  /** Returns the outcome. The driver closes the connection if the response times out. */
   private Object sendHandOver(Connection db, String successor) throws SQLException {
     int timeout = db.getNetworkTimeout();
     db.setNetworkTimeout(Runnable::run, (int) (tenure.timeouts.attemptTimeout() / Timeouts.MILLISECOND));
@@ -247,11 +263,13 @@ public final class Lease implements AutoCloseable {
   }
 
   /**
-   * Releases the lease. If the transaction of fence() or finish() is still open, the call returns
-   * at once, and the release follows that transaction. Other fences delay it by up to 0.2 seconds.
+   * Releases the lease. If the transaction of {@link #fence} or {@link #finish} is still open, this
+   * returns immediately, and the lease is released when that transaction ends. A fence in any other
+   * transaction delays the call by up to 200 ms.
    *
-   * @throws Lost if the lease was lost before
-   * @throws IllegalStateException with once or oncePer, before {@link #finish}
+   * @throws Lost if the lease had been lost
+   * @throws IllegalStateException if the lease belongs to a run, and you have not called
+   *     {@link #finish}
    */
   public void release() {
     if (run != null && !run.isFinishedByCaller && !lost()) {
@@ -263,13 +281,13 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Calls release(). */
+  /** Releases the lease. See {@link #release}. */
   @Override
   public void close() {
     release();
   }
 
-  /** Runs the work, and releases the lease. Returns false if its run is no longer due. */
+  /** Runs the callback and releases the lease. Returns false if the run is no longer due. */
   <E extends Exception> boolean runAndRelease(Leases.Work<E> work)
       throws E, SQLException, InterruptedException {
     try {
@@ -324,14 +342,15 @@ public final class Lease implements AutoCloseable {
 
   private void finishRun() throws SQLException {
     if (tenure.isLost()) {
-      run.fail(loss(null)); // the work may have stopped early
+      run.fail(loss(null)); // The callback may have stopped early.
       return;
     }
     if (run.isFinishedByCaller || tenure.isHandedOver) {
-      tenure.ended.thenRun(run::warnUnlessRecorded); // the release follows the work's transaction
+      // The release comes after the callback's transaction, so the record is final by then.
+      tenure.ended.thenRun(run::warnUnlessRecorded);
       return;
     }
-    tenure.stop(); // the renewals go on
+    tenure.stop(); // The renewals continue until the release.
     try {
       run.succeed();
     } catch (SQLException error) {
@@ -342,7 +361,7 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Releases the lease once, also after a loss, and waits for the reactions to the loss. */
+  /** Releases the lease once, even after a loss, and waits for the functions of onLost. */
   void end() {
     if (isEnding.getAndSet(true)) {
       ended.join();
@@ -356,14 +375,14 @@ public final class Lease implements AutoCloseable {
       } else if (!tenure.isHandedOver) {
         tenures.release(tenure, run == null || run.attempt > 0);
       }
-      // What a reaction uses may be gone afterwards.
+      // The application may close what these functions use as soon as this method returns.
       reactions.forEach(reaction -> Background.endsBy(reaction, until));
     } finally {
       ended.complete(null);
     }
   }
 
-  /** Releases the lease. After that time, the release goes on in the background. */
+  /** Releases the lease, but waits for the release only until that time. */
   void endBy(long time) {
     tenure.stop();
     Background.run(this::end);
@@ -378,7 +397,7 @@ public final class Lease implements AutoCloseable {
     tenure.components.renewer.remove(tenure);
   }
 
-  /** Sets another ttl after stopRenewing(). An error is a loss, because the ttl may be shorter. */
+  /** Sets a new TTL after stopRenewing(). An error is a loss, because the TTL may be shorter. */
   void renewOnce(Duration ttl) {
     Timeouts timeouts = new Timeouts(ttl, Duration.ZERO, null);
     long sent = Clock.now();
@@ -403,7 +422,7 @@ public final class Lease implements AutoCloseable {
     return new Lost(this, "lost " + tenure.title() + ": " + reason, cause);
   }
 
-  /** What to do when the lease is lost. */
+  /** A function that runs when the lease is lost. See {@link #onLost}. */
   public interface Reaction {
     void run() throws Exception;
   }

@@ -12,7 +12,7 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 public final class LeaseExtensibleLockProvider implements ExtensibleLockProvider {
   private final LeaseLockProvider provider;
 
-  /** Takes the locks from that provider. */
+  /** Wraps a provider. */
   public LeaseExtensibleLockProvider(LeaseLockProvider provider) {
     this.provider = provider;
   }

@@ -10,14 +10,18 @@ import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
 
 /**
- * A lease as a {@link Lock}, from {@link Leases#lock}. It is reentrant by thread. All locks of one
- * Leases object with the same name are the same lock. Requests that share a thread do not exclude
- * each other, so reactive code and coroutines have to use {@link Leases#acquire(String, Duration)}.
+ * A lease as a reentrant {@link Lock}. Get one from {@link Leases#lock}. All locks with the same
+ * name from the same Leases object act as one lock.
  *
- * <p>The lock can be lost while it is held. The thread is not interrupted then: use {@link #lease}
- * to check or to fence. After a loss, {@code lock} throws {@link Lost} until the thread has
- * unlocked. The first {@code tryLock} returns false, and later ones ask for a new tenure, as a
- * leader election expects. An error of the server is an IllegalStateException.
+ * <p>The lock belongs to a thread, so it does not exclude requests that share a thread. In reactive
+ * code and coroutines, use {@link Leases#acquire(String, Duration)} instead.
+ *
+ * <p>The lease can be lost while you hold the lock. Your thread is not interrupted in that case, so
+ * use {@link #lease} to check the lease or to fence your writes. After a loss, {@code lock} throws
+ * {@link Lost} until the thread has unlocked. The first {@code tryLock} returns false, and later
+ * ones try to acquire the lease again, as a leader election expects.
+ *
+ * <p>Database errors are thrown as an IllegalStateException.
  */
 public final class LeaseLock implements Lock {
   private static final Map<List<Object>, Hold> HOLDS = new ConcurrentHashMap<>();
@@ -32,7 +36,7 @@ public final class LeaseLock implements Lock {
     this.options = options;
   }
 
-  /** Returns the lease. Throws IllegalMonitorStateException unless this thread has locked it. */
+  /** Returns the lease, or throws IllegalMonitorStateException if this thread has not locked. */
   public Lease lease() {
     return hold().lease;
   }
@@ -76,14 +80,14 @@ public final class LeaseLock implements Lock {
     }
     if (!hold.isNotified) {
       hold.isNotified = true;
-      hold.lease.stopRenewing(); // the thread may never unlock
+      hold.lease.stopRenewing(); // The thread may never unlock.
       return false;
     }
     hold.lease.end();
     return acquire(wait, hold.mergeEarlier());
   }
 
-  /** Undoes one lock. The last call releases the lease, and throws Lost after a loss. */
+  /** Undoes one lock call. The last unlock releases the lease, and throws Lost after a loss. */
   @Override
   public void unlock() {
     Hold hold = hold();
@@ -119,18 +123,19 @@ public final class LeaseLock implements Lock {
     return hold;
   }
 
+  /** One thread's hold on a lock. Only that thread uses it. */
   private static final class Hold {
     final Lease lease;
-    Hold earlier; // was lost, but not unlocked
+    Hold earlier; // This hold was lost, but has not been unlocked yet.
     long count = 1;
-    boolean isNotified; // of the loss, by tryLock
+    boolean isNotified; // A tryLock has reported the loss.
 
     Hold(Lease lease, Hold earlier) {
       this.lease = lease;
       this.earlier = earlier;
     }
 
-    /** Lets a lost hold stand for the earlier one too, so that repeated losses need no memory. */
+    /** Merges the earlier hold into this one, so that repeated losses use no more memory. */
     Hold mergeEarlier() {
       count += earlier == null ? 0 : earlier.count;
       earlier = null;

@@ -7,13 +7,15 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 
 /**
- * Lets ShedLock 4.9 or later take leases. The lease is renewed while the task runs. If the lease is
- * lost, the thread of the task is interrupted.
+ * A lock provider for ShedLock 4.9 or later. It renews the lease while the task runs, and
+ * interrupts the task's thread if the lease is lost.
  *
- * <p>{@code lockAtMostFor} is the time after which the lease expires if the process dies, at least
- * one second. {@code lockAtLeastFor} keeps other processes out for that time after the grant, or
- * after {@code extend}. A task that hangs blocks its job on all nodes without end, unless the
- * provider comes from {@link #expireAtLockAtMostFor}.
+ * <p>{@code lockAtMostFor} is the TTL: the lease expires this long after the process dies, but no
+ * sooner than one second. {@code lockAtLeastFor} keeps other processes out for that long after the
+ * acquisition, or after {@code extend}.
+ *
+ * <p>Because of the renewals, a task that hangs blocks its job on all nodes indefinitely. To
+ * prevent that, use {@link #expireAtLockAtMostFor}.
  */
 public final class LeaseLockProvider implements LockProvider {
   private static final ThreadLocal<Task> CURRENT = new ThreadLocal<>();
@@ -22,7 +24,7 @@ public final class LeaseLockProvider implements LockProvider {
   private final Leases leases;
   private final boolean isRenewing;
 
-  /** Takes the leases from that object. */
+  /** Creates a provider that acquires its leases through the given object. */
   public LeaseLockProvider(Leases leases) {
     this(leases, true);
   }
@@ -33,14 +35,14 @@ public final class LeaseLockProvider implements LockProvider {
   }
 
   /**
-   * Returns a provider whose leases end at {@code lockAtMostFor}, unless the task extends its lock.
-   * The task is interrupted up to 2.5 seconds earlier.
+   * Returns a provider that does not renew, so that a lease expires after {@code lockAtMostFor}
+   * unless the task extends its lock. The task is interrupted up to 2.5 seconds before the expiry.
    */
   public LeaseLockProvider expireAtLockAtMostFor() {
     return new LeaseLockProvider(leases, false);
   }
 
-  /** Returns the lease of the task that this thread runs, for example to call its fence. */
+  /** Returns the lease of the task that runs in this thread, so that you can check or fence it. */
   public static Lease lease() {
     Task task = current();
     if (task == null) {
@@ -49,7 +51,7 @@ public final class LeaseLockProvider implements LockProvider {
     return task.lease;
   }
 
-  /** Skips tasks that have ended. Any thread may unlock them, in any order. */
+  /** Skips tasks that have ended, because any thread may unlock them, in any order. */
   private static Task current() {
     Task task = CURRENT.get();
     while (task != null && task.handle == null) {
@@ -79,11 +81,11 @@ public final class LeaseLockProvider implements LockProvider {
   }
 
   private final class Task {
-    private final Task outer = current(); // has called this one
+    private final Task outer = current(); // This is the enclosing task, or null.
     private final Lease lease;
-    private final long requestedAt; // before the grant
+    private final long requestedAt;
     private final Interruption interruption;
-    private volatile Handle handle = new Handle(); // null after the unlock
+    private volatile Handle handle = new Handle(); // It is null after the unlock.
 
     Task(Lease lease, long requestedAt) {
       this.lease = lease;
@@ -119,7 +121,7 @@ public final class LeaseLockProvider implements LockProvider {
         if (lease.lost()) {
           return Optional.empty();
         }
-        // The server counts from the grant.
+        // The server counts the option keep from the grant.
         lease.keep(lockAtLeastFor.isZero() ? null : lockAtLeastFor.plusNanos(Clock.now() - requestedAt));
         handle = new Handle();
         return Optional.of(handle);

@@ -2,16 +2,20 @@ package pg_lease;
 
 import java.util.function.Consumer;
 
-/** How many connections a Leases object may use beside the one that renews, and its events. */
+/**
+ * Optional settings for {@link Leases}: how many connections it may use in addition to the one for
+ * renewals, and where it reports events. Settings are immutable, so each method returns a copy.
+ */
 public final class LeaseSettings {
   final int connections;
-  final Integer waits; // null: the source decides
+  final Integer waits; // If it is null, the size of the pool decides.
   final Consumer<LeaseEvent> listener;
 
   /**
-   * Allows four connections for tries and releases, and four for waits. More names get one while
-   * the server is less than half full, unless there is a pooler or a CONNECTION LIMIT. With
-   * HikariCP, waits use two connections less than the pool has, but at least one.
+   * Creates the default settings: four connections for attempts and releases, and four for waiters.
+   * Additional waiters get a connection while the server is less than half full, unless there is a
+   * pooler or a CONNECTION LIMIT. With HikariCP or DBCP, the limit for waiters is the pool's size
+   * minus two, but at least one.
    */
   public LeaseSettings() {
     this(4, null, null);
@@ -29,22 +33,23 @@ public final class LeaseSettings {
     this.listener = listener;
   }
 
-  /** Returns a copy with at most that many connections for tries and releases. */
+  /** Sets the maximum number of connections for attempts and releases. */
   public LeaseSettings connections(int count) {
     return new LeaseSettings(count, waits, listener);
   }
 
   /**
-   * Returns a copy with at most that many connections for waits. Further names are tried every
-   * 0.1 s. They have no place in the server's queue, so a hand-over does not see them.
+   * Sets the maximum number of connections for waiters. Waiters beyond this limit poll every 100 ms
+   * instead of joining the server's queue, so a hand-over does not see them.
    */
   public LeaseSettings waits(int count) {
     return new LeaseSettings(connections, count, listener);
   }
 
   /**
-   * Returns a copy that reports each grant, renewal, release and loss to a function. One thread of
-   * the library calls it. A slow function delays no lease, but the library then drops events.
+   * Sets a function that is called for each grant, renewal, release and loss, for example to update
+   * metrics. It runs on one background thread. A slow function never delays a lease, but it can
+   * cause events to be dropped.
    */
   public LeaseSettings onEvent(Consumer<LeaseEvent> function) {
     return new LeaseSettings(connections, waits, function);

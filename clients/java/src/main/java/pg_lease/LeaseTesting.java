@@ -4,8 +4,8 @@ import java.sql.SQLException;
 import java.util.List;
 
 /**
- * Aids for the tests of an application. A rollback of the test's transaction undoes no lease,
- * because the library commits on other connections. Never use these calls in production.
+ * Helpers for your application's tests. Rolling back a test's transaction does not free its leases,
+ * because the library commits on other connections. Never use these helpers in production.
  */
 public final class LeaseTesting {
   private static final String REASON = "a test has ended it";
@@ -24,13 +24,13 @@ public final class LeaseTesting {
   }
 
   /**
-   * Frees all leases of this role in the database, ends their cooling times, and forgets their
-   * runs. Work that still has a lease from this object is told of its loss.
+   * Frees all leases of this role in the database, ends their cooling, and forgets their runs. Code
+   * that still holds a lease from this object is notified of the loss.
    */
   public static void freeAll(Leases leases) throws SQLException, InterruptedException {
     leases.tenures.loseAll(REASON);
     List<Object> names = List.of((Object[]) leases.execute(LIST_HELD));
-    // The lock table of the server has limited room.
+    // The server's lock table is limited, so the leases are freed in batches.
     for (int first = 0; first < names.size(); first += Statements.BATCH) {
       int end = Math.min(first + Statements.BATCH, names.size());
       leases.execute(FREE, Statements.array(names.subList(first, end)));
@@ -38,16 +38,16 @@ public final class LeaseTesting {
     try {
       leases.execute(FORGET);
     } catch (SQLException error) {
-      if (!Errors.has(error, "42P01")) { // a server before 1.2 has no runs
+      if (!Errors.has(error, "42P01")) { // A server before version 1.2 has no runs.
         throw error;
       }
     }
   }
 
   /**
-   * Tells the work that has this lease of its loss, and ends the tenure on the server.
+   * Simulates a loss: notifies the code that holds the lease, and frees the lease on the server.
    *
-   * @throws IllegalStateException if no work has the lease from this object
+   * @throws IllegalStateException if this object does not hold the lease
    */
   public static void lose(Leases leases, String name) {
     Tenure tenure = leases.tenures.find(name);

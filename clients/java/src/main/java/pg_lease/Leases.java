@@ -10,12 +10,15 @@ import java.util.Objects;
 import javax.sql.DataSource;
 
 /**
- * Takes leases in one database. One object serves all threads of a program.
+ * Acquires leases in one database. Create one object, and share it between all threads.
  *
- * <p>A list of names takes all of these leases, or none.
+ * <p>Use {@code run} to run a job while holding a lease, {@code acquire} or {@code tryAcquire} with
+ * try-with-resources, or {@link #lock} for a {@link java.util.concurrent.locks.Lock}. The library
+ * renews each lease in the background. If you pass a list of names, you get all of them or none.
  *
- * <p>All leases share a few connections: see {@link LeaseSettings}. Errors of the server are an
- * SQLException of the driver. Messages go to the System.Logger named {@code pg_lease}.
+ * <p>All leases share a few connections, which you can limit with {@link LeaseSettings}. Database
+ * errors are thrown as the driver's SQLException. Warnings go to the System.Logger named
+ * {@code pg_lease}.
  */
 public final class Leases implements AutoCloseable {
   final Tenures tenures = new Tenures();
@@ -25,45 +28,47 @@ public final class Leases implements AutoCloseable {
   private final Events events;
 
   /**
-   * Opens separate connections for the leases.
+   * Connects with a JDBC URL. Connections are opened when they are first needed.
    *
-   * @param url as for DriverManager, for example {@code jdbc:postgresql://host/database}
-   * @param user null: the one in the URL
-   * @param password null: the one in the URL or in the password file
+   * @param url a URL as for DriverManager, such as {@code jdbc:postgresql://host/database}
+   * @param user the user, or null to use the one in the URL
+   * @param password the password, or null to use the one in the URL or the password file
    */
   public Leases(String url, String user, String password) {
     this(url, user, password, new LeaseSettings());
   }
 
-  /** Opens separate connections like the constructor above, within these limits. */
+  /** Connects like {@link #Leases(String, String, String)}, with custom settings. */
   public Leases(String url, String user, String password, LeaseSettings settings) {
     this(Source.of(url, user, password), settings);
   }
 
   /**
-   * Opens separate connections with the settings of a HikariDataSource. From any other data source,
-   * a call borrows a connection, and one stays borrowed while a lease is held or awaited. HikariCP
-   * also lends them after a new connection has failed or was slow, and under a tight CONNECTION
-   * LIMIT: one of which less than half would be free with the pool fully connected.
+   * Connects through your pool or another data source. Close this object before you close the pool.
    *
-   * <p>The library borrows in its own threads, so the data source cannot rely on the ThreadLocal of
-   * a request. Close this object before the pool.
+   * <p>With a HikariDataSource, the library copies the pool's settings and opens its own
+   * connections. It borrows from the pool only after connecting has failed or was slow, or under a
+   * tight CONNECTION LIMIT, of which less than half would be free with the pool fully connected.
+   *
+   * <p>With any other data source, each call borrows a connection, and one stays borrowed while a
+   * lease is held or awaited. The library borrows on its own threads, so the data source must not
+   * depend on a request's ThreadLocal.
    */
   public Leases(DataSource source) {
     this(source, new LeaseSettings());
   }
 
-  /** Uses a data source like the constructor above, within these limits. */
+  /** Connects like {@link #Leases(DataSource)}, with custom settings. */
   public Leases(DataSource source, LeaseSettings settings) {
     this(new Pool(source), settings);
   }
 
-  /** Calls a function for each new connection, for example to use a password that changes. */
+  /** Calls your function for each new connection, for example to use a rotating password. */
   public Leases(Connector connector) {
     this(connector, new LeaseSettings());
   }
 
-  /** Calls a function like the constructor above, within these limits. */
+  /** Connects like {@link #Leases(Connector)}, with custom settings. */
   public Leases(Connector connector, LeaseSettings settings) {
     this(Source.of(connector), settings);
   }
@@ -74,35 +79,37 @@ public final class Leases implements AutoCloseable {
     events = new Events(settings.listener);
   }
 
-  /** Runs the work like the method below, with this ttl and no other options. */
+  /** Runs a job if the lease is available now. See {@link #run(String, Options, Work)}. */
   public <E extends Exception> boolean run(String name, Duration ttl, Work<E> work)
       throws E, SQLException, InterruptedException {
     return run(name, new Options(ttl), work);
   }
 
-  /** Runs the work with several leases, with this ttl and no other options. */
+  /** Runs a job if all leases are available now. See {@link #run(String, Options, Work)}. */
   public <E extends Exception> boolean run(List<String> names, Duration ttl, Work<E> work)
       throws E, SQLException, InterruptedException {
     return run(names, new Options(ttl), work);
   }
 
   /**
-   * Runs the work while this process holds the lease. Interrupts the thread if the lease is lost.
+   * Acquires the lease, runs your job in this thread, and releases the lease. If the lease is lost
+   * in the meantime, the thread is interrupted.
    *
-   * <p>With once or oncePer, a success returns only when it is recorded. An exception of the work
-   * waits up to 5 seconds for its record. After that, the record and the release follow in the
-   * background.
+   * <p>With {@code once} or {@code oncePer}, this returns only after the success has been recorded.
+   * If the job throws, this waits up to 5 seconds for the failure to be recorded, after which the
+   * record and the release continue in the background.
    *
-   * @return false if another owner has the lease, or if the key of the run is done or used up
-   * @throws Lost if the lease was lost before the work ended
-   * @throws E an exception of the work. {@link Lost#behind} tells whether the lease was lost, too.
+   * @return false if the job was skipped, because another owner holds the lease, or because the run
+   *     has already succeeded or has no attempts left
+   * @throws Lost if the lease was lost before the job finished
+   * @throws E if the job throws it. Use {@link Lost#behind} to see whether the lease was also lost.
    */
   public <E extends Exception> boolean run(String name, Options options, Work<E> work)
       throws E, SQLException, InterruptedException {
     return run(List.of(name), options, work);
   }
 
-  /** Runs the work like the method above, with several leases. */
+  /** Runs a job while holding several leases. See {@link #run(String, Options, Work)}. */
   public <E extends Exception> boolean run(List<String> names, Options options, Work<E> work)
       throws E, SQLException, InterruptedException {
     Objects.requireNonNull(work);
@@ -110,59 +117,59 @@ public final class Leases implements AutoCloseable {
     return lease != null && lease.runAndRelease(work);
   }
 
-  /** Takes the lease if it is available now. Else returns null. */
+  /** Acquires the lease if it is available now, and returns null otherwise. */
   public Lease tryAcquire(String name, Duration ttl) throws SQLException, InterruptedException {
     return tryAcquire(name, new Options(ttl));
   }
 
-  /** Takes the lease if it is available now, or within the time to wait. Else returns null. */
+  /** Acquires the lease, or returns null if it is not available within {@link Options#waitFor}. */
   public Lease tryAcquire(String name, Options options) throws SQLException, InterruptedException {
     return tryAcquire(List.of(name), options);
   }
 
-  /** Takes all leases if they are available now. Else returns null. */
+  /** Acquires all leases if they are available now, and returns null otherwise. */
   public Lease tryAcquire(List<String> names, Duration ttl)
       throws SQLException, InterruptedException {
     return tryAcquire(names, new Options(ttl));
   }
 
-  /** Takes all leases if they are available now, or within the time to wait. Else returns null. */
+  /** Acquires all leases, or returns null if that fails within {@link Options#waitFor}. */
   public Lease tryAcquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
     return acquireOrNull(names, options.withoutRun(), Duration.ZERO, false);
   }
 
-  /** Waits for the lease without limit. */
+  /** Waits indefinitely for the lease. See {@link #acquire(String, Options)}. */
   public Lease acquire(String name, Duration ttl) throws SQLException, InterruptedException {
     return acquire(name, new Options(ttl));
   }
 
-  /** Waits for the lease for that time. */
+  /** Waits for the lease, and throws {@link NotAcquired} if the wait times out. */
   public Lease acquire(String name, Duration ttl, Duration wait)
       throws SQLException, InterruptedException {
     return acquire(name, new Options(ttl).waitFor(wait));
   }
 
   /**
-   * Waits for the lease, also while the server restarts. An interrupt ends the wait. So does a
-   * wrong role, password or database, unless this object has connected before. If the server is
-   * unresponsive, an interrupt takes up to about two seconds.
+   * Waits for the lease, even across a restart of the server. To cancel the wait, interrupt the
+   * thread, which takes up to about two seconds if the server is unresponsive. A wrong role,
+   * password or database also ends the wait, unless this object has connected before.
    *
-   * @throws NotAcquired after the time to wait
+   * @throws NotAcquired if the timeout of {@link Options#waitFor} passes
    */
   public Lease acquire(String name, Options options) throws SQLException, InterruptedException {
     return acquire(List.of(name), options);
   }
 
-  /** Waits for all leases without limit. Holds none of them before. */
+  /** Waits indefinitely for all leases, and holds none of them in the meantime. */
   public Lease acquire(List<String> names, Duration ttl) throws SQLException, InterruptedException {
     return acquire(names, new Options(ttl));
   }
 
   /**
-   * Waits for all leases. Holds none of them before.
+   * Waits for all leases, and holds none of them in the meantime.
    *
-   * @throws NotAcquired after the time to wait
+   * @throws NotAcquired if the timeout of {@link Options#waitFor} passes
    */
   public Lease acquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
@@ -174,27 +181,29 @@ public final class Leases implements AutoCloseable {
   }
 
   /**
-   * Releases all leases of an owner, and returns their names. This is for tests, and for a process
-   * that has died: it does not stop the work of that owner. It leaves out the leases of roles
-   * whose privileges the caller lacks.
+   * Releases all leases of an owner, and returns their names. Use it only in tests or after a
+   * process has died, because it does not stop that owner's code. It skips the leases of roles
+   * whose privileges you lack.
    *
-   * @throws SQLException also after 10 seconds. The leases may then have been released.
+   * @throws SQLException after an error or a timeout of 10 seconds. After a timeout, the leases may
+   *     still have been released.
    */
   public List<String> releaseAll(String owner) throws SQLException, InterruptedException {
     return List.of((String[]) execute(Statements.RELEASE_ALL, owner));
   }
 
-  /** Returns the lease of that name as a reentrant lock. This call does not take it. */
+  /** Returns a reentrant lock for the lease, without acquiring it. */
   public LeaseLock lock(String name, Duration ttl) {
     return new LeaseLock(this, name, new Options(ttl));
   }
 
   /**
-   * Ends the waits and refuses new work, both with an IllegalStateException. Work that still has a
-   * lease is told of its loss. Its lease stays held until the work ends.
+   * Shuts the library down. Waiters and new calls get an IllegalStateException. Code that still
+   * holds a lease is notified of a loss, but its lease stays held until that code finishes.
    *
-   * <p>Waits up to 5 seconds for the work of other threads and for the releases. Closes the
-   * library's connections. A pool stays open.
+   * <p>This blocks for up to 5 seconds, so that jobs in other threads can stop, and so that their
+   * releases and events are not abandoned when the process exits. It closes the library's
+   * connections, but leaves your pool open.
    */
   @Override
   public void close() {
@@ -211,14 +220,14 @@ public final class Leases implements AutoCloseable {
     Log.finish(until);
   }
 
-  /** Sends a statement that belongs to no tenure, and may be repeated. It has 10 seconds. */
+  /** Sends a statement that belongs to no tenure, and retries it for up to 10 seconds. */
   Object execute(String statement, Object... values) throws SQLException, InterruptedException {
     waits.checkOpen();
     long until = Clock.now() + Timeouts.DEFAULT.attemptTimeout();
     return provider.current().calls.executeWithRetry(until, Timeouts.DEFAULT, statement, values);
   }
 
-  /** Does as tryAcquire() for a lock, whose interface allows no SQLException. */
+  /** Works like tryAcquire() for a lock, whose interface allows no SQLException. */
   Lease tryUnchecked(String name, Options options) throws InterruptedException {
     try {
       return acquireOrNull(List.of(name), options, Duration.ZERO, true);
@@ -238,19 +247,19 @@ public final class Leases implements AutoCloseable {
         ? new Lease(tenures, tenure, run) : null;
   }
 
-  /** Opens a connection. Several threads may call it at once. */
+  /** A function that opens a connection. Several threads may call it at the same time. */
   public interface Connector {
     Connection connect() throws SQLException;
   }
 
-  /** The work of a process that has the lease. */
+  /** A job that runs while the lease is held. */
   public interface Work<E extends Exception> {
     void run(Lease lease) throws E;
   }
 
-  /** How to take a lease. Each method returns a changed copy. */
+  /** Options for acquiring a lease. They are immutable, so each method returns a copy. */
   public static final class Options {
-    /** A time to wait without limit. */
+    /** Pass this to {@link #waitFor} to wait indefinitely. */
     public static final Duration FOREVER = Duration.ofNanos(Timeouts.NEVER);
 
     private final Duration ttl;
@@ -259,7 +268,10 @@ public final class Leases implements AutoCloseable {
     private final Duration grace;
     private final Runs.Plan plan;
 
-    /** If this process dies, the lease expires after that time, which is at least one second. */
+    /**
+     * Creates options with a TTL (time to live) of at least one second. If this process dies, the
+     * lease expires after the TTL. Your job may take longer, because the lease is renewed.
+     */
     public Options(Duration ttl) {
       this(ttl, null, null, null, Runs.Plan.NONE);
     }
@@ -272,48 +284,54 @@ public final class Leases implements AutoCloseable {
       this.plan = plan;
     }
 
-    /** Waits for the lease for that time. By default only acquire() waits, without limit. */
+    /**
+     * Sets how long to wait for the lease. By default, {@code acquire} waits indefinitely, and
+     * {@code run} and {@code tryAcquire} do not wait.
+     */
     public Options waitFor(Duration time) {
       return new Options(ttl, time, keep, grace, plan);
     }
 
-    /** No other owner gets the lease until that time after the grant, also after the release. */
+    /** Keeps other owners out for this long after the acquisition, even if you release sooner. */
     public Options keep(Duration time) {
       return new Options(ttl, wait, time, grace, plan);
     }
 
-    /** The time that a step of the work needs to end. The loss is told so much earlier. */
+    /**
+     * Sets how long your code needs to stop. A loss is signalled this long before the lease can
+     * expire. The default is a quarter of the TTL, at most 2 seconds.
+     */
     public Options grace(Duration time) {
       return new Options(ttl, wait, keep, time, plan);
     }
 
-    /** Lets run() do the work once in each period. A period over an hour needs a zone. */
+    /** Makes {@code run} run the job once per period. A period over an hour needs a zone. */
     public Options oncePer(Duration period) {
       return every(Statements.interval(Objects.requireNonNull(period)));
     }
 
-    /** Lets run() do the work once in each period of days, weeks or months. It needs a zone. */
+    /** Makes {@code run} run the job once per period of days, weeks or months. It needs a zone. */
     public Options oncePer(Period period) {
       return every(period.toString());
     }
 
-    /** Lets the periods follow the wall clock of that zone. */
+    /** Aligns the periods with the wall clock of a time zone. */
     public Options zone(ZoneId zone) {
       return with(plan.every(), Runs.zoneName(zone), plan.start(), plan.key(), plan.attempts());
     }
 
-    /** Lets each period begin so much later, for example three hours after midnight. */
+    /** Shifts the start of each period, for example to three hours after midnight. */
     public Options start(Duration time) {
       String start = Statements.interval(time);
       return with(plan.every(), plan.zone(), start, plan.key(), plan.attempts());
     }
 
-    /** Lets run() do the work once for that key, which has at most 255 bytes. */
+    /** Makes {@code run} run the job once for this key, which may have up to 255 bytes. */
     public Options once(String key) {
       return with(plan.every(), plan.zone(), plan.start(), key, plan.attempts());
     }
 
-    /** Lets a period or key start that often until it succeeds. The default is 1. */
+    /** Sets how many times a period or key may be attempted until it succeeds. The default is 1. */
     public Options attempts(int count) {
       return with(plan.every(), plan.zone(), plan.start(), plan.key(), count);
     }

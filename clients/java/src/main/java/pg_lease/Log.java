@@ -1,6 +1,6 @@
 package pg_lease;
 
-/** Writes messages in the background, because a logger may block. */
+/** Writes messages on a background thread, because a logger may block. Any thread may call it. */
 final class Log {
   // An outage hits all leases and calls at once.
   static final Topic LOSSES = new Topic();
@@ -15,18 +15,21 @@ final class Log {
     WRITER.run(() -> System.getLogger("pg_lease").log(System.Logger.Level.WARNING, message, error));
   }
 
-  /** Notes that the server answers. The next outage gets its own messages. */
+  /** Ends the quiet periods when the server responds, so that the next outage is logged again. */
   static void endOutage() {
     LOSSES.end();
     FAILED_CALLS.end();
   }
 
-  /** Waits for the messages so far, at most until that time. */
+  /** Waits for the messages that are queued now, up to a deadline. */
   static void finish(long until) {
     WRITER.finish(until);
   }
 
-  /** Messages that can come in thousands. After the first one, a minute's worth is only counted. */
+  /**
+   * Messages that can come by the thousand. After the first, they are only counted for a minute.
+   * The lock of this object protects its fields.
+   */
   static final class Topic {
     private volatile Alarm quiet;
     private int skipped;
@@ -42,7 +45,7 @@ final class Log {
       }
     }
 
-    /** Writes how many messages were left out. */
+    /** Ends the quiet period, and logs how many messages were skipped. */
     void end() {
       if (quiet == null) {
         return;

@@ -5,7 +5,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.stream.Stream;
 
-/** The lease is lost. The work has to stop, because another owner can take the lease. */
+/** Thrown when a lease is lost. Stop your job, because another owner can now acquire it. */
 public final class Lost extends RuntimeException {
   private static final long serialVersionUID = 1L;
 
@@ -17,10 +17,11 @@ public final class Lost extends RuntimeException {
   }
 
   /**
-   * Returns the loss behind an exception from {@code run} or from a try statement with a lease.
+   * Returns the loss that caused an exception from {@code run} or from try-with-resources, if any.
    *
-   * <p>A loss can reach the work as an error of the driver or of a framework: a refused fence, a
-   * cancelled statement, a closed socket. That error passes through with a suppressed Lost.
+   * <p>A loss can reach your code as an error of the driver or a framework, such as a refused
+   * fence, a cancelled statement or a closed socket. The library rethrows that error with a
+   * suppressed Lost, which this method finds.
    */
   public static Optional<Lost> behind(Throwable error) {
     Set<Throwable> seen = new HashSet<>();

@@ -1,6 +1,6 @@
 package pg_lease;
 
-/** The lease was not available within the time to wait. */
+/** Thrown by {@code acquire} if the lease does not become available before the wait times out. */
 public final class NotAcquired extends RuntimeException {
   private static final long serialVersionUID = 1L;
 

@@ -13,12 +13,15 @@ import javax.sql.DataSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
 /**
- * A data source of the application. HikariCP gives its settings, so that a full pool delays
- * nothing. Other data sources lend connections.
+ * The application's data source. With HikariCP, the library connects with the pool's settings, so
+ * that a full pool delays nothing, and borrows only when the {@link Policy} says so. With any other
+ * data source, it always borrows.
  *
- * <p>Invariant: where connections are scarce, the library logs in beside HikariCP only if the pool
- * is full or slow, or for a wait if the CONNECTION LIMIT has room beside the whole pool. So it
- * takes no connection that the pool is about to open. {@link Policy} says when they are scarce.
+ * <p>Invariant: while the policy prefers the pool, the library takes no connection slot that the
+ * pool is about to use. It connects only if the pool is full or slow, or for a waiter if the
+ * CONNECTION LIMIT has spare slots in addition to the whole pool.
+ *
+ * <p>Several background threads may call it at once, and block while they connect. It has no lock.
  */
 final class Pool extends Source {
   // Another proxy may choose the database or the password itself.
@@ -29,7 +32,7 @@ final class Pool extends Source {
       "org.springframework.transaction.support.TransactionSynchronizationManager";
 
   private final DataSource source;
-  private volatile Target target; // as of the last connection
+  private volatile Target target; // It is looked up again for each new connection.
   private volatile long suspectUntil = Long.MIN_VALUE;
 
   Pool(DataSource source) {
@@ -58,7 +61,8 @@ final class Pool extends Source {
 
   /**
    * After a failover, all connections of the pool may hang while new ones work. The renewal gets
-   * whichever connection is opened first, also for another call, so all loans are checked for now.
+   * whichever connection arrives first, even one for another call, so all borrowed connections are
+   * suspect for now.
    */
   @Override
   Session connectForRenewal(int seconds) throws SQLException {
@@ -88,7 +92,7 @@ final class Pool extends Source {
     return session;
   }
 
-  /** Returns null if the library has to wait for the pool. */
+  /** Follows the policy. Returns null if the library has to wait for the pool. */
   private Session borrowOrConnect(Hikari pool, int seconds, boolean hasSpare) throws SQLException {
     CompletableFuture<Session> connecting = null;
     while (connecting == null) {
@@ -104,7 +108,7 @@ final class Pool extends Source {
     return awaitOrBorrow(pool, connecting, seconds, hasSpare);
   }
 
-  /** Prefers a loan if the login is slow, fails, or may have taken a place of the pool. */
+  /** Waits for an own connection, but borrows if it is slow, fails, or is under a tight limit. */
   private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> connecting, int seconds,
       boolean hasSpare) throws SQLException {
     boolean isSlow = !Background.endsBy(connecting, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
@@ -120,12 +124,12 @@ final class Pool extends Source {
     if (own == null || hasSpare || !policy.isLimitTight() || pool.unopened() == 0) {
       return own;
     }
-    own.disconnect(); // first, because the pool may need its place to lend a connection
+    own.disconnect(); // The pool may need this connection's slot.
     Session borrowed = borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
     return borrowed != null ? borrowed : await(Background.start(() -> connectOwn(pool, seconds)));
   }
 
-  /** Returns null if the way to connect is unknown. */
+  /** Opens an own connection. Returns null if the pool's way of connecting is unknown. */
   private Session connectOwn(Hikari pool, int seconds) throws SQLException {
     Session session = null;
     try {
@@ -146,7 +150,7 @@ final class Pool extends Source {
     }
   }
 
-  /** Returns null if the server has refused the login, or if the way to connect is unknown. */
+  /** Returns null if the server has refused, or if the pool's way of connecting is unknown. */
   private Session await(CompletableFuture<Session> connecting) throws SQLException {
     try {
       return connecting.join();
@@ -162,9 +166,9 @@ final class Pool extends Source {
   }
 
   /**
-   * Returns null if the pool lends no connection by that time.
+   * Borrows a connection, or returns null if the pool provides none by the deadline.
    *
-   * @param connecting ends the wait if it succeeds; may be null
+   * @param connecting an own connection that ends the wait if it arrives first, or null
    */
   private Session borrow(Hikari pool, long until, CompletableFuture<Session> connecting) {
     CompletableFuture<Session> borrowed =
@@ -182,12 +186,12 @@ final class Pool extends Source {
     return session;
   }
 
-  /** HikariCP does not check a connection that was in use a moment ago. */
+  /** HikariCP does not validate a connection that was in use a moment ago. */
   private Session checkIfSuspect(Session borrowed) throws SQLException {
     return Clock.now() < suspectUntil ? check(borrowed) : borrowed;
   }
 
-  /** Returns the session once it has responded. Ends it after an error. */
+  /** Returns the session once it has responded, or closes it after an error. */
   private static Session check(Session borrowed) throws SQLException {
     try {
       borrowed.lookUp(Clock.now() + Timeouts.DEFAULT.attemptTimeout(), Statements.BACKEND);
@@ -220,7 +224,7 @@ final class Pool extends Source {
   @Override
   void checkLimit(Session free) {
     Hikari pool = target.hikari;
-    // Under a generous limit, a count must not start the pool, make it grow, or join its queue.
+    // Under a generous limit, a check must not start the pool, make it grow, or join its queue.
     boolean mayBorrow = policy.prefersPool() || pool != null && pool.hasIdleConnection();
     Session session = free == null && mayBorrow ? borrowIfFree() : free;
     try {
@@ -228,7 +232,7 @@ final class Pool extends Source {
         policy.checkLimit(session, pool, Clock.now() + Timeouts.DEFAULT.attemptTimeout());
       }
     } catch (SQLException expected) {
-      // The calls report an outage, and the next count follows soon.
+      // The calls report an outage, and the next check follows soon.
     }
     if (free == null && session != null) {
       session.disconnect();
@@ -252,7 +256,7 @@ final class Pool extends Source {
     return Getters.call(pool.object, pool.userGetter);
   }
 
-  /** Two less than the size of HikariCP or DBCP, also behind a proxy of Spring. */
+  /** Returns the size of HikariCP or DBCP minus two, even behind one of Spring's proxies. */
   @Override
   Integer defaultWaits() {
     Target pool = target;
@@ -278,16 +282,16 @@ final class Pool extends Source {
     }
   }
 
-  /** A way to get a connection for HikariCP. Gives null if the library has to wait for the pool. */
+  /** A way to get a connection for HikariCP. It returns null to wait for the pool instead. */
   private interface Opening {
     Session open(Hikari pool) throws SQLException;
   }
 
   /**
-   * The pool behind the proxies of Spring. Its getters are null if it lacks them. Calls need
-   * them often, so they are looked up once.
+   * The pool behind Spring's proxies. Its getters are looked up once, because calls use them often,
+   * and are null if the pool lacks them.
    *
-   * @param hikari null unless the library can log in as this pool does
+   * @param hikari null unless the library can connect as this pool does
    */
   private record Target(Object object, Method userGetter, Method sizeGetter, Hikari hikari) {
     static Target of(DataSource source) {

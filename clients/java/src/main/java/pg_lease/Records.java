@@ -6,10 +6,11 @@ import pg_lease.Connections.Purpose;
 import pg_lease.Errors.InDoubt;
 
 /**
- * Sends the statements that record runs. VACUUM FULL or an update can lock their table for long.
+ * Sends the statements that record runs, whose table can be locked for a long time by VACUUM FULL
+ * or an upgrade. Any thread may call it, and blocks until its statement is done.
  *
- * <p>Invariant: a locked table occupies a connection for two seconds at most. From then on, the
- * statements of all runs fail at a lock and are repeated. Other calls and renewals go on between.
+ * <p>Invariant: a locked table occupies a connection for at most two seconds. After that, the
+ * statements of all runs fail at the lock and are retried, so other calls and renewals continue.
  */
 final class Records {
   private final Calls calls;
@@ -19,13 +20,13 @@ final class Records {
     this.calls = calls;
   }
 
-  /** Sends a statement until the server answers, or until the deadline, which may move. */
+  /** Retries a statement until the server responds, or until the deadline, which may move. */
   Object executeWithRetry(Tenure tenure, LongSupplier deadline, String statement, Object... values)
       throws SQLException, InterruptedException {
     return new Attempts(tenure, deadline, statement, values).executeWithRetry();
   }
 
-  /** Sends a statement once. It fails at a lock. */
+  /** Sends a statement once, and fails if it would have to wait for a lock. */
   Object executeWithoutWaiting(Tenure tenure, long until, String statement, Object... values)
       throws SQLException, InterruptedException {
     return new Attempts(tenure, () -> until, statement, values).send(true);
@@ -60,7 +61,7 @@ final class Records {
         try {
           return session.execute(responseDeadline, statement, values).value();
         } catch (SQLException error) {
-          // An answer that is missing at its limit may have a lock as its cause.
+          // A lock may be the reason why the response has timed out.
           if (error instanceof InDoubt && Clock.now() >= responseDeadline
               || Errors.has(error, Errors.LOCKED, "57014") && !mustNotWait) {
             seemsLocked = true;

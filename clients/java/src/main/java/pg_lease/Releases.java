@@ -247,7 +247,7 @@ final class Releases {
       try {
         return sendStatement(session, until, keep);
       } catch (SQLException error) {
-        // The driver may show a later transaction, of another user of the pool.
+        // The connection may be back in its pool, and show someone else's transaction.
         if (isInOwnFence && Errors.has(error, Errors.LOCKED)) {
           isInOwnFence = session.hasRow(until, Statements.IS_OPEN, fenced.transactionId());
         }
@@ -260,7 +260,8 @@ final class Releases {
         try {
           return sendQuietly(session, until, keep);
         } catch (SQLException error) {
-          if (!Errors.has(error, "42")) { // a session behind a pooler may have an old library
+          if (!Errors.has(error, "42")) {
+            // A session behind a pooler may still run an old version of the extension.
             throw error;
           }
         }
@@ -271,7 +272,7 @@ final class Releases {
               keep);
     }
 
-    /** Fails at a fence as the usual statement does, but leaves no ERROR in the server's log. */
+    /** Fails at a fence like the usual statement, but leaves no ERROR in the server's log. */
     private Response sendQuietly(Session session, long until, String keep) throws SQLException {
       Response response = session.execute(until, Statements.RELEASE_EACH, Statements.array(remaining),
           Statements.array(remaining, name -> tenure.owner), Statements.array(remaining, name -> keep));

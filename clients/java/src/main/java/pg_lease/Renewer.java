@@ -11,21 +11,25 @@ import java.util.concurrent.CompletableFuture;
 import pg_lease.Connections.Purpose;
 
 /**
- * Renews all leases of a Leases object in batches. An alarm starts each round in the background.
+ * Renews all leases of one database user, in batches and over one connection.
  *
- * <p>Renewals go on after a loss by the clock, and after the loss of one of several leases. So
- * other owners do not start beside work that stops slowly.
+ * <p>Renewals continue after a loss by the clock, and after the loss of one of several names, so
+ * that no other owner starts while the application is still stopping.
+ *
+ * <p>Any thread may add or remove a tenure. An alarm starts each round on a background thread, and
+ * only one round runs at a time. The lock of this object protects the entries and the schedule, and
+ * is never held during a statement.
  */
 final class Renewer {
   private final Connections connections;
   private final Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
 
-  // Guarded by this object
+  // These fields are guarded by this object.
   private final Map<Tenure, Entry> entries = new HashMap<>();
-  private Alarm next; // stays set during its round
+  private Alarm next; // It starts the next round, and stays set during that round.
   private Session activeSession;
-  private Timeouts shortest; // among all leases of this round
-  private long adaptiveTimeout; // for an answer, as the last renewal has shown
+  private Timeouts shortest; // These are the timeouts of the lease with the shortest TTL.
+  private long adaptiveTimeout; // This is twice the duration of the last renewal.
 
   Renewer(Connections connections) {
     this.connections = connections;
@@ -41,7 +45,7 @@ final class Renewer {
     }
   }
 
-  /** Ends the renewals. Waits briefly for a batch that has locked the row, but ignores it. */
+  /** Stops renewing. Waits briefly for a batch in progress, because it has locked the row. */
   void remove(Tenure tenure) {
     Entry entry = withdraw(tenure);
     if (entry != null && entry.batch != null) {
@@ -65,7 +69,7 @@ final class Renewer {
     }
   }
 
-  /** Returns whether that ttl is the shortest so far. */
+  /** Returns whether this tenure's TTL is the shortest so far. */
   private boolean updateShortest(Tenure tenure) {
     boolean isShorter = shortest == null || tenure.timeouts.ttl < shortest.ttl;
     shortest = isShorter ? tenure.timeouts : shortest;
@@ -153,12 +157,12 @@ final class Renewer {
     }
   }
 
-  /** Returns how long an answer may take. A short ttl must not fail the renewals of long ones. */
+  /** Returns how long a response may take. A short TTL must not fail the renewals of long ones. */
   private synchronized long renewalTimeout() {
     return Math.max(shortest.renewalTimeout(), adaptiveTimeout);
   }
 
-  /** Gives the next renewal twice the time of this one. Only an answer can lower that time. */
+  /** Gives the next renewal twice the time of this one. Only a response can lower the timeout. */
   private synchronized void adaptTimeout(long sent, boolean hasResponse) {
     adaptiveTimeout = Math.max(2 * (Clock.now() - sent), hasResponse ? 0 : adaptiveTimeout);
   }
@@ -183,7 +187,7 @@ final class Renewer {
       handleResults(session, batch, results, sent);
     } catch (SQLException error) {
       adaptTimeout(sent, false);
-      // Before version 1.2, one locked row or one refused ttl fails the whole statement.
+      // Before version 1.2, one locked row or one refused TTL fails the whole statement.
       if (!Errors.has(error, Errors.LOCKED, "22")
           || session.has(until, Statements.Feature.NO_WAIT)) {
         throw error;
@@ -198,7 +202,7 @@ final class Renewer {
     }
   }
 
-  /** Notes the refused renewals last, because their reason needs another statement. */
+  /** Handles the refused renewals last, because finding their reason takes another statement. */
   private void handleResults(Session session, List<Entry> batch, List<Object> results, long sent) {
     List<Entry> refused = new ArrayList<>();
     int first = 0;
@@ -233,7 +237,7 @@ final class Renewer {
       entry.isLocked = false;
       entry.dueAt = sent + tenure.timeouts.renewalInterval();
     } else {
-      tenure.expiry = sent; // nothing is left to renew or release
+      tenure.expiry = sent; // Nothing is left to renew or release.
     }
   }
 
@@ -247,7 +251,8 @@ final class Renewer {
     final Tenure tenure;
     long dueAt;
     boolean isLocked;
-    volatile CompletableFuture<?> batch; // the end of the last batch with this lease
+    // It completes when the last batch with this lease has finished.
+    volatile CompletableFuture<?> batch;
 
     Entry(Tenure tenure, long dueAt) {
       this.tenure = tenure;

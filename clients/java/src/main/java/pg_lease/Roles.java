@@ -7,29 +7,29 @@ import java.util.Map;
 import java.util.Optional;
 import pg_lease.Connections.Purpose;
 
-/** Finds out whether the server refuses a lease only because another role has taken it. */
+/** Finds out whether the server refuses a lease only because another role has acquired it. */
 final class Roles {
   private Roles() {
   }
 
-  /** Returns the reason for each tenure whose role this session lacks. An error gives none. */
+  /** Returns a reason for each tenure whose role this session lacks, or none after an error. */
   static Map<Tenure, String> explain(Session session, long until, List<Tenure> refused) {
     try {
       return query(session, until, refused, false);
     } catch (SQLException error) {
-      return Map.of(); // the losses are reported all the same
+      return Map.of(); // The losses are still reported, without a specific reason.
     }
   }
 
-  /** Returns the reason for a refused release, if the library's login lacks the tenure's role. */
+  /** Returns the reason for a refused release, if the library's user lacks the tenure's role. */
   static Optional<String> explainRelease(Tenure tenure) {
     return explainOne(tenure, false);
   }
 
-  /** Returns why the server has refused a fence. After a change of roles, new calls log in anew. */
+  /** Returns why the server has refused a fence. After a change of role, new calls reconnect. */
   static String explainFence(Tenure tenure, SQLException refusal) {
     String reason = Errors.oneLine(refusal);
-    if (reason.contains("whose privileges")) { // each lost lease has the same SQLSTATE
+    if (reason.contains("whose privileges")) { // All refused fences have the same SQLSTATE.
       reason = explainOne(tenure, true).orElse(reason);
       tenure.components.connections.outdate();
     }

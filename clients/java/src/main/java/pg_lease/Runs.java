@@ -9,12 +9,15 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executors;
 import java.util.function.LongSupplier;
 
-/** The options that name a piece of work, and the record of an attempt at it. */
+/**
+ * One attempt at a run: checks whether it is due, starts it, and records its outcome. It runs in
+ * the caller's thread, except that a background thread records a failure.
+ */
 final class Runs {
-  String key; // fixed before the wait
+  String key; // The key is fixed before the caller waits for the lease.
   int attempt;
   volatile boolean isFinishedByCaller;
-  boolean hasSucceeded; // as the library has recorded
+  boolean hasSucceeded; // The library has recorded the success.
   volatile CompletableFuture<?> failureRecord = CompletableFuture.completedFuture(null);
 
   private final Tenure tenure;
@@ -22,7 +25,7 @@ final class Runs {
   private final String start;
   private final int attempts;
   private boolean hasPeriods;
-  private Object warning; // the last one that was logged
+  private Object warning; // This is the last warning that was logged.
   private Object overlap;
 
   Runs(Tenure tenure, Plan plan) {
@@ -34,7 +37,7 @@ final class Runs {
     attempts = Objects.requireNonNullElse(plan.attempts, 1);
   }
 
-  /** Fixes the key. Returns false if the key has succeeded, or if its attempts are used up. */
+  /** Determines the key. Returns false if it has succeeded, or has no attempts left. */
   boolean isDue(Session session, long until) throws SQLException {
     hasPeriods = session.has(until, Statements.Feature.PERIODS);
     if (hasPeriods) {
@@ -56,7 +59,7 @@ final class Runs {
     return new Object[] {tenure.subject(), plan.every, plan.zone, start, attempts, key};
   }
 
-  /** Takes the answer to a check. Returns whether the key is due. */
+  /** Handles the result of lease_run_check, and returns whether the key is due. */
   private boolean handleCheck(Object check) {
     Object[] columns = (Object[]) check;
     key = (String) columns[0];
@@ -76,7 +79,7 @@ final class Runs {
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
         : executeWithRetry(() -> until, Statements.RUN_START, tenure.subject(), tenure.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
-    if (number == null && hasPeriods) { // an unrelated role may have run it during the wait
+    if (number == null && hasPeriods) { // An unrelated role may have run the key during the wait.
       handleCheck(executeWithRetry(() -> until, Statements.RUN_CHECK, valuesOfCheck()));
     } else if (overlap != null) {
       Log.warn(overlap.toString(), null);
@@ -89,15 +92,15 @@ final class Runs {
     return tenure.components.records.executeWithRetry(tenure, deadline, statement, values);
   }
 
-  /** Returns how long to record an outcome from now on: up to an hour, until expiry or close(). */
+  /** Returns the deadline for a record: an hour from now, unless expiry or close() comes first. */
   private LongSupplier recordDeadline() {
     long last = Clock.now() + Timeouts.RECORD_TIMEOUT;
     return () -> Math.min(Math.min(tenure.expiry, tenure.recordDeadline), last);
   }
 
   /**
-   * Records a success. An interrupt stays pending, because it must not cost the record. Returns
-   * only if the success is on record.
+   * Records a success, and returns only once it is recorded. An interrupt stays pending, because
+   * the job would run again without the record.
    */
   void succeed() throws SQLException {
     LongSupplier deadline = recordDeadline();
@@ -105,7 +108,7 @@ final class Runs {
       Interruption.defer(
           () -> executeWithRetry(deadline, Statements.RUN_FINISH, tenure.subject(), token(), true, null));
     } catch (SQLException error) {
-      // Both also follow a first statement that has succeeded, but whose answer was lost.
+      // Both errors also occur if an earlier attempt has succeeded, but its response was lost.
       if (!Errors.has(error, "55000", "LEASE")
           || !isRecorded(Math.max(tenure.expiry, Clock.now() + tenure.timeouts.attemptTimeout()))) {
         throw error;
@@ -114,7 +117,7 @@ final class Runs {
     hasSucceeded = true;
   }
 
-  /** Logs it if the work has rolled back its finish(), or has handed over without one. */
+  /** Warns if the callback has rolled back its finish(), or has handed over without one. */
   void warnUnlessRecorded() {
     try {
       if (!isRecorded(Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT)) {
@@ -136,8 +139,8 @@ final class Runs {
   }
 
   /**
-   * Records a failure if it can. Otherwise the run counts as lost. The caller waits only a few
-   * seconds for {@link #failureRecord}, because it has an exception to throw.
+   * Records a failure in the background. If that fails, the run counts as lost. The caller waits
+   * only a few seconds for {@link #failureRecord}, because it has an exception to throw.
    */
   void fail(Throwable cause) {
     if (!tenure.isStopped()) {
@@ -158,10 +161,11 @@ final class Runs {
           : executeWithRetry(deadline, Statements.RUN_FINISH, values));
     } catch (SQLException error) {
       String plain = detail.replaceAll("\\P{ASCII}", "?");
-      // The run is already finished, or the open transaction of the work decides.
+      // The run is already finished, or the callback's open transaction will decide its outcome.
       boolean isDecided =
           Errors.has(error, "55000") || isFinishedByCaller && Errors.has(error, Errors.LOCKED);
-      if (Errors.has(error, "22P05") && !plain.equals(detail)) { // not in the database's encoding
+      if (Errors.has(error, "22P05") && !plain.equals(detail)) {
+        // The database's encoding cannot store the message.
         recordFailure(plain);
       } else if (!isDecided && !Errors.has(error, "LEASE")) {
         Log.warn("could not record the failed run of " + tenure.title(), error);
@@ -169,7 +173,7 @@ final class Runs {
     }
   }
 
-  /** Returns the server's name of a zone. It would read "+02:00" with the opposite sign. */
+  /** Returns the server's name for a zone, because it reads "+02:00" with the opposite sign. */
   static String zoneName(ZoneId zone) {
     if (!(zone.normalized() instanceof ZoneOffset offset)) {
       return zone.getId();
@@ -181,7 +185,7 @@ final class Runs {
     return hours == 0 ? "UTC" : String.format(Locale.ROOT, "Etc/GMT%+d", -hours);
   }
 
-  /** The options of a run, as the server reads them. Null: not given. */
+  /** The options of a run, as the server reads them. An option that was not set is null. */
   record Plan(String every, String zone, String start, String key, Integer attempts) {
     static final Plan NONE = new Plan(null, null, null, null, null);
 

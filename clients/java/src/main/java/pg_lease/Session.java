@@ -15,38 +15,42 @@ import org.postgresql.PGStatement;
 import pg_lease.Errors.InDoubt;
 
 /**
- * One connection to the server, for one thread at a time.
+ * One connection to the server, with a deadline on every statement.
  *
- * <p>Invariant: no call of the driver outlasts its time limit, because an alarm cuts the
+ * <p>Invariant: no call of the driver outlasts its deadline, because an alarm aborts the
  * connection. A connection that a cancel request may still reach is not used again.
+ *
+ * <p>One thread uses a session at a time, but other threads may cancel its statement or shorten its
+ * deadline. The lock of this object protects the alarm.
  */
 final class Session {
   // pgbouncer 1.18 crashes if the sender of a cancel request disconnects too early.
   static final Exit CANCELS = new Exit(Timeouts.CANCEL_EXIT_TIMEOUT);
 
-  private static final int PREPARE_AFTER = 50; // after so many statements, it pays to prepare them
+  private static final int PREPARE_AFTER = 50; // Preparing pays off after this many statements.
 
-  final boolean isBorrowed; // from a pool of the application
-  AtomicReference<Statements> installation; // to the Leases object that uses this session
-  long closeAt; // if it stays idle
+  final boolean isBorrowed; // The connection belongs to the application's pool.
+  // It is shared with the Connections object that uses this session.
+  AtomicReference<Statements> installation;
+  long closeAt; // The session is closed at this time if it stays idle.
   long retireAt = Timeouts.NEVER;
   long lastUse = Clock.now();
-  boolean isReplaceable; // under a tight CONNECTION LIMIT
-  boolean mustNotWait; // for a lock, until the session is given back
-  boolean isInterruptible; // an interrupt shortens the time limit, until the session is given back
-  boolean isEssential; // for the renewals, so no interrupt may cut it
+  boolean isReplaceable; // A borrowed connection replaces this one if the limit becomes tight.
+  boolean mustNotWait; // Statements fail at a lock. This is reset after each call.
+  boolean isInterruptible; // An interrupt shortens the deadline. This is reset after each call.
+  boolean isEssential; // The renewals depend on this session, so no interrupt may abort it.
 
   private final Connection db;
-  private final PGConnection driver; // null if a wrapper hides it
-  private final Socket socket; // null if the driver hides it
-  private final int networkTimeout; // of the pool
+  private final PGConnection driver; // It is null if a wrapper hides the driver.
+  private final Socket socket; // It is null if the driver hides it.
+  private final int networkTimeout; // This and isAutoCommit are restored for the pool.
   private final boolean isAutoCommit;
   private volatile boolean isUnusable;
   private volatile boolean isBroken;
-  private Statements statements; // of the last call
+  private Statements statements; // The last call has used these statements.
   private long statementCount;
-  private boolean isDirect; // known to have no pooler before the server
-  private Alarm timeoutAlarm; // while a statement runs
+  private boolean isDirect; // The connection is known not to pass through a pooler.
+  private Alarm timeoutAlarm; // It is set while a statement runs.
 
   private Session(Connection db, boolean mayBePooled) throws SQLException {
     this.db = db;
@@ -56,13 +60,13 @@ final class Session {
     isAutoCommit = db.getAutoCommit();
     networkTimeout = db.getNetworkTimeout();
     db.setAutoCommit(true);
-    db.setNetworkTimeout(Runnable::run, 0); // a statement may wait for the lease
+    db.setNetworkTimeout(Runnable::run, 0); // A statement may wait for a lease indefinitely.
     if (!isBorrowed) {
-      keepAlive(); // also keeps a firewall from forgetting an idle connection
+      keepAlive(); // This also keeps a firewall from dropping an idle connection.
     }
   }
 
-  /** Takes over a new connection. Closes it after an error. */
+  /** Wraps a new connection, or closes it after an error. */
   static Session of(Connection db, boolean mayBePooled) throws SQLException {
     try {
       return new Session(db, mayBePooled);
@@ -77,11 +81,11 @@ final class Session {
     return db.isWrapperFor(PGConnection.class) ? db.unwrap(PGConnection.class) : null;
   }
 
-  /** Returns whether a transaction is open, also if the statement BEGIN has started it. */
+  /** Returns whether a transaction is open, even one that a BEGIN statement has started. */
   static boolean isInTransaction(Connection db) throws SQLException {
     try {
       if (driverOf(db) instanceof Connection plain) {
-        plain.setReadOnly(plain.isReadOnly()); // JDBC forbids this in a transaction
+        plain.setReadOnly(plain.isReadOnly()); // JDBC forbids this in a transaction.
       }
       return false;
     } catch (SQLException error) {
@@ -92,13 +96,13 @@ final class Session {
     }
   }
 
-  /** Returns whether the database has a feature. Throws as ask() does. */
+  /** Returns whether the database has a feature. Throws like execute(). */
   boolean has(long until, Statements.Feature feature) throws SQLException {
-    Statements found = installation.get(); // any statement finds it
+    Statements found = installation.get(); // Any statement finds the installation.
     return (found == null ? execute(until, Statements.BACKEND).statements : found).has(feature);
   }
 
-  /** Sends one of the Statements. Throws Unanswered if there is no answer by that time. */
+  /** Sends one of the Statements. Throws InDoubt if there is no response by the deadline. */
   Response execute(long until, String statement, Object... values) throws SQLException {
     return withDeadline(until, () -> {
       long sent = Clock.now();
@@ -113,12 +117,12 @@ final class Session {
     });
   }
 
-  /** Returns whether a query of the catalogs has a row that the role may read. Throws as ask(). */
+  /** Returns whether a catalog query has a row that the role may read. Throws like execute(). */
   boolean hasRow(long until, String query, Object... values) throws SQLException {
     return lookUp(until, query, values) != null;
   }
 
-  /** Returns the first value of such a query, or null without a row or the right to read it. */
+  /** Returns the first value of a catalog query, or null without a row or the privilege for it. */
   Object lookUp(long until, String query, Object... values) throws SQLException {
     try {
       return withDeadline(until, () -> firstValue(db, query, values));
@@ -169,7 +173,7 @@ final class Session {
       try {
         return query(db, isDirect, mustNotWait ? Statements.LIMIT_LOCKS + text : text, values);
       } catch (SQLException error) {
-        // With REPEATABLE READ or SERIALIZABLE as the default, a new snapshot gives the answer.
+        // If the default is REPEATABLE READ or SERIALIZABLE, a retry gets a new snapshot.
         if (!Errors.has(error, "40001") || isUnusable || db.isClosed()) {
           throw error;
         }
@@ -186,7 +190,7 @@ final class Session {
     boolean isTimedOut = !stopTimeout();
     boolean isDead = isTimedOut || error instanceof RuntimeException || Errors.has(error, "08", "57P")
         || db.isClosed();
-    if (isDead || Errors.has(error, "25006")) { // 25006: a standby
+    if (isDead || Errors.has(error, "25006")) { // 25006 means that the server is a standby.
       isUnusable = true;
       isBroken = true;
     }
@@ -196,7 +200,7 @@ final class Session {
     if (!isDead) {
       return (SQLException) error;
     }
-    requestCancel(); // the server may still run the statement
+    requestCancel(); // The server may still be running the statement.
     return new InDoubt(error);
   }
 
@@ -210,7 +214,7 @@ final class Session {
     abort();
   }
 
-  /** Returns false if the time has run out. */
+  /** Returns false if the statement has timed out. */
   private synchronized boolean stopTimeout() {
     boolean isInTime = timeoutAlarm == null || Alarm.cancel(timeoutAlarm);
     if (!isInTime) {
@@ -220,7 +224,7 @@ final class Session {
     return isInTime;
   }
 
-  /** Shortens the time limit of a running statement. Any thread may call this. */
+  /** Moves the deadline of a running statement forward. Any thread may call this. */
   synchronized void shortenDeadline(long until) {
     if (timeoutAlarm != null && until < timeoutAlarm.time && Alarm.cancel(timeoutAlarm)) {
       startTimeout(until);
@@ -253,11 +257,11 @@ final class Session {
     }
   }
 
-  /** Ends a statement that another thread has sent, and waits a short time for its answer. */
+  /** Cancels a statement that another thread has sent, and waits briefly for its response. */
   void cancel(CompletableFuture<?> response) {
     long until = Clock.now() + Timeouts.CANCEL_TIMEOUT;
     boolean isFinished = true;
-    // The server ignores a request that comes before the statement.
+    // The server ignores a cancel request that arrives before the statement.
     while (!response.isDone() && Clock.now() < until) {
       isFinished = Background.endsBy(requestCancel(), until);
       Background.endsBy(response, Math.min(until, Clock.now() + Timeouts.CHECK_INTERVAL));
@@ -288,7 +292,8 @@ final class Session {
     try (Socket probe = new Socket()) {
       probe.connect(socket.getRemoteSocketAddress(), Timeouts.PORT_CHECK_MILLISECONDS);
       return false;
-    } catch (IOException | IllegalArgumentException error) { // the latter: no address of TCP
+    } catch (IOException | IllegalArgumentException error) {
+      // The second exception means that the socket has no TCP address.
       return error instanceof ConnectException;
     }
   }
@@ -323,17 +328,17 @@ final class Session {
     return isUnusable;
   }
 
-  /** Returns whether the network or the server has spoiled this session. */
+  /** Returns whether an error of the network or the server has made this session unusable. */
   boolean isBroken() {
     return isBroken;
   }
 
-  /** Returns whether the server or the program has ended this idle connection. Sends nothing. */
+  /** Returns whether this idle connection has been closed at either end. Sends nothing. */
   boolean hasEnded() {
     try {
       boolean hasInput = socket != null && socket.getInputStream().available() > 0;
       if (driver != null && (hasInput || Clock.now() - lastUse > Timeouts.FRESH_WINDOW)) {
-        // Reads the last message of the server. Without one, this waits for a millisecond.
+        // This reads the server's last message, or waits a millisecond if there is none.
         Interruption.shield(driver::getNotifications);
       }
       isUnusable = db.isClosed();
@@ -343,14 +348,15 @@ final class Session {
     return isUnusable;
   }
 
-  /** Ends the connection, or returns it to its pool. A pool also needs close() after abort(). */
+  /** Closes the connection, or returns it to its pool, which also needs close() after abort(). */
   void disconnect() {
     try (db) {
       if (isUnusable) {
         abort();
       }
       if (isBorrowed) {
-        db.setAutoCommit(isAutoCommit); // after abort(), the error makes the pool evict it
+        // After abort(), this fails, which makes the pool evict the connection.
+        db.setAutoCommit(isAutoCommit);
         db.setNetworkTimeout(Runnable::run, networkTimeout);
       }
     } catch (SQLException expected) {

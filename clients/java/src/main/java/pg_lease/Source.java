@@ -9,14 +9,17 @@ import java.util.Properties;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** What the application has passed to get connections from. */
+/**
+ * What the application has passed for connecting: a URL, a function, or a {@link Pool}. Several
+ * background threads may call it at once, and block while they connect.
+ */
 abstract class Source {
   private static final Pattern CONNECT_TIMEOUT = Pattern.compile("[?&]connectTimeout=([^&]*)");
 
-  final Object identity; // equal for sources with the same connections
+  final Object identity; // It is equal for sources whose connections are interchangeable.
   final Policy policy;
-  volatile boolean isBorrowing; // from a pool, for all that is known
-  volatile boolean hasConnected; // at least once
+  volatile boolean isBorrowing; // As far as is known, connections come from a pool.
+  volatile boolean hasConnected;
 
   Source(Object identity, Policy policy, boolean isBorrowing) {
     this.identity = identity;
@@ -24,15 +27,15 @@ abstract class Source {
     this.isBorrowing = isBorrowing;
   }
 
-  /** Connects, if possible within that time. */
+  /** Connects or borrows, and passes this timeout to the driver where possible. */
   abstract Session connect(int seconds) throws SQLException;
 
-  /** Connects as above, but prefers a login to a loan. */
+  /** Connects like {@link #connect}, but prefers an own connection to a borrowed one. */
   Session connectPreferringOwn(int seconds) throws SQLException {
     return connect(seconds);
   }
 
-  /** Connects as above, but does not lose the renewal's time to a pool whose connections hang. */
+  /** Connects like {@link #connect}, but does not wait long for a pool whose connections hang. */
   Session connectForRenewal(int seconds) throws SQLException {
     return connect(seconds);
   }
@@ -43,9 +46,9 @@ abstract class Source {
   }
 
   /**
-   * Finds out whether the CONNECTION LIMIT is tight by now. After an error, the last result stays.
+   * Checks whether the CONNECTION LIMIT is tight. After an error, the previous result stands.
    *
-   * @param free null: a connection is borrowed for the count
+   * @param free a session for the check, or null to borrow one
    */
   void checkLimit(Session free) {
   }
@@ -55,17 +58,17 @@ abstract class Source {
     return null;
   }
 
-  /** Returns the user of the next connection, or null if the source does not tell. */
+  /** Returns the user of the next connection, or null if it is unknown. */
   Object user() {
     return null;
   }
 
-  /** Returns how many connections may wait, or null if the source sets no limit. */
+  /** Returns the default limit on waiters with a connection, or null if there is none. */
   Integer defaultWaits() {
     return null;
   }
 
-  /** Returns why a call may have got no connection. */
+  /** Returns the likely reason why a call has got no connection. */
   String shortage() {
     return isBorrowing
         ? "the application's pool has none free, or cannot connect. With a URL or a plain"
@@ -74,7 +77,7 @@ abstract class Source {
             + " The driver's setting connectTimeout gives a login more time";
   }
 
-  /** Takes a connection of unknown origin. A wrapper around the driver's is taken for a pool's. */
+  /** Wraps a connection of unknown origin. It counts as borrowed unless it is the driver's own. */
   final Session adopt(Connection db) throws SQLException {
     Session session = Session.of(db, true);
     isBorrowing = session.isBorrowed;
@@ -94,7 +97,7 @@ abstract class Source {
     Driver driver;
     try {
       driver = DriverManager.getDriver(url);
-    } catch (SQLException error) { // The message leaves out the URL, which may have a password.
+    } catch (SQLException error) { // The message omits the URL, which may contain a password.
       throw new IllegalArgumentException("no driver for the URL: it must have the form"
           + " jdbc:postgresql://host/database, and pgjdbc must be on the class path", error);
     }
@@ -112,21 +115,23 @@ abstract class Source {
     };
   }
 
-  /** Returns the setting connectTimeout, or 0. The driver reports a value that is no number. */
+  /** Returns the setting connectTimeout, or 0. The driver itself reports an invalid value. */
   static int connectTimeoutOf(String url, Properties given) {
     Matcher inUrl = CONNECT_TIMEOUT.matcher(url);
     String value = inUrl.find() ? inUrl.group(1) : String.valueOf(given.get("connectTimeout"));
     return value.matches("\\d{1,6}") ? Integer.parseInt(value) : 0;
   }
 
-  /** Returns the settings of the driver. Those of the application and of its URL win. */
+  /** Returns the driver's settings. The application's settings and URL override the defaults. */
   static Properties settings(Properties given, String user, String password, int seconds) {
     Properties settings = new Properties();
     settings.setProperty("ApplicationName", "pg_lease");
-    settings.setProperty("assumeMinServerVersion", "9.0"); // sends no SET, for a pooler
-    settings.setProperty("cancelSignalTimeout", "30"); // pgbouncer must be the first to give up
+    // The driver then sends no SET, which suits a pooler.
+    settings.setProperty("assumeMinServerVersion", "9.0");
+    settings.setProperty("cancelSignalTimeout", "30"); // The pgbouncer timeout must expire first.
     settings.setProperty("connectTimeout", String.valueOf(seconds));
-    settings.setProperty("socketTimeout", String.valueOf(seconds)); // until it is connected
+    // This applies only while connecting.
+    settings.setProperty("socketTimeout", String.valueOf(seconds));
     settings.setProperty("sslResponseTimeout", String.valueOf(1000 * seconds));
     settings.setProperty("tcpKeepAlive", "true");
     settings.putAll(given);

@@ -17,12 +17,12 @@ import java.util.function.Function;
 import java.util.stream.Stream;
 
 /**
- * The statements for one installation of lease. In their texts, @ stands for its schema.
+ * The statements for one installation of lease. In their text, @ stands for its schema.
  *
  * <p>Invariant: no name is looked up in search_path, and all values are parameters.
  */
 final class Statements {
-  static final int BATCH = 250; // leases in one statement
+  static final int BATCH = 250; // One statement handles at most this many leases.
 
   private static final String TRANSACTION = "pg_catalog.pg_current_xact_id()::text";
 
@@ -48,12 +48,12 @@ final class Statements {
       WHERE rolname = SESSION_USER AND datname = pg_catalog.current_database()
         AND GREATEST(rolconnlimit, datconnlimit)
       """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
-  // Gives the lower CONNECTION LIMIT of role and database, or no row if both are -1.
+  // Returns the lower CONNECTION LIMIT of the role and the database, or no row if both are -1.
   static final String CONNECTION_LIMIT = "SELECT (SELECT pg_catalog.min(n)"
       + " FROM (VALUES (rolconnlimit), (datconnlimit)) AS c (n) WHERE n OPERATOR(pg_catalog.>=) 0) "
       + LIMITS + "OPERATOR(pg_catalog.>=) 0";
-  // Gives a row if half of each limit would be free with that many more connections. Parallel
-  // workers and autovacuum count towards no limit.
+  // Returns a row if half of each limit would be free with that many more connections. Parallel
+  // workers and autovacuum do not count towards a limit.
   static final String IS_LIMIT_GENEROUS = """
       SELECT 1 FROM pg_catalog.pg_roles, pg_catalog.pg_database, CAST(? AS pg_catalog.int4) AS more,
         (SELECT pg_catalog.count(*) FILTER (WHERE usename = SESSION_USER),
@@ -64,7 +64,8 @@ final class Statements {
         AND (rolconnlimit < 0 OR (by_role + more) <= (rolconnlimit / 2))
         AND (datconnlimit < 0 OR (in_database + more) <= (datconnlimit / 2))
       """.replaceAll(" (<=|[=<+/]) ", " OPERATOR(pg_catalog.$1) ").replace('\n', ' ');
-  // A pooler has a limit that the server does not know. It announces a process ID of its own.
+  // Returns no row behind a pooler, whose limit the server does not know. A pooler announces a
+  // process ID of its own.
   static final String HAS_SPARE_CONNECTIONS = "SELECT 1 " + LIMITS + "OPERATOR(pg_catalog.<) 0"
       + " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ?"
       + " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
@@ -88,13 +89,14 @@ final class Statements {
       "SELECT @.lease_renew_all(?::text[], ?, ?::interval) OPERATOR(pg_catalog.@>) ?::text[]";
   static final String RENEW_EACH =
       "SELECT @.lease_renew_each(?::text[], ?::text[], ?::interval[], ?::int8[])";
-  // No tenure has token 0, so this renews nothing. The server checks the time as for a release.
+  // No tenure has token 0, so this renews nothing. The server validates the interval as it would
+  // for a release.
   static final String CHECK_KEEP = "SELECT @.lease_renew(?, ?, ?::interval, 0)";
   static final String RELEASE = "SELECT @.lease_release_nowait(?, ?, ?::interval)";
   static final String RELEASE_SEVERAL = "WITH c AS (SELECT unnest(?::text[]) AS name)"
       + " SELECT pg_catalog.bool_and(@.lease_release_nowait(name, ?, ?::interval)) FROM c";
   static final String RELEASE_ALL = "SELECT @.lease_release_all(?)";
-  // Answers the ID of the transaction. It has one row, because a fetch size would stop it early.
+  // Returns the transaction's ID. It has a single row, because a fetch size could stop it early.
   static final String FENCE = "SELECT pg_catalog.min(" + TRANSACTION + ")"
       + " FROM ROWS FROM (unnest(?::text[]), unnest(?::int8[])) AS c (name, token),"
       + " @.lease_fence(name, token)";
@@ -107,7 +109,7 @@ final class Statements {
   static final String HAND_OVER =
       "SELECT CASE WHEN @.lease_hand_over(?, ?, ?, ?) THEN 'handed over'"
       + " WHEN @.lease_token(?, ?) OPERATOR(pg_catalog.=) ? THEN 'held' ELSE 'ended' END";
-  // Gives the role of each tenure that is still held. The flag includes the session's roles.
+  // Returns the role of each tenure that is still held. The flag includes the session's own roles.
   static final String ROLES = """
       SELECT ARRAY(SELECT (SELECT l.role::text FROM @.leases AS l
           WHERE l.name = c.name AND l.token = c.token AND l.state = 'held' AND (? OR NOT EXISTS (
@@ -129,10 +131,11 @@ final class Statements {
       "SELECT state FROM @.lease_runs WHERE name = ? AND key = ? AND token = ?"
       .replace(" = ", " OPERATOR(pg_catalog.=) ");
 
-  // For servers before 1.2, and for rare statements: RDS Proxy pins a connection that calls it.
+  // This is only for servers before 1.2 and for rare statements, because RDS Proxy pins a
+  // connection that calls it.
   private static final String LOCK_TIMEOUT = "pg_catalog.set_config('lock_timeout', '10ms', true)";
   private static final String NO_WAIT = " WHERE " + LOCK_TIMEOUT + " IS NOT NULL";
-  // Goes before a statement, in the same transaction. So it also covers the tables of a view.
+  // This precedes a statement in the same transaction, so it also covers the tables of a view.
   static final String LIMIT_LOCKS = "SELECT " + LOCK_TIMEOUT + "; ";
   private static final Map<String, String> BEFORE_1_2 = Map.of(
       RELEASE, RELEASE.replace("_nowait", "") + NO_WAIT,
@@ -148,7 +151,7 @@ final class Statements {
           + " THEN @.lease_token(name, owner) ELSE 0 END FROM ROWS FROM (unnest(?::text[]),"
           + " unnest(?::text[]), unnest(?::interval[])) AS c (name, owner, ttl))");
 
-  private final String schema; // quoted
+  private final String schema; // The name is already quoted.
   private final Set<Feature> features;
   private final Map<String, String> texts = new ConcurrentHashMap<>();
 
@@ -157,7 +160,7 @@ final class Statements {
     this.features = features;
   }
 
-  /** Takes the answer to FIND. */
+  /** Creates the statements from the result of FIND. */
   static Statements of(Object[] found) throws SQLException {
     if (found == null) {
       throw new SQLException("the database has no leases:"
@@ -173,9 +176,9 @@ final class Statements {
     return features.contains(feature);
   }
 
-  /** Returns what to use after the server has missed a function. Null: look for it again. */
+  /** Returns what to use after a function was not found, or null to run FIND again. */
   Statements without(String statement) {
-    // After an update, a pooler may still have sessions with the old library.
+    // After an upgrade, a pooler may still have sessions with the old version of the extension.
     Set<Feature> others = new HashSet<>(features);
     return statement.contains("_each(")
         && others.remove(statement.equals(RENEW_EACH) ? Feature.NO_WAIT : Feature.BATCHES)
@@ -193,8 +196,8 @@ final class Statements {
   }
 
   /**
-   * Returns texts or numbers as the text of an array. The driver would load many classes for an
-   * array. That takes long on a busy machine, where the first renewal has little time.
+   * Formats strings or numbers as an array literal. The driver would load many classes for a real
+   * array, which can take too long for the first renewal on a busy machine.
    */
   static String array(Collection<?> elements) {
     return array(elements, element -> element);
@@ -216,7 +219,7 @@ final class Statements {
     return text.append('}').toString();
   }
 
-  /** Returns the arrays of names, owners, ttls and tokens, with one element for each lease. */
+  /** Returns the arrays of names, owners, TTLs and tokens, with one element for each lease. */
   static Object[] columns(List<Tenure> tenures) {
     List<String> names = new ArrayList<>();
     List<String> owners = new ArrayList<>();

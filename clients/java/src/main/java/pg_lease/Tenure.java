@@ -17,46 +17,52 @@ import java.util.function.BiConsumer;
 import org.postgresql.PGConnection;
 
 /**
- * The state of one lease, or of several that are taken together. It has no thread or connection.
+ * The state and the deadline of one lease, or of several that were acquired together.
  *
- * <p>Invariant: {@link #isLost} is true before the lease expires, on clocks that run at the same
- * rate. The time counts from when the last renewal that succeeded was sent. A lease that is lost
- * stays lost.
+ * <p>Invariant: {@link #isLost} becomes true before the lease expires, provided that both clocks
+ * run at the same rate. The TTL counts from when the last successful request was sent. A loss is
+ * final, and is remembered in the later states.
+ *
+ * <p>The application, the renewer, the release and the clock all call it from their own threads.
+ * Its lock protects the changes of state and the fields that are marked below. No method blocks.
  */
 final class Tenure {
   private static final String PROCESS = host() + ":" + ProcessHandle.current().pid() + ":";
   private static final SecureRandom RANDOM = new SecureRandom();
 
-  final List<String> names; // sorted: the order in which all processes lock several leases
+  final List<String> names; // They are sorted, so all processes lock them in the same order.
   final String owner = PROCESS + Long.toHexString(RANDOM.nextLong());
   final Thread acquirer = Thread.currentThread();
-  final CountDownLatch stopSignal = new CountDownLatch(1); // ends each sleep
-  final CompletableFuture<Void> ended = new CompletableFuture<>(); // after its release
-  volatile Components components; // changes only before the grant
+  // It wakes Lease.sleep() after a loss or a release.
+  final CountDownLatch stopSignal = new CountDownLatch(1);
+  // It completes when the release is done.
+  final CompletableFuture<Void> ended = new CompletableFuture<>();
+  volatile Components components; // They change only before the grant.
   volatile Timeouts timeouts;
   volatile Duration keep;
   volatile Statements statements;
-  volatile Fenced fenced; // the transaction of the last fence, or null
+  volatile Fenced fenced; // This is the transaction of the last fence, or null.
   volatile Map<String, Long> tokens = Map.of();
   volatile long expiry = Timeouts.NEVER;
   volatile long lossDeadline = Timeouts.NEVER;
-  volatile long recordDeadline = Timeouts.NEVER; // for its run, after close()
-  volatile String renewalError; // of the last renewal
+  // After close(), the record of a run gives up at this time.
+  volatile long recordDeadline = Timeouts.NEVER;
+  volatile String renewalError; // This is null if the last renewal has succeeded.
   volatile boolean isHandedOver;
-  volatile boolean isBehindOwnFence; // of its own work, at the last attempt to release it
+  volatile boolean isBehindOwnFence; // The holder's own fence has deferred the release.
 
   private final Events events;
   private volatile State state = State.ACQUIRING;
 
-  // Guarded by this object
+  // These fields are guarded by this object.
   private final List<Lease.Reaction> reactions = new ArrayList<>();
   private final List<CompletableFuture<?>> runningReactions = new ArrayList<>();
   private Runnable signal = () -> { };
   private Alarm lossAlarm;
-  private long confirmedAt; // by the answer to the grant or to the last renewal
-  private String lossReason; // the lease was lost
+  private long confirmedAt; // The grant or the last renewal was confirmed at this time.
+  private String lossReason; // It is null unless the lease was lost.
   private boolean isHandingOver;
-  private String refusal; // of a renewal
+  private String refusal; // This is why a renewal was refused, or null.
 
   Tenure(List<String> names, Timeouts timeouts, Duration keep, Events events) {
     if (names.isEmpty()) {
@@ -90,7 +96,7 @@ final class Tenure {
     return Statements.interval(timeouts.requestedTtl);
   }
 
-  /** Returns whether the lease was granted, and its work has not ended. */
+  /** Returns whether the lease was granted, and the application has not finished with it. */
   boolean isInUse() {
     State current = state;
     return current == State.HELD || current == State.LOST;
@@ -102,7 +108,7 @@ final class Tenure {
   }
 
   /**
-   * Notes the grant for a call that began at that time.
+   * Handles the grant for a call that began at that time.
    *
    * @param granted the token of one lease, or an array of tokens in the order of the names
    */
@@ -119,16 +125,16 @@ final class Tenure {
     events.send("grant", tokens, began);
   }
 
-  /** Notes a renewal that was sent at that time. */
+  /** Handles a successful renewal that was sent at that time. */
   synchronized void handleRenewal(long sent) {
     countFrom(sent);
     confirmedAt = Clock.now();
-    if (!hasHadLastEvent()) { // renewals go on after a loss
+    if (!hasHadLastEvent()) { // Renewals continue after a loss.
       events.send("renewal", tokens, sent);
     }
   }
 
-  /** Notes a release or hand-over that was sent at that time. A lost lease has had its event. */
+  /** Handles a release or hand-over that was sent at that time. After a loss, it has no event. */
   synchronized void handleRelease(long sent) {
     if (!hasHadLastEvent()) {
       events.send("release", tokens, sent);
@@ -142,7 +148,7 @@ final class Tenure {
     return lossReason != null || state == State.ENDED;
   }
 
-  /** Lets the ttl count from that time. */
+  /** Restarts the TTL from that time. */
   synchronized void countFrom(long sent) {
     if (!isLost() && !isStopped()) {
       lossDeadline = sent + timeouts.timeUntilLoss();
@@ -154,7 +160,7 @@ final class Tenure {
     renewalError = null;
   }
 
-  /** Reads the clock, and tells the work if its time is over. */
+  /** Returns whether the lease is lost, and signals the loss if the deadline has just passed. */
   synchronized boolean isLost() {
     if (lossReason == null && !isStopped() && Clock.now() >= lossDeadline) {
       lose(Objects.requireNonNullElse(renewalError, "it was not renewed in time"), Log.LOSSES::warn);
@@ -185,7 +191,7 @@ final class Tenure {
     }
   }
 
-  /** Sets what tells the work of a loss. The thread that notices the loss runs it at once. */
+  /** Sets the loss signal. The thread that notices the loss runs it, so it must not block. */
   synchronized void setLossSignal(Runnable action) {
     signal = action;
     if (isLost() && !isStopped()) {
@@ -213,16 +219,16 @@ final class Tenure {
     }
   }
 
-  /** Notes the end of the work. Returns the reactions that have started. */
+  /** Marks that the application has finished. Returns the onLost functions that have started. */
   synchronized List<CompletableFuture<?>> stop() {
-    isLost(); // the time counts until now
+    isLost(); // A deadline that has just passed still counts as a loss.
     state = isStopped() ? state : State.RELEASING;
     Alarm.cancel(lossAlarm);
     stopSignal.countDown();
     return runningReactions;
   }
 
-  /** Until the end of the hand-over, a refused renewal is no loss. The clock still counts. */
+  /** During a hand-over, a refused renewal is not a loss, but the deadline still applies. */
   synchronized void beginHandOver() {
     isHandingOver = true;
   }
@@ -243,7 +249,7 @@ final class Tenure {
     return !isHandingOver && !hasHadLastEvent();
   }
 
-  /** Takes the reason, or null if no special one is known. */
+  /** Handles a refused renewal. The reason is null if no specific one is known. */
   synchronized void handleRefusedRenewal(String reason) {
     refusal = Objects.requireNonNullElse(reason, "it has expired or was broken");
     if (!isHandingOver) {

@@ -6,7 +6,10 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** The tenures of a Leases object, each from its call to the end of its release. */
+/**
+ * The tenures of a Leases object, each from its first attempt until its release is done. Any thread
+ * may call it. It needs no lock, because both collections are concurrent.
+ */
 final class Tenures {
   private final Set<Tenure> all = ConcurrentHashMap.newKeySet();
   private final Map<String, Tenure> held = new ConcurrentHashMap<>();
@@ -17,26 +20,26 @@ final class Tenures {
     components.connections.addTenures(1);
   }
 
-  /** Lets another Login serve a tenure that has no grant yet. */
+  /** Moves a tenure that has not been granted yet to the components of another user. */
   void move(Tenure tenure, Components components) {
     Components earlier = tenure.components;
     add(tenure, components);
     earlier.connections.addTenures(-1);
   }
 
-  /** Watches and renews a lease whose grant was requested at that time. */
+  /** Starts the deadline and the renewals of a lease that was requested at that time. */
   void hold(Tenure tenure, long sent) {
     tenure.countFrom(sent);
     tenure.names.forEach(name -> held.put(name, tenure));
     tenure.components.renewer.add(tenure, sent);
   }
 
-  /** Returns the latest tenure with that name whose work has not ended, or null. */
+  /** Returns the latest tenure with that name that the application still uses, or null. */
   Tenure find(String name) {
     return held.get(name);
   }
 
-  /** Returns a tenure with other names that the same thread has taken and still holds, or null. */
+  /** Returns a tenure with other names that the same thread acquired and still holds, or null. */
   Tenure otherOfAcquirer(Tenure tenure) {
     return held.values().stream().filter(other -> other.acquirer == tenure.acquirer && !other.isLost()
         && Collections.disjoint(other.names, tenure.names)).findAny().orElse(null);
@@ -49,20 +52,20 @@ final class Tenures {
         .findAny().orElse(null);
   }
 
-  /** Ends the renewals and releases the lease. */
+  /** Stops the renewals and releases the lease. */
   void release(Tenure tenure, boolean wasUsed) {
     forget(tenure);
     tenure.components.releases.release(tenure, wasUsed, () -> leave(tenure));
   }
 
-  /** Releases the lease in the background when a step has ended. Renewals go on until then. */
+  /** Releases the lease in the background after a step, and keeps renewing it until then. */
   void releaseAfter(CompletableFuture<?> step, Tenure tenure, boolean wasUsed) {
     forgetNames(tenure);
     Releases.PENDING.waitFor(tenure.ended);
     step.whenCompleteAsync((value, error) -> release(tenure, wasUsed), Background::run);
   }
 
-  /** Releases a grant that came after its caller had given up, once the tenure is over. */
+  /** Releases a grant that arrived after its caller had left, once the tenure has ended. */
   void releaseLateGrant(Tenure tenure) {
     tenure.ended.thenRun(() -> tenure.components.releases.releaseLater(tenure));
   }
@@ -89,12 +92,12 @@ final class Tenures {
     }
   }
 
-  /** Tells each work of its loss. */
+  /** Signals a loss for every lease that is in use. */
   void loseAll(String reason) {
     all.stream().filter(Tenure::isInUse).forEach(tenure -> tenure.lose(reason));
   }
 
-  /** Waits until all calls have ended and all leases are released, except this thread's work. */
+  /** Waits until all tenures have ended, except those that this thread is still using. */
   void close(long until) {
     all.forEach(tenure -> tenure.recordDeadline = until - Timeouts.LOST_RELEASE_TIMEOUT);
     for (Tenure tenure : all) {

@@ -11,22 +11,26 @@ import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
 /**
- * The queues of the threads that wait for leases. Only the first thread for a name asks the server.
- * It needs a seat to wait in the server's queue. The oldest name gets the next free seat.
+ * The queues of threads that wait for leases. Only the first thread for each name asks the server.
+ * It needs a slot to wait in the server's queue, and polls without one. The name that has waited
+ * longest gets the next free slot.
  *
- * <p>Without a limit from the application or its pool, there are four seats. The thread that takes
- * the last seat adds one, while the server has room.
+ * <p>Without a limit from the application or its pool, there are four slots. The thread that takes
+ * the last one adds another, as long as the server has spare connections.
+ *
+ * <p>The waiting threads call it. Its lock protects the queues and the slots, and is not held while
+ * a thread waits.
  */
 final class Waits {
-  private static final int MIN_SLOTS = 4; // seats, without a limit
+  private static final int MIN_SLOTS = 4;
 
-  private final Supplier<Integer> limit; // gives null if there is none
+  private final Supplier<Integer> limit; // It returns null if there is no limit.
 
-  // Guarded by this object
+  // These fields are guarded by this object.
   private final Map<List<String>, Set<Position>> queues = new HashMap<>();
   private final Set<Position> polling = new LinkedHashSet<>();
   private int usedSlots;
-  private int autoSlots = MIN_SLOTS; // the seats, without a limit
+  private int autoSlots = MIN_SLOTS; // This is the number of slots if there is no limit.
   private boolean hasWarnedOfPolling;
   private boolean isServerFull;
   private int slotsAtShortage = Integer.MAX_VALUE;
@@ -46,7 +50,7 @@ final class Waits {
     return position;
   }
 
-  /** Returns whether the thread has a seat. If not, it gets one when its turn comes. */
+  /** Returns whether the thread has a slot. If not, it is queued for the next free one. */
   synchronized boolean requestSlot(Position position) {
     if (!position.hasSlot) {
       polling.add(position);
@@ -60,12 +64,12 @@ final class Waits {
     return position.hasSlot;
   }
 
-  /** Returns whether the thread that has just got its connection has to call noteRoom(). */
+  /** Returns whether a thread that has just got its connection should call setHasSpare(). */
   synchronized boolean needsSpareCheck() {
     return usedSlots >= MIN_SLOTS && limit.get() == null;
   }
 
-  /** Notes whether the server can spare a connection for another name. */
+  /** Adjusts the slots to whether the server can spare a connection for another name. */
   synchronized void setHasSpare(boolean hasSpare) {
     isServerFull = !hasSpare;
     autoSlots = Math.max(hasSpare ? usedSlots + 1 : usedSlots - 1, MIN_SLOTS);
@@ -82,7 +86,7 @@ final class Waits {
     }
   }
 
-  /** Takes the thread's seat away for a while, because there is no connection for it. */
+  /** Removes the thread's slot for a while, because there is no connection for it. */
   synchronized void revokeSlot(Position position) {
     if (position.hasSlot) {
       position.hasSlot = false;
@@ -109,7 +113,7 @@ final class Waits {
     }
   }
 
-  /** Waits for a condition. Returns false at that time. Fails when the object is closed. */
+  /** Waits for a condition, and returns false at the deadline. Throws like checkOpen(). */
   boolean await(BooleanSupplier condition, long until) throws InterruptedException {
     while (true) {
       checkOpen();
@@ -122,7 +126,7 @@ final class Waits {
     }
   }
 
-  /** Fails if this thread is interrupted, or if the object is closed. */
+  /** Throws if this thread is interrupted, or if the Leases object is closed. */
   void checkOpen() throws InterruptedException {
     Interruption.check();
     if (isClosed) {
@@ -134,13 +138,13 @@ final class Waits {
     return isClosed;
   }
 
-  /** Ends all waits. */
+  /** Wakes all waiters, which then throw. */
   synchronized void close() {
     isClosed = true;
     queues.values().forEach(queue -> queue.forEach(Position::wake));
   }
 
-  /** The place of a thread in a queue. */
+  /** The position of a thread in a queue. */
   static final class Position {
     volatile boolean isFirst;
 
@@ -152,7 +156,7 @@ final class Waits {
       this.names = names;
     }
 
-    /** Lets the thread look at the condition that it waits for. */
+    /** Makes the thread check the condition that it is waiting for. */
     void wake() {
       LockSupport.unpark(thread);
     }
