@@ -42,7 +42,8 @@ final class Acquisition {
    * Creates an acquisition. The caller of a lock, unlike a leader, may have a connection of the
    * pool checked out while it waits.
    */
-  Acquisition(Components.Provider provider, Waits waits, Tenures tenures, Tenure tenure, boolean isLock) {
+  Acquisition(Components.Provider provider, Waits waits, Tenures tenures, Tenure tenure,
+      boolean isLock) {
     this.provider = provider;
     this.waits = waits;
     this.tenures = tenures;
@@ -117,8 +118,8 @@ final class Acquisition {
         throw error;
       }
     };
-    return retry(
-        () -> tenure.components.calls.use(purpose, connectDeadline(), connections.connectSeconds, use));
+    return retry(() ->
+        tenure.components.calls.use(purpose, connectDeadline(), connections.connectSeconds, use));
   }
 
   /** Switches to the pool's current user, whose transactions will have to pass the fence. */
@@ -149,12 +150,13 @@ final class Acquisition {
       return Math.max(firstDeadline, now + Timeouts.SHARE_DELAY);
     }
     // A short wait does not shorten the timeout of the first connection.
-    return Math.max(Math.max(waitDeadline, firstDeadline), now + timeouts.renewalConnectTimeout() * Timeouts.SECOND);
+    return Math.max(Math.max(waitDeadline, firstDeadline),
+        now + timeouts.renewalConnectTimeout() * Timeouts.SECOND);
   }
 
   private long responseDeadline(long sent) {
-    return Math.min(sent + timeouts.attemptTimeout(),
-        timeouts.waitTimeout == 0 ? Timeouts.NEVER : Math.max(waitDeadline, sent) + Timeouts.WAIT_SLACK);
+    long latest = timeouts.waitTimeout == 0 ? Timeouts.NEVER : Math.max(waitDeadline, sent);
+    return Math.min(sent + timeouts.attemptTimeout(), latest + Timeouts.WAIT_SLACK);
   }
 
   private void joinQueue() throws InterruptedException {
@@ -232,7 +234,8 @@ final class Acquisition {
       followUser();
       boolean isAttempt = shouldAttempt || Clock.now() >= waitDeadline;
       shouldAttempt = false;
-      if (handleResponse(isAttempt ? attempt(Kind.TRY) : waits.requestSlot(position) ? waitOnServer() : poll())) {
+      if (handleResponse(isAttempt ? attempt(Kind.TRY)
+          : waits.requestSlot(position) ? waitOnServer() : poll())) {
         return true;
       }
     } while (Clock.now() < waitDeadline);
@@ -280,27 +283,29 @@ final class Acquisition {
    */
   private void releaseAgainAt(long deadline) {
     Alarm.at(deadline, () -> Background.run(() -> {
-      if (!waits.isClosed()) {
+      if (!waits.isClosed) {
         tenures.releaseLateGrant(tenure);
       }
     }));
   }
 
   private Response sendWait(Session session, long deadline, Duration wait) throws SQLException {
-    return session.execute(deadline, tenure.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL,
-        tenure.subject(), tenure.owner, tenure.ttl(), Statements.interval(wait));
+    String statement = tenure.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL;
+    return session.execute(deadline, statement, tenure.subject(), tenure.owner, tenure.ttl(),
+        Statements.interval(wait));
   }
 
   /** All threads poll at the same moments, so that their attempts share a batch. */
   private Response poll() throws SQLException, InterruptedException {
-    await(() -> false, Math.min(waitDeadline, (Clock.now() / Timeouts.POLL_INTERVAL + 1) * Timeouts.POLL_INTERVAL));
+    long next = (Clock.now() / Timeouts.POLL_INTERVAL + 1) * Timeouts.POLL_INTERVAL;
+    await(() -> false, Math.min(waitDeadline, next));
     return attempt(Kind.POLL);
   }
 
   /** Waits in the server's queue. Returns null if the wait was cut short and has to start again. */
   private Response waitOnServer() throws SQLException, InterruptedException {
-    long deadline = Math.min(connectDeadline(),
-        Clock.now() + (connections.source.isBorrowing ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTimeout));
+    long deadline = Math.min(connectDeadline(), Clock.now() + (connections.source.isBorrowing
+        ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTimeout));
     try {
       return connections.use(Purpose.WAIT, deadline, connections.connectSeconds, this::waitOn);
     } catch (SQLException error) {
@@ -324,8 +329,9 @@ final class Acquisition {
     }
     long sent = Clock.now();
     long left = Math.max(waitDeadline - sent, 0);
-    CompletableFuture<Response> response = Background.start(() -> sendWait(session,
-        sent + left + Timeouts.WAIT_SLACK, timeouts.waitTimeout == Timeouts.NEVER ? null : Duration.ofNanos(left)));
+    Duration wait = timeouts.waitTimeout == Timeouts.NEVER ? null : Duration.ofNanos(left);
+    CompletableFuture<Response> response =
+        Background.start(() -> sendWait(session, sent + left + Timeouts.WAIT_SLACK, wait));
     response.whenComplete((value, error) -> position.wake());
     boolean hasResponse = false;
     boolean isPoolShort;
@@ -350,7 +356,7 @@ final class Acquisition {
     if (isPoolShort) {
       waits.revokeSlot(position);
     } else if (shouldBorrow) {
-      session.markUnusable();
+      session.isUnusable = true;
     }
     try {
       return response.isDone() ? response.get() : null;
@@ -387,7 +393,8 @@ final class Acquisition {
 
   private Object executeOnce(long deadline, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return tenure.components.calls.use(Purpose.CALL, deadline, timeouts.renewalConnectTimeout(), session -> {
+    int seconds = timeouts.renewalConnectTimeout();
+    return tenure.components.calls.use(Purpose.CALL, deadline, seconds, session -> {
       session.isInterruptible = true;
       return session.execute(deadline, statement, values).value();
     });

@@ -18,7 +18,8 @@ final class Background {
       Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Background::thread);
   // Creating a thread can take long, so this executor does it on behalf of the clock's thread.
   private static final ThreadPoolExecutor STARTER = new ThreadPoolExecutor(0, 1,
-      Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), Background::thread);
+      Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(),
+      Background::thread);
 
   private Background() {
   }

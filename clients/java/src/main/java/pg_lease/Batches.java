@@ -49,7 +49,8 @@ final class Batches {
    *
    * @param single sends the call alone
    */
-  Response execute(Call call, Connections.Use<Response> single) throws SQLException, InterruptedException {
+  Response execute(Call call, Connections.Use<Response> single)
+      throws SQLException, InterruptedException {
     if (!join(call)) {
       try {
         return sendAlone(call, single);
@@ -80,8 +81,8 @@ final class Batches {
 
   private Response sendAlone(Call call, Connections.Use<Response> single)
       throws SQLException, InterruptedException {
-    int seconds =
-        call.kind == Kind.RELEASE ? call.tenure.timeouts.renewalConnectTimeout() : connections.connectSeconds;
+    int seconds = call.kind == Kind.RELEASE
+        ? call.tenure.timeouts.renewalConnectTimeout() : connections.connectSeconds;
     return calls.use(Purpose.CALL, call.connectDeadline, seconds, single);
   }
 
@@ -130,8 +131,8 @@ final class Batches {
     while (!call.response.isDone()) {
       long now = Clock.now();
       long sent = call.sent;
-      long until = sent == Timeouts.NEVER ? Math.min(call.connectDeadline, call.responseDeadline.applyAsLong(now))
-          : call.responseDeadline.applyAsLong(sent);
+      long until = sent != Timeouts.NEVER ? call.responseDeadline.applyAsLong(sent)
+          : Math.min(call.connectDeadline, call.responseDeadline.applyAsLong(now));
       if (now < until) {
         Background.await(call.response, until);
       } else if (sent != Timeouts.NEVER) {
@@ -239,7 +240,8 @@ final class Batches {
       call.response.complete(number == null ? null
           : new Response(call.valueOf(number), response.sent(), response.statements()));
     }
-    for (long until = Clock.now() + Timeouts.GATHER_TIMEOUT; unread.get() > 0 && Clock.now() < until;) {
+    long until = Clock.now() + Timeouts.GATHER_TIMEOUT;
+    while (unread.get() > 0 && Clock.now() < until) {
       Thread.yield();
     }
   }
@@ -277,7 +279,8 @@ final class Batches {
       this.tenure = tenure;
       this.name = name;
       this.interval = interval;
-      this.connectDeadline = Math.min(connectDeadline, Clock.now() + tenure.components.connections.connectTimeout);
+      this.connectDeadline =
+          Math.min(connectDeadline, Clock.now() + tenure.components.connections.connectTimeout);
       this.responseDeadline = responseDeadline;
     }
 

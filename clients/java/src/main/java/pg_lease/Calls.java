@@ -41,19 +41,15 @@ final class Calls {
     }
   }
 
-  /** Sends a statement once. The deadline covers both the connection and the response. */
-  private Object execute(long until, Timeouts timeouts, String statement, Object... values)
-      throws SQLException, InterruptedException {
-    return use(Purpose.CALL, until, timeouts.renewalConnectTimeout(),
-        session -> session.execute(until, statement, values)).value();
-  }
-
   /** Retries a statement until the server responds or the deadline passes. */
   Object executeWithRetry(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
     Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
-    return retry(() -> until, error -> backoff.next("complete a call", error, until),
-        () -> execute(Math.min(until, Clock.now() + timeouts.attemptTimeout()), timeouts, statement, values));
+    return retry(() -> until, error -> backoff.next("complete a call", error, until), () -> {
+      long deadline = Math.min(until, Clock.now() + timeouts.attemptTimeout());
+      return use(Purpose.CALL, deadline, timeouts.renewalConnectTimeout(),
+          session -> session.execute(deadline, statement, values)).value();
+    });
   }
 
   /**

@@ -18,9 +18,9 @@ final class Clock {
   private static final Clock SYSTEM =
       new Clock(System::nanoTime, System::currentTimeMillis, Clock::uptime);
 
-  private final LongSupplier awake; // It counts nanoseconds, and stops during a suspension.
-  private final LongSupplier calendar; // It counts milliseconds, and may be set.
-  private final LongSupplier uptime; // It counts nanoseconds.
+  private final LongSupplier awake; // This clock counts nanoseconds, but not in a suspension.
+  private final LongSupplier calendar; // This clock counts milliseconds, and may be set.
+  private final LongSupplier uptime; // This clock counts nanoseconds.
   private volatile long suspended;
   private volatile long difference; // This is calendar minus awake, as of the last comparison.
 

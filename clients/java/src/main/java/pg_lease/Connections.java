@@ -34,7 +34,7 @@ final class Connections {
   final Policy policy;
   final int connectSeconds; // The driver gets this timeout while nothing is held.
   final long connectTimeout; // A call waits this long for a session.
-  // It holds null until a session has found the installation.
+  // The statements are null until a session has found the installation.
   final AtomicReference<Statements> statements = new AtomicReference<>();
   volatile boolean isRenewing;
   volatile long lastUse = Long.MIN_VALUE; // A call last finished with a session at this time.
@@ -52,7 +52,7 @@ final class Connections {
 
   // These fields are guarded by this object.
   private final Deque<Request> requests = new ArrayDeque<>();
-  // It has the start time of each pending request to the source.
+  // Each pending request to the source is listed with its start time.
   private final Deque<Long> openings = new ArrayDeque<>();
   // These waiters accept only the connection that is being opened for them.
   private final Set<Request> connectingWaiters = new HashSet<>();
@@ -111,7 +111,7 @@ final class Connections {
         }
       } catch (SQLException error) {
         if (Errors.isDroppedRole(error)) {
-          session.markUnusable();
+          session.isUnusable = true;
           outdate();
         }
         throw error;
@@ -182,7 +182,8 @@ final class Connections {
 
   /** Returns the error for a call that has timed out waiting for a session. */
   NoFreeConnection shortage() {
-    return new NoFreeConnection("no connection became available in time: " + source.shortage(), null);
+    String message = "no connection became available in time: " + source.shortage();
+    return new NoFreeConnection(message, null);
   }
 
   /** Serves a request if a session is free. Otherwise the request waits in the queue. */
@@ -215,7 +216,8 @@ final class Connections {
 
   /** Returns whether a statement has waited long enough to use the reserved session. */
   private boolean hasNoOtherSession(Purpose purpose) {
-    return purpose != Purpose.WAIT && isSourceStalled(purpose == Purpose.RUN ? Timeouts.RUN_SHARE_DELAY : Timeouts.SHARE_DELAY);
+    return purpose != Purpose.WAIT && isSourceStalled(
+        purpose == Purpose.RUN ? Timeouts.RUN_SHARE_DELAY : Timeouts.SHARE_DELAY);
   }
 
   /** Returns whether the source is failing, or has provided no connection for that long. */
@@ -260,8 +262,9 @@ final class Connections {
     if (isOutdated && (reserved != null || Arrays.stream(inUse).sum() > 0)) {
       return;
     }
-    boolean awaitsPool = source.isBorrowing && !suspectsPool(request);
-    long since = Clock.now() - (awaitsPool ? Timeouts.POOL_RETRY_DELAY : request.seconds * Timeouts.SECOND);
+    long timeout = source.isBorrowing && !suspectsPool(request)
+        ? Timeouts.POOL_RETRY_DELAY : request.seconds * Timeouts.SECOND;
+    long since = Clock.now() - timeout;
     if (openings.stream().filter(began -> began > since).count()
         < requests.stream().filter(each -> each.refusal == null).count()) {
       open(request);
@@ -311,7 +314,7 @@ final class Connections {
   /** Takes back a session that was used for that purpose, which is null for a new session. */
   private void giveBack(Session session, Purpose purpose) {
     Session spare = assignOrReserve(session, purpose);
-    if (session.isBroken()) { // The other sessions are now suspect.
+    if (session.isBroken) { // The other sessions are now suspect.
       isPoolSuspect = true;
       Idle.close(idleKey);
       dropReserved(true);
@@ -322,12 +325,13 @@ final class Connections {
   }
 
   private boolean leaveIdle(Session session) {
-    if (session.isUnusable() || session.isBorrowed || isOutdated || policy.prefersPool()) {
+    if (session.isUnusable || session.isBorrowed || isOutdated || policy.prefersPool()) {
       return false;
     }
     long now = Clock.now();
     // A new Leases object may exist for only one request, so its connections close sooner.
-    long idleTimeout = Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
+    long idleTimeout =
+        Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
     long until = Math.min(session.lastUse + idleTimeout, session.retireAt);
     idleUntil = until;
     return now < until && Idle.put(idleKey, session, maxIdle, until);
@@ -339,7 +343,7 @@ final class Connections {
       inUse[purpose.ordinal()]--;
       waiterSessions.remove(session);
     }
-    if (session.isUnusable()) {
+    if (session.isUnusable) {
       if (isOutdated) { // The queued requests have been waiting for this session.
         openForNext();
       }
@@ -411,7 +415,8 @@ final class Connections {
         return;
       }
     }
-    if (policy.claimLimitCheck() && !checkLimitOnFreeSession() && (isInUse || policy.prefersPool())) {
+    if (policy.claimLimitCheck() && !checkLimitOnFreeSession()
+        && (isInUse || policy.prefersPool())) {
       source.checkLimit(null);
     }
     if (policy.prefersPool()) {
@@ -489,7 +494,8 @@ final class Connections {
     if (hasSeveral && !mayPreferPool) { // With HikariCP, this could open an own connection.
       openSpare(); // This shows whether the pool has a free connection.
     }
-    boolean isShort = isSourceStalled(Timeouts.SHARE_DELAY) || mayPreferPool && policy.isPoolAwaited();
+    boolean isShort =
+        isSourceStalled(Timeouts.SHARE_DELAY) || mayPreferPool && policy.isPoolAwaited();
     return isShort && (hasSeveral || !requests.isEmpty()) || policy.shouldReplaceBorrowed();
   }
 

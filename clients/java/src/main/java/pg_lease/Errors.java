@@ -41,8 +41,8 @@ final class Errors {
 
   /** Returns whether the role of the session no longer exists. */
   static boolean isDroppedRole(SQLException error) {
-    return error instanceof PSQLException serverError && serverError.getServerErrorMessage() != null
-        && "GetUserNameFromId".equals(serverError.getServerErrorMessage().getRoutine());
+    return error instanceof PSQLException psql && psql.getServerErrorMessage() != null
+        && "GetUserNameFromId".equals(psql.getServerErrorMessage().getRoutine());
   }
 
   /** The error of a full or closed pool has no SQLSTATE. */
@@ -54,15 +54,15 @@ final class Errors {
 
   /** Wraps an error that occurred while connecting. */
   static ConnectionError connectionError(Throwable error) {
-    return isFromPool(error)
-        ? new NoFreeConnection(error.getMessage(), error) : new ConnectionError(error.getMessage(), error);
+    return isFromPool(error) ? new NoFreeConnection(error.getMessage(), error)
+        : new ConnectionError(error.getMessage(), error);
   }
 
   /** Returns the message of an error and the server's detail, without hints and context. */
   static String oneLine(Throwable error) {
     String line = String.valueOf(error.getMessage()).strip().lines().findFirst().orElse("");
-    String detail = error instanceof PSQLException serverError && serverError.getServerErrorMessage() != null
-        ? serverError.getServerErrorMessage().getDetail() : null;
+    String detail = error instanceof PSQLException psql && psql.getServerErrorMessage() != null
+        ? psql.getServerErrorMessage().getDetail() : null;
     return detail == null ? line : line + ". " + detail.replace('\n', ' ');
   }
 

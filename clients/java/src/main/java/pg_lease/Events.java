@@ -11,7 +11,7 @@ import java.util.function.Consumer;
 final class Events {
   private static final int CAPACITY = 30_000; // One round of renewals may produce 10,000 events.
 
-  private final Consumer<LeaseEvent> listener; // It is null without onEvent.
+  private final Consumer<LeaseEvent> listener; // The listener is null without onEvent.
   private final Background.Serial queue = new Background.Serial(CAPACITY);
   private final Log.Topic errors = new Log.Topic();
   private final Log.Topic drops = new Log.Topic();

@@ -11,7 +11,7 @@ import java.util.concurrent.ConcurrentHashMap;
 final class Exit {
   private final Set<CompletableFuture<?>> pending = ConcurrentHashMap.newKeySet();
   private final long timeout;
-  private Thread hook; // It is registered only while tasks are pending.
+  private Thread hook; // The hook is registered only while tasks are pending.
 
   Exit(long timeout) {
     this.timeout = timeout;

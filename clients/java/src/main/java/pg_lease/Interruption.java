@@ -116,7 +116,7 @@ final class Interruption {
   private static final class Watch {
     private final Thread watched = Thread.currentThread();
     private final Runnable onInterrupt;
-    private Alarm next; // It is null after the end.
+    private Alarm next; // The alarm is null after the end.
 
     Watch(Runnable onInterrupt) {
       this.onInterrupt = onInterrupt;

@@ -24,7 +24,7 @@ public final class Lease implements AutoCloseable {
   final Tenure tenure;
 
   private final Tenures tenures;
-  private final Runs run; // It is null without the option once or oncePer.
+  private final Runs run; // The run is null without the option once or oncePer.
   private final Object handingOver = new Object();
   private final AtomicBoolean isEnding = new AtomicBoolean();
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
@@ -160,7 +160,8 @@ public final class Lease implements AutoCloseable {
           call + " needs a transaction, but the connection is in autocommit mode", "25P01");
     }
     try {
-      tenure.fenced = new Tenure.Fenced(Session.driverOf(db), (String) query(db, statement, values));
+      tenure.fenced =
+          new Tenure.Fenced(Session.driverOf(db), (String) query(db, statement, values));
     } catch (SQLException error) {
       throw unlessLost(error);
     }
@@ -251,7 +252,8 @@ public final class Lease implements AutoCloseable {
   /** Returns the outcome. The driver closes the connection if the response times out. */
   private Object sendHandOver(Connection db, String successor) throws SQLException {
     int timeout = db.getNetworkTimeout();
-    db.setNetworkTimeout(Runnable::run, (int) (tenure.timeouts.attemptTimeout() / Timeouts.MILLISECOND));
+    db.setNetworkTimeout(Runnable::run,
+        (int) (tenure.timeouts.attemptTimeout() / Timeouts.MILLISECOND));
     try {
       return query(db, Statements.HAND_OVER,
           name(), owner(), successor, token(), name(), owner(), token());
@@ -389,10 +391,6 @@ public final class Lease implements AutoCloseable {
     Background.endsBy(ended, time);
   }
 
-  void keep(Duration time) {
-    tenure.keep = time;
-  }
-
   void stopRenewing() {
     tenure.components.renewer.remove(tenure);
   }
@@ -405,8 +403,8 @@ public final class Lease implements AutoCloseable {
     tenure.timeouts = timeouts;
     Calls calls = tenure.components.calls;
     try {
-      if ((Boolean) Interruption.defer(() -> calls.executeWithRetry(until, timeouts, Statements.RENEW,
-          tenure.array(), owner(), tenure.ttl(), tenure.array()))) {
+      if ((Boolean) Interruption.defer(() -> calls.executeWithRetry(until, timeouts,
+          Statements.RENEW, tenure.array(), owner(), tenure.ttl(), tenure.array()))) {
         tenure.handleRenewal(sent);
       } else {
         tenure.handleRefusedRenewal(null);
@@ -418,7 +416,7 @@ public final class Lease implements AutoCloseable {
 
   Lost loss(Throwable cause) {
     String end = tenure.isHandedOver ? "it was handed over" : "it was released";
-    String reason = tenure.isLost() ? tenure.lossReason() : end;
+    String reason = tenure.isLost() ? tenure.lossReason : end;
     return new Lost(this, "lost " + tenure.title() + ": " + reason, cause);
   }
 

@@ -85,7 +85,7 @@ public final class LeaseLockProvider implements LockProvider {
     private final Lease lease;
     private final long requestedAt;
     private final Interruption interruption;
-    private volatile Handle handle = new Handle(); // It is null after the unlock.
+    private volatile Handle handle = new Handle(); // Unlocking sets the handle to null.
 
     Task(Lease lease, long requestedAt) {
       this.lease = lease;
@@ -122,7 +122,8 @@ public final class LeaseLockProvider implements LockProvider {
           return Optional.empty();
         }
         // The server counts the option keep from the grant.
-        lease.keep(lockAtLeastFor.isZero() ? null : lockAtLeastFor.plusNanos(Clock.now() - requestedAt));
+        lease.tenure.keep =
+            lockAtLeastFor.isZero() ? null : lockAtLeastFor.plusNanos(Clock.now() - requestedAt);
         handle = new Handle();
         return Optional.of(handle);
       }

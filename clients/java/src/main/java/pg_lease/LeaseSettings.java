@@ -8,7 +8,7 @@ import java.util.function.Consumer;
  */
 public final class LeaseSettings {
   final int connections;
-  final Integer waits; // If it is null, the size of the pool decides.
+  final Integer waits; // If waits is null, the size of the pool decides.
   final Consumer<LeaseEvent> listener;
 
   /**

@@ -237,8 +237,8 @@ public final class Leases implements AutoCloseable {
     }
   }
 
-  private Lease acquireOrNull(List<String> names, Options options, Duration defaultWait, boolean isLock)
-      throws SQLException, InterruptedException {
+  private Lease acquireOrNull(List<String> names, Options options, Duration defaultWait,
+      boolean isLock) throws SQLException, InterruptedException {
     Duration wait = Objects.requireNonNullElse(options.wait, defaultWait);
     Timeouts timeouts = new Timeouts(options.ttl, wait, options.grace);
     Tenure tenure = new Tenure(names, timeouts, options.keep, events);
@@ -307,12 +307,13 @@ public final class Leases implements AutoCloseable {
 
     /** Makes {@code run} run the job once per period. A period over an hour needs a zone. */
     public Options oncePer(Duration period) {
-      return every(Statements.interval(Objects.requireNonNull(period)));
+      String every = Statements.interval(Objects.requireNonNull(period));
+      return with(every, plan.zone(), plan.start(), plan.key(), plan.attempts());
     }
 
     /** Makes {@code run} run the job once per period of days, weeks or months. It needs a zone. */
     public Options oncePer(Period period) {
-      return every(period.toString());
+      return with(period.toString(), plan.zone(), plan.start(), plan.key(), plan.attempts());
     }
 
     /** Aligns the periods with the wall clock of a time zone. */
@@ -334,10 +335,6 @@ public final class Leases implements AutoCloseable {
     /** Sets how many times a period or key may be attempted until it succeeds. The default is 1. */
     public Options attempts(int count) {
       return with(plan.every(), plan.zone(), plan.start(), plan.key(), count);
-    }
-
-    private Options every(String interval) {
-      return with(interval, plan.zone(), plan.start(), plan.key(), plan.attempts());
     }
 
     private Options with(String every, String zone, String start, String key, Integer attempts) {

@@ -13,7 +13,7 @@ import javax.sql.DataSource;
  *
  * <ol>
  *   <li>A URL or a connect function gives own connections, and a pool whose settings the library
- *       cannot read gives borrowed ones. There is nothing to decide, so every answer is false.
+ *       cannot read gives borrowed ones. There is nothing to decide, so each decision is false.
  *   <li>If connecting was refused or slow in the last few seconds, borrow.
  *   <li>If the pool has only one connection, or all its connections are in use, connect.
  *   <li>If connecting failed or was slow in the last minute, borrow.
@@ -189,13 +189,13 @@ final class Policy {
    */
   private static final class History {
     final Log.Topic refusals = new Log.Topic();
-    volatile Integer limit; // The lower CONNECTION LIMIT of the role and the database, or null.
+    volatile Integer limit; // The lower limit of role and database applies, if any.
     volatile boolean isLimitTight;
     volatile boolean hasConnected;
     volatile String refusal;
     volatile long reconnectAt = Long.MIN_VALUE; // The library does not connect before this time.
-    volatile long failedUntil = Long.MIN_VALUE; // The end of the connect failure window.
-    volatile long refusedUntil = Long.MIN_VALUE; // The end of that window, for refusals only.
+    volatile long failedUntil = Long.MIN_VALUE; // The connect failure window ends then.
+    volatile long refusedUntil = Long.MIN_VALUE; // A refusal is remembered until then.
     CompletableFuture<Void> attempt = CompletableFuture.completedFuture(null);
     long attemptDeadline;
     long nextLimitCheck = Long.MIN_VALUE;

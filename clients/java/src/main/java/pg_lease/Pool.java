@@ -21,7 +21,7 @@ import org.postgresql.ds.PGSimpleDataSource;
  * pool is about to use. It connects only if the pool is full or slow, or for a waiter if the
  * CONNECTION LIMIT has spare slots in addition to the whole pool.
  *
- * <p>Several background threads may call it at once, and block while they connect. It has no lock.
+ * <p>Several background threads may call it concurrently, and block while they connect.
  */
 final class Pool extends Source {
   // Another proxy may choose the database or the password itself.
@@ -32,7 +32,7 @@ final class Pool extends Source {
       "org.springframework.transaction.support.TransactionSynchronizationManager";
 
   private final DataSource source;
-  private volatile Target target; // It is looked up again for each new connection.
+  private volatile Target target; // The target is looked up again for each new connection.
   private volatile long suspectUntil = Long.MIN_VALUE;
 
   Pool(DataSource source) {
@@ -41,12 +41,10 @@ final class Pool extends Source {
     findTarget();
   }
 
-  /** Looks up the pool behind the proxies. Returns null unless its settings are readable. */
-  private Hikari findTarget() {
-    Target found = Target.of(source);
-    target = found;
-    policy.hikari = found.hikari;
-    return found.hikari;
+  /** Looks up the pool behind the proxies, and passes it to the policy. */
+  private void findTarget() {
+    target = Target.of(source);
+    policy.hikari = target.hikari;
   }
 
   @Override
@@ -69,9 +67,11 @@ final class Pool extends Source {
     suspectUntil = Clock.now() + seconds * Timeouts.SECOND;
     return open(pool -> {
       boolean shouldBorrow = policy.shouldBorrow(pool, false);
-      Session session = shouldBorrow ? borrow(pool, Clock.now() + Timeouts.RENEWAL_BORROW_TIMEOUT, null) : null;
+      long until = Clock.now() + Timeouts.RENEWAL_BORROW_TIMEOUT;
+      Session session = shouldBorrow ? borrow(pool, until, null) : null;
       if (session == null) {
-        session = awaitOrBorrow(pool, Background.start(() -> connectOwn(pool, seconds)), seconds, true);
+        session =
+            awaitOrBorrow(pool, Background.start(() -> connectOwn(pool, seconds)), seconds, true);
       }
       if (session != null && shouldBorrow) {
         session.isReplaceable = !session.isBorrowed;
@@ -81,7 +81,8 @@ final class Pool extends Source {
   }
 
   private Session open(Opening opening) throws SQLException {
-    Hikari pool = findTarget(); // A proxy may have switched to another pool.
+    findTarget(); // A proxy may have switched to another pool.
+    Hikari pool = target.hikari;
     Session session = pool == null ? null : opening.open(pool);
     if (session == null) {
       isBorrowing = !(source instanceof PGSimpleDataSource);
@@ -113,7 +114,8 @@ final class Pool extends Source {
       boolean hasSpare) throws SQLException {
     boolean isSlow = !Background.endsBy(connecting, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
     if ((isSlow || connecting.isCompletedExceptionally()) && !pool.isEmpty()) {
-      Session borrowed = borrow(pool, Clock.now() + (isSlow ? seconds * Timeouts.SECOND : Timeouts.FALLBACK_TIMEOUT), connecting);
+      long timeout = isSlow ? seconds * Timeouts.SECOND : Timeouts.FALLBACK_TIMEOUT;
+      Session borrowed = borrow(pool, Clock.now() + timeout, connecting);
       if (borrowed != null) {
         policy.handleFallback(isSlow);
         discard(connecting);
@@ -242,7 +244,8 @@ final class Pool extends Source {
   @Override
   Session borrowIfFree() {
     Hikari pool = target.hikari;
-    Session borrowed = pool == null || pool.isFull() ? null : borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
+    Session borrowed = pool == null || pool.isFull()
+        ? null : borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
     try {
       return borrowed == null ? null : check(borrowed);
     } catch (SQLException unresponsive) {
@@ -260,16 +263,15 @@ final class Pool extends Source {
   @Override
   Integer defaultWaits() {
     Target pool = target;
-    if (Getters.call(pool.object, pool.sizeGetter) instanceof Integer size && size > 0) {
-      return Math.max(size - 2, 1);
-    }
-    return null;
+    return Getters.call(pool.object, pool.sizeGetter) instanceof Integer size && size > 0
+        ? Integer.valueOf(Math.max(size - 2, 1)) : null;
   }
 
   @Override
   String shortage() {
     String reason = policy.refusal();
-    return reason == null ? super.shortage() : "the application's pool has none free, and " + reason;
+    return reason == null
+        ? super.shortage() : "the application's pool has none free, and " + reason;
   }
 
   /** Returns whether Spring has bound a transaction to this thread. */

@@ -23,11 +23,12 @@ final class Records {
   /** Retries a statement until the server responds, or until the deadline, which may move. */
   Object executeWithRetry(Tenure tenure, LongSupplier deadline, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return new Attempts(tenure, deadline, statement, values).executeWithRetry();
+    Attempts attempts = new Attempts(tenure, deadline, statement, values);
+    return calls.retry(deadline, attempts::nextAttempt, () -> attempts.send(false));
   }
 
   /** Sends a statement once, and fails if it would have to wait for a lock. */
-  Object executeWithoutWaiting(Tenure tenure, long until, String statement, Object... values)
+  Object executeOnce(Tenure tenure, long until, String statement, Object... values)
       throws SQLException, InterruptedException {
     return new Attempts(tenure, () -> until, statement, values).send(true);
   }
@@ -48,16 +49,13 @@ final class Records {
       this.values = values;
     }
 
-    Object executeWithRetry() throws SQLException, InterruptedException {
-      return calls.retry(deadline, this::nextAttempt, () -> send(false));
-    }
-
     Object send(boolean mustNotWait) throws SQLException, InterruptedException {
       long until = Math.min(deadline.getAsLong(), Clock.now() + tenure.timeouts.attemptTimeout());
       return calls.use(Purpose.RUN, until, tenure.timeouts.renewalConnectTimeout(), session -> {
         long sent = Clock.now();
         session.mustNotWait |= mustNotWait || seemsLocked || sent < lockedUntil;
-        long responseDeadline = session.mustNotWait ? until : Math.min(until, sent + Timeouts.RECORD_LOCK_TIMEOUT);
+        long responseDeadline =
+            session.mustNotWait ? until : Math.min(until, sent + Timeouts.RECORD_LOCK_TIMEOUT);
         try {
           return session.execute(responseDeadline, statement, values).value();
         } catch (SQLException error) {

@@ -92,13 +92,14 @@ final class Releases {
     private final Backoff backoff = new Backoff(Timeouts.BACKOFF);
     private final Tenure tenure;
     private final boolean wasUsed;
+    private final String keep;
     private final long expiry;
     private final Runnable onDone;
     private final Tenure.Fenced fenced;
     private State state = State.IMMEDIATE;
     // The transaction that the application has fenced with this lease seems to be open.
     private volatile boolean isInOwnFence;
-    // The names that are still held. Only a release behind its own fence can be partial.
+    // These names are still held. Only a release behind its own fence can be partial.
     private List<String> remaining;
     private boolean wasAnyNotHeld;
     private boolean isInDoubt;
@@ -110,6 +111,7 @@ final class Releases {
       this.wasUsed = wasUsed;
       this.expiry = Math.min(expiry, began + tenure.timeouts.ttl);
       this.onDone = onDone;
+      keep = Statements.interval(wasUsed ? tenure.keep : null);
       fenced = tenure.fenced;
       isInOwnFence = fenced != null && Internals.showsTransaction(fenced.connection());
       fenceBackoff = isInOwnFence ? Timeouts.OWN_FENCE_BACKOFF : Timeouts.FENCE_BACKOFF;
@@ -123,7 +125,7 @@ final class Releases {
       }
       try {
         Response response = Interruption.defer(() -> batches.execute(call(remaining.get(0), until),
-            session -> sendAlone(session, responseDeadline(until, Clock.now()), keep())));
+            session -> sendAlone(session, responseDeadline(until, Clock.now()))));
         return finish(resultOf((Boolean) response.value()), response.sent());
       } catch (SQLException error) {
         return handleError(error);
@@ -221,7 +223,7 @@ final class Releases {
     private State finish(Result result, long sent) {
       if (result == Result.NOT_HELD && wasUsed) {
         String reason = "it had ended before the work";
-        tenure.lose(tenure.isLost() ? reason : Roles.explainRelease(tenure).orElse(reason));
+        tenure.lose(tenure.isLost() ? reason : Roles.explainOne(tenure, false).orElse(reason));
       }
       tenure.handleRelease(result == Result.NOT_HELD ? began : sent);
       state = State.DONE;
@@ -231,7 +233,7 @@ final class Releases {
     }
 
     private Batches.Call call(String name, long until) {
-      return new Batches.Call(Batches.Kind.RELEASE, tenure, name, keep(), until,
+      return new Batches.Call(Batches.Kind.RELEASE, tenure, name, keep, until,
           sent -> responseDeadline(until, sent));
     }
 
@@ -239,13 +241,9 @@ final class Releases {
       return Math.max(until, sent + Timeouts.LOST_RELEASE_TIMEOUT);
     }
 
-    private String keep() {
-      return Statements.interval(wasUsed ? tenure.keep : null);
-    }
-
-    private Response sendAlone(Session session, long until, String keep) throws SQLException {
+    private Response sendAlone(Session session, long until) throws SQLException {
       try {
-        return sendStatement(session, until, keep);
+        return sendStatement(session, until);
       } catch (SQLException error) {
         // The connection may be back in its pool, and show someone else's transaction.
         if (isInOwnFence && Errors.has(error, Errors.LOCKED)) {
@@ -255,10 +253,10 @@ final class Releases {
       }
     }
 
-    private Response sendStatement(Session session, long until, String keep) throws SQLException {
+    private Response sendStatement(Session session, long until) throws SQLException {
       if (isInOwnFence && session.has(until, Statements.Feature.BATCHES)) {
         try {
-          return sendQuietly(session, until, keep);
+          return sendQuietly(session, until);
         } catch (SQLException error) {
           if (!Errors.has(error, "42")) {
             // A session behind a pooler may still run an old version of the extension.
@@ -268,14 +266,15 @@ final class Releases {
       }
       return tenure.isSingle()
           ? session.execute(until, Statements.RELEASE, tenure.subject(), tenure.owner, keep)
-          : session.execute(until, Statements.RELEASE_SEVERAL, Statements.array(remaining), tenure.owner,
-              keep);
+          : session.execute(until, Statements.RELEASE_SEVERAL, Statements.array(remaining),
+              tenure.owner, keep);
     }
 
     /** Fails at a fence like the usual statement, but leaves no ERROR in the server's log. */
-    private Response sendQuietly(Session session, long until, String keep) throws SQLException {
-      Response response = session.execute(until, Statements.RELEASE_EACH, Statements.array(remaining),
-          Statements.array(remaining, name -> tenure.owner), Statements.array(remaining, name -> keep));
+    private Response sendQuietly(Session session, long until) throws SQLException {
+      Response response = session.execute(until, Statements.RELEASE_EACH,
+          Statements.array(remaining), Statements.array(remaining, name -> tenure.owner),
+          Statements.array(remaining, name -> keep));
       List<Object> results = Arrays.asList((Object[]) response.value());
       wasAnyNotHeld = wasAnyNotHeld || results.contains(0L);
       remaining = IntStream.range(0, results.size()).filter(i -> results.get(i) == null)

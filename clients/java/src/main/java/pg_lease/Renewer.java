@@ -3,7 +3,7 @@ package pg_lease;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Collections;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -21,14 +21,17 @@ import pg_lease.Connections.Purpose;
  * is never held during a statement.
  */
 final class Renewer {
+  private static final Comparator<Entry> BY_URGENCY = Comparator
+      .comparing((Entry each) -> each.isLocked).thenComparingLong(each -> each.tenure.lossDeadline);
+
   private final Connections connections;
   private final Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
 
   // These fields are guarded by this object.
   private final Map<Tenure, Entry> entries = new HashMap<>();
-  private Alarm next; // It starts the next round, and stays set during that round.
+  private Alarm next; // This alarm starts the next round, and stays set during that round.
   private Session activeSession;
-  private Timeouts shortest; // These are the timeouts of the lease with the shortest TTL.
+  private volatile Timeouts shortest; // These are the timeouts of the lease with the shortest TTL.
   private long adaptiveTimeout; // This is twice the duration of the last renewal.
 
   Renewer(Connections connections) {
@@ -41,7 +44,7 @@ final class Renewer {
     connections.isRenewing = true;
     schedule(entry.dueAt);
     if (updateShortest(tenure) && activeSession != null) {
-      activeSession.shortenDeadline(Clock.now() + renewalTimeout());
+      activeSession.expireBy(Clock.now() + renewalTimeout());
     }
   }
 
@@ -108,7 +111,7 @@ final class Renewer {
         due.add(entry);
       }
     }
-    Collections.sort(due);
+    due.sort(BY_URGENCY);
     return expired;
   }
 
@@ -140,9 +143,10 @@ final class Renewer {
 
   private void renew(List<Entry> batch) throws SQLException, InterruptedException {
     CompletableFuture<Void> done = new CompletableFuture<>();
-    int seconds = shortest().renewalConnectTimeout();
+    int seconds = shortest.renewalConnectTimeout();
+    long until = Clock.now() + seconds * Timeouts.SECOND;
     try {
-      connections.use(Purpose.RENEWAL, Clock.now() + seconds * Timeouts.SECOND, seconds, session -> {
+      connections.use(Purpose.RENEWAL, until, seconds, session -> {
         batch.forEach(entry -> entry.batch = done);
         setActiveSession(session);
         try {
@@ -167,10 +171,6 @@ final class Renewer {
     adaptiveTimeout = Math.max(2 * (Clock.now() - sent), hasResponse ? 0 : adaptiveTimeout);
   }
 
-  private synchronized Timeouts shortest() {
-    return shortest;
-  }
-
   private synchronized void setActiveSession(Session session) {
     activeSession = session;
   }
@@ -184,7 +184,7 @@ final class Renewer {
       List<Object> results =
           Arrays.asList((Object[]) session.execute(until, Statements.RENEW_EACH, columns).value());
       adaptTimeout(sent, true);
-      handleResults(session, batch, results, sent);
+      handle(session, batch, results, sent);
     } catch (SQLException error) {
       adaptTimeout(sent, false);
       // Before version 1.2, one locked row or one refused TTL fails the whole statement.
@@ -203,7 +203,7 @@ final class Renewer {
   }
 
   /** Handles the refused renewals last, because finding their reason takes another statement. */
-  private void handleResults(Session session, List<Entry> batch, List<Object> results, long sent) {
+  private void handle(Session session, List<Entry> batch, List<Object> results, long sent) {
     List<Entry> refused = new ArrayList<>();
     int first = 0;
     for (Entry entry : batch) {
@@ -212,17 +212,17 @@ final class Renewer {
       if (own.stream().allMatch(Boolean.FALSE::equals) && entry.tenure.isRefusalLoss()) {
         refused.add(entry);
       } else {
-        handleResults(entry, own, sent, null);
+        handle(entry, own, sent, null);
       }
     }
     if (!refused.isEmpty()) {
       Map<Tenure, String> reasons = Roles.explain(session, Clock.now() + renewalTimeout(),
           refused.stream().map(entry -> entry.tenure).toList());
-      refused.forEach(entry -> handleResults(entry, Arrays.asList(false), sent, reasons.get(entry.tenure)));
+      refused.forEach(each -> handle(each, Arrays.asList(false), sent, reasons.get(each.tenure)));
     }
   }
 
-  private synchronized void handleResults(Entry entry, List<Object> results, long sent, String refusal) {
+  private synchronized void handle(Entry entry, List<Object> results, long sent, String refusal) {
     Tenure tenure = entry.tenure;
     if (!entries.containsKey(tenure)) {
       return;
@@ -247,22 +247,16 @@ final class Renewer {
     entry.tenure.renewalError = reason;
   }
 
-  private static final class Entry implements Comparable<Entry> {
+  private static final class Entry {
     final Tenure tenure;
     long dueAt;
     boolean isLocked;
-    // It completes when the last batch with this lease has finished.
+    // This future completes when the last batch with this lease has finished.
     volatile CompletableFuture<?> batch;
 
     Entry(Tenure tenure, long dueAt) {
       this.tenure = tenure;
       this.dueAt = dueAt;
-    }
-
-    @Override
-    public int compareTo(Entry other) {
-      return isLocked == other.isLocked ? Long.compare(tenure.lossDeadline, other.tenure.lossDeadline)
-          : Boolean.compare(isLocked, other.isLocked);
     }
   }
 }

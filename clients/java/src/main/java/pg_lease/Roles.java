@@ -21,11 +21,6 @@ final class Roles {
     }
   }
 
-  /** Returns the reason for a refused release, if the library's user lacks the tenure's role. */
-  static Optional<String> explainRelease(Tenure tenure) {
-    return explainOne(tenure, false);
-  }
-
   /** Returns why the server has refused a fence. After a change of role, new calls reconnect. */
   static String explainFence(Tenure tenure, SQLException refusal) {
     String reason = Errors.oneLine(refusal);
@@ -36,7 +31,8 @@ final class Roles {
     return reason;
   }
 
-  private static Optional<String> explainOne(Tenure tenure, boolean includesOwnRole) {
+  /** Returns the reason for one tenure, if its role is the cause. */
+  static Optional<String> explainOne(Tenure tenure, boolean includesOwnRole) {
     long until = Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT;
     try {
       return Optional.ofNullable(Interruption.defer(() -> tenure.components.calls.use(Purpose.CALL,

@@ -45,7 +45,8 @@ final class Runs {
     }
     try {
       if (key == null) {
-        key = (String) session.execute(until, Statements.PERIOD, plan.every, plan.zone, start).value();
+        key = (String) session.execute(until, Statements.PERIOD, plan.every, plan.zone, start)
+            .value();
       }
       return (Boolean) session.execute(until, Statements.RUN_DUE, tenure.subject(), key, attempts)
           .value();
@@ -77,7 +78,8 @@ final class Runs {
     Object number = hasPeriods
         ? executeWithRetry(() -> until, Statements.RUN_START_PER,
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
-        : executeWithRetry(() -> until, Statements.RUN_START, tenure.subject(), tenure.owner, key, attempts);
+        : executeWithRetry(() -> until, Statements.RUN_START,
+            tenure.subject(), tenure.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
     if (number == null && hasPeriods) { // An unrelated role may have run the key during the wait.
       handleCheck(executeWithRetry(() -> until, Statements.RUN_CHECK, valuesOfCheck()));
@@ -105,8 +107,8 @@ final class Runs {
   void succeed() throws SQLException {
     LongSupplier deadline = recordDeadline();
     try {
-      Interruption.defer(
-          () -> executeWithRetry(deadline, Statements.RUN_FINISH, tenure.subject(), token(), true, null));
+      Interruption.defer(() -> executeWithRetry(deadline, Statements.RUN_FINISH,
+          tenure.subject(), token(), true, null));
     } catch (SQLException error) {
       // Both errors also occur if an earlier attempt has succeeded, but its response was lost.
       if (!Errors.has(error, "55000", "LEASE")
@@ -151,13 +153,14 @@ final class Runs {
   }
 
   private void recordFailure(String detail) {
-    long until = Clock.now() + (tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : tenure.timeouts.attemptTimeout());
+    long until = Clock.now()
+        + (tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : tenure.timeouts.attemptTimeout());
     LongSupplier whileHeld = recordDeadline();
     LongSupplier deadline = () -> tenure.isLost() ? until : whileHeld.getAsLong();
     Object[] values = {tenure.subject(), token(), false, detail};
     try {
       Interruption.defer(() -> isFinishedByCaller
-          ? tenure.components.records.executeWithoutWaiting(tenure, until, Statements.RUN_FINISH, values)
+          ? tenure.components.records.executeOnce(tenure, until, Statements.RUN_FINISH, values)
           : executeWithRetry(deadline, Statements.RUN_FINISH, values));
     } catch (SQLException error) {
       String plain = detail.replaceAll("\\P{ASCII}", "?");

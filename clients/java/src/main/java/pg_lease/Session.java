@@ -30,7 +30,7 @@ final class Session {
   private static final int PREPARE_AFTER = 50; // Preparing pays off after this many statements.
 
   final boolean isBorrowed; // The connection belongs to the application's pool.
-  // It is shared with the Connections object that uses this session.
+  // The installation's statements are shared with the Connections object that uses this session.
   AtomicReference<Statements> installation;
   long closeAt; // The session is closed at this time if it stays idle.
   long retireAt = Timeouts.NEVER;
@@ -39,18 +39,18 @@ final class Session {
   boolean mustNotWait; // Statements fail at a lock. This is reset after each call.
   boolean isInterruptible; // An interrupt shortens the deadline. This is reset after each call.
   boolean isEssential; // The renewals depend on this session, so no interrupt may abort it.
+  volatile boolean isUnusable; // The session must not be used again.
+  volatile boolean isBroken; // A network or server error has made the session unusable.
 
   private final Connection db;
-  private final PGConnection driver; // It is null if a wrapper hides the driver.
-  private final Socket socket; // It is null if the driver hides it.
+  private final PGConnection driver; // The driver is null if a wrapper hides it.
+  private final Socket socket; // The socket is null if the driver hides it.
   private final int networkTimeout; // This and isAutoCommit are restored for the pool.
   private final boolean isAutoCommit;
-  private volatile boolean isUnusable;
-  private volatile boolean isBroken;
   private Statements statements; // The last call has used these statements.
   private long statementCount;
   private boolean isDirect; // The connection is known not to pass through a pooler.
-  private Alarm timeoutAlarm; // It is set while a statement runs.
+  private Alarm timeoutAlarm; // The alarm is set while a statement runs.
 
   private Session(Connection db, boolean mayBePooled) throws SQLException {
     this.db = db;
@@ -136,7 +136,7 @@ final class Session {
 
   /** Returns whether the server is less than half full, with no pooler or CONNECTION LIMIT. */
   boolean hasSpareConnections(long until) throws SQLException {
-    return driver != null && hasRow(until, Statements.HAS_SPARE_CONNECTIONS, driver.getBackendPID());
+    return driver != null && hasRow(until, Statements.HAS_SPARE, driver.getBackendPID());
   }
 
   private <T> T withDeadline(long until, Interruption.DriverCall<T> call) throws SQLException {
@@ -154,9 +154,8 @@ final class Session {
         lastUse = Clock.now();
       }
     };
-    return isInterruptible && !isEssential
-        ? Interruption.shield(timed, () -> shortenDeadline(Clock.now() + Timeouts.INTERRUPT_TIMEOUT))
-        : Interruption.shield(timed);
+    return !isInterruptible || isEssential ? Interruption.shield(timed)
+        : Interruption.shield(timed, () -> expireBy(Clock.now() + Timeouts.INTERRUPT_TIMEOUT));
   }
 
   private Object send(String statement, Object[] values) throws SQLException {
@@ -188,8 +187,8 @@ final class Session {
 
   private SQLException translate(Exception error, long sent) throws SQLException {
     boolean isTimedOut = !stopTimeout();
-    boolean isDead = isTimedOut || error instanceof RuntimeException || Errors.has(error, "08", "57P")
-        || db.isClosed();
+    boolean isDead = isTimedOut || error instanceof RuntimeException
+        || Errors.has(error, "08", "57P") || db.isClosed();
     if (isDead || Errors.has(error, "25006")) { // 25006 means that the server is a standby.
       isUnusable = true;
       isBroken = true;
@@ -224,8 +223,8 @@ final class Session {
     return isInTime;
   }
 
-  /** Moves the deadline of a running statement forward. Any thread may call this. */
-  synchronized void shortenDeadline(long until) {
+  /** Shortens the deadline of a running statement. Any thread may call this. */
+  synchronized void expireBy(long until) {
     if (timeoutAlarm != null && until < timeoutAlarm.time && Alarm.cancel(timeoutAlarm)) {
       startTimeout(until);
     }
@@ -266,7 +265,8 @@ final class Session {
       isFinished = Background.endsBy(requestCancel(), until);
       Background.endsBy(response, Math.min(until, Clock.now() + Timeouts.CHECK_INTERVAL));
     }
-    boolean isCancelled = response.handle((value, error) -> Errors.has(error, "57014")).getNow(false);
+    boolean isCancelled =
+        response.handle((value, error) -> Errors.has(error, "57014")).getNow(false);
     if (!isFinished || !response.isDone() || !isCancelled && mayMeetLateCancel()) {
       isUnusable = true;
     }
@@ -275,7 +275,8 @@ final class Session {
   /** The server has acted on a cancel request when it hangs up. A pooler may forward it later. */
   private boolean mayMeetLateCancel() {
     try {
-      return isUnusable || driver == null || !withDeadline(Clock.now() + Timeouts.CANCEL_TIMEOUT, this::hasNoPooler);
+      return isUnusable || driver == null
+          || !withDeadline(Clock.now() + Timeouts.CANCEL_TIMEOUT, this::hasNoPooler);
     } catch (SQLException error) {
       return true;
     }
@@ -317,20 +318,6 @@ final class Session {
     if (socket != null) {
       Internals.keepAlive(socket);
     }
-  }
-
-  void markUnusable() {
-    isUnusable = true;
-  }
-
-  /** Returns whether this session must not be used again. */
-  boolean isUnusable() {
-    return isUnusable;
-  }
-
-  /** Returns whether an error of the network or the server has made this session unusable. */
-  boolean isBroken() {
-    return isBroken;
   }
 
   /** Returns whether this idle connection has been closed at either end. Sends nothing. */

@@ -11,12 +11,12 @@ import java.util.regex.Pattern;
 
 /**
  * What the application has passed for connecting: a URL, a function, or a {@link Pool}. Several
- * background threads may call it at once, and block while they connect.
+ * background threads may call it concurrently, and block while they connect.
  */
 abstract class Source {
   private static final Pattern CONNECT_TIMEOUT = Pattern.compile("[?&]connectTimeout=([^&]*)");
 
-  final Object identity; // It is equal for sources whose connections are interchangeable.
+  final Object identity; // Sources with an equal identity can share their idle connections.
   final Policy policy;
   volatile boolean isBorrowing; // As far as is known, connections come from a pool.
   volatile boolean hasConnected;

@@ -66,7 +66,7 @@ final class Statements {
       """.replaceAll(" (<=|[=<+/]) ", " OPERATOR(pg_catalog.$1) ").replace('\n', ' ');
   // Returns no row behind a pooler, whose limit the server does not know. A pooler announces a
   // process ID of its own.
-  static final String HAS_SPARE_CONNECTIONS = "SELECT 1 " + LIMITS + "OPERATOR(pg_catalog.<) 0"
+  static final String HAS_SPARE = "SELECT 1 " + LIMITS + "OPERATOR(pg_catalog.<) 0"
       + " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ?"
       + " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
       + " FROM pg_catalog.pg_stat_database)"

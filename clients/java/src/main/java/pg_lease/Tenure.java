@@ -30,24 +30,25 @@ final class Tenure {
   private static final String PROCESS = host() + ":" + ProcessHandle.current().pid() + ":";
   private static final SecureRandom RANDOM = new SecureRandom();
 
-  final List<String> names; // They are sorted, so all processes lock them in the same order.
+  final List<String> names; // Names are sorted, so all processes lock them in the same order.
   final String owner = PROCESS + Long.toHexString(RANDOM.nextLong());
   final Thread acquirer = Thread.currentThread();
-  // It wakes Lease.sleep() after a loss or a release.
+  // This latch wakes Lease.sleep() after a loss or a release.
   final CountDownLatch stopSignal = new CountDownLatch(1);
-  // It completes when the release is done.
+  // This future completes when the release is done.
   final CompletableFuture<Void> ended = new CompletableFuture<>();
-  volatile Components components; // They change only before the grant.
+  volatile Components components; // The components change only before the grant.
   volatile Timeouts timeouts;
   volatile Duration keep;
   volatile Statements statements;
-  volatile Fenced fenced; // This is the transaction of the last fence, or null.
+  volatile Fenced fenced; // Each fence stores its transaction here.
   volatile Map<String, Long> tokens = Map.of();
   volatile long expiry = Timeouts.NEVER;
   volatile long lossDeadline = Timeouts.NEVER;
   // After close(), the record of a run gives up at this time.
   volatile long recordDeadline = Timeouts.NEVER;
-  volatile String renewalError; // This is null if the last renewal has succeeded.
+  volatile String renewalError; // A successful renewal resets the error to null.
+  volatile String lossReason; // The reason is null unless the lease was lost.
   volatile boolean isHandedOver;
   volatile boolean isBehindOwnFence; // The holder's own fence has deferred the release.
 
@@ -60,7 +61,6 @@ final class Tenure {
   private Runnable signal = () -> { };
   private Alarm lossAlarm;
   private long confirmedAt; // The grant or the last renewal was confirmed at this time.
-  private String lossReason; // It is null unless the lease was lost.
   private boolean isHandingOver;
   private String refusal; // This is why a renewal was refused, or null.
 
@@ -98,8 +98,7 @@ final class Tenure {
 
   /** Returns whether the lease was granted, and the application has not finished with it. */
   boolean isInUse() {
-    State current = state;
-    return current == State.HELD || current == State.LOST;
+    return state == State.HELD || state == State.LOST;
   }
 
   /** Returns whether the application has finished with the lease. */
@@ -163,13 +162,10 @@ final class Tenure {
   /** Returns whether the lease is lost, and signals the loss if the deadline has just passed. */
   synchronized boolean isLost() {
     if (lossReason == null && !isStopped() && Clock.now() >= lossDeadline) {
-      lose(Objects.requireNonNullElse(renewalError, "it was not renewed in time"), Log.LOSSES::warn);
+      String reason = Objects.requireNonNullElse(renewalError, "it was not renewed in time");
+      lose(reason, Log.LOSSES::warn);
     }
     return lossReason != null;
-  }
-
-  synchronized String lossReason() {
-    return lossReason;
   }
 
   void lose(String reason) {

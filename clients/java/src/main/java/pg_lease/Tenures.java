@@ -41,15 +41,14 @@ final class Tenures {
 
   /** Returns a tenure with other names that the same thread acquired and still holds, or null. */
   Tenure otherOfAcquirer(Tenure tenure) {
-    return held.values().stream().filter(other -> other.acquirer == tenure.acquirer && !other.isLost()
-        && Collections.disjoint(other.names, tenure.names)).findAny().orElse(null);
+    return held.values().stream().filter(each -> each.acquirer == tenure.acquirer && !each.isLost()
+        && Collections.disjoint(each.names, tenure.names)).findAny().orElse(null);
   }
 
   /** Returns a tenure that this thread has released inside its open fence, or null. */
   Tenure behindOwnFence() {
-    Thread thread = Thread.currentThread();
-    return all.stream().filter(each -> each.acquirer == thread && each.isBehindOwnFence)
-        .findAny().orElse(null);
+    return all.stream().filter(each -> each.acquirer == Thread.currentThread())
+        .filter(each -> each.isBehindOwnFence).findAny().orElse(null);
   }
 
   /** Stops the renewals and releases the lease. */

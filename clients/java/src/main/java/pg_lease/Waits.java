@@ -24,7 +24,9 @@ import java.util.function.Supplier;
 final class Waits {
   private static final int MIN_SLOTS = 4;
 
-  private final Supplier<Integer> limit; // It returns null if there is no limit.
+  volatile boolean isClosed;
+
+  private final Supplier<Integer> limit; // The supplier returns null if there is no limit.
 
   // These fields are guarded by this object.
   private final Map<List<String>, Set<Position>> queues = new HashMap<>();
@@ -35,8 +37,6 @@ final class Waits {
   private boolean isServerFull;
   private int slotsAtShortage = Integer.MAX_VALUE;
   private long shortageAt = Clock.now();
-
-  private volatile boolean isClosed;
 
   Waits(Supplier<Integer> limit) {
     this.limit = limit;
@@ -78,7 +78,8 @@ final class Waits {
 
   private void assignSlot() {
     if (!polling.isEmpty() && usedSlots < Objects.requireNonNullElse(limit.get(), autoSlots)
-        && usedSlots < slotsAtShortage + (Clock.now() - shortageAt) / Timeouts.SLOT_RECOVERY_INTERVAL) {
+        && usedSlots < slotsAtShortage
+            + (Clock.now() - shortageAt) / Timeouts.SLOT_RECOVERY_INTERVAL) {
       Position oldest = polling.iterator().next();
       polling.remove(oldest);
       oldest.hasSlot = true;
@@ -132,10 +133,6 @@ final class Waits {
     if (isClosed) {
       throw new IllegalStateException("the Leases object is closed");
     }
-  }
-
-  boolean isClosed() {
-    return isClosed;
   }
 
   /** Wakes all waiters, which then throw. */
