@@ -7,8 +7,8 @@ import java.util.concurrent.ExecutionException;
 import java.util.function.BooleanSupplier;
 import pg_lease.Batches.Kind;
 import pg_lease.Connections.Purpose;
-import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Errors.InDoubt;
+import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Session.Response;
 
 /**

@@ -55,7 +55,9 @@ final class Background {
     return result;
   }
 
-  /** Waits like {@link #await}, but leaves an interrupt pending instead of throwing. */
+  /**
+   * Waits like {@link #await}, but leaves an interrupt pending instead of throwing.
+   */
   static boolean endsBy(Future<?> call, long time) {
     return call.isDone() || Interruption.defer(() -> await(call, time));
   }

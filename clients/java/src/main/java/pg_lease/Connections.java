@@ -10,8 +10,8 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
-import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Errors.ConnectionError;
+import pg_lease.Errors.NoFreeConnection;
 
 /**
  * Hands out sessions to the renewer, the calls and the waiters of one database user.

@@ -35,7 +35,9 @@ public final class Lease implements AutoCloseable {
     this.run = run;
   }
 
-  /** Returns the name of the lease. If you acquired several names, use {@link #names}. */
+  /**
+   * Returns the name of the lease. If you acquired several names, use {@link #names}.
+   */
   public String name() {
     if (!tenure.isSingle()) {
       throw new IllegalStateException(
@@ -49,7 +51,9 @@ public final class Lease implements AutoCloseable {
     return tenure.names;
   }
 
-  /** Returns the owner, as shown in the view {@code leases}. Each acquisition has a new owner. */
+  /**
+   * Returns the owner, as shown in the view {@code leases}. Each acquisition has a new owner.
+   */
   public String owner() {
     return tenure.owner;
   }
@@ -196,7 +200,9 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Hands the lease over to the first waiter. See {@link #handOver(Connection, String)}. */
+  /**
+   * Hands the lease over to the first waiter. See {@link #handOver(Connection, String)}.
+   */
   public boolean handOver(Connection db) throws SQLException {
     return handOver(db, null);
   }
@@ -283,7 +289,9 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  /** Releases the lease. See {@link #release}. */
+  /**
+   * Releases the lease. See {@link #release}.
+   */
   @Override
   public void close() {
     release();
@@ -420,7 +428,9 @@ public final class Lease implements AutoCloseable {
     return new Lost(this, "lost " + tenure.title() + ": " + reason, cause);
   }
 
-  /** A function that runs when the lease is lost. See {@link #onLost}. */
+  /**
+   * A function that runs when the lease is lost. See {@link #onLost}.
+   */
   public interface Reaction {
     void run() throws Exception;
   }

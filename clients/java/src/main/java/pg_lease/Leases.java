@@ -38,7 +38,9 @@ public final class Leases implements AutoCloseable {
     this(url, user, password, new LeaseSettings());
   }
 
-  /** Connects like {@link #Leases(String, String, String)}, with custom settings. */
+  /**
+   * Connects like {@link #Leases(String, String, String)}, with custom settings.
+   */
   public Leases(String url, String user, String password, LeaseSettings settings) {
     this(Source.of(url, user, password), settings);
   }
@@ -58,7 +60,9 @@ public final class Leases implements AutoCloseable {
     this(source, new LeaseSettings());
   }
 
-  /** Connects like {@link #Leases(DataSource)}, with custom settings. */
+  /**
+   * Connects like {@link #Leases(DataSource)}, with custom settings.
+   */
   public Leases(DataSource source, LeaseSettings settings) {
     this(new Pool(source), settings);
   }
@@ -68,7 +72,9 @@ public final class Leases implements AutoCloseable {
     this(connector, new LeaseSettings());
   }
 
-  /** Connects like {@link #Leases(Connector)}, with custom settings. */
+  /**
+   * Connects like {@link #Leases(Connector)}, with custom settings.
+   */
   public Leases(Connector connector, LeaseSettings settings) {
     this(Source.of(connector), settings);
   }
@@ -79,13 +85,17 @@ public final class Leases implements AutoCloseable {
     events = new Events(settings.listener);
   }
 
-  /** Runs a job if the lease is available now. See {@link #run(String, Options, Work)}. */
+  /**
+   * Runs a job if the lease is available now. See {@link #run(String, Options, Work)}.
+   */
   public <E extends Exception> boolean run(String name, Duration ttl, Work<E> work)
       throws E, SQLException, InterruptedException {
     return run(name, new Options(ttl), work);
   }
 
-  /** Runs a job if all leases are available now. See {@link #run(String, Options, Work)}. */
+  /**
+   * Runs a job if all leases are available now. See {@link #run(String, Options, Work)}.
+   */
   public <E extends Exception> boolean run(List<String> names, Duration ttl, Work<E> work)
       throws E, SQLException, InterruptedException {
     return run(names, new Options(ttl), work);
@@ -109,7 +119,9 @@ public final class Leases implements AutoCloseable {
     return run(List.of(name), options, work);
   }
 
-  /** Runs a job while holding several leases. See {@link #run(String, Options, Work)}. */
+  /**
+   * Runs a job while holding several leases. See {@link #run(String, Options, Work)}.
+   */
   public <E extends Exception> boolean run(List<String> names, Options options, Work<E> work)
       throws E, SQLException, InterruptedException {
     Objects.requireNonNull(work);
@@ -122,7 +134,9 @@ public final class Leases implements AutoCloseable {
     return tryAcquire(name, new Options(ttl));
   }
 
-  /** Acquires the lease, or returns null if it is not available within {@link Options#waitFor}. */
+  /**
+   * Acquires the lease, or returns null if it is not available within {@link Options#waitFor}.
+   */
   public Lease tryAcquire(String name, Options options) throws SQLException, InterruptedException {
     return tryAcquire(List.of(name), options);
   }
@@ -133,18 +147,24 @@ public final class Leases implements AutoCloseable {
     return tryAcquire(names, new Options(ttl));
   }
 
-  /** Acquires all leases, or returns null if that fails within {@link Options#waitFor}. */
+  /**
+   * Acquires all leases, or returns null if that fails within {@link Options#waitFor}.
+   */
   public Lease tryAcquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
     return acquireOrNull(names, options.withoutRun(), Duration.ZERO, false);
   }
 
-  /** Waits indefinitely for the lease. See {@link #acquire(String, Options)}. */
+  /**
+   * Waits indefinitely for the lease. See {@link #acquire(String, Options)}.
+   */
   public Lease acquire(String name, Duration ttl) throws SQLException, InterruptedException {
     return acquire(name, new Options(ttl));
   }
 
-  /** Waits for the lease, and throws {@link NotAcquired} if the wait times out. */
+  /**
+   * Waits for the lease, and throws {@link NotAcquired} if the wait times out.
+   */
   public Lease acquire(String name, Duration ttl, Duration wait)
       throws SQLException, InterruptedException {
     return acquire(name, new Options(ttl).waitFor(wait));
@@ -259,7 +279,9 @@ public final class Leases implements AutoCloseable {
 
   /** Options for acquiring a lease. They are immutable, so each method returns a copy. */
   public static final class Options {
-    /** Pass this to {@link #waitFor} to wait indefinitely. */
+    /**
+     * Pass this to {@link #waitFor} to wait indefinitely.
+     */
     public static final Duration FOREVER = Duration.ofNanos(Timeouts.NEVER);
 
     private final Duration ttl;
@@ -305,13 +327,17 @@ public final class Leases implements AutoCloseable {
       return new Options(ttl, wait, keep, time, plan);
     }
 
-    /** Makes {@code run} run the job once per period. A period over an hour needs a zone. */
+    /**
+     * Makes {@code run} run the job once per period. A period over an hour needs a zone.
+     */
     public Options oncePer(Duration period) {
       String every = Statements.interval(Objects.requireNonNull(period));
       return with(every, plan.zone(), plan.start(), plan.key(), plan.attempts());
     }
 
-    /** Makes {@code run} run the job once per period of days, weeks or months. It needs a zone. */
+    /**
+     * Makes {@code run} run the job once per period of days, weeks or months. It needs a zone.
+     */
     public Options oncePer(Period period) {
       return with(period.toString(), plan.zone(), plan.start(), plan.key(), plan.attempts());
     }
@@ -327,7 +353,9 @@ public final class Leases implements AutoCloseable {
       return with(plan.every(), plan.zone(), start, plan.key(), plan.attempts());
     }
 
-    /** Makes {@code run} run the job once for this key, which may have up to 255 bytes. */
+    /**
+     * Makes {@code run} run the job once for this key, which may have up to 255 bytes.
+     */
     public Options once(String key) {
       return with(plan.every(), plan.zone(), plan.start(), key, plan.attempts());
     }

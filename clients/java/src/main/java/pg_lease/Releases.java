@@ -7,8 +7,8 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
-import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Errors.InDoubt;
+import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Session.Response;
 
 /**

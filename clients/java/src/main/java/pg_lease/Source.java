@@ -30,12 +30,16 @@ abstract class Source {
   /** Connects or borrows, and passes this timeout to the driver where possible. */
   abstract Session connect(int seconds) throws SQLException;
 
-  /** Connects like {@link #connect}, but prefers an own connection to a borrowed one. */
+  /**
+   * Connects like {@link #connect}, but prefers an own connection to a borrowed one.
+   */
   Session connectPreferringOwn(int seconds) throws SQLException {
     return connect(seconds);
   }
 
-  /** Connects like {@link #connect}, but does not wait long for a pool whose connections hang. */
+  /**
+   * Connects like {@link #connect}, but does not wait long for a pool whose connections hang.
+   */
   Session connectForRenewal(int seconds) throws SQLException {
     return connect(seconds);
   }

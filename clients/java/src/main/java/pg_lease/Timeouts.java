@@ -140,7 +140,9 @@ final class Timeouts {
   /** After a warning, further warnings on the same topic are only counted for this long. */
   static final long LOG_QUIET_PERIOD = 60 * SECOND;
 
-  /** The TTL as the application has passed it, which may be longer than {@link #NEVER}. */
+  /**
+   * The TTL as the application has passed it, which may be longer than {@link #NEVER}.
+   */
   final Duration requestedTtl;
   final long ttl;
   /** How long the caller waits for the lease. */
