@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"strconv"
 	"sync"
@@ -19,8 +20,8 @@ const (
 // A fallback is the application's pool beside the library's own connections. It tells when connections are scarce, so
 // that an own one could take the place of one of the pool. It also notices when the pool gets another role.
 //
-// Invariant: a pool with a checkout hook is left alone unless no connection slot is left. The hook may depend on a value
-// in the context of a request, and panic or discard the pool's connections without it.
+// Invariant: a pool with a checkout hook is left alone unless no connection slot is left, or connecting fails or is slow.
+// The hook may depend on a value in the context of a request, and panic or discard the pool's connections without it.
 type fallback struct {
 	leases *Leases
 	source *source
@@ -44,7 +45,7 @@ func newFallback(leases *Leases) *fallback {
 
 // follow reads the role and the limit again if the pool has opened or closed a connection. It does not wait for a full pool.
 func (f *fallback) follow(ctx context.Context) {
-	pool, mayBorrow := f.source.borrow.usage(), f.mayBorrow()
+	pool, mayBorrow := f.source.borrow.usage(), !f.source.borrow.hasHook || f.isScarce()
 	isBlocked := mayBorrow && pool.isFull()
 	f.mutex.Lock()
 	isOutdated := f.role != "" && now()-f.readAt > scarceTime && !isBlocked
@@ -199,7 +200,7 @@ func (f *fallback) isScarce() bool {
 	f.mutex.Lock()
 	isScarce := f.isTight || now() < f.scarceUntil
 	f.mutex.Unlock()
-	return isScarce && f.source.borrow.usage().size > 1
+	return isScarce && f.source.mayFallBack() && f.source.borrow.usage().size > 1
 }
 
 func (f *fallback) hasTightLimit() bool {
@@ -215,8 +216,15 @@ func (f *fallback) hasGenerousLimit() bool {
 	return f.limit != noLimit && !f.isTight
 }
 
-// mayBorrow returns whether the pool may be used even though the server has not refused a connection for lack of slots.
-func (f *fallback) mayBorrow() bool { return !f.source.borrow.hasHook || f.isScarce() }
+// recoverFromHook turns a panic of the pool's checkout hook into an error. The application cannot recover from it,
+// because it happens in a goroutine of the library.
+func (f *fallback) recoverFromHook(err *error) {
+	if cause := recover(); cause != nil {
+		f.source.borrow.hasPanicked.Store(true)
+		f.leases.log.say(fmt.Sprintf("leases no longer borrow from the pool, because its checkout hook panicked: %v", cause))
+		*err = errNoConnection
+	}
+}
 
 // divideLimit returns the pool's share of the CONNECTION LIMIT, and the room beside it. A pool without a size gets half
 // of the limit. There is no room while logins fail.

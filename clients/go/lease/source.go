@@ -33,7 +33,8 @@ type origin struct {
 	newDB func(timeout time.Duration) (*sql.DB, error)
 	usage func() usage // of a pool
 
-	hasHook bool // the pool calls the application with the context of each checkout
+	hasHook     bool        // the pool calls the application with the context of each checkout
+	hasPanicked atomic.Bool // that hook has panicked, so the library no longer borrows
 
 	// Parameters can take a driver a second round trip, between which a pooler can change the server connection.
 	// Literals are safe, but each CALL with literals has an entry of its own in pg_stat_statements.
@@ -121,7 +122,7 @@ func (s *source) defaultWaits() int {
 func (s *source) isScarce() bool { return s.fallback != nil && s.fallback.isScarce() }
 
 // mayFallBack returns whether the pool replaces any login that fails or is slow.
-func (s *source) mayFallBack() bool { return s.fallback != nil && s.fallback.mayBorrow() }
+func (s *source) mayFallBack() bool { return s.fallback != nil && !s.borrow.hasPanicked.Load() }
 
 // follow lets a Fallback tell of a new role or limit.
 func (s *source) follow(ctx context.Context) {
@@ -186,6 +187,9 @@ func (s *source) logIn(timeout time.Duration) (*session, error) {
 
 // lend borrows a connection from the application's pool.
 func (s *source) lend(ctx context.Context) (*session, error) {
+	if s.borrow.hasPanicked.Load() {
+		return nil, notAsked{errNoConnection}
+	}
 	made, err := s.open(ctx, s.borrow, 0)
 	if err == errSilent {
 		err = errPoolIsFull
@@ -202,6 +206,9 @@ func (s *source) lend(ctx context.Context) (*session, error) {
 
 func (s *source) open(ctx context.Context, from *origin, timeout time.Duration) (*session, error) {
 	return await(ctx, func() (_ *session, err error) {
+		if from.hasHook && s.fallback != nil {
+			defer s.fallback.recoverFromHook(&err)
+		}
 		db := from.pool
 		if db == nil {
 			db, err = from.newDB(timeout)

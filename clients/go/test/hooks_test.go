@@ -3,6 +3,7 @@ package test
 import (
 	"context"
 	"database/sql"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -41,16 +42,36 @@ func TestResetSessionOfTheFallbackIsNotCalled(t *testing.T) {
 	}, "pgx/v5")
 }
 
-func TestPoolWithAHookIsLeftAloneWhileNewConnectionsFail(t *testing.T) {
+func TestPoolWithAHookLendsWhileNewConnectionsFail(t *testing.T) {
 	test(t, func(s *stage) {
 		role := s.role("")
-		pool := s.useHookedPool("user="+role, func(config *pgxpool.Config) {
-			config.MinConns = 1
-			config.PrepareConn = func(ctx context.Context, conn *pgx.Conn) (bool, error) { return true, s.forbiddenHook(ctx, conn) }
+		pool := s.useHookedPool("user="+role, func(*pgxpool.Config) {})
+		s.is(pool.Ping(background), nil)
+		s.exec("ALTER ROLE " + role + " NOLOGIN")
+		s.is(s.run("job"), nil)
+	}, "pgx/v5")
+}
+
+func TestHookThatPanicsWhileNewConnectionsFailIsCalledOnce(t *testing.T) {
+	test(t, func(s *stage) {
+		var calls atomic.Int64
+		role := s.role("")
+		hook := stdlib.OptionResetSession(func(context.Context, *pgx.Conn) error {
+			calls.Add(1)
+			panic("no tenant")
 		})
-		s.until(func() bool { return pool.Stat().IdleConns() == 1 })
+		pool := sql.OpenDB(stdlib.GetConnector(*must(pgx.ParseConfig(s.dsn + "user=" + role)), hook))
+		defer pool.Close()
+		first, second := must(pool.Conn(background)), must(pool.Conn(background))
+		first.Close()
+		second.Close()
+		s.leases = s.open("user="+role, lease.Fallback(pool))
 		s.exec("ALTER ROLE " + role + " NOLOGIN")
 		s.equal(sqlstate(s.run("job")), "28000")
+		s.until(func() bool { return strings.Contains(s.log(), "checkout hook panicked: no tenant") })
+		s.exec("ALTER ROLE " + role + " LOGIN")
+		s.is(s.run("job", forever), nil)
+		s.equal(calls.Load(), "1")
 	}, "pgx/v5")
 }
 
