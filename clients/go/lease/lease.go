@@ -38,6 +38,7 @@ type Lease struct {
 	mayHold    atomic.Bool           // one of the names, for all that the server has answered
 	isFinished atomic.Bool           // the work has called Finish
 	fenced     atomic.Pointer[watch] // of the last transaction that has passed the fence
+	finishTx   atomic.Pointer[watch] // of the transaction of Finish
 
 	ending sync.Mutex // locked during a hand-over or release, and for end
 	end    *end       // nil before these

@@ -13,6 +13,7 @@ type end struct {
 	err         error // a loss, or why the run is not on record
 	isByWork    bool  // by Release or HandOver
 	isConfirmed bool  // the server has answered that the lease was held until then
+	isDeferred  bool  // the release has met a fence, and goes on in the background
 }
 
 // Release ends a lease from Acquire, or that of Run before the work returns. It ends the context of the lease. Run then
@@ -60,8 +61,10 @@ func (l *Lease) giveUp(failure error) *end {
 	if failure != nil {
 		return l.giveUpAfterFailure(failure)
 	}
+	tx := l.finishTx.Load()
+	hasFinishEnded := tx != nil && !tx.isOpen()
 	how := l.releaseAfterWork(true, l.recordSuccess())
-	if how.err == nil && how.isConfirmed {
+	if how.err == nil && (how.isConfirmed || how.isDeferred && hasFinishEnded) {
 		how.err = l.checkFinish()
 	}
 	return how
@@ -99,7 +102,7 @@ func (l *Lease) releaseAfterWork(wasHeld bool, err error) *end {
 	} else if wasHeld && !r.isReported {
 		l.announce(err, "ended", l.lastRenewal())
 	}
-	return &end{err: err, isConfirmed: answer == yes}
+	return &end{err: err, isConfirmed: answer == yes, isDeferred: answer == unknown && (r.pause > 0 || r.quietUntil == never)}
 }
 
 // A verdict is the server's answer to whether a lease was held.

@@ -201,5 +201,6 @@ func finish[Result any](ctx context.Context, l *Lease, execute func(context.Cont
 		return errors.New("only a run with Once or OncePer can be finished")
 	}
 	l.isFinished.Store(true)
+	l.finishTx.Store(tx)
 	return passFence(ctx, l, execute, tx, l.finishStatement(nil))
 }

@@ -69,7 +69,8 @@ func (l *Lease) awaitRollback(isPatient bool) {
 		return
 	}
 	runtime.Gosched()
-	for until := now() + rollbackLimit; isPatient && now() < until && tx.isOpen(); {
+	// Counting the sleeps keeps a pause of the whole process from using up the timeout.
+	for left := rollbackLimit; isPatient && left > 0 && tx.isOpen(); left -= time.Millisecond {
 		time.Sleep(time.Millisecond)
 	}
 }

@@ -83,3 +83,14 @@ func TestFailureFreesALeaseWhoseFenceEndsWithTheContextOfTheWork(t *testing.T) {
 		s.equal(s.state("job"), "free")
 	})
 }
+
+func TestRolledBackFinishIsNoSuccessThoughAnotherFenceDefersTheRelease(t *testing.T) {
+	test(t, func(s *stage) {
+		held, finishing, other := s.hold("job", time.Hour, lease.Once("key")), s.begin(), s.begin()
+		s.is(held.Finish(background, finishing), nil)
+		s.is(finishing.Rollback(), nil)
+		s.is(held.Fence(background, other), nil)
+		s.contains(held.end(nil), "the transaction of Finish has not committed")
+		s.is(other.Commit(), nil)
+	})
+}
