@@ -14,10 +14,10 @@ type acquisition struct {
 	*Lease
 	ctx          context.Context // ends the acquisition
 	began, until instant         // of the wait
-	pollsUntil   instant         // because the wait had no connection
+	pollUntil    instant         // because the wait had no connection
 	run          runCheck
-	isSilent     bool // the last request got no answer in time
-	hasAsked     bool // for a session
+	hasTimedOut  bool // the last request got no answer in time
+	hasRequested bool // for a session
 }
 
 // A grant is the server's answer to a request that was sent then.
@@ -40,24 +40,24 @@ func (l *Lease) acquire(ctx context.Context, isCancellable bool) error {
 	}
 	err := a.startRun() // is never abandoned, because that could use up an attempt without calling the work
 	if err == nil {
-		err = l.startWork(began)
+		err = l.markHeld(began)
 	}
 	if err != nil {
-		a.undo()
+		a.releaseIfGranted()
 	}
 	return err
 }
 
 // obtain gets the grant.
 func (a *acquisition) obtain() (err error) {
-	if a.options.keep != 0 || a.options.run.isWanted() {
-		err = a.repeat(a.prepare)
+	if a.options.keep != 0 || a.options.run.isSet() {
+		err = a.retry(a.prepare)
 	}
 	if err == nil {
-		err = a.takeInTurn()
+		err = a.acquireInOrder()
 	}
 	if err != nil {
-		a.undo()
+		a.releaseIfGranted()
 	}
 	return err
 }
@@ -75,9 +75,9 @@ func (a *acquisition) obtainOrAbandon() error {
 	case <-done:
 	case <-a.ctx.Done():
 	}
-	timeout := cleanupLimit
+	timeout := deadlineCleanupTimeout
 	if a.ctx.Err() == context.Canceled {
-		timeout = cancelLimit
+		timeout = cancelCleanupTimeout
 	}
 	if !sleep(done, now()+timeout) {
 		return err
@@ -85,57 +85,57 @@ func (a *acquisition) obtainOrAbandon() error {
 	a.inBackground(func() {
 		<-done
 		if err == nil {
-			a.undo()
+			a.releaseIfGranted()
 		}
 	})
 	return a.ctx.Err()
 }
 
 // undo releases whatever the server may have granted.
-func (a *acquisition) undo() {
-	r := release{lease: a.Lease, limit: releaseLimit, expiry: add(now(), max(a.options.ttl, releaseLimit))}
-	if a.isSilent {
-		r.limit = lossLimit
+func (a *acquisition) releaseIfGranted() {
+	r := release{lease: a.Lease, limit: releaseTimeout, expiry: add(now(), max(a.options.ttl, releaseTimeout))}
+	if a.hasTimedOut {
+		r.limit = lostReleaseTimeout
 	}
 	r.run()
 }
 
 // demand gives a login 10 seconds, because no lease can expire meanwhile. Only the first one may outlast the wait.
-func (a *acquisition) demand(p purpose) demand {
-	d := demand{purpose: p, began: now(), until: never, login: tryLimit}
-	if a.hasAsked && a.until > d.began {
-		d.until = a.until
+func (a *acquisition) newRequest(p purpose) request {
+	req := request{purpose: p, began: now(), until: never, connectTimeout: connectTimeout}
+	if a.hasRequested && a.until > req.began {
+		req.until = a.until
 	} else {
-		d.mayBeOnlyTry = true
+		req.mayBeOnlyAttempt = true
 	}
-	a.hasAsked = true
-	return d
+	a.hasRequested = true
+	return req
 }
 
 // prepare lets the server refuse bad options before the wait and the work, and fixes the key of the run.
 func (a *acquisition) prepare() error {
-	return a.link.connections.call(a.ctx, a.demand(forCall), func(s *session) (err error) {
+	return a.components.connections.call(a.ctx, a.newRequest(forCall), func(s *session) (err error) {
 		if a.options.keep != 0 {
-			_, err = s.ask(a.ctx, a.options.answer(), a.keepStatement())
+			_, err = s.execute(a.ctx, a.options.attemptTimeout(), a.keepStatement())
 		}
-		if err == nil && a.options.run.isWanted() {
+		if err == nil && a.options.run.isSet() {
 			err = a.checkRun(a.ctx, s)
 		}
 		return err
 	})
 }
 
-func (a *acquisition) takeInTurn() error {
+func (a *acquisition) acquireInOrder() error {
 	if a.options.wait > 0 {
 		a.warnIfNested()
-		defer time.AfterFunc(nestedLimit, a.Lease.warnOfDeadlock).Stop()
-		leave, err := a.leases.waits.awaitTurn(a)
+		defer time.AfterFunc(deadlockWarningDelay, a.Lease.warnOfDeadlock).Stop()
+		leave, err := a.leases.waits.awaitFront(a)
 		defer leave()
 		if err != nil {
 			return err
 		}
 	}
-	return a.repeat(a.take)
+	return a.retry(a.attemptAndWait)
 }
 
 // warnIfNested does not fail, because the caller can be a goroutine that the outer work does not wait for.
@@ -143,7 +143,7 @@ func (l *Lease) warnIfNested() {
 	for outer := l.outer; outer != nil; outer = outer.outer {
 		for _, name := range l.Names {
 			if outer.hasName(name) && outer.Err() == nil {
-				l.leases.log.say(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
+				l.leases.log.warn(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
 			}
 		}
 	}
@@ -158,8 +158,8 @@ func (l *Lease) warnOfDeadlock() {
 		}
 	}
 	if held != nil {
-		l.leases.log.say(fmt.Sprintf("the holder of lease %s has waited 10 s for lease %s, which can be a deadlock: "+
-			"take them together as a list of names, with lease.Also", title(held), title(l.Names)))
+		l.leases.log.warn(fmt.Sprintf("the holder of lease %s has waited 10 s for lease %s, which can be a deadlock: "+
+			"take them together as a list of names, with lease.Also", quoteNames(held), quoteNames(l.Names)))
 	} else {
 		l.warnOfOpenFence()
 	}
@@ -168,19 +168,19 @@ func (l *Lease) warnOfDeadlock() {
 // warnOfOpenFence looks for a released lease that its fence has kept during the whole wait. No context tells whether
 // that transaction is the waiter's.
 func (l *Lease) warnOfOpenFence() {
-	l.leases.behindFence.Range(func(key, since any) bool {
+	l.leases.deferredAtFence.Range(func(key, since any) bool {
 		kept := key.(*Lease)
-		if now()-since.(instant) < nestedLimit || !kept.hasOpenFence() {
+		if now()-since.(instant) < deadlockWarningDelay || !kept.hasOpenFence() {
 			return true
 		}
-		l.leases.log.sayRarely("fence", fmt.Errorf("an open fenced transaction keeps lease %s, and a call has waited 10 s for lease %s. "+
-			"Inside that transaction, this can be a deadlock: take them once, as a list of names, with lease.Also", title(kept.Names), title(l.Names)))
+		l.leases.log.warnThrottled("fence", fmt.Errorf("an open fenced transaction keeps lease %s, and a call has waited 10 s for lease %s. "+
+			"Inside that transaction, this can be a deadlock: take them once, as a list of names, with lease.Also", quoteNames(kept.Names), quoteNames(l.Names)))
 		return false
 	})
 }
 
 // repeat makes a step again during an outage, until the end of the wait.
-func (a *acquisition) repeat(step func() error) error {
+func (a *acquisition) retry(step func() error) error {
 	var outage outage
 	for began := a.began; a.ctx.Err() == nil; began = now() {
 		err := step()
@@ -192,27 +192,27 @@ func (a *acquisition) repeat(step func() error) error {
 		}
 		at := now()
 		// After a lost answer, the same owner asks again and gets the same tenure.
-		isInDoubt := a.mayHold.Load() && at-a.until < min(a.options.ttl, doubtLimit)
-		isHopeless := isFinal(err) || refusesLogin(err) && !a.link.connections.source.hasConnected.Load()
-		if isHopeless || at >= a.until && !isInDoubt {
+		isInDoubt := a.mayHold.Load() && at-a.until < min(a.options.ttl, inDoubtTimeout)
+		isFatal := isPermanent(err) || isAccessDenied(err) && !a.components.connections.source.hasConnected.Load()
+		if isFatal || at >= a.until && !isInDoubt {
 			return err
 		}
-		if isUnanswered(err) && at-began > time.Second {
+		if leavesInDoubt(err) && at-began > time.Second {
 			outage.since = 0 // the server was there until now
 		}
-		again := outage.add("acquire", a.Lease, err, time.Second/2, 30*time.Second)
-		if at < a.until && a.until < again {
-			again = a.until
+		retryAt := outage.add("acquire", a.Lease, err, time.Second/2, 30*time.Second)
+		if at < a.until && a.until < retryAt {
+			retryAt = a.until
 		}
-		sleep(a.ctx.Done(), again)
+		sleep(a.ctx.Done(), retryAt)
 	}
 	return a.ctx.Err()
 }
 
 // take tries the lease, and then waits for it.
-func (a *acquisition) take() error {
-	for ask := a.try; ; ask = a.wait {
-		got, err := ask()
+func (a *acquisition) attemptAndWait() error {
+	for next := a.attempt; ; next = a.wait {
+		got, err := next()
 		if err == nil && got.tokens != "" {
 			got, err = a.confirm(got)
 		}
@@ -227,18 +227,18 @@ func (a *acquisition) take() error {
 	}
 }
 
-func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired, title(l.Names)) }
+func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired, quoteNames(l.Names)) }
 
-func (a *acquisition) try() (got grant, err error) {
-	own := &change{lease: a.Lease, time: a.options.ttl, patience: a.options.answer(), demand: a.demand(forCall)}
-	answer := a.link.batches.make(a.ctx, own, func() { got, err = a.tryAlone(own.demand) })
-	switch answer {
+func (a *acquisition) attempt() (got grant, err error) {
+	op := &operation{lease: a.Lease, duration: a.options.ttl, timeout: a.options.attemptTimeout(), request: a.newRequest(forCall)}
+	response := a.components.batches.submit(a.ctx, op, func() { got, err = a.attemptAlone(op.request) })
+	switch response {
 	case "":
 	case "0":
 		a.mayHold.Store(false)
 	default:
 		a.mayHold.Store(true)
-		got = grant{answer, own.batch.sent, own.batch.server}
+		got = grant{response, op.batch.sent, op.batch.server}
 	}
 	if err == nil {
 		err = a.ctx.Err()
@@ -246,11 +246,11 @@ func (a *acquisition) try() (got grant, err error) {
 	return got, err
 }
 
-func (a *acquisition) tryAlone(d demand) (got grant, err error) {
-	err = a.link.connections.call(a.ctx, d, func(s *session) (err error) {
-		got, err = a.request(s, a.options.answer(), a.tryStatement())
+func (a *acquisition) attemptAlone(req request) (got grant, err error) {
+	err = a.components.connections.call(a.ctx, req, func(s *session) (err error) {
+		got, err = a.send(s, a.options.attemptTimeout(), a.tryStatement())
 		if a.options.wait > 0 && hasState(err, "42501") { // a role may have the right to wait, but not to try
-			got, err = a.request(s, a.options.answer(), a.waitStatement(now()))
+			got, err = a.send(s, a.options.attemptTimeout(), a.waitStatement(now()))
 		}
 		return err
 	})
@@ -259,18 +259,18 @@ func (a *acquisition) tryAlone(d demand) (got grant, err error) {
 
 // request asks for the lease. If the context ends, it still reads the answer. In any other order, a grant could come
 // after the release, and keep other owners out until it expires.
-func (a *acquisition) request(s *session, patience time.Duration, statement statement) (got grant, err error) {
-	asking, end := context.WithTimeout(context.Background(), patience)
+func (a *acquisition) send(s *session, timeout time.Duration, statement statement) (got grant, err error) {
+	statementCtx, end := context.WithTimeout(context.Background(), timeout)
 	defer end()
-	defer afterEnd(a.ctx, func() { time.AfterFunc(farewell, end) })()
+	defer afterFunc(a.ctx, func() { time.AfterFunc(cancelTimeout, end) })()
 	got.sent, got.server = now(), s.server
 	if statement.isWait {
-		got.tokens, err = a.supervise(asking, end, s, statement)
+		got.tokens, err = a.supervise(statementCtx, end, s, statement)
 	} else {
-		got.tokens, err = s.ask(asking, never, statement)
+		got.tokens, err = s.execute(statementCtx, never, statement)
 	}
-	a.isSilent = isSilence(err)
-	if got.tokens != "" || isUnanswered(err) || hasState(err, "57014") {
+	a.hasTimedOut = isUnresponsive(err)
+	if got.tokens != "" || leavesInDoubt(err) || hasState(err, "57014") {
 		a.mayHold.Store(true)
 	} else if err == nil && len(a.Names) == 1 { // of several leases, some may be left
 		a.mayHold.Store(false)
@@ -284,13 +284,13 @@ func (a *acquisition) request(s *session, patience time.Duration, statement stat
 // confirm renews a lease that the server has granted at an unknown time in a long request. It returns no grant if the
 // tenure is over already.
 func (a *acquisition) confirm(got grant) (grant, error) {
-	if now()-got.sent <= a.options.renewal() {
+	if now()-got.sent <= a.options.renewalInterval() {
 		return got, nil
 	}
 	var renewed string
-	err := a.link.connections.call(a.ctx, newDemand(forCall, a.options.times), func(s *session) (err error) {
+	err := a.components.connections.call(a.ctx, newRequest(forCall, a.options.timeouts), func(s *session) (err error) {
 		got.sent = now()
-		renewed, err = s.ask(a.ctx, a.options.answer(), a.renewStatement(""))
+		renewed, err = s.execute(a.ctx, a.options.attemptTimeout(), a.renewStatement(""))
 		return err
 	})
 	if renewed != "true" {
@@ -315,6 +315,6 @@ func (a *acquisition) accept(got grant) error {
 	}
 	a.server = got.server
 	a.countFrom(got.sent)
-	a.link.renewer.add(a.Lease, got.sent)
+	a.components.renewer.add(a.Lease, got.sent)
 	return nil
 }

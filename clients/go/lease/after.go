@@ -5,6 +5,6 @@ package lease
 import "context"
 
 // afterEnd makes the call in a goroutine when ctx ends, unless stop was called before.
-func afterEnd(ctx context.Context, call func()) (stop func() bool) {
+func afterFunc(ctx context.Context, call func()) (stop func() bool) {
 	return context.AfterFunc(ctx, call)
 }

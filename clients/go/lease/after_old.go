@@ -4,7 +4,7 @@ package lease
 
 import "context"
 
-func afterEnd(ctx context.Context, call func()) (stop func()) {
+func afterFunc(ctx context.Context, call func()) (stop func()) {
 	stopped := make(chan struct{})
 	go func() {
 		select {

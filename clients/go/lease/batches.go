@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	largestBatch = 64                    // a transaction's usual share of the lock table
-	lateLimit    = 20 * time.Millisecond // then a statement no longer holds back the next one
+	maxBatchSize  = 64                    // a transaction's usual share of the lock table
+	maxBatchDelay = 20 * time.Millisecond // then a statement no longer holds back the next one
 )
 
 // batches sends the tries and releases that arrive during a statement as the next one, with one commit.
 // Invariant: a call gets the answer that it would have got alone, or it then asks alone.
 type batches struct {
-	connections *connections
-	singlyTo    atomic.Int64 // the instant until which the server counts as unable to combine
+	connections    *connections
+	unbatchedUntil atomic.Int64 // the instant until which the server counts as unable to combine
 
 	mutex  sync.Mutex // also for changes and isOpen of each batch
 	latest *batch
@@ -25,7 +25,7 @@ type batches struct {
 
 // A batch is open until it has a session. One without changes stands for a lone call.
 type batch struct {
-	changes     []*change
+	operations  []*operation
 	isOpen      bool
 	begun, done chan struct{}
 	callers     atomic.Int64 // that have not seen their answer
@@ -36,155 +36,155 @@ type batch struct {
 }
 
 // A change is a try or a release of one lease.
-type change struct {
+type operation struct {
 	lease     *Lease
 	isRelease bool
-	time      time.Duration // ttl or keep
-	patience  time.Duration
-	demand    demand
+	duration  time.Duration // ttl or keep
+	timeout   time.Duration
+	request   request
 
 	batch     *batch
-	answer    string // the token, "1" for a release, "0" for false, "NULL", or ""
+	response  string // the token, "1" for a release, "0" for false, "NULL", or ""
 	isInDoubt bool   // the batch may have made the change
 	isSkipped bool   // the batch has answered NULL, as it does for a locked lease
 }
 
-func (b *batches) arePossible(at instant) bool { return at >= instant(b.singlyTo.Load()) }
+func (b *batches) arePossible(at instant) bool { return at >= instant(b.unbatchedUntil.Load()) }
 
 // make returns the answer of a batch. Or it returns "", and has called alone unless ctx has ended.
-func (b *batches) make(ctx context.Context, own *change, alone func()) (answer string) {
+func (b *batches) submit(ctx context.Context, op *operation, alone func()) (response string) {
 	switch {
-	case len(own.lease.Names) > 1 || !b.arePossible(own.demand.began):
-	case b.join(own):
-		answer = b.await(ctx, own)
+	case len(op.lease.Names) > 1 || !b.arePossible(op.request.began):
+	case b.join(op):
+		response = b.await(ctx, op)
 	default:
-		defer close(own.batch.done)
+		defer close(op.batch.done)
 	}
-	if answer == "" && ctx.Err() == nil {
+	if response == "" && ctx.Err() == nil {
 		alone()
 	}
-	return answer
+	return response
 }
 
 // join returns false for a lone call.
-func (b *batches) join(own *change) bool {
+func (b *batches) join(op *operation) bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	if before := b.latest; before == nil || !before.isOpen || len(before.changes) == largestBatch {
+	if before := b.latest; before == nil || !before.isOpen || len(before.operations) == maxBatchSize {
 		b.latest = &batch{begun: make(chan struct{}), done: make(chan struct{})}
 		b.latest.isOpen = before != nil && (!isClosed(before.done) || before.callers.Load() > 0)
 		if b.latest.isOpen {
-			go b.send(b.latest, before, own.demand)
+			go b.send(b.latest, before, op.request)
 		} else {
 			close(b.latest.begun)
 		}
 	}
-	own.batch = b.latest
-	if own.batch.isOpen {
-		own.batch.changes = append(own.batch.changes, own)
-		own.batch.callers.Add(1)
+	op.batch = b.latest
+	if op.batch.isOpen {
+		op.batch.operations = append(op.batch.operations, op)
+		op.batch.callers.Add(1)
 	}
-	return own.batch.isOpen
+	return op.batch.isOpen
 }
 
 // await leaves an open batch at once when ctx ends, and another one after the farewell.
-func (b *batches) await(ctx context.Context, own *change) string {
-	defer own.batch.callers.Add(-1)
-	timer := time.NewTimer(own.patience)
+func (b *batches) await(ctx context.Context, op *operation) string {
+	defer op.batch.callers.Add(-1)
+	timer := time.NewTimer(op.timeout)
 	defer timer.Stop()
 	select {
-	case <-own.batch.done:
+	case <-op.batch.done:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	answer, err := "", errSilent
-	done := own.batch.done
+	response, err := "", errTimedOut
+	done := op.batch.done
 	switch {
-	case !isClosed(done) && b.withdraw(own):
+	case !isClosed(done) && b.withdraw(op):
 		return ""
-	case isClosed(done) || ctx.Err() != nil && !sleep(done, now()+farewell):
-		answer, err = own.answer, own.batch.err
-		own.isSkipped = answer == "NULL"
-		if own.isSkipped {
-			answer = ""
+	case isClosed(done) || ctx.Err() != nil && !sleep(done, now()+cancelTimeout):
+		response, err = op.response, op.batch.err
+		op.isSkipped = response == "NULL"
+		if op.isSkipped {
+			response = ""
 		}
 	default:
-		own.lease.lateBatch = done
-		b.connections.doubt()
+		op.lease.lateBatch = done
+		b.connections.markSuspect()
 	}
-	own.isInDoubt = isUnanswered(err)
-	if own.isInDoubt {
-		own.lease.mayHold.Store(true)
-		own.demand.began, own.demand.isRepeat = now(), isSilence(err)
+	op.isInDoubt = leavesInDoubt(err)
+	if op.isInDoubt {
+		op.lease.mayHold.Store(true)
+		op.request.began, op.request.isRetry = now(), isUnresponsive(err)
 	}
-	return answer
+	return response
 }
 
 // withdraw returns false if the batch is not open any more.
-func (b *batches) withdraw(own *change) bool {
+func (b *batches) withdraw(op *operation) bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	if own.batch.isOpen {
-		own.batch.changes = without(own.batch.changes, own)
+	if op.batch.isOpen {
+		op.batch.operations = without(op.batch.operations, op)
 	}
-	return own.batch.isOpen
+	return op.batch.isOpen
 }
 
 // send waits for the statement before, and for its callers, many of which are about to ask again. A full batch does not.
 // If the batch gets no session, or the server refuses it, each call goes alone.
-func (b *batches) send(own, before *batch, d demand) {
-	defer close(own.done)
+func (b *batches) send(next, before *batch, req request) {
+	defer close(next.done)
 	<-before.begun
-	if !b.isFull(own) && !sleep(before.done, now()+lateLimit) {
-		for i := 0; before.callers.Load() > 0 && i < largestBatch; i++ {
+	if !b.isFull(next) && !sleep(before.done, now()+maxBatchDelay) {
+		for i := 0; before.callers.Load() > 0 && i < maxBatchSize; i++ {
 			runtime.Gosched()
 		}
 	}
-	close(own.begun)
-	defer b.seal(own)
-	_ = b.connections.call(context.Background(), d, func(s *session) error {
-		b.seal(own)
-		if s.server.combines() && len(own.changes) > 0 {
-			own.ask(s)
+	close(next.begun)
+	defer b.seal(next)
+	_ = b.connections.call(context.Background(), req, func(s *session) error {
+		b.seal(next)
+		if s.server.supportsBatches() && len(next.operations) > 0 {
+			next.execute(s)
 		}
 		// A pooler's session can have an older library, and a role can lose its rights.
-		if !s.server.combines() || hasState(own.err, "42883", "42501") {
-			b.singlyTo.Store(int64(now() + time.Minute))
+		if !s.server.supportsBatches() || hasState(next.err, "42883", "42501") {
+			b.unbatchedUntil.Store(int64(now() + time.Minute))
 		}
 		return nil
 	})
 }
 
-func (b *batches) isFull(own *batch) bool {
+func (b *batches) isFull(next *batch) bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	return len(own.changes) == largestBatch
+	return len(next.operations) == maxBatchSize
 }
 
-func (b *batches) seal(own *batch) {
+func (b *batches) seal(next *batch) {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	own.isOpen = false
+	next.isOpen = false
 }
 
 // ask gives the statement the longest patience of its calls.
-func (b *batch) ask(s *session) {
-	var releases, tries []*change
-	var patience time.Duration
-	for _, c := range b.changes {
-		patience = max(patience, c.patience)
-		if c.isRelease {
-			releases = append(releases, c)
+func (b *batch) execute(s *session) {
+	var releases, attempts []*operation
+	var timeout time.Duration
+	for _, op := range b.operations {
+		timeout = max(timeout, op.timeout)
+		if op.isRelease {
+			releases = append(releases, op)
 		} else {
-			tries = append(tries, c)
+			attempts = append(attempts, op)
 		}
 	}
 	b.sent, b.server = now(), s.server
-	answer, err := s.ask(context.Background(), patience, batchStatement(releases, tries))
-	answers := elements(answer)
-	for i, c := range append(releases, tries...) {
-		if err == nil && len(answers) == len(b.changes) {
-			c.answer = answers[i]
+	response, err := s.execute(context.Background(), timeout, batchStatement(releases, attempts))
+	responses := elements(response)
+	for i, op := range append(releases, attempts...) {
+		if err == nil && len(responses) == len(b.operations) {
+			op.response = responses[i]
 		}
 	}
 	b.err = err

@@ -6,6 +6,6 @@ import "context"
 
 // withCancelCause lets context.Cause tell the work why the lease was lost.
 func withCancelCause(ctx context.Context) (context.Context, func(error)) {
-	working, cancel := context.WithCancelCause(ctx)
-	return working, cancel
+	derived, cancel := context.WithCancelCause(ctx)
+	return derived, cancel
 }

@@ -5,6 +5,6 @@ package lease
 import "context"
 
 func withCancelCause(ctx context.Context) (context.Context, func(error)) {
-	working, cancel := context.WithCancel(ctx)
-	return working, func(error) { cancel() }
+	derived, cancel := context.WithCancel(ctx)
+	return derived, func(error) { cancel() }
 }

@@ -6,21 +6,21 @@ import (
 )
 
 // Timers stand still while the machine is suspended. So no single wait is longer than this.
-const longestSleep = time.Second
+const maxSleep = time.Second
 
 // inASecond lets an alarm ring at the latest after longestSleep.
-const inASecond = never - 1
+const afterMaxSleep = never - 1
 
 // The clock knows each tenure, and tells its work when the time of the lease is up. It never calls the driver.
 type clock struct {
-	mutex sync.Mutex
-	runs  map[*Lease]struct{}
-	alarm alarm
+	mutex  sync.Mutex
+	leases map[*Lease]struct{}
+	alarm  alarm
 }
 
 func newClock() *clock {
-	c := &clock{runs: make(map[*Lease]struct{})}
-	c.alarm.ring = func() {
+	c := &clock{leases: make(map[*Lease]struct{})}
+	c.alarm.fire = func() {
 		for _, l := range c.all() {
 			c.alarm.set(l.deadline())
 		}
@@ -31,21 +31,21 @@ func newClock() *clock {
 func (c *clock) add(l *Lease) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	c.runs[l] = struct{}{}
+	c.leases[l] = struct{}{}
 }
 
 func (c *clock) remove(l *Lease) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	delete(c.runs, l)
+	delete(c.leases, l)
 }
 
 // all returns the leases that are held or awaited.
 func (c *clock) all() []*Lease {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	all := make([]*Lease, 0, len(c.runs))
-	for l := range c.runs {
+	all := make([]*Lease, 0, len(c.leases))
+	for l := range c.leases {
 		all = append(all, l)
 	}
 	return all
@@ -54,7 +54,7 @@ func (c *clock) all() []*Lease {
 // An alarm calls ring in a new goroutine, no later than the earliest time that was set since the last call.
 // It can ring early, so ring looks what is due, and sets the alarm again. An alarm that is not set costs nothing.
 type alarm struct {
-	ring func()
+	fire func()
 
 	mutex sync.Mutex
 	at    instant // 0: not set
@@ -71,20 +71,20 @@ func (a *alarm) set(at instant) {
 		a.timer.Stop()
 	}
 	from := now()
-	left := clamp(at-from, 0, longestSleep)
+	left := clamp(at-from, 0, maxSleep)
 	a.at = from + left
 	a.timer = time.AfterFunc(left, func() {
 		a.mutex.Lock()
 		a.at = 0
 		a.mutex.Unlock()
-		a.ring()
+		a.fire()
 	})
 }
 
 // sleep waits until that time. It returns false if done was closed before.
 func sleep(done <-chan struct{}, until instant) bool {
 	for left := until - now(); left > 0 && !isClosed(done); left = until - now() {
-		timer := time.NewTimer(min(left, longestSleep))
+		timer := time.NewTimer(min(left, maxSleep))
 		select {
 		case <-done:
 			timer.Stop()

@@ -49,7 +49,7 @@ type pgConn interface {
 func findPgx(conn *sql.Conn) (found *pgx) {
 	_ = conn.Raw(func(conn any) error {
 		if _, canQuery := conn.(driver.QueryerContext); canQuery && (isFrom(conn, pgx5Path) || isFrom(conn, pgx4Path)) {
-			if native, isFound := get(conn, "Conn", "PgConn").(pgConn); isFound {
+			if native, isFound := callMethods(conn, "Conn", "PgConn").(pgConn); isFound {
 				found = &pgx{native, execMode(conn)}
 			}
 		}
@@ -59,7 +59,7 @@ func findPgx(conn *sql.Conn) (found *pgx) {
 }
 
 func execMode(conn any) any {
-	mode := field(get(conn, "Conn", "Config"), "DefaultQueryExecMode") // of a copy
+	mode := field(callMethods(conn, "Conn", "Config"), "DefaultQueryExecMode") // of a copy
 	for number := int64(0); mode.CanInt() && mode.CanSet() && number < 10; number++ {
 		mode.SetInt(number)
 		if fmt.Sprint(mode.Interface()) == "exec" {
@@ -73,7 +73,7 @@ func execMode(conn any) any {
 //
 // The connection's own mode, which prepares by default, counts where it is safe: without a pooler, or in a pool whose
 // mode the application has chosen. The text of each wait is different, so no wait is prepared.
-func (s *session) askPgx(ctx context.Context, statement statement) (string, error) {
+func (s *session) executePgx(ctx context.Context, statement statement) (string, error) {
 	values := make([]driver.NamedValue, 0, len(statement.values)+1)
 	if mayPrepare := s.isBorrowed || s.isDirect && s.statements >= prepareAfter; !mayPrepare || statement.isWait {
 		values = append(values, driver.NamedValue{Value: s.pgx.unprepared})
@@ -81,7 +81,7 @@ func (s *session) askPgx(ctx context.Context, statement statement) (string, erro
 	for _, value := range statement.values {
 		values = append(values, driver.NamedValue{Value: value})
 	}
-	var answer sql.NullString
+	var response sql.NullString
 	err := s.conn.Raw(func(conn any) error {
 		rows, err := conn.(driver.QueryerContext).QueryContext(ctx, statement.text, values)
 		if err != nil {
@@ -95,16 +95,16 @@ func (s *session) askPgx(ctx context.Context, statement statement) (string, erro
 		if err != io.EOF {
 			return err
 		}
-		return answer.Scan(row[0])
+		return response.Scan(row[0])
 	})
 	if err != nil && ctx.Err() != nil {
-		err = errSilent
+		err = errTimedOut
 	}
-	return answer.String, err
+	return response.String, err
 }
 
 // login returns the user of the connection if the driver knows it, or "".
-func (s *session) login() string {
+func (s *session) user() string {
 	if s.pgx == nil {
 		return ""
 	}
@@ -168,7 +168,7 @@ func isFrom(value any, path string) bool {
 func isOfPackage(kind reflect.Type, path string) bool { return strings.Contains(kind.PkgPath(), path) }
 
 // get calls a chain of methods without arguments. It returns nil if one is missing, or has another form.
-func get(value any, methods ...string) any {
+func callMethods(value any, methods ...string) any {
 	found := reflect.ValueOf(value)
 	for _, name := range methods {
 		method := found.MethodByName(name)

@@ -20,7 +20,7 @@ var (
 	// ErrClosed is returned if the work did not run because of Shutdown.
 	ErrClosed = errors.New("the leases are shut down")
 
-	errSilent       = errors.New("the server did not answer in time")
+	errTimedOut     = errors.New("the server did not answer in time")
 	errNoConnection = errors.New("no connection became available in time")
 	errPoolIsFull   = fmt.Errorf("%w: all of the application's pool are in use, or the server is silent; "+
 		"with lease.Open or lease.OpenConnector, leases have connections of their own", errNoConnection)
@@ -38,12 +38,14 @@ func (e stateError) SQLState() string { return e.state }
 
 // A lossError is an ErrLost. It wraps the error of the driver that showed the loss, if there is one.
 type lossError struct {
-	names []string
-	why   string
-	cause error
+	names  []string
+	reason string
+	cause  error
 }
 
-func (e *lossError) Error() string        { return ErrLost.Error() + " " + title(e.names) + ": " + e.why }
+func (e *lossError) Error() string {
+	return ErrLost.Error() + " " + quoteNames(e.names) + ": " + e.reason
+}
 func (e *lossError) Is(target error) bool { return target == ErrLost }
 
 func (e *lossError) Unwrap() error {
@@ -56,24 +58,24 @@ func (e *lossError) Unwrap() error {
 const roleAdvice = "let all logins of the application use one role, with ALTER ROLE .. SET role"
 
 // whyRefused explains why a session of that server was told that the lease is not held.
-func (l *Lease) whyRefused(asked *server, usual string) string {
-	if asked == nil || asked.Role == l.server.Role {
+func (l *Lease) explainRefusal(responder *server, usual string) string {
+	if responder == nil || responder.Role == l.server.Role {
 		return usual
 	}
-	return fmt.Sprintf("role %q has taken it, but the login now has role %q: %s", l.server.Role, asked.Role, roleAdvice)
+	return fmt.Sprintf("role %q has taken it, but the login now has role %q: %s", l.server.Role, responder.Role, roleAdvice)
 }
 
 // A slowLogin has not ended in time.
-type slowLogin struct{ error }
+type slowConnect struct{ error }
 
-func (e slowLogin) Unwrap() error { return e.error }
+func (e slowConnect) Unwrap() error { return e.error }
 
-func (e slowLogin) Error() string {
+func (e slowConnect) Error() string {
 	return e.error.Error() + "; the driver's setting connect_timeout can give the login more time"
 }
 
 // title returns the names for a message.
-func title(names []string) string {
+func quoteNames(names []string) string {
 	quoted := make([]string, len(names))
 	for i, name := range names {
 		quoted[i] = strconv.Quote(name)
@@ -99,10 +101,10 @@ func serverText(err error, name string) (text string) {
 }
 
 // An explained error shows the detail and hint of the server.
-type explained struct{ error }
+type detailedError struct{ error }
 
-func (e explained) Error() string { return oneLine(e.error) }
-func (e explained) Unwrap() error { return e.error }
+func (e detailedError) Error() string { return oneLine(e.error) }
+func (e detailedError) Unwrap() error { return e.error }
 
 // sqlstate returns the SQLSTATE of an error of the server, or "".
 func sqlstate(err error) string {
@@ -128,34 +130,36 @@ func hasState(err error, beginnings ...string) bool {
 }
 
 // A notAsked error came before the server was asked.
-type notAsked struct{ error }
+type notSent struct{ error }
 
-func (e notAsked) Unwrap() error { return e.error }
+func (e notSent) Unwrap() error { return e.error }
 
 // isUnanswered returns whether the connection has failed, so that the server may have done what it was asked.
-func isUnanswered(err error) bool {
+func leavesInDoubt(err error) bool {
 	// 57P: the server shuts down, or has ended the session. 08: a pooler has lost its server.
-	return err != nil && !errors.As(err, &notAsked{}) && (sqlstate(err) == "" || hasState(err, "57P", "08"))
+	return err != nil && !errors.As(err, &notSent{}) && (sqlstate(err) == "" || hasState(err, "57P", "08"))
 }
 
-func isSilence(err error) bool { return errors.Is(err, errSilent) }
+func isUnresponsive(err error) bool { return errors.Is(err, errTimedOut) }
 
 func isTimeout(err error) bool {
 	var limited interface{ Timeout() bool }
-	return isSilence(err) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &limited) && limited.Timeout()
+	return isUnresponsive(err) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &limited) && limited.Timeout()
 }
 
 // isShortage returns whether the pool or the server had no room for a connection.
-func isShortage(err error) bool { return errors.Is(err, errNoConnection) || hasState(err, "53300") }
+func isOutOfConnections(err error) bool {
+	return errors.Is(err, errNoConnection) || hasState(err, "53300")
+}
 
 // isFinal returns whether the same statement would fail again.
-func isFinal(err error) bool { return hasState(err, "22", "42", "0A") }
+func isPermanent(err error) bool { return hasState(err, "22", "42", "0A") }
 
 // hasMoved returns whether lease is no longer in the schema in which the connection has found it.
 func hasMoved(err error) bool { return hasState(err, "42883", "3F000") }
 
 // refusesLogin returns whether the server refuses the user, the password or the name of the database.
-func refusesLogin(err error) bool { return hasState(err, "28", "3D000") }
+func isAccessDenied(err error) bool { return hasState(err, "28", "3D000") }
 
 // isCancellation returns whether an error of the work only says that its context has ended.
 func isCancellation(err error) bool {

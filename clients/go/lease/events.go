@@ -28,21 +28,21 @@ func newEvents(receive func(Event), log *logger, background *tasks) *events {
 	return &events{background: background, deliver: func(event Event) {
 		defer func() {
 			if cause := recover(); cause != nil {
-				log.sayRarely("panic", fmt.Errorf("the function of OnEvent has panicked: %v", cause))
+				log.warnThrottled("panic", fmt.Errorf("the function of OnEvent has panicked: %v", cause))
 			}
 		}()
 		receive(event)
 	}}
 }
 
-func (l *Lease) report(kind string, since instant) {
+func (l *Lease) emit(kind string, since instant) {
 	if l.leases.events == nil {
 		return
 	}
 	latency := now() - since
 	for _, name := range l.Names {
 		if !l.leases.events.post(Event{kind, name, l.Tokens[name], latency}) {
-			l.leases.log.sayRarely("dropped", errDropped)
+			l.leases.log.warnThrottled("dropped", errDropped)
 		}
 	}
 }

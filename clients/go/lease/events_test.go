@@ -10,7 +10,7 @@ import (
 func TestBlockedAndFailingFunctionForEventsCostsAFewLines(t *testing.T) {
 	var lines []string
 	unblock := make(chan bool)
-	leases, _ := newLeases(&source{connect: new(origin)}, []Setting{
+	leases, _ := newLeases(&source{own: new(origin)}, []Setting{
 		Log(func(line string) { lines = append(lines, line) }),
 		OnEvent(func(Event) {
 			<-unblock
@@ -18,7 +18,7 @@ func TestBlockedAndFailingFunctionForEventsCostsAFewLines(t *testing.T) {
 		})})
 	l := newLease(context.Background(), leases, "job", time.Minute, nil)
 	for i := 0; i < mailboxSize+10; i++ {
-		l.report("renewal", now())
+		l.emit("renewal", now())
 	}
 	close(unblock)
 	leases.background.wait(never)

@@ -38,7 +38,7 @@ func FenceGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 }
 
 // passFence executes a statement that includes the fence, in a transaction of the application.
-func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *watch, statement statement) error {
+func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *txWatch, statement statement) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
@@ -55,12 +55,12 @@ func passFence[Result any](ctx context.Context, l *Lease, execute func(context.C
 
 // loseAtFence follows a refusal. If the transaction has another role, the next lease gets a new login, too.
 func (l *Lease) loseAtFence(refusal error) error {
-	why := oneLine(refusal)
+	reason := oneLine(refusal)
 	if strings.Contains(serverText(refusal, "Detail"), "privileges") {
-		why = fmt.Sprintf("role %q has taken it, but the transaction has another role: %s", l.server.Role, roleAdvice)
-		if l.leases.source.connect != nil && l.link == l.leases.link.Load() {
-			l.leases.followRole()
+		reason = fmt.Sprintf("role %q has taken it, but the transaction has another role: %s", l.server.Role, roleAdvice)
+		if l.leases.source.own != nil && l.components == l.leases.components.Load() {
+			l.leases.switchRole()
 		}
 	}
-	return l.lose(why, refusal)
+	return l.lose(reason, refusal)
 }

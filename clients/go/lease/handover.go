@@ -22,8 +22,8 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	if len(l.Names) > 1 {
 		return false, errors.New("several leases cannot be handed over")
 	}
-	l.ending.Lock()
-	defer l.ending.Unlock()
+	l.endMutex.Lock()
+	defer l.endMutex.Unlock()
 	if err := l.Err(); err != nil {
 		return false, err
 	}
@@ -31,7 +31,7 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 		return false, err
 	}
 	began := now()
-	outcome, err := l.askToHandOver(ctx, db, successor)
+	outcome, err := l.sendHandOver(ctx, db, successor)
 	switch {
 	case hasState(err, rolledBack...):
 		return false, err
@@ -42,35 +42,35 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	case outcome == "ended":
 		return false, l.lose("it has ended, or belongs to another role", nil)
 	}
-	loss := l.stopWork("it was handed over") // not nil if the work has been told of one meanwhile
-	l.link.renewer.remove(l)
+	loss := l.beginRelease("it was handed over") // not nil if the work has been told of one meanwhile
+	l.components.renewer.remove(l)
 	if loss == nil {
-		l.report("release", began)
+		l.emit("release", began)
 	}
-	l.endByWork(&end{err: loss, isConfirmed: true})
+	l.endExplicitly(&end{err: loss, isConfirmed: true})
 	return loss == nil, loss
 }
 
 // loseUnlessHandedOver follows a refused renewal. A hand-over may be the reason, so its answer comes first.
 // The renewer does not wait for that answer.
-func (l *Lease) loseUnlessHandedOver(why string) {
+func (l *Lease) loseUnlessHandedOver(reason string) {
 	lose := func() {
-		defer l.ending.Unlock()
-		_ = l.lose(why, nil)
+		defer l.endMutex.Unlock()
+		_ = l.lose(reason, nil)
 	}
-	if l.ending.TryLock() {
+	if l.endMutex.TryLock() {
 		lose()
 		return
 	}
 	go func() {
-		l.ending.Lock()
+		l.endMutex.Lock()
 		lose()
 	}()
 }
 
 // askToHandOver returns "handed over", "held" or "ended".
-func (l *Lease) askToHandOver(ctx context.Context, db *sql.DB, successor string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, l.options.answer())
+func (l *Lease) sendHandOver(ctx context.Context, db *sql.DB, successor string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.options.attemptTimeout())
 	defer cancel()
 	statement := l.handOverStatement(successor).in(l.server.Schema, false)
 	return await(ctx, func() (outcome string, err error) {

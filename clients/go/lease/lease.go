@@ -24,27 +24,27 @@ type Lease struct {
 	RunAttempt int    // with Once or OncePer: counts from 1 for each key
 
 	tenure
-	leases     *Leases
-	link       *link
-	options    options
-	tag        string  // the random part of Owner
-	server     *server // that has granted the lease
-	outer      *Lease  // whose work has called Run, or nil
-	ctx        workContext
-	cancel     func(error)   // ends the wait, and ctx
-	lateBatch  chan struct{} // closed at the end of a batch that a call has left behind, or nil
-	isAcquired bool          // by Acquire
+	leases        *Leases
+	components    *components
+	options       options
+	tag           string  // the random part of Owner
+	server        *server // that has granted the lease
+	outer         *Lease  // whose work has called Run, or nil
+	ctx           leaseContext
+	cancel        func(error)   // ends the wait, and ctx
+	lateBatch     chan struct{} // closed at the end of a batch that a call has left behind, or nil
+	isFromAcquire bool          // by Acquire
 
-	mayHold    atomic.Bool           // one of the names, for all that the server has answered
-	isFinished atomic.Bool           // the work has called Finish
-	fenced     atomic.Pointer[watch] // of the last transaction that has passed the fence
-	finishTx   atomic.Pointer[watch] // of the transaction of Finish
+	mayHold    atomic.Bool             // one of the names, for all that the server has answered
+	isFinished atomic.Bool             // the work has called Finish
+	fenced     atomic.Pointer[txWatch] // of the last transaction that has passed the fence
+	finishTx   atomic.Pointer[txWatch] // of the transaction of Finish
 
-	ending sync.Mutex // locked during a hand-over or release, and for end
-	end    *end       // nil before these
+	endMutex sync.Mutex // locked during a hand-over or release, and for end
+	end      *end       // nil before these
 }
 
-var process = func() string {
+var ownerPrefix = func() string {
 	host, _ := os.Hostname()
 	return fmt.Sprintf("%s:%d:", host, os.Getpid())
 }()
@@ -56,8 +56,8 @@ func newLease(ctx context.Context, leases *Leases, name string, ttl time.Duratio
 		panic(err) // two holders with the same owner would hold the lease together
 	}
 	l := &Lease{leases: leases, tag: hex.EncodeToString(number[:]), tenure: tenure{stopAt: never}}
-	l.Owner = process + l.tag
-	l.options = options{times: timesFor(ttl), names: []string{name}}
+	l.Owner = ownerPrefix + l.tag
+	l.options = options{timeouts: timeoutsFor(ttl), names: []string{name}}
 	for _, set := range settings {
 		set(&l.options)
 	}
@@ -70,13 +70,13 @@ func newLease(ctx context.Context, leases *Leases, name string, ttl time.Duratio
 }
 
 // hold runs the work, and then releases the lease, also if the work panics.
-func (l *Lease) hold(ctx context.Context, work func(context.Context, *Lease) error) (err error) {
+func (l *Lease) hold(ctx context.Context, callback func(context.Context, *Lease) error) (err error) {
 	defer func() {
 		l.cancel(nil)
-		err = l.outcome(err, l.leave(err), ctx.Err() != nil)
+		err = l.outcome(err, l.endAfterCallback(err), ctx.Err() != nil)
 	}()
 	err = errPanic // stays if the work does not return
-	return work(&l.ctx, l)
+	return callback(&l.ctx, l)
 }
 
 var errPanic = errors.New("the work panicked")
@@ -88,7 +88,7 @@ func (l *Lease) outcome(err error, end *end, isCancelled bool) error {
 	}
 	isLost := errors.Is(end.err, ErrLost)
 	switch {
-	case end.isByWork && errors.Is(err, l.Err()), (end.isByWork || isLost) && !isCancelled && isCancellation(err):
+	case end.isExplicit && errors.Is(err, l.Err()), (end.isExplicit || isLost) && !isCancelled && isCancellation(err):
 		return end.err
 	case errors.Is(err, ErrLost):
 		return err
@@ -114,14 +114,14 @@ func (l *Lease) Context() context.Context { return &l.ctx }
 
 // A workContext ends when the lease is lost. A process that was stopped can make the next step of the work
 // before any goroutine has noticed the loss, so Err looks itself.
-type workContext struct {
+type leaseContext struct {
 	context.Context
 	lease *Lease
 }
 
 type leaseKey struct{}
 
-func (c *workContext) Err() error {
+func (c *leaseContext) Err() error {
 	if err := c.Context.Err(); err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (c *workContext) Err() error {
 	return c.Context.Err()
 }
 
-func (c *workContext) Value(key any) any {
+func (c *leaseContext) Value(key any) any {
 	if key == (leaseKey{}) {
 		return c.lease
 	}

@@ -12,9 +12,9 @@ import (
 
 func withoutDriver(ctx context.Context, ttl time.Duration) *Lease {
 	noDriver := func(time.Duration) (*sql.DB, error) { return sql.Open("none", "") }
-	leases, _ := newLeases(&source{connect: &origin{newDB: noDriver}, loginTime: tryLimit}, nil)
+	leases, _ := newLeases(&source{own: &origin{newDB: noDriver}, connectTimeout: connectTimeout}, nil)
 	l := newLease(ctx, leases, "job", ttl, nil)
-	l.link = leases.link.Load()
+	l.components = leases.components.Load()
 	return l
 }
 

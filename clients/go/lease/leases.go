@@ -23,13 +23,13 @@ type Leases struct {
 	events     *events // or nil
 	clock      *clock
 	source     *source
-	calls      int                   // the setting Connections
-	link       atomic.Pointer[link]  // for new calls
-	follow     func(context.Context) // replaces the link if the pool has another role
+	calls      int                        // the setting Connections
+	components atomic.Pointer[components] // for new calls
+	follow     func(context.Context)      // replaces the link if the pool has another role
 	waits      *waits
 	background tasks // that Close waits for
 
-	behindFence sync.Map // for each lease whose release awaits its fenced transaction, the instant of that release
+	deferredAtFence sync.Map // for each lease whose release awaits its fenced transaction, the instant of that release
 
 	busy     sync.WaitGroup // tenures, and releases in the background
 	mutex    sync.Mutex     // for a change of isClosed
@@ -64,7 +64,7 @@ func OpenDB(pool *sql.DB, settings ...Setting) (*Leases, error) {
 	if pool == nil || pool.Stats().MaxOpenConnections == 1 {
 		return nil, errors.New("leases need a pool of at least two connections, because the renewals keep one")
 	}
-	return newLeases(&source{borrow: originOfPool(pool), loginTime: tryLimit}, settings)
+	return newLeases(&source{pool: originOfPool(pool), connectTimeout: connectTimeout}, settings)
 }
 
 func newLeases(source *source, settings []Setting) (*Leases, error) {
@@ -75,17 +75,17 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
-	l := &Leases{clock: newClock(), source: source, calls: config.connections, waits: newWaits(config, source.connect != nil)}
-	if config.fallback != nil && source.borrow == nil {
-		source.borrow, source.fallback = originOfPool(config.fallback), newFallback(l)
+	l := &Leases{clock: newClock(), source: source, calls: config.connections, waits: newWaits(config, source.own != nil)}
+	if config.fallback != nil && source.pool == nil {
+		source.pool, source.policy = originOfPool(config.fallback), newPolicy(l)
 	}
 	l.follow = source.follow
-	if source.connect == nil {
+	if source.own == nil {
 		l.follow = (&follower{leases: l}).follow
 	}
 	l.log = newLogger(config.log, &l.background)
 	l.events = newEvents(config.onEvent, l.log, &l.background)
-	l.link.Store(l.newLink())
+	l.components.Store(l.newComponents())
 	return l, nil
 }
 
@@ -104,7 +104,7 @@ func (l *Leases) Run(ctx context.Context, name string, ttl time.Duration, work f
 	if err := l.begin(ctx, lease.ctx.Context, lease); err != nil {
 		return err
 	}
-	defer l.retire(lease)
+	defer l.unregister(lease)
 	return lease.hold(ctx, work)
 }
 
@@ -115,13 +115,13 @@ func (l *Leases) Run(ctx context.Context, name string, ttl time.Duration, work f
 // Once and OncePer need Run, which knows the outcome of the work.
 func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, settings ...Option) (*Lease, error) {
 	lease := newLease(detached{ctx}, l, name, ttl, append([]Option{Wait(Forever)}, settings...))
-	lease.isAcquired = true
-	if lease.options.run.isWanted() {
+	lease.isFromAcquire = true
+	if lease.options.run.isSet() {
 		return nil, stateError{"22023", "the options Once and OncePer need Run"}
 	}
 	acquiring, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer afterEnd(lease.ctx.Context, cancel)()
+	defer afterFunc(lease.ctx.Context, cancel)()
 	if err := l.begin(ctx, acquiring, lease); err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, se
 // begin acquires the lease. acquiring ends with the caller's ctx, and at Shutdown. After nil, the caller has to retire it.
 func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error) {
 	err = lease.options.check()
-	if err == nil && !l.admit(ctx, lease) {
+	if err == nil && !l.register(ctx, lease) {
 		err = ErrClosed
 	}
 	if err != nil {
@@ -143,48 +143,48 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 		if ctx.Err() == nil && errors.Is(lease.Err(), ErrClosed) {
 			err = ErrClosed
 		}
-		l.retire(lease)
+		l.unregister(lease)
 	}
 	return err
 }
 
-func (l *Leases) admit(ctx context.Context, lease *Lease) bool {
+func (l *Leases) register(ctx context.Context, lease *Lease) bool {
 	if !l.isClosed.Load() {
 		l.follow(ctx)
 	}
-	lease.link = l.link.Load()
+	lease.components = l.components.Load()
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	if l.isClosed.Load() {
 		return false
 	}
-	l.enter(lease)
+	l.beginUse(lease)
 	l.clock.add(lease)
 	return true
 }
 
-func (l *Leases) retire(lease *Lease) {
+func (l *Leases) unregister(lease *Lease) {
 	lease.cancel(nil)
 	l.clock.remove(lease)
-	l.leave(lease)
+	l.endUse(lease)
 }
 
 // enter keeps a connection, and Shutdown waiting, until leave.
-func (l *Leases) enter(lease *Lease) {
+func (l *Leases) beginUse(lease *Lease) {
 	l.busy.Add(1)
-	lease.link.connections.tenures.Add(1)
+	lease.components.connections.tenures.Add(1)
 }
 
-func (l *Leases) leave(lease *Lease) {
-	lease.link.connections.leave()
+func (l *Leases) endUse(lease *Lease) {
+	lease.components.connections.endTenure()
 	l.busy.Done()
 }
 
 // inBackground finishes the lease's cleanup after its caller has returned. Close and Shutdown wait for it.
 func (l *Lease) inBackground(cleanUp func()) {
-	l.leases.enter(l)
+	l.leases.beginUse(l)
 	l.leases.background.start(func() {
-		defer l.leases.leave(l)
+		defer l.leases.endUse(l)
 		cleanUp()
 	})
 }
@@ -192,11 +192,11 @@ func (l *Lease) inBackground(cleanUp func()) {
 // Close waits at most 5 seconds for releases, cancel requests, messages and events in the background, and closes the
 // idle connections. Running work goes on, and a later Run connects again. Shutdown ends both.
 func (l *Leases) Close() {
-	until := now() + releaseLimit
+	until := now() + closeTimeout
 	l.log.flush()
 	l.background.wait(until)
 	l.connections().close(l.isClosed.Load())
-	l.background.wait(max(until, now()+requestLimit))
+	l.background.wait(max(until, now()+renewalDrainTimeout))
 }
 
 // Shutdown ends all waits and later calls with ErrClosed, and tells each work that its lease is lost.
@@ -232,16 +232,16 @@ func (l *Leases) ReleaseAll(ctx context.Context, owner string) ([]string, error)
 	if strings.ContainsRune(owner, 0) {
 		return nil, errors.New("the owner of a lease must not contain a zero byte")
 	}
-	asking, cancel := context.WithTimeout(ctx, tryLimit)
+	statementCtx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	var names []string
 	// The statement can wait for a fence, so it does not occupy one of the connections for calls.
-	err := l.connections().with(asking, newDemand(forCall, usualTimes), func(s *session) error {
-		answer, err := s.ask(asking, never, releaseAllStatement(owner))
+	err := l.connections().with(statementCtx, newRequest(forCall, defaultTimeouts), func(s *session) error {
+		response, err := s.execute(statementCtx, never, releaseAllStatement(owner))
 		if err != nil {
 			return err
 		}
-		return json.Unmarshal([]byte(answer), &names)
+		return json.Unmarshal([]byte(response), &names)
 	})
 	if err != nil && ctx.Err() != nil {
 		err = ctx.Err()

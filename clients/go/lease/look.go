@@ -6,13 +6,13 @@ import (
 )
 
 // A look checks in the background the role of the application's pool, or its limit. The zero value has finished.
-type look struct {
+type backgroundCheck struct {
 	done         chan struct{}
 	awaitedUntil instant // then callers go on without its result
 }
 
-func startLook(timeout time.Duration, check func()) look {
-	l := look{make(chan struct{}), now() + timeout}
+func startCheck(timeout time.Duration, check func()) backgroundCheck {
+	l := backgroundCheck{make(chan struct{}), now() + timeout}
 	go func() {
 		defer close(l.done)
 		check()
@@ -20,10 +20,10 @@ func startLook(timeout time.Duration, check func()) look {
 	return l
 }
 
-func (l look) isRunning() bool { return l.done != nil && !isClosed(l.done) }
+func (l backgroundCheck) isRunning() bool { return l.done != nil && !isClosed(l.done) }
 
 // await returns when the look has finished or timed out, or when ctx ends.
-func (l look) await(ctx context.Context) {
+func (l backgroundCheck) await(ctx context.Context) {
 	if !l.isRunning() {
 		return
 	}

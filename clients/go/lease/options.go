@@ -16,7 +16,7 @@ const Forever time.Duration = math.MaxInt64
 type Option func(*options)
 
 type options struct {
-	times
+	timeouts
 	wait, keep time.Duration
 	names      []string
 	run        runOptions

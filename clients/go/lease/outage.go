@@ -12,17 +12,17 @@ type outage struct {
 
 // add notes a failure, and returns when to try again. The first failure is logged and repeated at once, because most
 // connections that are lost can be replaced. Then the pauses grow from the shortest to the longest.
-func (o *outage) add(action string, l *Lease, err error, shortest, longest time.Duration) instant {
+func (o *outage) add(action string, l *Lease, err error, minDelay, maxDelay time.Duration) instant {
 	at := now()
 	if o.since == 0 {
 		o.since = at
-		l.complain(action, err)
+		l.warnOfFailure(action, err)
 		return at
 	}
-	return at + clamp((at-o.since)/4, shortest, longest)
+	return at + clamp((at-o.since)/4, minDelay, maxDelay)
 }
 
-func (l *Lease) complain(action string, err error) {
-	why := oneLine(err)
-	l.leases.log.sayRarely(action+why, fmt.Errorf("could not %s lease %s: %s", action, title(l.Names), why))
+func (l *Lease) warnOfFailure(action string, err error) {
+	reason := oneLine(err)
+	l.leases.log.warnThrottled(action+reason, fmt.Errorf("could not %s lease %s: %s", action, quoteNames(l.Names), reason))
 }

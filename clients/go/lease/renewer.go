@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	renewalSize  = 250
-	lockedPause  = time.Second / 5  // until a lease whose row was locked is asked for again
-	requestLimit = time.Second / 10 // for which a release waits for a request with its lease
-	planLimit    = time.Second / 20 // after which the renewer looks again which leases are most urgent
+	maxRenewalSize        = 250
+	lockedRenewalInterval = time.Second / 5  // until a lease whose row was locked is asked for again
+	renewalDrainTimeout   = time.Second / 10 // for which a release waits for a request with its lease
+	replanInterval        = time.Second / 20 // after which the renewer looks again which leases are most urgent
 )
 
 var errPostponed = errors.New("its row is locked, or the server refuses its ttl")
@@ -28,23 +28,23 @@ type renewer struct {
 
 	mutex             sync.Mutex
 	held              map[*Lease]*renewal
-	shortest, longest times         // of the held leases
-	current, late     *request      // or nil
-	slowness          time.Duration // how long the last request took
-	resumeAt          instant       // the current request is late then, or a pause of the outage ends
+	shortest, longest timeouts        // of the held leases
+	current, late     *renewalRequest // or nil
+	lastLatency       time.Duration   // how long the last request took
+	resumeAt          instant         // the current request is late then, or a pause of the outage ends
 	outage            outage
-	singlyTo          instant // until then, the renewer does without lease_renew_each
+	unbatchedUntil    instant // until then, the renewer does without lease_renew_each
 }
 
 type renewal struct {
-	lease     *Lease
-	sent, due instant
-	isLocked  bool
-	request   *request // the last one with this lease
+	lease       *Lease
+	sent, due   instant
+	isLocked    bool
+	lastRequest *renewalRequest // the last one with this lease
 }
 
 // A request renews some leases with one statement.
-type request struct {
+type renewalRequest struct {
 	first  *Lease
 	began  instant // of the login, and later of the statement
 	isSent bool
@@ -54,12 +54,12 @@ type request struct {
 
 func newRenewer(connections *connections) *renewer {
 	r := &renewer{connections: connections, held: make(map[*Lease]*renewal)}
-	r.alarm.ring = r.run
+	r.alarm.fire = r.run
 	return r
 }
 
 func (n *renewal) countFrom(sent instant) {
-	n.sent, n.due, n.isLocked = sent, sent+n.lease.options.renewal(), false
+	n.sent, n.due, n.isLocked = sent, sent+n.lease.options.renewalInterval(), false
 }
 
 // add renews a lease whose grant was requested then. That grant shows that the server is there, so no pause outlasts it.
@@ -88,16 +88,16 @@ func (r *renewer) remove(l *Lease) {
 		r.current, r.late, r.resumeAt, r.outage.since = nil, nil, 0, 0
 	}
 	r.mutex.Unlock()
-	if n != nil && n.request != nil {
-		sleep(n.request.done, now()+requestLimit)
+	if n != nil && n.lastRequest != nil {
+		sleep(n.lastRequest.done, now()+renewalDrainTimeout)
 	}
 }
 
 // abandon lets Close wait for the end of a request.
-func (r *renewer) abandon(q *request) {
+func (r *renewer) abandon(q *renewalRequest) {
 	if q != nil {
 		r.connections.background.start(func() {
-			sleep(q.done, now()+requestLimit)
+			sleep(q.done, now()+renewalDrainTimeout)
 			q.cancel()
 			<-q.done
 		})
@@ -112,7 +112,7 @@ func (r *renewer) run() {
 		r.leaveBehind(q)
 	}
 	for due := r.plan(); len(due) > 0; due = r.plan() {
-		until := now() + planLimit
+		until := now() + replanInterval
 		for len(due) > 0 {
 			due = r.renewFirst(due)
 			if now() >= until {
@@ -123,16 +123,16 @@ func (r *renewer) run() {
 }
 
 // leaveBehind lets the next request begin beside a late one. Only one that has a connection is worth waiting for.
-func (r *renewer) leaveBehind(q *request) {
+func (r *renewer) leaveBehind(q *renewalRequest) {
 	ended := q
 	if q.isSent {
 		ended, r.late = r.late, q
-		r.connections.doubt()
+		r.connections.markSuspect()
 	}
 	if ended != nil {
 		ended.cancel()
 	}
-	r.fail(q, errSilent)
+	r.fail(q, errTimedOut)
 	r.resumeAt = 0
 }
 
@@ -175,21 +175,21 @@ func (r *renewer) plan() (due []*renewal) {
 func (r *renewer) renewFirst(due []*renewal) []*renewal {
 	ctx, cancel := context.WithTimeout(context.Background(), r.longest.ttl)
 	defer cancel()
-	patience := clamp(2*r.slowness, r.shortest.patience(), r.longest.renewal())
-	q := &request{first: due[0].lease, began: now(), cancel: cancel, done: make(chan struct{})}
+	timeout := clamp(2*r.lastLatency, r.shortest.renewalTimeout(), r.longest.renewalInterval())
+	q := &renewalRequest{first: due[0].lease, began: now(), cancel: cancel, done: make(chan struct{})}
 	defer close(q.done)
 	r.current, r.resumeAt = q, never
-	d := demand{purpose: forRenewal, began: q.began, until: never, login: loginLimit(patience), isRepeat: r.late != nil}
+	req := request{purpose: forRenewal, began: q.began, until: never, connectTimeout: connectTimeoutFor(timeout), isRetry: r.late != nil}
 	r.mutex.Unlock()
-	s, err := r.connections.get(ctx, d)
+	s, err := r.connections.get(ctx, req)
 	if err == nil {
 		defer r.connections.put(s)
-		err = s.prepare(ctx, loginLimit(patience))
+		err = s.prepare(ctx, connectTimeoutFor(timeout))
 	}
 	r.mutex.Lock()
 	if err == nil && r.current == q {
 		q.began, q.isSent = now(), true
-		r.resumeAt = min(r.resumeAt, q.began+patience)
+		r.resumeAt = min(r.resumeAt, q.began+timeout)
 		r.alarm.set(r.resumeAt)
 		due, err = r.send(ctx, s, q, due)
 	}
@@ -199,7 +199,7 @@ func (r *renewer) renewFirst(due []*renewal) []*renewal {
 	case r.current == q:
 		r.succeed(q)
 		if r.late != nil { // whose commit may be slow, and may have made this request skip its rows
-			time.AfterFunc(tryLimit, r.late.cancel)
+			time.AfterFunc(statementTimeout, r.late.cancel)
 		}
 		return due
 	case r.late == q:
@@ -212,30 +212,30 @@ func (r *renewer) renewFirst(due []*renewal) []*renewal {
 	return nil
 }
 
-func (r *renewer) succeed(q *request) {
-	r.current, r.slowness, r.resumeAt, r.outage.since = nil, now()-q.began, 0, 0
+func (r *renewer) succeed(q *renewalRequest) {
+	r.current, r.lastLatency, r.resumeAt, r.outage.since = nil, now()-q.began, 0, 0
 }
 
-func (r *renewer) fail(q *request, err error) {
+func (r *renewer) fail(q *renewalRequest, err error) {
 	for l := range r.held {
-		l.noteTrouble(err)
+		l.noteRenewalError(err)
 	}
-	r.current, r.slowness = nil, now()-q.began
+	r.current, r.lastLatency = nil, now()-q.began
 	r.resumeAt = r.outage.add("renew", q.first, err, time.Second/5, r.shortest.ttl/10)
 }
 
 // send renews as many of the leases as one statement can, and returns the others.
-func (r *renewer) send(ctx context.Context, s *session, q *request, due []*renewal) ([]*renewal, error) {
-	size, ask := renewalSize, renewEach
-	if !s.server.May["lease_renew_each"] || q.began < r.singlyTo {
-		size, ask = 1, renewOne
+func (r *renewer) send(ctx context.Context, s *session, q *renewalRequest, due []*renewal) ([]*renewal, error) {
+	size, renew := maxRenewalSize, renewEach
+	if !s.server.May["lease_renew_each"] || q.began < r.unbatchedUntil {
+		size, renew = 1, renewOne
 	}
 	var leases []*Lease
 	for ; len(due) > 0 && size > 0; due = due[1:] {
-		if n := due[0]; n.lease.isAcquired && n.lease.Err() != nil && !n.lease.leases.isClosed.Load() {
+		if n := due[0]; n.lease.isFromAcquire && n.lease.Err() != nil && !n.lease.leases.isClosed.Load() {
 			n.due = never // no work shows when it has stopped
 		} else if r.held[n.lease] != nil {
-			n.request = q
+			n.lastRequest = q
 			leases, size = append(leases, n.lease), size-len(n.lease.Names)
 		}
 	}
@@ -243,12 +243,12 @@ func (r *renewer) send(ctx context.Context, s *session, q *request, due []*renew
 		return nil, nil
 	}
 	r.mutex.Unlock()
-	verdicts, err := ask(ctx, s, leases)
+	results, err := renew(ctx, s, leases)
 	r.mutex.Lock()
 	if hasState(err, "42883", "42501") { // a pooler's session has the library of 1.1, or the role has only the older rights
-		r.singlyTo = q.began + time.Minute
+		r.unbatchedUntil = q.began + time.Minute
 	}
-	for i, verdict := range verdicts {
+	for i, verdict := range results {
 		if n := r.held[leases[i]]; n != nil && n.sent <= q.began && n.due != never {
 			n.note(verdict, q.began, s.server)
 		}
@@ -257,31 +257,31 @@ func (r *renewer) send(ctx context.Context, s *session, q *request, due []*renew
 }
 
 func renewEach(ctx context.Context, s *session, leases []*Lease) ([]verdict, error) {
-	answer, err := s.ask(ctx, never, renewEachStatement(leases))
+	response, err := s.execute(ctx, never, renewEachStatement(leases))
 	if err != nil {
 		return nil, err
 	}
-	answers, verdicts := elements(answer), make([]verdict, len(leases))
+	responses, results := elements(response), make([]verdict, len(leases))
 	for i, l := range leases {
-		if len(answers) < len(l.Names) {
+		if len(responses) < len(l.Names) {
 			return nil, errors.New("lease_renew_each gave too few answers")
 		}
-		verdicts[i] = yes
-		for _, renewed := range answers[:len(l.Names)] {
+		results[i] = yes
+		for _, renewed := range responses[:len(l.Names)] {
 			if renewed == "f" {
-				verdicts[i] = no
-			} else if renewed != "t" && verdicts[i] == yes {
-				verdicts[i] = unknown
+				results[i] = no
+			} else if renewed != "t" && results[i] == yes {
+				results[i] = unknown
 			}
 		}
-		answers = answers[len(l.Names):]
+		responses = responses[len(l.Names):]
 	}
-	return verdicts, nil
+	return results, nil
 }
 
 // renewOne is for servers before 1.2.
 func renewOne(ctx context.Context, s *session, leases []*Lease) ([]verdict, error) {
-	renewed, err := s.ask(ctx, never, leases[0].renewStatement(withoutWaiting))
+	renewed, err := s.execute(ctx, never, leases[0].renewStatement(withoutWaiting))
 	switch {
 	case hasState(err, "55P03", "22"):
 		return []verdict{unknown}, nil
@@ -294,15 +294,15 @@ func renewOne(ctx context.Context, s *session, leases []*Lease) ([]verdict, erro
 }
 
 // note takes the answer to a renewal that was sent then.
-func (n *renewal) note(answer verdict, sent instant, asked *server) {
+func (n *renewal) note(response verdict, sent instant, responder *server) {
 	l := n.lease
-	if answer == unknown {
-		l.noteTrouble(errPostponed)
-		n.due, n.isLocked = now()+lockedPause, true
+	if response == unknown {
+		l.noteRenewalError(errPostponed)
+		n.due, n.isLocked = now()+lockedRenewalInterval, true
 		return
 	}
-	if answer == no {
-		l.loseUnlessHandedOver(l.whyRefused(asked, "it has expired or was broken"))
+	if response == no {
+		l.loseUnlessHandedOver(l.explainRefusal(responder, "it has expired or was broken"))
 		if len(l.Names) == 1 {
 			l.mayHold.Store(false)
 			n.due = never

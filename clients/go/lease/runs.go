@@ -39,26 +39,26 @@ func Start(offset time.Duration) Option { return func(o *options) { o.run.start 
 // Attempts is how often the work may start for one key. The default is 1, because effects outside the database can repeat.
 func Attempts(most int) Option { return func(o *options) { o.run.attempts = strconv.Itoa(most) } }
 
-func (o *runOptions) isWanted() bool { return o.key != nil || o.every != nil }
+func (o *runOptions) isSet() bool { return o.key != nil || o.every != nil }
 
 // check refuses options that do not fit together. The server checks their values.
 func (o *runOptions) check(names []string) error {
-	var fault string
+	var problem string
 	switch {
 	case o.key != nil && o.every != nil:
-		fault = "a run has either Once or OncePer"
+		problem = "a run has either Once or OncePer"
 	case o.every == nil && (o.zone != nil || o.start != nil):
-		fault = "the options Zone and Start need OncePer"
-	case !o.isWanted() && o.attempts != nil:
-		fault = "the option Attempts needs Once or OncePer"
-	case o.isWanted() && len(names) > 1:
-		fault = "a run has a single lease"
-	case o.isWanted() && strings.ContainsRune(fmt.Sprint(o.key, o.zone), 0):
-		fault = "the key and zone of a run must not contain a zero byte"
+		problem = "the options Zone and Start need OncePer"
+	case !o.isSet() && o.attempts != nil:
+		problem = "the option Attempts needs Once or OncePer"
+	case o.isSet() && len(names) > 1:
+		problem = "a run has a single lease"
+	case o.isSet() && strings.ContainsRune(fmt.Sprint(o.key, o.zone), 0):
+		problem = "the key and zone of a run must not contain a zero byte"
 	default:
 		return nil
 	}
-	return stateError{"22023", fault}
+	return stateError{"22023", problem}
 }
 
 // A runCheck tells whether a key is due. The server words what the user has to know about it.
@@ -70,28 +70,28 @@ type runCheck struct {
 
 // checkRun fixes the key. It returns an ErrNotAcquired if the key is not due.
 func (a *acquisition) checkRun(ctx context.Context, s *session) error {
-	if !s.server.knowsPeriods() { // the extension may have been updated since
-		if err := s.identify(ctx, a.options.answer()); err != nil {
+	if !s.server.supportsPeriods() { // the extension may have been updated since
+		if err := s.identify(ctx, a.options.attemptTimeout()); err != nil {
 			return err
 		}
 		if !s.server.hasRuns() {
 			return errNoRuns
 		}
 	}
-	answer, err := s.ask(ctx, a.options.answer(), a.checkStatement(s.server))
+	response, err := s.execute(ctx, a.options.attemptTimeout(), a.checkStatement(s.server))
 	if serverText(err, "Detail") != "" {
-		return explained{err}
+		return detailedError{err}
 	}
 	warning := a.run.Warning
 	if err == nil {
-		err = json.Unmarshal([]byte(answer), &a.run)
+		err = json.Unmarshal([]byte(response), &a.run)
 	}
 	if err != nil {
 		return err
 	}
 	a.options.run.key, a.RunKey = a.run.Key, a.run.Key
 	if a.run.Warning != warning {
-		a.leases.log.say(a.run.Warning)
+		a.leases.log.warn(a.run.Warning)
 	}
 	if !a.run.Due {
 		return a.notDue()
@@ -105,25 +105,25 @@ func (l *Lease) notDue() error {
 
 // startRun persists, because a start whose answer is lost has used up an attempt. It tries for one ttl at most.
 func (a *acquisition) startRun() error {
-	if !a.options.run.isWanted() {
+	if !a.options.run.isSet() {
 		return nil
 	}
 	var attempt string
 	start := func(ctx context.Context, s *session) (err error) {
-		attempt, err = s.ask(ctx, never, a.startStatement(s.server))
-		if err == nil && attempt == "" && s.server.knowsPeriods() {
+		attempt, err = s.execute(ctx, never, a.startStatement(s.server))
+		if err == nil && attempt == "" && s.server.supportsPeriods() {
 			_ = a.checkRun(ctx, s) // logs if an unrelated role has just done the key
 		}
 		return err
 	}
 	began := now()
-	err := a.persist("start the run of", func() instant {
+	err := a.retryForRun("start the run of", func() instant {
 		if a.ctx.Err() != nil {
 			return began
 		}
 		return min(a.expiresAt(), add(began, a.options.ttl))
 	}, func(deadline func() instant) error {
-		return a.callUntil(deadline(), newDemand(forCall, a.options.times), start)
+		return a.callUntil(deadline(), newRequest(forCall, a.options.timeouts), start)
 	})
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func (a *acquisition) startRun() error {
 		return a.notDue()
 	}
 	if a.run.Overlap != "" {
-		a.leases.log.say(a.run.Overlap)
+		a.leases.log.warn(a.run.Overlap)
 	}
 	a.RunAttempt, err = strconv.Atoi(attempt)
 	return err
@@ -141,9 +141,9 @@ func (a *acquisition) startRun() error {
 func (l *Lease) hasOpenRun() bool { return l.RunAttempt > 0 && !l.isFinished.Load() }
 
 // persist repeats a start or record during an outage until the limit, which can move. It tries for 5 seconds in any case.
-func (l *Lease) persist(action string, limit func() instant, attempt func(deadline func() instant) error) error {
-	least := now() + releaseLimit
-	deadline := func() instant { return max(limit(), least) }
+func (l *Lease) retryForRun(action string, until func() instant, attempt func(deadline func() instant) error) error {
+	earliest := now() + releaseTimeout
+	deadline := func() instant { return max(until(), earliest) }
 	var outage outage
 	for {
 		err := attempt(deadline)
@@ -153,25 +153,25 @@ func (l *Lease) persist(action string, limit func() instant, attempt func(deadli
 		if hasState(err, "LEASE") {
 			return &lossError{l.Names, oneLine(err), err}
 		}
-		again := outage.add(action, l, err, time.Second/2, time.Second)
-		if isHopelessForRun(err) || again >= deadline() {
-			return fmt.Errorf("could not %s lease %s: %w", action, title(l.Names), explained{err})
+		retryAt := outage.add(action, l, err, time.Second/2, time.Second)
+		if isPermanentForRun(err) || retryAt >= deadline() {
+			return fmt.Errorf("could not %s lease %s: %w", action, quoteNames(l.Names), detailedError{err})
 		}
-		sleep(nil, again)
+		sleep(nil, retryAt)
 	}
 }
 
 // isHopelessForRun returns whether a start or record would fail again.
-func isHopelessForRun(err error) bool { return isFinal(err) || hasState(err, "LEASE", "55000") }
+func isPermanentForRun(err error) bool { return isPermanent(err) || hasState(err, "LEASE", "55000") }
 
 // callUntil makes one attempt for persist.
-func (l *Lease) callUntil(until instant, d demand, call func(context.Context, *session) error) error {
+func (l *Lease) callUntil(until instant, req request, call func(context.Context, *session) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), until-now())
 	defer cancel()
-	return l.link.connections.call(ctx, d, func(s *session) error {
-		asking, end := context.WithTimeout(ctx, clamp(l.options.renewal(), 2*time.Second, tryLimit))
+	return l.components.connections.call(ctx, req, func(s *session) error {
+		statementCtx, end := context.WithTimeout(ctx, clamp(l.options.renewalInterval(), 2*time.Second, statementTimeout))
 		defer end()
-		return call(asking, s)
+		return call(statementCtx, s)
 	})
 }
 
@@ -196,7 +196,7 @@ func FinishGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 	return finish(ctx, l, found.ExecContext, watchSQL(found))
 }
 
-func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *watch) error {
+func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *txWatch) error {
 	if l.RunAttempt == 0 {
 		return errors.New("only a run with Once or OncePer can be finished")
 	}

@@ -16,18 +16,18 @@ type session struct {
 	db         *sql.DB
 	conn       *sql.Conn
 	pgx        *pgx          // nil for other drivers
-	isWanted   chan struct{} // asks a wait to give way
+	reclaimed  chan struct{} // asks a wait to give way
 	isBorrowed bool
 	isDirect   bool // known to have no pooler in between
 	mayBlock   bool // the stock has another session for the renewals meanwhile
 
 	predatesTightLimit bool // it was opened while the library did not prefer the Fallback
 
-	server     *server // nil before identify
-	statements int     // sent so far
-	idleSince  instant
-	isBroken   bool
-	isSpent    bool // a cancel may still hit a later statement, or the server lacks lease
+	server      *server // nil before identify
+	statements  int     // sent so far
+	idleSince   instant
+	isBroken    bool
+	mustDiscard bool // a cancel may still hit a later statement, or the server lacks lease
 }
 
 // A server tells where lease is installed, and which of the functions after version 1.1 the role may call.
@@ -37,7 +37,7 @@ type server struct {
 	May    map[string]bool // has each function that exists
 	Role   string          // to which a grant belongs
 
-	login string // of the session that has asked
+	user string // of the session that has asked
 }
 
 func (s *server) hasRuns() bool {
@@ -45,34 +45,38 @@ func (s *server) hasRuns() bool {
 	return exists
 }
 
-func (s *server) knowsPeriods() bool { return s.May["lease_run_check"] && s.May["lease_run_start_per"] }
-func (s *server) combines() bool     { return s.May["lease_try_each"] && s.May["lease_release_each"] }
+func (s *server) supportsPeriods() bool {
+	return s.May["lease_run_check"] && s.May["lease_run_start_per"]
+}
+func (s *server) supportsBatches() bool {
+	return s.May["lease_try_each"] && s.May["lease_release_each"]
+}
 
 // prepare finds the functions of lease before the first statement.
-func (s *session) prepare(ctx context.Context, patience time.Duration) error {
+func (s *session) prepare(ctx context.Context, timeout time.Duration) error {
 	if s.server != nil {
 		return nil
 	}
-	if err := s.identify(ctx, patience); err != nil {
-		s.isSpent = true
-		return notAsked{err}
+	if err := s.identify(ctx, timeout); err != nil {
+		s.mustDiscard = true
+		return notSent{err}
 	}
 	return nil
 }
 
-func (s *session) identify(ctx context.Context, patience time.Duration) error {
-	answer, err := s.ask(ctx, patience, statement{text: findServer})
+func (s *session) identify(ctx context.Context, timeout time.Duration) error {
+	response, err := s.execute(ctx, timeout, statement{text: findServer})
 	if err != nil {
 		return err
 	}
-	if answer == "" {
+	if response == "" {
 		return errNotInstalled
 	}
 	found := new(server)
-	if err := json.Unmarshal([]byte(answer), found); err != nil {
+	if err := json.Unmarshal([]byte(response), found); err != nil {
 		return err
 	}
-	s.server, found.login = found, s.login()
+	s.server, found.user = found, s.user()
 	s.isDirect = s.announcedPID() == found.PID // a pooler invents the PID of the login
 	s.source.known.Store(found)
 	return nil
@@ -80,13 +84,13 @@ func (s *session) identify(ctx context.Context, patience time.Duration) error {
 
 // ask returns the first value of the answer, or "" for NULL and for no row. It returns errSilent when ctx or the patience
 // ends. It repeats a statement that has failed to serialize, as those of the hosted script can above READ COMMITTED.
-func (s *session) ask(ctx context.Context, patience time.Duration, statement statement) (answer string, err error) {
+func (s *session) execute(ctx context.Context, timeout time.Duration, statement statement) (response string, err error) {
 	if ctx.Err() != nil {
-		return "", notAsked{errSilent}
+		return "", notSent{errTimedOut}
 	}
-	if patience != never {
+	if timeout != never {
 		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, patience)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	inlines := s.origin.inlinesCalls
@@ -96,26 +100,26 @@ func (s *session) ask(ctx context.Context, patience time.Duration, statement sta
 	if s.server != nil {
 		statement = statement.in(s.server.Schema, inlines)
 	}
-	for pause := time.Duration(0); ; pause = clamp(2*pause, time.Millisecond/4, pollPause/10) {
+	for delay := time.Duration(0); ; delay = clamp(2*delay, time.Millisecond/4, pollInterval/10) {
 		if s.pgx != nil && s.pgx.unprepared != nil {
-			answer, err = s.askPgx(ctx, statement)
+			response, err = s.executePgx(ctx, statement)
 		} else {
-			answer, err = s.askAnyDriver(ctx, statement)
+			response, err = s.executeAnyDriver(ctx, statement)
 		}
-		if !hasState(err, "40001") || statement.isWait || !sleep(ctx.Done(), now()+pause) {
+		if !hasState(err, "40001") || statement.isWait || !sleep(ctx.Done(), now()+delay) {
 			break
 		}
 	}
 	s.statements++
 	s.idleSince = now()
-	if isUnanswered(err) || hasMoved(err) || hasState(err, "25006", "42704") { // of a standby, and after DROP ROLE
+	if leavesInDoubt(err) || hasMoved(err) || hasState(err, "25006", "42704") { // of a standby, and after DROP ROLE
 		s.isBroken = true
 		s.source.known.Store(nil)
 	}
-	return answer, err
+	return response, err
 }
 
-func (s *session) askAnyDriver(ctx context.Context, statement statement) (string, error) {
+func (s *session) executeAnyDriver(ctx context.Context, statement statement) (string, error) {
 	return await(ctx, func() (string, error) {
 		var value sql.NullString
 		err := s.conn.QueryRowContext(ctx, statement.text, statement.values...).Scan(&value)
@@ -129,7 +133,7 @@ func (s *session) askAnyDriver(ctx context.Context, statement statement) (string
 // reclaim asks the wait on this session to give way. Any goroutine may call it.
 func (s *session) reclaim() {
 	select {
-	case s.isWanted <- struct{}{}:
+	case s.reclaimed <- struct{}{}:
 	default:
 	}
 }
@@ -139,7 +143,7 @@ func (s *session) cancelNatively() bool {
 	if s.pgx == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	ctx, cancel := context.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	_, err := await(ctx, func() (bool, error) { return true, s.pgx.conn.CancelRequest(context.Background()) }, func(bool) {})
 	return err == nil
@@ -161,7 +165,7 @@ func (s *session) end() {
 }
 
 func (s *session) closeDB() {
-	if s.origin.pool == nil {
+	if s.origin.db == nil {
 		s.db.Close()
 	}
 }
@@ -169,7 +173,7 @@ func (s *session) closeDB() {
 // discard ends the connection, also one of the application. It waits a while for the cancel request that a driver sends
 // for a statement without an answer: pgbouncer 1.18 crashes if the process exits during that request.
 func (s *session) discard() {
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	ctx, cancel := context.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	_, _ = await(ctx, func() (bool, error) {
 		_ = s.conn.Raw(func(any) error {
@@ -186,7 +190,7 @@ func (s *session) discard() {
 	}, func(bool) {})
 }
 
-type result[T any] struct {
+type callResult[T any] struct {
 	value T
 	err   error
 }
@@ -194,11 +198,11 @@ type result[T any] struct {
 // await makes a call of the driver, and does not wait for it after the end of ctx. lib/pq does not return while the
 // network is silent. A result that comes too late is passed to late.
 func await[T any](ctx context.Context, call func() (T, error), late func(T)) (T, error) {
-	results := make(chan result[T])
+	results := make(chan callResult[T])
 	go func() {
 		value, err := call()
 		select {
-		case results <- result[T]{value, err}:
+		case results <- callResult[T]{value, err}:
 		case <-ctx.Done():
 			if err == nil {
 				late(value)
@@ -206,15 +210,15 @@ func await[T any](ctx context.Context, call func() (T, error), late func(T)) (T,
 		}
 	}()
 	select {
-	case made := <-results:
+	case result := <-results:
 		if deadline, has := ctx.Deadline(); has && !time.Now().Before(deadline) {
 			<-ctx.Done() // a driver's own timer for the deadline can fire before that of the context
 		}
-		if made.err == nil || ctx.Err() == nil {
-			return made.value, made.err
+		if result.err == nil || ctx.Err() == nil {
+			return result.value, result.err
 		}
 	case <-ctx.Done():
 	}
 	var none T
-	return none, errSilent
+	return none, errTimedOut
 }

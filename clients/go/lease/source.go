@@ -16,12 +16,12 @@ import (
 
 // A source is what the application has passed: the means to connect, a pool to borrow from, or both.
 type source struct {
-	connect     *origin
-	borrow      *origin
-	fallback    *fallback     // if it has both
-	isConnector bool          // it connects with the application's connector
-	limitsLogin bool          // the connection string has the user's time limit, or one for each of several hosts
-	loginTime   time.Duration // for which a call waits for a connection: 10 seconds, or a longer connect_timeout
+	own            *origin
+	pool           *origin
+	policy         *policy       // if it has both
+	isConnector    bool          // it connects with the application's connector
+	hasUserTimeout bool          // the connection string has the user's time limit, or one for each of several hosts
+	connectTimeout time.Duration // for which a call waits for a connection: 10 seconds, or a longer connect_timeout
 
 	hasConnected atomic.Bool
 	known        atomic.Pointer[server] // for borrowed connections
@@ -29,9 +29,9 @@ type source struct {
 
 // An origin has a pool of the application, or makes a new DB for each connection.
 type origin struct {
-	pool  *sql.DB
+	db    *sql.DB
 	newDB func(timeout time.Duration) (*sql.DB, error)
-	usage func() usage // of a pool
+	stats func() poolStats // of a pool
 
 	hasHook     bool        // the pool calls the application with the context of each checkout
 	hasPanicked atomic.Bool // that hook has panicked, so the library no longer borrows
@@ -70,8 +70,8 @@ func sourceOfDSN(name, dsn string) (*source, error) {
 		}
 		return sql.Open(name, withDefaults(dsn, fmt.Sprintf("connect_timeout=%d", timeout/time.Second)))
 	}
-	limitsLogin := hasTimeout || strings.Contains(dsn, "connect_timeout") || strings.Contains(dsn+os.Getenv("PGHOST"), ",")
-	return &source{connect: own, limitsLogin: limitsLogin, loginTime: max(tryLimit, timeoutOfDSN(dsn))}, probe.Close()
+	hasUserTimeout := hasTimeout || strings.Contains(dsn, "connect_timeout") || strings.Contains(dsn+os.Getenv("PGHOST"), ",")
+	return &source{own: own, hasUserTimeout: hasUserTimeout, connectTimeout: max(connectTimeout, timeoutOfDSN(dsn))}, probe.Close()
 }
 
 var timeoutSetting = regexp.MustCompile(`.*connect_timeout\s*=\s*'?(\d+)`)
@@ -87,144 +87,144 @@ func timeoutOfDSN(dsn string) time.Duration {
 }
 
 func sourceOfConnector(connector driver.Connector) *source {
-	made := &origin{inlinesCalls: isFrom(connector.Driver(), pqPath), newDB: func(time.Duration) (*sql.DB, error) {
+	created := &origin{inlinesCalls: isFrom(connector.Driver(), pqPath), newDB: func(time.Duration) (*sql.DB, error) {
 		return sql.OpenDB(struct{ driver.Connector }{connector}), nil // the struct hides a method Close, which the DB would call
 	}}
 	if !isOfPgxpool(connector) {
-		return &source{connect: made, isConnector: true, loginTime: max(tryLimit, timeoutOfConnector(connector))}
+		return &source{own: created, isConnector: true, connectTimeout: max(connectTimeout, timeoutOfConnector(connector))}
 	}
-	made.usage = usageOfPgxpool(reflect.ValueOf(connector))
-	if made.usage == nil {
-		made.usage = unknownUsage
+	created.stats = statsOfPgxpool(reflect.ValueOf(connector))
+	if created.stats == nil {
+		created.stats = unknownStats
 	}
-	return &source{borrow: made, loginTime: tryLimit}
+	return &source{pool: created, connectTimeout: connectTimeout}
 }
 
 func originOfPool(pool *sql.DB) *origin {
 	connector := member(reflect.ValueOf(pool), "connector")
-	read := usageOfPgxpool(connector)
+	read := statsOfPgxpool(connector)
 	if read == nil {
-		read = func() usage { return usageOfDB(pool) }
+		read = func() poolStats { return statsOfDB(pool) }
 	}
-	return &origin{pool: pool, usage: read, hasHook: hasCheckoutHook(connector), inlinesCalls: isFrom(pool.Driver(), pqPath)}
+	return &origin{db: pool, stats: read, hasHook: hasCheckoutHook(connector), inlinesCalls: isFrom(pool.Driver(), pqPath)}
 }
 
 func (s *source) defaultWaits() int {
 	switch {
-	case s.connect != nil:
-		return usualWaits
-	case s.borrow.pool != nil:
-		return usageOfDB(s.borrow.pool).waits()
+	case s.own != nil:
+		return defaultMaxWaits
+	case s.pool.db != nil:
+		return statsOfDB(s.pool.db).waits()
 	}
 	return 1
 }
 
-func (s *source) isScarce() bool { return s.fallback != nil && s.fallback.isScarce() }
+func (s *source) prefersPool() bool { return s.policy != nil && s.policy.prefersPool() }
 
 // mayFallBack returns whether the pool replaces any login that fails or is slow.
-func (s *source) mayFallBack() bool { return s.fallback != nil && !s.borrow.hasPanicked.Load() }
+func (s *source) mayFallBack() bool { return s.policy != nil && !s.pool.hasPanicked.Load() }
 
 // follow lets a Fallback tell of a new role or limit.
 func (s *source) follow(ctx context.Context) {
-	if s.fallback != nil {
-		s.fallback.follow(ctx)
+	if s.policy != nil {
+		s.policy.follow(ctx)
 	}
 }
 
 // mayBeStale returns how many connections in a row can have ended while they were idle. The library replaces all of its
 // own after the first one, but it cannot empty a pool.
-func (s *source) mayBeStale() int {
+func (s *source) maxStale() int {
 	const ofPgxpool = 16 // which itself checks those that were idle for a second
 	switch {
-	case s.borrow == nil:
+	case s.pool == nil:
 		return 1
-	case s.borrow.pool != nil:
-		return s.borrow.pool.Stats().Idle + ofPgxpool
+	case s.pool.db != nil:
+		return s.pool.db.Stats().Idle + ofPgxpool
 	}
 	return ofPgxpool
 }
 
 // patience returns how long a call waits for a connection. The library cannot give a connector a time limit for each
 // of its hosts. So a try that may be the only one awaits the whole login, unless a Fallback can serve.
-func (s *source) patience(d demand) time.Duration {
-	if d.mayBeOnlyTry && s.isConnector && s.fallback == nil {
-		return s.timeForAllHosts(d.login)
+func (s *source) timeoutFor(req request) time.Duration {
+	if req.mayBeOnlyAttempt && s.isConnector && s.policy == nil {
+		return s.timeoutForAllHosts(req.connectTimeout)
 	}
-	return s.loginTime
+	return s.connectTimeout
 }
 
-func (s *source) timeForAllHosts(timeout time.Duration) time.Duration {
+func (s *source) timeoutForAllHosts(timeout time.Duration) time.Duration {
 	const hosts = 3
-	return max(hosts*timeout, s.loginTime)
+	return max(hosts*timeout, s.connectTimeout)
 }
 
 // shortage returns the error for a call that got no connection in time.
-func (s *source) shortage() error {
-	if s.connect == nil {
+func (s *source) noConnectionError() error {
+	if s.own == nil {
 		return errPoolIsFull
 	}
 	return errNoConnection
 }
 
 // logIn opens a connection of our own. The timeout is for each host, in whole seconds.
-func (s *source) logIn(timeout time.Duration) (*session, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), s.timeForAllHosts(timeout)) // a connector may lack a time limit
+func (s *source) connect(timeout time.Duration) (*session, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), s.timeoutForAllHosts(timeout)) // a connector may lack a time limit
 	defer cancel()
-	if s.limitsLogin {
+	if s.hasUserTimeout {
 		ctx = context.Background()
 	}
-	made, err := s.open(ctx, s.connect, timeout)
-	if err != nil || s.fallback == nil {
-		return made, err
+	created, err := s.open(ctx, s.own, timeout)
+	if err != nil || s.policy == nil {
+		return created, err
 	}
-	made.predatesTightLimit = !s.isScarce()
-	if err := s.fallback.examine(ctx, made); err != nil {
-		made.end()
+	created.predatesTightLimit = !s.prefersPool()
+	if err := s.policy.examine(ctx, created); err != nil {
+		created.end()
 		return nil, err
 	}
-	return made, nil
+	return created, nil
 }
 
 // lend borrows a connection from the application's pool.
-func (s *source) lend(ctx context.Context) (*session, error) {
-	if s.borrow.hasPanicked.Load() {
-		return nil, notAsked{errNoConnection}
+func (s *source) borrow(ctx context.Context) (*session, error) {
+	if s.pool.hasPanicked.Load() {
+		return nil, notSent{errNoConnection}
 	}
-	made, err := s.open(ctx, s.borrow, 0)
-	if err == errSilent {
+	created, err := s.open(ctx, s.pool, 0)
+	if err == errTimedOut {
 		err = errPoolIsFull
 	}
 	if err != nil {
-		return nil, notAsked{err}
+		return nil, notSent{err}
 	}
-	made.isBorrowed = true
-	if known := s.known.Load(); known != nil && known.login == made.login() {
-		made.server = known
+	created.isBorrowed = true
+	if known := s.known.Load(); known != nil && known.user == created.user() {
+		created.server = known
 	}
-	return made, nil
+	return created, nil
 }
 
 func (s *source) open(ctx context.Context, from *origin, timeout time.Duration) (*session, error) {
 	return await(ctx, func() (_ *session, err error) {
-		if from.hasHook && s.fallback != nil {
-			defer s.fallback.recoverFromHook(&err)
+		if from.hasHook && s.policy != nil {
+			defer s.policy.recoverFromHook(&err)
 		}
-		db := from.pool
+		db := from.db
 		if db == nil {
 			db, err = from.newDB(timeout)
 			if err != nil {
 				return nil, err
 			}
 		}
-		made := &session{source: s, origin: from, db: db, isWanted: make(chan struct{}, 1)}
-		made.conn, err = db.Conn(ctx)
+		created := &session{source: s, origin: from, db: db, reclaimed: make(chan struct{}, 1)}
+		created.conn, err = db.Conn(ctx)
 		if err != nil {
-			made.closeDB()
+			created.closeDB()
 			return nil, err
 		}
 		s.hasConnected.Store(true)
-		made.pgx, made.idleSince = findPgx(made.conn), now()
-		return made, nil
+		created.pgx, created.idleSince = findPgx(created.conn), now()
+		return created, nil
 	}, (*session).close)
 }
 

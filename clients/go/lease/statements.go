@@ -69,13 +69,13 @@ const (
 		" CASE WHEN l.is_of_role THEN usename" + equals + "session_user ELSE datname" + equals + "pg_catalog.current_database() END)"
 
 	// Returns how many more logins these limits allow now, or NULL.
-	findFreeLogins = "SELECT pg_catalog.min(l.most OPERATOR(pg_catalog.-) " + inUse + ")" + limits
+	findFreeSlots = "SELECT pg_catalog.min(l.most OPERATOR(pg_catalog.-) " + inUse + ")" + limits
 
 	// Returns how many more connections would leave at least half of each limit free, or NULL. It can be negative.
 	findSpareBelowHalf = "SELECT pg_catalog.min((l.most OPERATOR(pg_catalog./) 2) OPERATOR(pg_catalog.-) " + inUse + ")" + limits
 
 	// Returns whether the server uses less than half of max_connections, and has no other limit.
-	hasRoom = "SELECT NOT EXISTS (SELECT" + limits + ") AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2" +
+	findHasSpare = "SELECT NOT EXISTS (SELECT" + limits + ") AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2" +
 		" FROM pg_catalog.pg_stat_database) OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::bigint"
 
 	// For servers before 1.2, and for rare statements. A proxy may pin the connection because of set_config.
@@ -85,11 +85,11 @@ const (
 	eachName = " FROM " + texts1 + " AS name"
 
 	// The session that waits with the tag $1
-	itsWait = " FROM pg_catalog.pg_stat_activity WHERE state" + equals + "'active'" +
+	fromTaggedWait = " FROM pg_catalog.pg_stat_activity WHERE state" + equals + "'active'" +
 		" AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0"
 
 	// Only the role of the login sees and cancels its sessions. This condition returns to it for one statement, after SET ROLE.
-	asLogin = "CASE WHEN current_user" + equals + "session_user THEN true ELSE pg_catalog.set_config('role', 'none', true) IS NOT NULL END"
+	asSessionUser = "CASE WHEN current_user" + equals + "session_user THEN true ELSE pg_catalog.set_config('role', 'none', true) IS NOT NULL END"
 )
 
 // keepStatement lets the server check the duration as for a release. No tenure has the token 0, so this renews nothing.
@@ -105,23 +105,23 @@ func (l *Lease) tryStatement() statement {
 }
 
 // batchStatement returns an array with an answer for each release, and then for each try.
-func batchStatement(releases, tries []*change) statement {
+func batchStatement(releases, attempts []*operation) statement {
 	switch {
-	case len(tries) == 0:
+	case len(attempts) == 0:
 		return query("SELECT @.lease_release_each($1, $2, $3)", arraysOf(releases)...)
 	case len(releases) == 0:
-		return query("SELECT @.lease_try_each($1, $2, $3)", arraysOf(tries)...)
+		return query("SELECT @.lease_try_each($1, $2, $3)", arraysOf(attempts)...)
 	}
 	return query("SELECT pg_catalog.array_cat(@.lease_release_each($1, $2, $3), @.lease_try_each($4, $5, $6))",
-		append(arraysOf(releases), arraysOf(tries)...)...)
+		append(arraysOf(releases), arraysOf(attempts)...)...)
 }
 
-func arraysOf(changes []*change) []any {
-	names, owners, times := make([]string, len(changes)), make([]string, len(changes)), make([]string, len(changes))
-	for i, c := range changes {
-		names[i], owners[i], times[i] = c.lease.Names[0], c.lease.Owner, intervalOrNull(c.time)
+func arraysOf(operations []*operation) []any {
+	names, owners, durations := make([]string, len(operations)), make([]string, len(operations)), make([]string, len(operations))
+	for i, c := range operations {
+		names[i], owners[i], durations[i] = c.lease.Names[0], c.lease.Owner, intervalOrNull(c.duration)
 	}
-	return []any{array(names), array(owners), plainArray(times)}
+	return []any{array(names), array(owners), plainArray(durations)}
 }
 
 // waitStatement has a tag by which pg_stat_activity shows its session. pg_stat_statements ignores what follows the
@@ -139,13 +139,13 @@ func (l *Lease) waitStatement(until instant) statement {
 }
 
 func (l *Lease) cancelStatement() statement {
-	return query("SELECT CASE WHEN "+asLogin+" THEN (SELECT pg_catalog.count(pg_catalog.pg_cancel_backend(pid))"+itsWait+") END", l.tag)
+	return query("SELECT CASE WHEN "+asSessionUser+" THEN (SELECT pg_catalog.count(pg_catalog.pg_cancel_backend(pid))"+fromTaggedWait+") END", l.tag)
 }
 
 // mayWaitStatement returns false if the server does not know the wait. A standby does not list the sessions of its
 // primary. A session that cannot see its own activity, as without track_activities, cannot see that of the wait either.
 func (l *Lease) mayWaitStatement() statement {
-	return query("SELECT CASE WHEN "+asLogin+" THEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT"+itsWait+") OR NOT EXISTS"+
+	return query("SELECT CASE WHEN "+asSessionUser+" THEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT"+fromTaggedWait+") OR NOT EXISTS"+
 		" (SELECT FROM pg_catalog.pg_stat_activity WHERE state"+equals+"'active' AND pid"+equals+"pg_catalog.pg_backend_pid()) END", l.tag)
 }
 
@@ -214,7 +214,7 @@ func (l *Lease) handOverStatement(successor string) statement {
 func (l *Lease) checkStatement(server *server) statement {
 	o := l.options.run
 	values := []any{l.Names[0], o.every, o.zone, o.start, o.attempts, o.key}
-	if server.knowsPeriods() {
+	if server.supportsPeriods() {
 		return query("SELECT pg_catalog.row_to_json(c) FROM @.lease_run_check($1, $2, $3, COALESCE($4, interval '0'), COALESCE($5, 1), $6) AS c", values...)
 	}
 	key := "@.lease_period($3, $4, COALESCE($5, interval '0'))"
@@ -227,7 +227,7 @@ func (l *Lease) checkStatement(server *server) statement {
 // startStatement returns the number of the attempt, or NULL.
 func (l *Lease) startStatement(server *server) statement {
 	o := l.options.run
-	if server.knowsPeriods() {
+	if server.supportsPeriods() {
 		return query("SELECT @.lease_run_start_per($1, $2, $3, $4, COALESCE($5, interval '0'), COALESCE($6, 1), $7)",
 			l.Name, l.Owner, o.every, o.zone, o.start, o.attempts, l.RunKey)
 	}
@@ -271,7 +271,7 @@ func array(texts []string) string {
 func plainArray(elements []string) string { return "{" + strings.Join(elements, ",") + "}" }
 
 // elements splits the text form of an array of numbers or booleans, or returns a single value.
-func elements(answer string) []string { return strings.Split(strings.Trim(answer, "{}"), ",") }
+func elements(response string) []string { return strings.Split(strings.Trim(response, "{}"), ",") }
 
 // literal quotes a text, for each value of standard_conforming_strings.
 func literal(text string) string {

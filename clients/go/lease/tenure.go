@@ -7,12 +7,12 @@ import "sync"
 // Invariant: Err is not nil before the lease expires, on clocks that run at the same rate. The time counts from
 // when the last renewal that succeeded was sent. A lease that is lost stays lost.
 type tenure struct {
-	mutex     sync.Mutex // for all below
-	isWorking bool
-	renewedAt instant // when the grant or the last renewal that succeeded was sent
-	stopAt    instant
-	trouble   error // of the last renewal
-	loss      error
+	mutex      sync.Mutex // for all below
+	isWorking  bool
+	renewedAt  instant // when the grant or the last renewal that succeeded was sent
+	stopAt     instant
+	renewalErr error // of the last renewal
+	loss       error
 }
 
 // Err returns an ErrLost if the lease is lost, released or handed over, else nil. It reads the clock, and does not wait.
@@ -28,35 +28,35 @@ func (l *Lease) check() error {
 	if l.loss != nil || now() < l.stopAt {
 		return l.loss
 	}
-	if l.trouble != nil {
-		return l.tell(oneLine(l.trouble), nil)
+	if l.renewalErr != nil {
+		return l.signalLoss(oneLine(l.renewalErr), nil)
 	}
-	return l.tell("it could not be renewed in time", nil)
+	return l.signalLoss("it could not be renewed in time", nil)
 }
 
 // tell is lose for a caller that has locked the mutex.
-func (l *Lease) tell(why string, cause error) error {
+func (l *Lease) signalLoss(reason string, cause error) error {
 	if l.loss == nil {
-		l.loss = &lossError{l.Names, why, cause}
+		l.loss = &lossError{l.Names, reason, cause}
 		l.cancel(l.loss)
 		if l.isWorking {
-			l.announce(l.loss, why, l.renewedAt)
+			l.reportLoss(l.loss, reason, l.renewedAt)
 		}
 	}
 	return l.loss
 }
 
 // announce passes a loss to the log and the function for events. Losses for one reason share a line.
-func (l *Lease) announce(loss error, why string, renewedAt instant) {
-	l.leases.log.sayRarely(why, loss)
-	l.report("loss", renewedAt)
+func (l *Lease) reportLoss(loss error, reason string, renewedAt instant) {
+	l.leases.log.warnThrottled(reason, loss)
+	l.emit("loss", renewedAt)
 }
 
 // lose makes the lease count as lost from now on. It returns why it was lost, which may be an earlier reason.
-func (l *Lease) lose(why string, cause error) error {
+func (l *Lease) lose(reason string, cause error) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	return l.tell(why, cause)
+	return l.signalLoss(reason, cause)
 }
 
 // shutDown ends the wait with ErrClosed, or the work with a loss.
@@ -67,27 +67,27 @@ func (l *Lease) shutDown() {
 	if l.isWorking {
 		cause = nil
 	}
-	_ = l.tell(ErrClosed.Error(), cause)
+	_ = l.signalLoss(ErrClosed.Error(), cause)
 }
 
 // startWork notes that the work begins, unless it returns a loss.
-func (l *Lease) startWork(called instant) error {
+func (l *Lease) markHeld(called instant) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	l.isWorking = l.check() == nil
 	if l.isWorking {
-		l.report("grant", called)
+		l.emit("grant", called)
 	}
 	return l.loss
 }
 
 // stopWork ends the work on purpose. It returns the loss that came before, or nil.
-func (l *Lease) stopWork(why string) error {
+func (l *Lease) beginRelease(reason string) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	loss := l.check()
 	l.isWorking = false
-	_ = l.tell(why, nil)
+	_ = l.signalLoss(reason, nil)
 	return loss
 }
 
@@ -108,11 +108,11 @@ func (l *Lease) countFrom(sent instant) {
 	defer l.mutex.Unlock()
 	l.renewedAt = sent
 	if l.check() == nil {
-		l.stopAt, l.trouble = add(sent, l.options.usable()), nil
+		l.stopAt, l.renewalErr = add(sent, l.options.usable()), nil
 		l.leases.clock.alarm.set(l.stopAt)
 	}
 	if l.isWorking && l.loss == nil {
-		l.report("renewal", sent)
+		l.emit("renewal", sent)
 	}
 }
 
@@ -126,8 +126,8 @@ func (l *Lease) lastRenewal() instant {
 func (l *Lease) expiresAt() instant { return add(l.lastRenewal(), l.options.ttl) }
 
 // noteTrouble keeps the error of a renewal, as the reason for a loss that may follow.
-func (l *Lease) noteTrouble(err error) {
+func (l *Lease) noteRenewalError(err error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	l.trouble = err
+	l.renewalErr = err
 }

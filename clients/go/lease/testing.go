@@ -12,7 +12,7 @@ func (l *Leases) FreeAll(ctx context.Context) error {
 		lease.loseForTest()
 	}
 	const mine = " AND pg_catalog.pg_has_role(role, 'USAGE')"
-	return l.connections().with(ctx, newDemand(forCall, usualTimes), func(s *session) error {
+	return l.connections().with(ctx, newRequest(forCall, defaultTimeouts), func(s *session) error {
 		texts := []string{
 			"SELECT pg_catalog.count(@.lease_release(name, owner)) FROM @.leases WHERE state" + equals + "'held'" + mine,
 			"SELECT pg_catalog.count(@.lease_reopen(name)) FROM @.leases WHERE state" + equals + "'cooling'" + mine,
@@ -22,7 +22,7 @@ func (l *Leases) FreeAll(ctx context.Context) error {
 				" FROM (SELECT DISTINCT name, key FROM @.lease_runs WHERE owner IS NOT NULL) AS run")
 		}
 		for _, text := range texts {
-			if _, err := s.ask(ctx, tryLimit, query(text)); err != nil {
+			if _, err := s.execute(ctx, statementTimeout, query(text)); err != nil {
 				return err
 			}
 		}
@@ -45,5 +45,5 @@ func (l *Leases) Lose(name string) bool {
 func (l *Lease) loseForTest() bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	return l.isWorking && l.loss == nil && l.tell("a test has ended it", nil) != nil
+	return l.isWorking && l.loss == nil && l.signalLoss("a test has ended it", nil) != nil
 }

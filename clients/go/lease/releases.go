@@ -11,7 +11,7 @@ import (
 // An end tells how a tenure was given up.
 type end struct {
 	err         error // a loss, or why the run is not on record
-	isByWork    bool  // by Release or HandOver
+	isExplicit  bool  // by Release or HandOver
 	isConfirmed bool  // the server has answered that the lease was held until then
 	isDeferred  bool  // the release has met a fence, and goes on in the background
 }
@@ -24,29 +24,29 @@ type end struct {
 // 0.2 seconds at another open fence, and after 5 seconds without the server.
 // With Once or OncePer, call Finish first: only the holder can record the outcome.
 func (l *Lease) Release() error {
-	l.ending.Lock()
-	defer l.ending.Unlock()
+	l.endMutex.Lock()
+	defer l.endMutex.Unlock()
 	if l.end == nil {
 		if l.hasOpenRun() && l.Err() == nil {
 			return errors.New("the lease of a run cannot be released before Finish")
 		}
-		l.endByWork(l.giveUp(nil))
+		l.endExplicitly(l.giveUp(nil))
 	}
 	return l.end.err
 }
 
-func (l *Lease) endByWork(how *end) {
-	how.isByWork = true
+func (l *Lease) endExplicitly(how *end) {
+	how.isExplicit = true
 	l.end = how
-	if l.isAcquired {
-		l.leases.retire(l)
+	if l.isFromAcquire {
+		l.leases.unregister(l)
 	}
 }
 
 // leave ends the tenure after the work has returned that error.
-func (l *Lease) leave(failure error) *end {
-	l.ending.Lock()
-	defer l.ending.Unlock()
+func (l *Lease) endAfterCallback(failure error) *end {
+	l.endMutex.Lock()
+	defer l.endMutex.Unlock()
 	if l.end == nil {
 		l.end = l.giveUp(failure)
 	}
@@ -54,7 +54,7 @@ func (l *Lease) leave(failure error) *end {
 }
 
 func (l *Lease) giveUp(failure error) *end {
-	if loss := l.stopWork("it was released"); loss != nil {
+	if loss := l.beginRelease("it was released"); loss != nil {
 		return l.releaseAfterWork(false, loss)
 	}
 	l.awaitRollback(failure != nil || l.isFinished.Load())
@@ -78,31 +78,31 @@ func (l *Lease) giveUpAfterFailure(failure error) *end {
 	}
 	detail := detailOf(failure)
 	err := l.recordFailure(detail, 0)
-	if err == nil || isHopelessForRun(err) || l.leases.isClosed.Load() {
+	if err == nil || isPermanentForRun(err) || l.leases.isClosed.Load() {
 		return l.releaseAfterWork(true, err)
 	}
-	l.inBackground(func() { l.releaseAfterWork(true, l.recordFailure(detail, recordLimit)) })
+	l.inBackground(func() { l.releaseAfterWork(true, l.recordFailure(detail, recordTimeout)) })
 	return &end{err: err}
 }
 
 // releaseAfterWork gets the loss if the lease was not held until the end of the work, and otherwise the error of the record.
 func (l *Lease) releaseAfterWork(wasHeld bool, err error) *end {
-	r := release{lease: l, limit: lossLimit, keep: l.options.keep}
+	r := release{lease: l, limit: lostReleaseTimeout, keep: l.options.keep}
 	if wasHeld {
-		r.limit, r.isReported = releaseLimit, !errors.Is(err, ErrLost)
+		r.limit, r.isReported = releaseTimeout, !errors.Is(err, ErrLost)
 	}
 	r.expiry = l.expiresAt()
-	answer := r.run()
-	if answer == no && !errors.Is(err, ErrLost) {
-		loss := &lossError{l.Names, l.whyRefused(r.asked, "it had ended before the work"), nil}
-		l.announce(loss, "ended", l.lastRenewal())
+	response := r.run()
+	if response == no && !errors.Is(err, ErrLost) {
+		loss := &lossError{l.Names, l.explainRefusal(r.responder, "it had ended before the work"), nil}
+		l.reportLoss(loss, "ended", l.lastRenewal())
 		if err == nil {
 			err = loss
 		}
 	} else if wasHeld && !r.isReported {
-		l.announce(err, "ended", l.lastRenewal())
+		l.reportLoss(err, "ended", l.lastRenewal())
 	}
-	return &end{err: err, isConfirmed: answer == yes, isDeferred: answer == unknown && (r.pause > 0 || r.quietUntil == never)}
+	return &end{err: err, isConfirmed: response == yes, isDeferred: response == unknown && (r.delay > 0 || r.quietUntil == never)}
 }
 
 // A verdict is the server's answer to whether a lease was held.
@@ -125,13 +125,13 @@ type release struct {
 	expiry      instant
 	isReported  bool // as an event, unless the caller learns of a loss
 
-	patience   time.Duration // for an answer
-	pause      time.Duration // after a lock
+	timeout    time.Duration // for an answer
+	delay      time.Duration // after a lock
 	outage     outage
 	isInDoubt  bool // an earlier request can have released the lease
-	answer     verdict
+	response   verdict
 	sent       instant // the last request
-	asked      *server // that has given the answer
+	responder  *server // that has given the answer
 	quietUntil instant // the caller's own transaction may still be open, so a lock is no error
 }
 
@@ -140,21 +140,21 @@ var errLocked = stateError{"55P03", "the lease is locked"}
 
 func (r *release) run() verdict {
 	l := r.lease
-	l.link.renewer.remove(l)
+	l.components.renewer.remove(l)
 	began, lateBatch := now(), l.lateBatch
 	if !l.mayHold.Load() && lateBatch == nil || began >= r.expiry {
-		r.report(began)
+		r.emit(began)
 		return unknown
 	}
-	r.patience = min(r.limit, releaseLimit/2)
+	r.timeout = min(r.limit, releaseTimeout/2)
 	if l.hasOpenFence() {
 		r.quietUntil = never
-		l.leases.behindFence.Store(l, began)
-	} else if (lateBatch == nil || isClosed(lateBatch)) && r.repeat(began, min(began+r.limit, r.expiry), began+l.timeAtFence()) {
-		if r.answer != no {
-			r.report(r.sent)
+		l.leases.deferredAtFence.Store(l, began)
+	} else if (lateBatch == nil || isClosed(lateBatch)) && r.retry(began, min(began+r.limit, r.expiry), began+l.timeoutAtFence()) {
+		if r.response != no {
+			r.emit(r.sent)
 		}
-		return r.answer
+		return r.response
 	}
 	rest := *r
 	l.inBackground(func() { rest.goOn(lateBatch) })
@@ -164,99 +164,99 @@ func (r *release) run() verdict {
 // goOn repeats the release in the background, until the lease expires.
 func (r *release) goOn(lateBatch <-chan struct{}) {
 	l := r.lease
-	defer l.leases.behindFence.Delete(l)
+	defer l.leases.deferredAtFence.Delete(l)
 	if lateBatch != nil { // whose grant could come after the release
 		<-lateBatch
 	}
-	r.patience, r.sent = tryLimit, now()
-	if !r.repeat(now(), r.expiry, r.expiry) && r.pause > 0 {
-		l.complain("release", errors.New("a transaction has used it until its expiry"))
+	r.timeout, r.sent = statementTimeout, now()
+	if !r.retry(now(), r.expiry, r.expiry) && r.delay > 0 {
+		l.warnOfFailure("release", errors.New("a transaction has used it until its expiry"))
 	}
-	r.report(r.sent)
+	r.emit(r.sent)
 }
 
-func (r *release) report(since instant) {
+func (r *release) emit(since instant) {
 	if r.isReported {
-		r.lease.report("release", since)
+		r.lease.emit("release", since)
 	}
 }
 
 // repeat asks until then, or at a lock until the second instant. It returns false if a later request could succeed.
-func (r *release) repeat(at, until, atLockUntil instant) (isOver bool) {
+func (r *release) retry(at, until, atLockUntil instant) (isOver bool) {
 	l, began := r.lease, at
 	for ; at < until; at = now() {
 		r.sent = at
-		err := r.ask(at, until)
+		err := r.attempt(at, until)
 		switch {
 		case err == nil:
 			return true
 		case hasState(err, "55P03"):
-			r.pause = clamp(2*r.pause, 30*time.Millisecond, time.Second/2)
+			r.delay = clamp(2*r.delay, 30*time.Millisecond, time.Second/2)
 			if err == errLocked {
-				r.pause = clamp((now()-began)/4, 5*time.Millisecond, time.Second/2)
+				r.delay = clamp((now()-began)/4, 5*time.Millisecond, time.Second/2)
 			}
-			if now()+r.pause > atLockUntil {
+			if now()+r.delay > atLockUntil {
 				return false
 			}
-			time.Sleep(r.pause)
+			time.Sleep(r.delay)
 		default:
-			again := r.outage.add("release", l, err, time.Second/2, releaseLimit)
-			if isFinal(err) || refusesLogin(err) || l.leases.isClosed.Load() && again-r.outage.since > releaseLimit {
+			retryAt := r.outage.add("release", l, err, time.Second/2, releaseTimeout)
+			if isPermanent(err) || isAccessDenied(err) || l.leases.isClosed.Load() && retryAt-r.outage.since > releaseTimeout {
 				return true
 			}
-			sleep(nil, min(again, until))
+			sleep(nil, min(retryAt, until))
 		}
 	}
 	return false
 }
 
-func (r *release) ask(at, until instant) (err error) {
+func (r *release) attempt(at, until instant) (err error) {
 	l, released := r.lease, ""
 	if r.quietUntil == never && !l.hasOpenFence() {
-		r.quietUntil = at + commitLimit
+		r.quietUntil = at + commitTimeout
 	}
-	own := &change{lease: l, isRelease: true, time: r.keep, patience: min(r.patience, until-at),
-		demand: demand{began: at, until: until, login: l.options.connect()}}
+	op := &operation{lease: l, isRelease: true, duration: r.keep, timeout: min(r.timeout, until-at),
+		request: request{began: at, until: until, connectTimeout: l.options.renewalConnectTimeout()}}
 	isQuiet := at < r.quietUntil
 	alone := func() {
-		if isQuiet && own.isSkipped {
+		if isQuiet && op.isSkipped {
 			err = errLocked
 			return
 		}
-		r.isInDoubt = r.isInDoubt || own.isInDoubt
+		r.isInDoubt = r.isInDoubt || op.isInDoubt
 		ctx, cancel := context.WithTimeout(context.Background(), until-now())
 		defer cancel()
-		err = l.link.connections.call(ctx, own.demand, func(s *session) (err error) {
+		err = l.components.connections.call(ctx, op.request, func(s *session) (err error) {
 			released, err = r.send(ctx, s)
-			r.isInDoubt = r.isInDoubt || isUnanswered(err)
+			r.isInDoubt = r.isInDoubt || leavesInDoubt(err)
 			return err
 		})
 	}
-	if r.pause > 0 && !isQuiet { // a batch could not tell a lock from an error
+	if r.delay > 0 && !isQuiet { // a batch could not tell a lock from an error
 		alone()
-	} else if answer := l.link.batches.make(context.Background(), own, alone); answer != "" {
-		released, r.asked = answer, own.batch.server
+	} else if response := l.components.batches.submit(context.Background(), op, alone); response != "" {
+		released, r.responder = response, op.batch.server
 	}
 	if released == "true" || released == "1" {
-		r.answer = yes
+		r.response = yes
 	} else if err == nil && !r.isInDoubt {
-		r.answer = no
+		r.response = no
 	}
 	return err
 }
 
 // send spares the server's log an error for each request while the caller's own transaction is open.
 func (r *release) send(ctx context.Context, s *session) (string, error) {
-	r.asked = s.server
+	r.responder = s.server
 	if now() >= r.quietUntil || !s.server.May["lease_release_each"] {
-		return s.ask(ctx, r.patience, r.lease.releaseStatement(s.server, r.keep))
+		return s.execute(ctx, r.timeout, r.lease.releaseStatement(s.server, r.keep))
 	}
-	answers, err := s.ask(ctx, r.patience, r.lease.quietReleaseStatement(r.keep))
+	responses, err := s.execute(ctx, r.timeout, r.lease.quietReleaseStatement(r.keep))
 	if hasState(err, "42883", "42501") { // a pooler's session can have an older library, and a role can lose its rights
 		r.quietUntil, err = 0, errLocked
 	}
-	if strings.Contains(answers, "NULL") {
+	if strings.Contains(responses, "NULL") {
 		err = errLocked
 	}
-	return strconv.FormatBool(err == nil && !strings.Contains(answers, "0")), err
+	return strconv.FormatBool(err == nil && !strings.Contains(responses, "0")), err
 }

@@ -8,26 +8,26 @@ import "context"
 // Invariant: after a connection has failed or timed out, a connection of the Fallback is used only once it has responded.
 
 // borrow asks the pool for one connection, for the caller whose turn is the first by then.
-func (c *connections) borrow() {
-	ctx, cancel := context.WithTimeout(context.Background(), c.source.loginTime)
+func (c *connections) borrowForQueue() {
+	ctx, cancel := context.WithTimeout(context.Background(), c.source.connectTimeout)
 	defer cancel()
 	s, err := c.checkOut(ctx)
 	c.isBorrowing.Store(false)
 	if err != nil {
-		if !isShortage(err) {
+		if !isOutOfConnections(err) {
 			c.refuse(err)
 		}
 		return
 	}
-	if c.source.fallback != nil && c.refusal.Load() != nil {
-		c.source.fallback.noteRescue()
+	if c.source.policy != nil && c.lastFailure.Load() != nil {
+		c.source.policy.noteConnectFailure()
 	}
 	c.adopt(s)
 }
 
 // borrowSoon is for callers that have another way.
-func (c *connections) borrowSoon(ctx context.Context, p purpose) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, switchLimit)
+func (c *connections) tryBorrow(ctx context.Context, p purpose) (*session, error) {
+	ctx, cancel := context.WithTimeout(ctx, fallbackTimeout)
 	defer cancel()
 	s, err := c.checkOut(ctx)
 	if err == nil {
@@ -38,50 +38,50 @@ func (c *connections) borrowSoon(ctx context.Context, p purpose) (*session, erro
 
 // checkOut borrows a connection. One that does not respond counts as a shortage, so that the caller keeps trying.
 func (c *connections) checkOut(ctx context.Context) (*session, error) {
-	s, err := c.source.lend(ctx)
-	if err != nil || !c.distrustsPool() {
+	s, err := c.source.borrow(ctx)
+	if err != nil || !c.isPoolSuspect() {
 		return s, err
 	}
-	if _, err := s.ask(ctx, never, query("SELECT 1")); err != nil {
+	if _, err := s.execute(ctx, never, query("SELECT 1")); err != nil {
 		c.background.start(s.end)
-		return nil, notAsked{errPoolIsFull}
+		return nil, notSent{errPoolIsFull}
 	}
 	return s, nil
 }
 
 // distrustsPool returns whether the idle connections of the Fallback may all hang, as they do after some failovers.
-func (c *connections) distrustsPool() bool {
-	return c.source.fallback != nil && c.hasDoubtedWithin(scarceTime)
+func (c *connections) isPoolSuspect() bool {
+	return c.source.policy != nil && c.wasSuspectWithin(connectFailureWindow)
 }
 
 // rebalance runs every second while a session is idle, so it also runs in a process that only holds a lease.
 func (c *connections) rebalance() {
-	f := c.source.fallback
+	f := c.source.policy
 	if f == nil || c.isRetired.Load() {
 		return
 	}
 	if f.needsRecount() {
-		recount := startLook(headStart, c.recount)
+		recount := startCheck(headStart, c.recount)
 		c.lastRecount.Store(&recount)
 		return
 	}
-	kept, isFull := c.oldestIdle(), c.source.borrow.usage().isFull()
+	kept, isFull := c.oldestIdle(), c.source.pool.stats().isFull()
 	switch {
 	case kept == nil:
-	case kept.isBorrowed && (isFull || !f.isScarce() && !c.wasRefusedWithin(scarceTime)):
-		c.endLoan()
-	case kept.predatesTightLimit && !isFull && f.hasTightLimit() && f.isScarce():
-		c.startLoan()
+	case kept.isBorrowed && (isFull || !f.prefersPool() && !c.hasConnectFailedWithin(connectFailureWindow)):
+		c.switchToOwn()
+	case kept.predatesTightLimit && !isFull && f.hasTightLimit() && f.prefersPool():
+		c.switchToBorrowed()
 	}
 }
 
 func (c *connections) recount() {
-	s := c.take(newDemand(forCheck, usualTimes), false)
+	s := c.take(newRequest(forCheck, defaultTimeouts), false)
 	if s == nil {
 		return
 	}
 	idleSince := s.idleSince
-	_ = c.source.fallback.count(context.Background(), s) // after an error, the last count stays in force
+	_ = c.source.policy.count(context.Background(), s) // after an error, the last count stays in force
 	if c.tenures.Load() == 0 {
 		s.idleSince = idleSince // or the counts would keep an unused session open forever
 	}
@@ -89,23 +89,23 @@ func (c *connections) recount() {
 }
 
 // endLoan replaces the borrowed connection that is kept for the renewals, because the work may need the whole pool.
-func (c *connections) endLoan() {
-	s, err := c.logIn(context.Background(), demand{began: now(), until: never, login: tryLimit})
+func (c *connections) switchToOwn() {
+	s, err := c.connect(context.Background(), request{began: now(), until: never, connectTimeout: connectTimeout})
 	if err == nil {
-		s.isSpent = c.source.fallback.noteRole(s.server.Role) // another role could not renew the leases
+		s.mustDiscard = c.source.policy.noteRole(s.server.Role) // another role could not renew the leases
 		c.put(s)
 	}
 }
 
 // startLoan replaces the library's idle connections with a borrowed one, because the pools need their connection slots.
-func (c *connections) startLoan() {
-	ctx, cancel := context.WithTimeout(context.Background(), switchLimit)
+func (c *connections) switchToBorrowed() {
+	ctx, cancel := context.WithTimeout(context.Background(), fallbackTimeout)
 	defer cancel()
-	s, err := c.source.lend(ctx)
+	s, err := c.source.borrow(ctx)
 	if err != nil {
 		return
 	}
-	if s.identify(context.Background(), tryLimit) != nil || c.source.fallback.noteRole(s.server.Role) {
+	if s.identify(context.Background(), statementTimeout) != nil || c.source.policy.noteRole(s.server.Role) {
 		s.end()
 		return
 	}

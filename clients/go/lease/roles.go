@@ -12,25 +12,25 @@ import (
 type follower struct {
 	leases *Leases
 
-	mutex   sync.Mutex
-	seen    turnover
-	look    look
-	retired []*connections // of earlier roles
+	mutex           sync.Mutex
+	seen            turnover
+	backgroundCheck backgroundCheck
+	retired         []*connections // of earlier roles
 }
 
 // follow looks at the pool if that has opened or closed a connection. It does not wait for a full pool.
 func (f *follower) follow(ctx context.Context) {
-	pool := f.leases.source.borrow.usage()
+	pool := f.leases.source.pool.stats()
 	f.mutex.Lock()
-	if !f.look.isRunning() && pool.turnover != f.seen {
+	if !f.backgroundCheck.isRunning() && pool.turnover != f.seen {
 		f.beginLook(pool)
 	}
-	look := f.look
+	backgroundCheck := f.backgroundCheck
 	f.mutex.Unlock()
-	look.await(ctx)
+	backgroundCheck.await(ctx)
 }
 
-func (f *follower) beginLook(pool usage) {
+func (f *follower) beginLook(pool poolStats) {
 	c := f.leases.connections()
 	if !c.hasSessions() { // the next call borrows anyway, and only has to read its role
 		f.seen = pool.turnover
@@ -41,15 +41,15 @@ func (f *follower) beginLook(pool usage) {
 	if !f.hasRoomForRole(pool) {
 		return
 	}
-	timeout := switchLimit
+	timeout := fallbackTimeout
 	if pool.isFull() {
 		timeout = 0
 	}
-	f.look = startLook(timeout, func() { f.compareRoles(c) })
+	f.backgroundCheck = startCheck(timeout, func() { f.compareRoles(c) })
 }
 
 // hasRoomForRole returns whether the pool has a connection for each role, for a new one, and for the work.
-func (f *follower) hasRoomForRole(pool usage) bool {
+func (f *follower) hasRoomForRole(pool poolStats) bool {
 	var keeping []*connections
 	for _, c := range f.retired {
 		if c.hasSessions() {
@@ -66,9 +66,9 @@ func (f *follower) compareRoles(c *connections) {
 	first := c.first.Load()
 	isNew := role != "" && first != nil && role != first.Role
 	if isNew {
-		f.leases.followRole()
+		f.leases.switchRole()
 	}
-	seen := c.source.borrow.usage().turnover
+	seen := c.source.pool.stats().turnover
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
 	f.seen = seen
@@ -79,14 +79,14 @@ func (f *follower) compareRoles(c *connections) {
 
 // roleOfPool returns the role of a borrowed connection, or "" after any error.
 func (s *source) roleOfPool() string {
-	ctx, cancel := context.WithTimeout(context.Background(), tryLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
 	defer cancel()
-	borrowed, err := s.lend(ctx)
+	borrowed, err := s.borrow(ctx)
 	if err != nil {
 		return ""
 	}
 	defer borrowed.end()
-	if borrowed.identify(ctx, tryLimit) != nil {
+	if borrowed.identify(ctx, statementTimeout) != nil {
 		return ""
 	}
 	return borrowed.server.Role

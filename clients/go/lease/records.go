@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	recordLimit = time.Hour       // for the record of an outcome
-	blockLimit  = 2 * time.Second // for a record that may wait for a lock
-	lockedTime  = time.Second / 2 // until the next request for a record that has met a lock
+	recordTimeout       = time.Hour       // for the record of an outcome
+	recordLockTimeout   = 2 * time.Second // for a record that may wait for a lock
+	recordRetryInterval = time.Second / 2 // until the next request for a record that has met a lock
 )
 
 // A recorder keeps the records of many runs from using up the connections while the table of the runs is locked.
 type recorder struct {
 	lockedUntil atomic.Int64  // the instant until which no record waits for a lock
-	turn        chan struct{} // lets one record at a time ask again
+	retrySlot   chan struct{} // lets one record at a time ask again
 }
 
-func newRecorder() *recorder { return &recorder{turn: make(chan struct{}, 1)} }
+func newRecorder() *recorder { return &recorder{retrySlot: make(chan struct{}, 1)} }
 
 func (r *recorder) isLocked() bool { return now() < instant(r.lockedUntil.Load()) }
-func (r *recorder) noteLock()      { r.lockedUntil.Store(int64(now() + 2*blockLimit)) }
+func (r *recorder) noteLock()      { r.lockedUntil.Store(int64(now() + 2*recordLockTimeout)) }
 
 // A record writes the outcome of a run, while the lease is still renewed.
 //
@@ -33,7 +33,7 @@ type record struct {
 	*Lease
 	failure any // the detail, or nil for a success
 
-	isRepeat, isInDoubt, hasWaited bool
+	isRetry, isInDoubt, hasWaited bool
 }
 
 // recordSuccess does nothing after Finish, because only the commit of its transaction then makes the run a success.
@@ -41,7 +41,7 @@ func (l *Lease) recordSuccess() error {
 	if !l.hasOpenRun() {
 		return nil
 	}
-	return l.record(nil, recordLimit)
+	return l.record(nil, recordTimeout)
 }
 
 func detailOf(failure error) string {
@@ -59,7 +59,7 @@ func (l *Lease) recordFailure(detail string, timeout time.Duration) error {
 // record tries until the timeout, the expiry of the lease or Shutdown, but for 5 seconds in any case.
 func (l *Lease) record(failure any, timeout time.Duration) error {
 	r, began := &record{Lease: l, failure: failure}, now()
-	return l.persist("record the run of", func() instant {
+	return l.retryForRun("record the run of", func() instant {
 		if l.leases.isClosed.Load() {
 			return began
 		}
@@ -69,53 +69,53 @@ func (l *Lease) record(failure any, timeout time.Duration) error {
 
 // write asks until the record meets no lock, or until the deadline.
 func (r *record) write(deadline func() instant) error {
-	err := r.ask(deadline())
+	err := r.attempt(deadline())
 	if r.isFinished.Load() && hasState(err, "55P03") { // the transaction of Finish is still open, and decides
 		return nil
 	}
 	for hasState(err, "55P03") && now() < deadline() {
 		if !r.hasWaited {
 			r.hasWaited = true
-			r.leases.log.sayRarely("record", fmt.Errorf("the record of the run of lease %s waits for a lock; the lease is renewed meanwhile", title(r.Names)))
+			r.leases.log.warnThrottled("record", fmt.Errorf("the record of the run of lease %s waits for a lock; the lease is renewed meanwhile", quoteNames(r.Names)))
 		}
-		err = r.askInTurn(deadline, err)
+		err = r.retryInSlot(deadline, err)
 	}
 	return err
 }
 
 // askInTurn returns the error of the lock if it has got no turn. The turn includes the pause after a lock.
-func (r *record) askInTurn(deadline func() instant, lock error) error {
-	turn, timer := r.link.recorder.turn, time.NewTimer(lockedTime)
+func (r *record) retryInSlot(deadline func() instant, lockErr error) error {
+	retrySlot, timer := r.components.recorder.retrySlot, time.NewTimer(recordRetryInterval)
 	defer timer.Stop()
 	select {
-	case turn <- struct{}{}:
-		defer func() { <-turn }()
+	case retrySlot <- struct{}{}:
+		defer func() { <-retrySlot }()
 	case <-timer.C:
-		return lock
+		return lockErr
 	}
-	err := r.ask(max(deadline(), now()+blockLimit))
+	err := r.attempt(max(deadline(), now()+recordLockTimeout))
 	if hasState(err, "55P03") {
-		time.Sleep(lockedTime)
+		time.Sleep(recordRetryInterval)
 	}
 	return err
 }
 
-func (r *record) ask(until instant) error {
-	recorder, d := r.link.recorder, newDemand(forRecord, r.options.times)
-	if r.isRepeat || r.isFinished.Load() || recorder.isLocked() {
-		d = newDemand(forRepeat, r.options.times)
+func (r *record) attempt(until instant) error {
+	recorder, req := r.components.recorder, newRequest(forRecord, r.options.timeouts)
+	if r.isRetry || r.isFinished.Load() || recorder.isLocked() {
+		req = newRequest(forRetry, r.options.timeouts)
 	}
-	defer func() { r.isRepeat = true }()
-	return r.callUntil(until, d, func(ctx context.Context, s *session) error {
-		statement, patience := r.finishStatement(r.failure), blockLimit
-		if !s.mayBlock || r.isRepeat || recorder.isLocked() {
-			statement.text, patience = statement.text+withoutWaiting, never
+	defer func() { r.isRetry = true }()
+	return r.callUntil(until, req, func(ctx context.Context, s *session) error {
+		statement, timeout := r.finishStatement(r.failure), recordLockTimeout
+		if !s.mayBlock || r.isRetry || recorder.isLocked() {
+			statement.text, timeout = statement.text+withoutWaiting, never
 		}
-		_, err := s.ask(ctx, patience, statement)
-		if isSilence(err) || hasState(err, "55P03") && !r.isFinished.Load() {
+		_, err := s.execute(ctx, timeout, statement)
+		if isUnresponsive(err) || hasState(err, "55P03") && !r.isFinished.Load() {
 			recorder.noteLock()
 		}
-		r.isRepeat, r.isInDoubt = true, r.isInDoubt || isUnanswered(err)
+		r.isRetry, r.isInDoubt = true, r.isInDoubt || leavesInDoubt(err)
 		return r.interpret(ctx, s, err)
 	})
 }
@@ -127,9 +127,9 @@ func (r *record) interpret(ctx context.Context, s *session, err error) error {
 		return nil
 	}
 	if r.failure == nil && (hasOutcome || hasState(err, "LEASE") && r.isInDoubt) {
-		isRecorded, trouble := s.ask(ctx, never, r.succeededStatement())
-		if trouble != nil || isRecorded == "true" {
-			return trouble
+		isRecorded, checkErr := s.execute(ctx, never, r.succeededStatement())
+		if checkErr != nil || isRecorded == "true" {
+			return checkErr
 		}
 	}
 	return err
@@ -141,9 +141,9 @@ func (l *Lease) checkFinish() error {
 	if !l.isFinished.Load() {
 		return nil
 	}
-	isRecorded, _ := l.link.connections.ask(context.Background(), forCall, l.options.times, l.succeededStatement())
+	isRecorded, _ := l.components.connections.execute(context.Background(), forCall, l.options.timeouts, l.succeededStatement())
 	if isRecorded == "false" {
-		return fmt.Errorf("the run of lease %s is no success: the transaction of Finish has not committed", title(l.Names))
+		return fmt.Errorf("the run of lease %s is no success: the transaction of Finish has not committed", quoteNames(l.Names))
 	}
 	return nil
 }

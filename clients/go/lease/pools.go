@@ -8,7 +8,7 @@ import (
 )
 
 // A usage describes a pool of the application at one moment.
-type usage struct {
+type poolStats struct {
 	size, inUse int
 	turnover
 }
@@ -19,22 +19,22 @@ type turnover struct {
 	opened int64
 }
 
-func (u usage) isFull() bool { return u.inUse >= u.size }
+func (u poolStats) isFull() bool { return u.inUse >= u.size }
 
 // waits returns how many connections the waits may borrow.
-func (u usage) waits() int {
+func (u poolStats) waits() int {
 	if u.size == noLimit {
 		return 1
 	}
 	return u.size / 4
 }
 
-func unknownUsage() usage { return usage{size: noLimit} }
+func unknownStats() poolStats { return poolStats{size: noLimit} }
 
-func usageOfDB(db *sql.DB) usage {
+func statsOfDB(db *sql.DB) poolStats {
 	stats := db.Stats()
 	closed := stats.MaxIdleClosed + stats.MaxIdleTimeClosed + stats.MaxLifetimeClosed
-	found := usage{stats.MaxOpenConnections, stats.InUse, turnover{stats.OpenConnections, int64(stats.OpenConnections) + closed}}
+	found := poolStats{stats.MaxOpenConnections, stats.InUse, turnover{stats.OpenConnections, int64(stats.OpenConnections) + closed}}
 	if found.size == 0 {
 		found.size = noLimit
 	}
@@ -63,7 +63,7 @@ func pgxpoolOf(connector reflect.Value) reflect.Value {
 func hasCheckoutHook(connector reflect.Value) bool {
 	hooks := []reflect.Value{privateOfPgx(connector, "ResetSession")}
 	if pool := pgxpoolOf(connector); pool.IsValid() {
-		config := get(pool.Interface(), "Config")
+		config := callMethods(pool.Interface(), "Config")
 		hooks = append(hooks, field(config, "BeforeAcquire"), field(config, "PrepareConn"))
 	}
 	for _, hook := range hooks {
@@ -78,18 +78,18 @@ func hasCheckoutHook(connector reflect.Value) bool {
 }
 
 // usageOfPgxpool returns a function that asks the pool behind a connector of stdlib.GetPoolConnector, or nil.
-func usageOfPgxpool(connector reflect.Value) func() usage {
+func statsOfPgxpool(connector reflect.Value) func() poolStats {
 	pool := pgxpoolOf(connector)
 	if !pool.IsValid() {
 		return nil
 	}
-	if _, hasStat := get(pool.Interface(), "Stat").(pgxpoolStat); !hasStat {
+	if _, hasStat := callMethods(pool.Interface(), "Stat").(pgxpoolStat); !hasStat {
 		return nil
 	}
 	stat := pool.MethodByName("Stat")
-	return func() usage {
+	return func() poolStats {
 		read := stat.Call(nil)[0].Interface().(pgxpoolStat)
 		open := int(read.TotalConns())
-		return usage{int(read.MaxConns()), open - int(read.IdleConns()), turnover{open, read.NewConnsCount()}}
+		return poolStats{int(read.MaxConns()), open - int(read.IdleConns()), turnover{open, read.NewConnsCount()}}
 	}
 }

@@ -6,6 +6,6 @@ import "time"
 
 // Numbers lets the conformance probe compare the times for a ttl with those of the other libraries.
 func Numbers(ttl time.Duration) []time.Duration {
-	t := timesFor(ttl)
-	return []time.Duration{t.grace, t.margin(), t.renewal(), t.patience(), t.connect()}
+	t := timeoutsFor(ttl)
+	return []time.Duration{t.grace, t.margin(), t.renewalInterval(), t.renewalTimeout(), t.renewalConnectTimeout()}
 }

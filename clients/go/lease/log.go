@@ -1,0 +1,57 @@
+package lease
+
+import (
+	"fmt"
+	"sync"
+	"time"
+)
+
+const logSummaryInterval = 5 * time.Second
+
+// A logger writes in the background, because standard error may be blocked.
+type logger struct {
+	lines mailbox[string]
+
+	mutex  sync.Mutex
+	topics map[string]*throttled // by topic
+}
+
+// A flood counts the messages that are held back.
+type throttled struct {
+	count int
+	last  error
+}
+
+func newLogger(write func(string), background *tasks) *logger {
+	return &logger{lines: mailbox[string]{deliver: write, background: background}, topics: make(map[string]*throttled)}
+}
+
+func (l *logger) warn(message string) { l.lines.post(message) }
+
+// sayRarely writes the first message about a topic at once. One more line sums up those that follow within the pause.
+func (l *logger) warnThrottled(topic string, message error) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if t := l.topics[topic]; t != nil {
+		t.count, t.last = t.count+1, message
+		return
+	}
+	l.warn(message.Error())
+	l.topics[topic] = new(throttled)
+	if len(l.topics) == 1 {
+		time.AfterFunc(logSummaryInterval, l.flush)
+	}
+}
+
+func (l *logger) flush() {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	for topic, t := range l.topics {
+		delete(l.topics, topic)
+		if t.count == 1 {
+			l.warn(t.last.Error())
+		} else if t.count > 1 {
+			l.warn(fmt.Sprintf("%v (and %d more like it)", t.last, t.count-1))
+		}
+	}
+}
