@@ -200,7 +200,7 @@ func (a *acquisition) retry(step func() error) error {
 		if leavesInDoubt(err) && at-began > time.Second {
 			outage.since = 0 // the server was there until now
 		}
-		retryAt := outage.add("acquire", a.Lease, err, time.Second/2, 30*time.Second)
+		retryAt := outage.add("acquire", a.Lease, err, acquireBackoff)
 		if at < a.until && a.until < retryAt {
 			retryAt = a.until
 		}

@@ -8,10 +8,7 @@ import (
 	"time"
 )
 
-const (
-	maxBatchSize  = 64                    // a transaction's usual share of the lock table
-	maxBatchDelay = 20 * time.Millisecond // then a statement no longer holds back the next one
-)
+const maxBatchSize = 64 // a transaction's usual share of the lock table
 
 // batches sends the tries and releases that arrive during a statement as the next one, with one commit.
 // Invariant: a call gets the answer that it would have got alone, or it then asks alone.
@@ -149,7 +146,7 @@ func (b *batches) send(next, before *batch, req request) {
 		}
 		// A pooler's session can have an older library, and a role can lose its rights.
 		if !s.server.supportsBatches() || hasState(next.err, "42883", "42501") {
-			b.unbatchedUntil.Store(int64(now() + time.Minute))
+			b.unbatchedUntil.Store(int64(now() + batchRetryInterval))
 		}
 		return nil
 	})

@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// Timers stand still while the machine is suspended. So no single wait is longer than this.
-const maxSleep = time.Second
-
 // inASecond lets an alarm ring at the latest after longestSleep.
 const afterMaxSleep = never - 1
 

@@ -8,9 +8,6 @@ import (
 
 // This file gets new sessions for connections. It decides between a login and the application's pool.
 
-// headStart is the time that a distrusted pool or a recount gets to provide a session, before a login competes with it.
-const headStart = time.Second / 5
-
 // A refusal tells that the server had no room for a connection. Beside a Fallback, it tells of any login that failed.
 type connectFailure struct {
 	err error
@@ -51,7 +48,7 @@ func (c *connections) openPreferringPool(ctx context.Context, req request) (*ses
 		}
 	case pool.isFull():
 	case c.isUrgent(req): // after a failed login, the pool has been asked already
-		return c.connectOrQueue(ctx, req, !c.hasConnectFailedWithin(slowConnectRetryInterval))
+		return c.connectOrQueue(ctx, req, !c.hasConnectFailedWithin(tightConnectRetryInterval))
 	default:
 		if s, err := c.tryBorrow(ctx, req.purpose); err == nil {
 			return s, nil
@@ -171,7 +168,7 @@ func (c *connections) reasonNotToConnect(req request) error {
 			return last.err
 		}
 		if c.source.prefersPool() {
-			delay = slowConnectRetryInterval
+			delay = tightConnectRetryInterval
 		}
 	}
 	if now()-last.at < delay {

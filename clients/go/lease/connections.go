@@ -6,8 +6,6 @@ import (
 	"time"
 )
 
-const connectRetryInterval = time.Second / 2 // then a call without a session takes that of a wait, and may log in again
-
 // connections lends sessions to calls, waits and the renewer. It opens its own if it can, and else borrows.
 // Invariant: a caller without a session fails after the source's patience, counted from the last answer to any call.
 type connections struct {

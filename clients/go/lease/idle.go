@@ -6,11 +6,7 @@ import (
 	"time"
 )
 
-const (
-	idleTimeout       = time.Minute      // then a session is closed, or doubted if a tenure needs it
-	unusedIdleTimeout = 10 * time.Second // the same while there is no tenure
-	spareIdle         = 5                // idle sessions for the renewer and for waits, beside those for calls
-)
+const spareIdle = 5 // idle sessions for the renewer and for waits, beside those for calls
 
 // The stock keeps the idle sessions, and passes them on to callers that can get no other.
 //

@@ -6,8 +6,6 @@ import (
 	"time"
 )
 
-const logSummaryInterval = 5 * time.Second
-
 // A logger writes in the background, because standard error may be blocked.
 type logger struct {
 	lines mailbox[string]

@@ -9,13 +9,7 @@ import (
 	"time"
 )
 
-const (
-	fallbackTimeout          = time.Second // for a login or a loan, before the other one is tried
-	connectFailureWindow     = time.Minute
-	recountInterval          = 10 * time.Second // until the connections under a CONNECTION LIMIT are counted again
-	slowConnectRetryInterval = 5 * time.Second  // until the next login, while connections are scarce
-	noLimit                  = math.MaxInt
-)
+const noLimit = math.MaxInt
 
 // A fallback is the application's pool beside the library's own connections. It tells when connections are scarce, so
 // that an own one could take the place of one of the pool. It also notices when the pool gets another role.
@@ -48,7 +42,7 @@ func (f *policy) follow(ctx context.Context) {
 	pool, mayBorrow := f.source.pool.stats(), !f.source.pool.hasHook || f.prefersPool()
 	isBlocked := mayBorrow && pool.isFull()
 	f.mutex.Lock()
-	isOutdated := f.role != "" && now()-f.readAt > connectFailureWindow && !isBlocked
+	isOutdated := f.role != "" && now()-f.readAt > limitCheckInterval && !isBlocked
 	if !f.backgroundCheck.isRunning() && (pool.turnover != f.seen || isOutdated) {
 		var timeout time.Duration
 		if !isBlocked {
@@ -246,5 +240,5 @@ func (f *policy) leavesNoRoom() bool {
 	pool := f.source.pool.stats()
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
-	return pool.isFull() && f.limit <= pool.size && now()-f.readAt <= connectFailureWindow
+	return pool.isFull() && f.limit <= pool.size && now()-f.readAt <= limitCheckInterval
 }

@@ -8,12 +8,6 @@ import (
 	"time"
 )
 
-const (
-	recordTimeout       = time.Hour       // for the record of an outcome
-	recordLockTimeout   = 2 * time.Second // for a record that may wait for a lock
-	recordRetryInterval = time.Second / 2 // until the next request for a record that has met a lock
-)
-
 // A recorder keeps the records of many runs from using up the connections while the table of the runs is locked.
 type recorder struct {
 	lockedUntil atomic.Int64  // the instant until which no record waits for a lock

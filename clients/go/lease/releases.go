@@ -191,16 +191,16 @@ func (r *release) retry(at, until, atLockUntil instant) (isOver bool) {
 		case err == nil:
 			return true
 		case hasState(err, "55P03"):
-			r.delay = clamp(2*r.delay, 30*time.Millisecond, time.Second/2)
+			r.delay = fenceBackoff.clamp(2 * r.delay)
 			if err == errLocked {
-				r.delay = clamp((now()-began)/4, 5*time.Millisecond, time.Second/2)
+				r.delay = quietFenceBackoff.clamp((now() - began) / 4)
 			}
 			if now()+r.delay > atLockUntil {
 				return false
 			}
 			time.Sleep(r.delay)
 		default:
-			retryAt := r.outage.add("release", l, err, time.Second/2, releaseTimeout)
+			retryAt := r.outage.add("release", l, err, releaseBackoff)
 			if isPermanent(err) || isAccessDenied(err) || l.leases.isClosed.Load() && retryAt-r.outage.since > releaseTimeout {
 				return true
 			}

@@ -8,12 +8,7 @@ import (
 	"time"
 )
 
-const (
-	maxRenewalSize        = 250
-	lockedRenewalInterval = time.Second / 5  // until a lease whose row was locked is asked for again
-	renewalDrainTimeout   = time.Second / 10 // for which a release waits for a request with its lease
-	replanInterval        = time.Second / 20 // after which the renewer looks again which leases are most urgent
-)
+const maxRenewalSize = 250
 
 var errPostponed = errors.New("its row is locked, or the server refuses its ttl")
 
@@ -221,7 +216,7 @@ func (r *renewer) fail(q *renewalRequest, err error) {
 		l.noteRenewalError(err)
 	}
 	r.current, r.lastLatency = nil, now()-q.began
-	r.resumeAt = r.outage.add("renew", q.first, err, time.Second/5, r.shortest.ttl/10)
+	r.resumeAt = r.outage.add("renew", q.first, err, r.shortest.renewalBackoff())
 }
 
 // send renews as many of the leases as one statement can, and returns the others.
@@ -246,7 +241,7 @@ func (r *renewer) send(ctx context.Context, s *session, q *renewalRequest, due [
 	results, err := renew(ctx, s, leases)
 	r.mutex.Lock()
 	if hasState(err, "42883", "42501") { // a pooler's session has the library of 1.1, or the role has only the older rights
-		r.unbatchedUntil = q.began + time.Minute
+		r.unbatchedUntil = q.began + batchRetryInterval
 	}
 	for i, verdict := range results {
 		if n := r.held[leases[i]]; n != nil && n.sent <= q.began && n.due != never {

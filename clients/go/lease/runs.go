@@ -142,7 +142,7 @@ func (l *Lease) hasOpenRun() bool { return l.RunAttempt > 0 && !l.isFinished.Loa
 
 // persist repeats a start or record during an outage until the limit, which can move. It tries for 5 seconds in any case.
 func (l *Lease) retryForRun(action string, until func() instant, attempt func(deadline func() instant) error) error {
-	earliest := now() + releaseTimeout
+	earliest := now() + minRunTimeout
 	deadline := func() instant { return max(until(), earliest) }
 	var outage outage
 	for {
@@ -153,7 +153,7 @@ func (l *Lease) retryForRun(action string, until func() instant, attempt func(de
 		if hasState(err, "LEASE") {
 			return &lossError{l.Names, oneLine(err), err}
 		}
-		retryAt := outage.add(action, l, err, time.Second/2, time.Second)
+		retryAt := outage.add(action, l, err, runBackoff)
 		if isPermanentForRun(err) || retryAt >= deadline() {
 			return fmt.Errorf("could not %s lease %s: %w", action, quoteNames(l.Names), detailedError{err})
 		}
@@ -169,7 +169,7 @@ func (l *Lease) callUntil(until instant, req request, call func(context.Context,
 	ctx, cancel := context.WithTimeout(context.Background(), until-now())
 	defer cancel()
 	return l.components.connections.call(ctx, req, func(s *session) error {
-		statementCtx, end := context.WithTimeout(ctx, clamp(l.options.renewalInterval(), 2*time.Second, statementTimeout))
+		statementCtx, end := context.WithTimeout(ctx, l.options.runTimeout())
 		defer end()
 		return call(statementCtx, s)
 	})

@@ -100,7 +100,7 @@ func (s *session) execute(ctx context.Context, timeout time.Duration, statement 
 	if s.server != nil {
 		statement = statement.in(s.server.Schema, inlines)
 	}
-	for delay := time.Duration(0); ; delay = clamp(2*delay, time.Millisecond/4, pollInterval/10) {
+	for delay := time.Duration(0); ; delay = serializationBackoff.clamp(2 * delay) {
 		if s.pgx != nil && s.pgx.unprepared != nil {
 			response, err = s.executePgx(ctx, statement)
 		} else {

@@ -5,31 +5,123 @@ import (
 	"time"
 )
 
-// Time limits
+// This file has all timeouts of the library. doc/internals/libraries.md explains those that all languages share.
+
+// These apply to acquiring a lease.
 const (
-	statementTimeout       = 10 * time.Second // for an answer of the server
-	inDoubtTimeout         = 5 * time.Second  // to learn whether a try got the lease, after its answer was lost
-	waitSlack              = 5 * time.Second  // for the answer to a wait, after the end of the wait
-	cancelTimeout          = 2 * time.Second  // for the answer to a request that was given up
-	releaseTimeout         = 5 * time.Second
-	closeTimeout           = 5 * time.Second
-	connectTimeout         = 10 * time.Second
-	lostReleaseTimeout     = time.Second      // for the release after a loss
-	commitTimeout          = time.Second      // for the commit of a fenced transaction, after the driver shows its end
-	deadlockWarningDelay   = 10 * time.Second // until a holder that waits for another lease is warned
-	fenceTimeout           = time.Second / 5  // until a release that waits for a fence moves to the background
-	deadlineCleanupTimeout = time.Second / 20 // after the caller's deadline, until the cleanup of an acquisition moves to the background
-	cancelCleanupTimeout   = time.Second / 4  // the same after a cancellation, which often comes just before the process exits
-	rollbackTimeout        = time.Second / 20 // for database/sql to notice that the context of a transaction has ended
+	inDoubtTimeout         = 5 * time.Second  // An attempt in doubt is retried this long after the wait, or for one TTL if that is shorter.
+	waitSlack              = 5 * time.Second  // The response to lease_acquire may arrive this long after the end of the wait.
+	pollInterval           = time.Second / 10 // This paces a waiter that has no connection.
+	waitRetryInterval      = 3 * time.Second  // A waiter that got no connection polls this long before it requests one again.
+	minWaitCheckInterval   = 5 * time.Second  // A waiter checks once per TTL, but no more often than this, that the server still knows it.
+	maxWaitCheckInterval   = 30 * time.Second // It checks at least this often.
+	deadlockWarningDelay   = 10 * time.Second // A holder that waits this long for another lease may be deadlocked.
+	cancelTimeout          = 2 * time.Second  // A cancelled attempt may still be granted, so its response is awaited this long.
+	deadlineCleanupTimeout = time.Second / 20 // After the caller's deadline, the cleanup moves to the background this soon.
+	cancelCleanupTimeout   = time.Second / 4  // It gets longer after a cancellation, because the process is often about to exit.
+	maxBatchDelay          = time.Second / 50 // A slow statement holds back the next batch for no longer than this.
 )
 
-// An instant is a time on a clock that cannot be set.
+// These apply to renewing, recording and releasing.
+const (
+	lockedRenewalInterval = time.Second / 5  // A renewal that skipped a locked row is retried after this.
+	replanInterval        = time.Second / 20 // A busy renewer sorts the leases by urgency this often.
+	renewalDrainTimeout   = time.Second / 10 // A release waits this long for a renewal of its lease that is in flight.
+	recordTimeout         = time.Hour        // VACUUM FULL can lock the table of runs, and a success must not be lost.
+	minRunTimeout         = 5 * time.Second  // The start and the record of a run are retried for at least this long.
+	recordLockTimeout     = 2 * time.Second  // A record waits this long for a lock on the server.
+	recordRetryInterval   = time.Second / 2  // This paces the records while the table of runs is locked.
+	releaseTimeout        = 5 * time.Second  // The caller should not wait long for a lease that expires anyway.
+	lostReleaseTimeout    = time.Second      // After a loss, the server is probably unreachable.
+	fenceTimeout          = time.Second / 5  // The fence that blocks a release may belong to the caller.
+	commitTimeout         = time.Second      // A transaction can keep its fence this long after the driver shows it as ended.
+	rollbackTimeout       = time.Second / 20 // database/sql gets this long to notice that the context of a transaction has ended.
+	closeTimeout          = 5 * time.Second  // An exiting process gives its releases a chance to finish.
+)
+
+// These apply to connections.
+const (
+	statementTimeout          = 10 * time.Second // This applies to statements whose timeout does not depend on a TTL.
+	connectTimeout            = 10 * time.Second // This applies while nothing is held, so nothing can expire.
+	connectRetryInterval      = time.Second / 2  // A call without a connection then takes that of a waiter, or connects again.
+	tightConnectRetryInterval = 5 * time.Second  // While the library prefers the pool, it waits this long after a failure to connect.
+	fallbackTimeout           = time.Second      // After this, the library borrows instead of connecting, or the reverse.
+	headStart                 = time.Second / 5  // A suspect pool or a recount gets this long to provide a session before the library connects.
+	connectFailureWindow      = time.Minute      // After connecting failed or was slow, the library borrows for this long.
+	limitCheckInterval        = time.Minute      // A call reads the CONNECTION LIMIT again after this.
+	recountInterval           = 10 * time.Second // Under a limit, an idle session counts the open connections this often.
+	idleTimeout               = time.Minute      // An idle session is then closed, or becomes suspect if a tenure needs it.
+	unusedIdleTimeout         = 10 * time.Second // An idle session is closed this soon while nothing is held or awaited.
+	batchRetryInterval        = time.Minute      // If the server lacks the batch functions, the library tries them again after this.
+)
+
+const (
+	maxSleep           = time.Second     // Timers stop while the machine is suspended, so no single sleep is longer.
+	logSummaryInterval = 5 * time.Second // Repeated log messages are summarized after this.
+)
+
+// A backoff is the range of the delay between two attempts.
+type backoff struct{ min, max time.Duration }
+
+func (b backoff) clamp(delay time.Duration) time.Duration { return clamp(delay, b.min, b.max) }
+
+var (
+	acquireBackoff       = backoff{time.Second / 2, 30 * time.Second}
+	runBackoff           = backoff{time.Second / 2, time.Second}
+	releaseBackoff       = backoff{time.Second / 2, releaseTimeout}
+	fenceBackoff         = backoff{30 * time.Millisecond, time.Second / 2} // Each attempt leaves an error in the server's log.
+	quietFenceBackoff    = backoff{5 * time.Millisecond, time.Second / 2}  // Quiet attempts leave none, so they can be more frequent.
+	serializationBackoff = backoff{time.Millisecond / 4, 10 * time.Millisecond}
+)
+
+// timeouts derives the values that depend on the TTL. They are the same in leasectl and in all client libraries.
+type timeouts struct {
+	ttl   time.Duration
+	grace time.Duration // The application has this long to stop after a loss.
+}
+
+// defaultTimeouts are for statements that belong to no single lease.
+var defaultTimeouts = timeoutsFor(time.Minute)
+
+// timeoutsFor returns the timeouts with the default grace.
+func timeoutsFor(ttl time.Duration) timeouts { return timeouts{ttl, min(ttl/4, 2*time.Second)} }
+
+// margin allows for timers that fire late, and for clocks that drift.
+func (t timeouts) margin() time.Duration { return clamp(t.ttl/50, 20*time.Millisecond, time.Second/2) }
+
+// usable is the time from a renewal until the lease counts as lost, unless another renewal succeeds.
+func (t timeouts) usable() time.Duration { return t.ttl - t.margin() - t.grace }
+
+// renewalInterval lets one renewal fail without harm.
+func (t timeouts) renewalInterval() time.Duration { return t.ttl / 3 }
+
+// renewalTimeout leaves time to retry a renewal on another connection.
+func (t timeouts) renewalTimeout() time.Duration { return t.ttl / 6 }
+
+// renewalBackoff paces the renewals during an outage.
+func (t timeouts) renewalBackoff() backoff { return backoff{time.Second / 5, t.ttl / 10} }
+
+// attemptTimeout applies to an attempt or a hand-over, because a later response would be of no use.
+func (t timeouts) attemptTimeout() time.Duration { return min(t.ttl, statementTimeout) }
+
+// runTimeout applies to one statement that starts or records a run.
+func (t timeouts) runTimeout() time.Duration { return clamp(t.ttl/3, 2*time.Second, statementTimeout) }
+
+// renewalConnectTimeout is the timeout for connecting to one host while a lease is held.
+func (t timeouts) renewalConnectTimeout() time.Duration { return connectTimeoutFor(t.renewalTimeout()) }
+
+// connectTimeoutFor rounds a timeout up to the whole seconds that the drivers accept as connect_timeout.
+func connectTimeoutFor(timeout time.Duration) time.Duration {
+	return clamp((timeout + time.Second - 1).Truncate(time.Second), 2*time.Second, connectTimeout)
+}
+
+// An instant is a point in time on a monotonic clock.
 type instant = time.Duration
 
-// never is later than each other instant.
+// never is later than every other instant. As a timeout, it means that there is none.
 const never instant = math.MaxInt64
 
-// add returns the instant that comes so much later.
+// add returns from+wait, or never if that would overflow.
 func add(from instant, wait time.Duration) instant {
 	if wait > never-from {
 		return never
@@ -37,41 +129,7 @@ func add(from instant, wait time.Duration) instant {
 	return from + wait
 }
 
-// times are the same in leasectl and in all client libraries.
-type timeouts struct {
-	ttl   time.Duration
-	grace time.Duration // from the loss until the current step of the work should have ended
-}
-
-// usualTimes are for statements that belong to no single lease.
-var defaultTimeouts = timeoutsFor(time.Minute)
-
-// timesFor returns the times with the default grace.
-func timeoutsFor(ttl time.Duration) timeouts { return timeouts{ttl, min(ttl/4, 2*time.Second)} }
-
-// margin is for a scheduler that is late, and for clocks that run at different rates.
-func (t timeouts) margin() time.Duration { return clamp(t.ttl/50, 20*time.Millisecond, time.Second/2) }
-
-// usable is the time from a renewal until the lease counts as lost, if no other renewal succeeds.
-func (t timeouts) usable() time.Duration { return t.ttl - t.margin() - t.grace }
-
-// renewal is the time from one renewal to the next.
-func (t timeouts) renewalInterval() time.Duration { return t.ttl / 3 }
-
-// patience is how long the answer to a renewal may take. Then the renewer asks over another connection.
-func (t timeouts) renewalTimeout() time.Duration { return t.ttl / 6 }
-
-// answer is how long the answer to a try or a hand-over may take.
-func (t timeouts) attemptTimeout() time.Duration { return min(t.ttl, statementTimeout) }
-
-// connect is the time limit for a connection to one host, in whole seconds.
-func (t timeouts) renewalConnectTimeout() time.Duration { return connectTimeoutFor(t.renewalTimeout()) }
-
-func connectTimeoutFor(timeout time.Duration) time.Duration {
-	return clamp((timeout + time.Second - 1).Truncate(time.Second), 2*time.Second, statementTimeout)
-}
-
-// Go has min and max only since version 1.21.
+// min and max are built in only since Go 1.21.
 func min(a, b time.Duration) time.Duration {
 	if a < b {
 		return a
@@ -86,5 +144,5 @@ func max(a, b time.Duration) time.Duration {
 	return b
 }
 
-// clamp keeps a duration between two limits. If they conflict, the lower one counts.
+// clamp keeps a duration between two bounds. If they conflict, the lower one wins.
 func clamp(duration, least, most time.Duration) time.Duration { return max(least, min(duration, most)) }

@@ -10,11 +10,7 @@ import (
 	"time"
 )
 
-const (
-	pollInterval      = time.Second / 10
-	waitRetryInterval = 3 * time.Second // then a waiter that had no connection asks for one again
-	defaultMaxWaits   = 4
-)
+const defaultMaxWaits = 4
 
 const pollingMessage = "further awaited names get no connection: they are tried every 0.1 s, " +
 	"without a place in the server's queue; the setting lease.Waits allows more waits on the server"
@@ -205,8 +201,7 @@ func (a *acquisition) supervise(statementCtx context.Context, end func(), s *ses
 
 // checkWait ends a wait that the server does not know any more, because pgx and poolers notice very late that a server has vanished.
 func (l *Lease) checkWait(statementCtx context.Context, end func()) {
-	const soon = 5 * time.Second
-	interval := clamp(l.options.ttl, soon, 30*time.Second)
+	interval := clamp(l.options.ttl, minWaitCheckInterval, maxWaitCheckInterval)
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	for {
@@ -215,10 +210,10 @@ func (l *Lease) checkWait(statementCtx context.Context, end func()) {
 			return
 		case <-timer.C:
 		}
-		mayWait, err := l.components.connections.execute(context.Background(), forCheck, timeoutsFor(soon), l.mayWaitStatement())
+		mayWait, err := l.components.connections.execute(context.Background(), forCheck, timeoutsFor(minWaitCheckInterval), l.mayWaitStatement())
 		switch {
 		case err != nil:
-			timer.Reset(soon)
+			timer.Reset(minWaitCheckInterval)
 		case mayWait == "false":
 			end()
 		default:
