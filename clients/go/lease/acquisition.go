@@ -93,9 +93,9 @@ func (a *acquisition) obtainOrAbandon() error {
 
 // undo releases whatever the server may have granted.
 func (a *acquisition) releaseIfGranted() {
-	r := release{lease: a.Lease, limit: releaseTimeout, expiry: add(now(), max(a.options.ttl, releaseTimeout))}
+	r := release{lease: a.Lease, timeout: releaseTimeout, expiry: add(now(), max(a.options.ttl, releaseTimeout))}
 	if a.hasTimedOut {
-		r.limit = lostReleaseTimeout
+		r.timeout = lostReleaseTimeout
 	}
 	r.run()
 }

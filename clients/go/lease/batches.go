@@ -144,8 +144,7 @@ func (b *batches) send(next, before *batch, req request) {
 		if s.server.supportsBatches() && len(next.operations) > 0 {
 			next.execute(s)
 		}
-		// A pooler's session can have an older library, and a role can lose its rights.
-		if !s.server.supportsBatches() || hasState(next.err, "42883", "42501") {
+		if !s.server.supportsBatches() || isFunctionUnavailable(next.err) {
 			b.unbatchedUntil.Store(int64(now() + batchRetryInterval))
 		}
 		return nil

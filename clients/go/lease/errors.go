@@ -155,6 +155,10 @@ func isOutOfConnections(err error) bool {
 // isFinal returns whether the same statement would fail again.
 func isPermanent(err error) bool { return hasState(err, "22", "42", "0A") }
 
+// isFunctionUnavailable reports whether a function that the session found earlier is now missing or forbidden. Behind a
+// pooler, the next server connection can have an older library, and a role can lose its privileges.
+func isFunctionUnavailable(err error) bool { return hasState(err, "42883", "42501") }
+
 // hasMoved returns whether lease is no longer in the schema in which the connection has found it.
 func hasMoved(err error) bool { return hasState(err, "42883", "3F000") }
 

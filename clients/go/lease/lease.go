@@ -41,7 +41,7 @@ type Lease struct {
 	finishTx   atomic.Pointer[txWatch] // of the transaction of Finish
 
 	endMutex sync.Mutex // locked during a hand-over or release, and for end
-	end      *end       // nil before these
+	ended    *ending    // nil before these
 }
 
 var ownerPrefix = func() string {
@@ -82,7 +82,7 @@ func (l *Lease) hold(ctx context.Context, callback func(context.Context, *Lease)
 var errPanic = errors.New("the work panicked")
 
 // outcome returns the result of Run for an error of the work. isCancelled tells that the caller's context has ended.
-func (l *Lease) outcome(err error, end *end, isCancelled bool) error {
+func (l *Lease) outcome(err error, end *ending, isCancelled bool) error {
 	if err == nil {
 		return end.err
 	}
@@ -93,7 +93,7 @@ func (l *Lease) outcome(err error, end *end, isCancelled bool) error {
 	case errors.Is(err, ErrLost):
 		return err
 	// A trigger or the fence of another lease can say LEASE, too. Then the server confirms the release of this lease.
-	case hasState(err, "LEASE") && (isLost || !end.isConfirmed), isLost && !isCancelled && followsCancellation(err):
+	case hasState(err, "LEASE") && (isLost || end.result != released), isLost && !isCancelled && followsCancellation(err):
 		return &lossError{l.Names, oneLine(err), err}
 	}
 	return err

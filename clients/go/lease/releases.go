@@ -8,215 +8,241 @@ import (
 	"time"
 )
 
-// An end tells how a tenure was given up.
-type end struct {
-	err         error // a loss, or why the run is not on record
-	isExplicit  bool  // by Release or HandOver
-	isConfirmed bool  // the server has answered that the lease was held until then
-	isDeferred  bool  // the release has met a fence, and goes on in the background
+// This file ends a lease: it records the outcome of a run, and then takes the release through its states.
+
+// A releaseState tells who drives a release. The caller waits only while it is immediate.
+type releaseState int
+
+const (
+	releaseImmediate releaseState = iota // The caller sends the release, and waits up to the release timeout.
+	releaseDeferred                      // A fence blocks it. That may be the caller's transaction, so the background retries.
+	releaseRetrying                      // The server has not responded in time, so the background retries.
+	releaseDone                          // The server has responded, the error is permanent, or nothing is left to release.
+)
+
+// A releaseResult tells whether the lease was held until its release.
+type releaseResult int
+
+const (
+	unknown  releaseResult = iota // No response came in time, or an earlier attempt may have freed the lease.
+	released                      // The lease was held until now.
+	notHeld                       // The lease had already expired or been broken.
+)
+
+// An ending is what the caller knows about the end of a lease when it stops waiting for the release.
+type ending struct {
+	err        error // This is the loss, or the reason why the run was not recorded.
+	state      releaseState
+	result     releaseResult
+	isExplicit bool // The application called Release or HandOver.
 }
 
-// Release ends a lease from Acquire, or that of Run before the work returns. It ends the context of the lease. Run then
-// reports no loss, also if the work returns the error of its context. Release returns an ErrLost if the lease was lost
-// before. A second call changes nothing.
+// Release releases a lease from Acquire, or releases the lease of Run before the callback returns. It cancels the
+// lease's context, and Run does not report that as a loss, even if the callback returns the context's error. Release
+// returns an ErrLost if the lease had already been lost. Calling it again is safe, and returns the same result.
 //
-// A release goes on in the background at once if the transaction of Fence or Finish is still open. It also does after
-// 0.2 seconds at another open fence, and after 5 seconds without the server.
-// With Once or OncePer, call Finish first: only the holder can record the outcome.
+// If the transaction of Fence or Finish is still open, Release returns immediately, and the lease is released in the
+// background once that transaction ends. Release waits up to 200 ms for any other fenced transaction, and up to
+// 5 seconds for an unresponsive server, before it leaves the release to the background.
+//
+// With Once or OncePer, call Finish first, because only the holder can record the outcome of a run.
 func (l *Lease) Release() error {
 	l.endMutex.Lock()
 	defer l.endMutex.Unlock()
-	if l.end == nil {
+	if l.ended == nil {
 		if l.hasOpenRun() && l.Err() == nil {
 			return errors.New("the lease of a run cannot be released before Finish")
 		}
-		l.endExplicitly(l.giveUp(nil))
+		l.endExplicitly(l.recordAndRelease(nil))
 	}
-	return l.end.err
+	return l.ended.err
 }
 
-func (l *Lease) endExplicitly(how *end) {
-	how.isExplicit = true
-	l.end = how
+// endExplicitly completes Release or HandOver. The caller must hold endMutex.
+func (l *Lease) endExplicitly(end *ending) {
+	end.isExplicit = true
+	l.ended = end
 	if l.isFromAcquire {
 		l.leases.unregister(l)
 	}
 }
 
-// leave ends the tenure after the work has returned that error.
-func (l *Lease) endAfterCallback(failure error) *end {
+// endAfterCallback ends the lease of Run, unless the callback has already done so. failure is the callback's error.
+func (l *Lease) endAfterCallback(failure error) *ending {
 	l.endMutex.Lock()
 	defer l.endMutex.Unlock()
-	if l.end == nil {
-		l.end = l.giveUp(failure)
+	if l.ended == nil {
+		l.ended = l.recordAndRelease(failure)
 	}
-	return l.end
+	return l.ended
 }
 
-func (l *Lease) giveUp(failure error) *end {
+// recordAndRelease cancels the lease's context, records the outcome of its run if it has one, and releases it.
+func (l *Lease) recordAndRelease(failure error) *ending {
 	if loss := l.beginRelease("it was released"); loss != nil {
-		return l.releaseAfterWork(false, loss)
+		return l.release(lostReleaseTimeout, false, loss)
 	}
 	l.awaitRollback(failure != nil || l.isFinished.Load())
 	if failure != nil {
-		return l.giveUpAfterFailure(failure)
+		return l.releaseAfterFailure(failure)
 	}
 	tx := l.finishTx.Load()
 	hasFinishEnded := tx != nil && !tx.isOpen()
-	how := l.releaseAfterWork(true, l.recordSuccess())
-	if how.err == nil && (how.isConfirmed || how.isDeferred && hasFinishEnded) {
-		how.err = l.checkFinish()
+	end := l.releaseHeld(l.recordSuccess())
+	if end.err == nil && (end.result == released || end.state == releaseDeferred && hasFinishEnded) {
+		end.err = l.checkFinish()
 	}
-	return how
+	return end
 }
 
-// giveUpAfterFailure keeps the caller for a few seconds at most. A record that takes longer goes on in the background,
-// where the lease is still renewed, because only the holder can write the record.
-func (l *Lease) giveUpAfterFailure(failure error) *end {
+// releaseAfterFailure blocks the caller for a few seconds at most. A record that takes longer continues in the
+// background, and the lease is renewed meanwhile, because only the holder can write the record.
+func (l *Lease) releaseAfterFailure(failure error) *ending {
 	if l.RunAttempt == 0 {
-		return l.releaseAfterWork(true, nil)
+		return l.releaseHeld(nil)
 	}
 	detail := detailOf(failure)
-	err := l.recordFailure(detail, 0)
+	err := l.recordFailure(detail, minRunTimeout)
 	if err == nil || isPermanentForRun(err) || l.leases.isClosed.Load() {
-		return l.releaseAfterWork(true, err)
+		return l.releaseHeld(err)
 	}
-	l.inBackground(func() { l.releaseAfterWork(true, l.recordFailure(detail, recordTimeout)) })
-	return &end{err: err}
+	l.inBackground(func() { l.releaseHeld(l.recordFailure(detail, recordTimeout)) })
+	return &ending{err: err}
 }
 
-// releaseAfterWork gets the loss if the lease was not held until the end of the work, and otherwise the error of the record.
-func (l *Lease) releaseAfterWork(wasHeld bool, err error) *end {
-	r := release{lease: l, limit: lostReleaseTimeout, keep: l.options.keep}
-	if wasHeld {
-		r.limit, r.isReported = releaseTimeout, !errors.Is(err, ErrLost)
+// releaseHeld releases a lease that was still held when the application stopped. Recording its run can have revealed a
+// loss since, which then replaces the release event.
+func (l *Lease) releaseHeld(recordErr error) *ending {
+	isLost := errors.Is(recordErr, ErrLost)
+	end := l.release(releaseTimeout, !isLost, recordErr)
+	if isLost {
+		l.reportLoss(recordErr, "ended", l.lastRenewal())
 	}
-	r.expiry = l.expiresAt()
-	response := r.run()
-	if response == no && !errors.Is(err, ErrLost) {
+	return end
+}
+
+// release runs the release, and turns the result notHeld into a loss, unless err already is one.
+func (l *Lease) release(timeout time.Duration, emitsEvent bool, err error) *ending {
+	r := release{lease: l, timeout: timeout, keep: l.options.keep, expiry: l.expiresAt(), emitsEvent: emitsEvent}
+	state, result := r.run()
+	if result == notHeld && !errors.Is(err, ErrLost) {
 		loss := &lossError{l.Names, l.explainRefusal(r.responder, "it had ended before the work"), nil}
 		l.reportLoss(loss, "ended", l.lastRenewal())
 		if err == nil {
 			err = loss
 		}
-	} else if wasHeld && !r.isReported {
-		l.reportLoss(err, "ended", l.lastRenewal())
 	}
-	return &end{err: err, isConfirmed: response == yes, isDeferred: response == unknown && (r.delay > 0 || r.quietUntil == never)}
+	return &ending{err: err, state: state, result: result}
 }
 
-// A verdict is the server's answer to whether a lease was held.
-type verdict int
-
-const (
-	unknown verdict = iota
-	yes
-	no
-)
-
-// A release ends the tenure of each name, unless it has expired. It goes on in the background if the server fails or
-// is silent for longer than the limit.
+// A release frees all names of one lease on the server. It starts in the caller's goroutine. If it is deferred or
+// retrying, a background goroutine continues with a copy, so it needs no lock. It holds no connection between attempts.
 //
-// An open fence can be the caller's own, and end only after Run. So a release that meets a lock occupies no
-// connection between its requests, and soon goes on in the background, too.
+// If a response is lost, the release is in doubt, and is sent again. "Not held" then counts as unknown, because the
+// first attempt may have been what freed the lease. If nothing gets through, the lease expires.
 type release struct {
-	lease       *Lease
-	limit, keep time.Duration
-	expiry      instant
-	isReported  bool // as an event, unless the caller learns of a loss
+	lease      *Lease
+	timeout    time.Duration // The caller waits this long for an immediate release.
+	keep       time.Duration // This is the value of the option Keep.
+	expiry     instant       // There is nothing left to release after this.
+	emitsEvent bool          // It is false if the lease has had no grant event, or gets a loss event instead.
 
-	timeout    time.Duration // for an answer
-	delay      time.Duration // after a lock
-	outage     outage
-	isInDoubt  bool // an earlier request can have released the lease
-	response   verdict
-	sent       instant // the last request
-	responder  *server // that has given the answer
-	quietUntil instant // the caller's own transaction may still be open, so a lock is no error
+	attemptTimeout time.Duration
+	fenceDelay     time.Duration // This is the latest delay after a fence blocked an attempt, or 0 if none has.
+	quietUntil     instant       // Until then, a fence is expected, so attempts avoid an error in the server's log.
+	outage         outage
+	isInDoubt      bool    // An attempt without a response may have released the lease.
+	sent           instant // This is when the latest attempt began.
+	responder      *server // The latest attempt went to this server.
+	result         releaseResult
 }
 
-// errLocked is the 55P03 of a statement that does not raise it.
+// errLocked stands for the 55P03 that a quiet attempt does not raise.
 var errLocked = stateError{"55P03", "the lease is locked"}
 
-func (r *release) run() verdict {
+// run performs the immediate part of the release, and leaves the rest to the background.
+func (r *release) run() (state releaseState, _ releaseResult) {
 	l := r.lease
 	l.components.renewer.remove(l)
 	began, lateBatch := now(), l.lateBatch
-	if !l.mayHold.Load() && lateBatch == nil || began >= r.expiry {
-		r.emit(began)
-		return unknown
-	}
-	r.timeout = min(r.limit, releaseTimeout/2)
-	if l.hasOpenFence() {
-		r.quietUntil = never
+	r.sent, r.attemptTimeout = began, min(r.timeout, releaseTimeout/2)
+	switch {
+	case !l.mayHold.Load() && lateBatch == nil || began >= r.expiry:
+		state = releaseDone
+	case l.hasOpenFence():
+		state, r.quietUntil = releaseDeferred, never
 		l.leases.deferredAtFence.Store(l, began)
-	} else if (lateBatch == nil || isClosed(lateBatch)) && r.retry(began, min(began+r.limit, r.expiry), began+l.timeoutAtFence()) {
-		if r.response != no {
-			r.emit(r.sent)
-		}
-		return r.response
+	case lateBatch != nil && !isClosed(lateBatch):
+		state = releaseRetrying
+	default:
+		state = r.retry(began, min(began+r.timeout, r.expiry), began+l.timeoutAtFence())
 	}
-	rest := *r
-	l.inBackground(func() { rest.goOn(lateBatch) })
-	return unknown
+	if state != releaseDone {
+		background := *r
+		l.inBackground(func() { background.finish(lateBatch) })
+		return state, unknown
+	}
+	if r.emitsEvent && r.result != notHeld {
+		l.emit("release", r.sent)
+	}
+	return state, r.result
 }
 
-// goOn repeats the release in the background, until the lease expires.
-func (r *release) goOn(lateBatch <-chan struct{}) {
+// finish continues a deferred or retrying release until it is done or the lease has expired.
+func (r *release) finish(lateBatch <-chan struct{}) {
 	l := r.lease
 	defer l.leases.deferredAtFence.Delete(l)
-	if lateBatch != nil { // whose grant could come after the release
+	if lateBatch != nil { // An attempt in that batch could otherwise be granted after the release.
 		<-lateBatch
 	}
-	r.timeout, r.sent = statementTimeout, now()
-	if !r.retry(now(), r.expiry, r.expiry) && r.delay > 0 {
+	r.attemptTimeout, r.sent = statementTimeout, now()
+	if r.retry(now(), r.expiry, r.expiry) == releaseDeferred {
 		l.warnOfFailure("release", errors.New("a transaction has used it until its expiry"))
 	}
-	r.emit(r.sent)
-}
-
-func (r *release) emit(since instant) {
-	if r.isReported {
-		r.lease.emit("release", since)
+	if r.emitsEvent {
+		l.emit("release", r.sent)
 	}
 }
 
-// repeat asks until then, or at a lock until the second instant. It returns false if a later request could succeed.
-func (r *release) retry(at, until, atLockUntil instant) (isOver bool) {
-	l, began := r.lease, at
-	for ; at < until; at = now() {
+// retry makes attempts until the deadline, or until fenceDeadline while a fence blocks them. It returns the next state.
+func (r *release) retry(began, deadline, fenceDeadline instant) releaseState {
+	l := r.lease
+	for at := began; at < deadline; at = now() {
 		r.sent = at
-		err := r.attempt(at, until)
-		switch {
+		switch err := r.attempt(at, deadline); {
 		case err == nil:
-			return true
+			return releaseDone
 		case hasState(err, "55P03"):
-			r.delay = fenceBackoff.clamp(2 * r.delay)
+			r.fenceDelay = fenceBackoff.clamp(2 * r.fenceDelay)
 			if err == errLocked {
-				r.delay = quietFenceBackoff.clamp((now() - began) / 4)
+				r.fenceDelay = quietFenceBackoff.clamp((now() - began) / 4)
 			}
-			if now()+r.delay > atLockUntil {
-				return false
+			if now()+r.fenceDelay > fenceDeadline {
+				return releaseDeferred
 			}
-			time.Sleep(r.delay)
+			time.Sleep(r.fenceDelay)
 		default:
 			retryAt := r.outage.add("release", l, err, releaseBackoff)
-			if isPermanent(err) || isAccessDenied(err) || l.leases.isClosed.Load() && retryAt-r.outage.since > releaseTimeout {
-				return true
+			if isPermanent(err) || isAccessDenied(err) || l.leases.isClosed.Load() && retryAt-r.outage.since > closeTimeout {
+				return releaseDone
 			}
-			sleep(nil, min(retryAt, until))
+			sleep(nil, min(retryAt, deadline))
 		}
 	}
-	return false
+	if r.fenceDelay > 0 {
+		return releaseDeferred
+	}
+	return releaseRetrying
 }
 
-func (r *release) attempt(at, until instant) (err error) {
-	l, released := r.lease, ""
+// attempt sends the release once, in a batch if others are due, and updates the result.
+func (r *release) attempt(at, deadline instant) (err error) {
+	l, response := r.lease, ""
 	if r.quietUntil == never && !l.hasOpenFence() {
 		r.quietUntil = at + commitTimeout
 	}
-	op := &operation{lease: l, isRelease: true, duration: r.keep, timeout: min(r.timeout, until-at),
-		request: request{began: at, until: until, connectTimeout: l.options.renewalConnectTimeout()}}
+	op := &operation{lease: l, isRelease: true, duration: r.keep, timeout: min(r.attemptTimeout, deadline-at),
+		request: request{began: at, until: deadline, connectTimeout: l.options.renewalConnectTimeout()}}
 	isQuiet := at < r.quietUntil
 	alone := func() {
 		if isQuiet && op.isSkipped {
@@ -224,39 +250,40 @@ func (r *release) attempt(at, until instant) (err error) {
 			return
 		}
 		r.isInDoubt = r.isInDoubt || op.isInDoubt
-		ctx, cancel := context.WithTimeout(context.Background(), until-now())
+		ctx, cancel := context.WithTimeout(context.Background(), deadline-now())
 		defer cancel()
 		err = l.components.connections.call(ctx, op.request, func(s *session) (err error) {
-			released, err = r.send(ctx, s)
+			response, err = r.send(ctx, s)
 			r.isInDoubt = r.isInDoubt || leavesInDoubt(err)
 			return err
 		})
 	}
-	if r.delay > 0 && !isQuiet { // a batch could not tell a lock from an error
+	if r.fenceDelay > 0 && !isQuiet { // A batch returns NULL both for a fence and for an error.
 		alone()
-	} else if response := l.components.batches.submit(context.Background(), op, alone); response != "" {
-		released, r.responder = response, op.batch.server
+	} else if batched := l.components.batches.submit(context.Background(), op, alone); batched != "" {
+		response, r.responder = batched, op.batch.server
 	}
-	if released == "true" || released == "1" {
-		r.response = yes
+	if response == "true" || response == "1" {
+		r.result = released
 	} else if err == nil && !r.isInDoubt {
-		r.response = no
+		r.result = notHeld
 	}
 	return err
 }
 
-// send spares the server's log an error for each request while the caller's own transaction is open.
+// send releases the lease without a batch, and returns "true" if all names were held. While the caller's transaction
+// is open, it uses a quiet statement, so that the server does not log an error for every attempt.
 func (r *release) send(ctx context.Context, s *session) (string, error) {
 	r.responder = s.server
 	if now() >= r.quietUntil || !s.server.May["lease_release_each"] {
-		return s.execute(ctx, r.timeout, r.lease.releaseStatement(s.server, r.keep))
+		return s.execute(ctx, r.attemptTimeout, r.lease.releaseStatement(s.server, r.keep))
 	}
-	responses, err := s.execute(ctx, r.timeout, r.lease.quietReleaseStatement(r.keep))
-	if hasState(err, "42883", "42501") { // a pooler's session can have an older library, and a role can lose its rights
+	response, err := s.execute(ctx, r.attemptTimeout, r.lease.quietReleaseStatement(r.keep))
+	if isFunctionUnavailable(err) {
 		r.quietUntil, err = 0, errLocked
 	}
-	if strings.Contains(responses, "NULL") {
+	if strings.Contains(response, "NULL") {
 		err = errLocked
 	}
-	return strconv.FormatBool(err == nil && !strings.Contains(responses, "0")), err
+	return strconv.FormatBool(err == nil && !strings.Contains(response, "0")), err
 }

@@ -31,6 +31,15 @@ type renewer struct {
 	unbatchedUntil    instant // until then, the renewer does without lease_renew_each
 }
 
+// A renewalResult is the outcome of renewing one lease.
+type renewalResult int
+
+const (
+	postponed renewalResult = iota // The row is locked, or the server rejects the TTL.
+	renewed
+	refused // The lease has expired or was broken.
+)
+
 type renewal struct {
 	lease       *Lease
 	sent, due   instant
@@ -240,33 +249,33 @@ func (r *renewer) send(ctx context.Context, s *session, q *renewalRequest, due [
 	r.mutex.Unlock()
 	results, err := renew(ctx, s, leases)
 	r.mutex.Lock()
-	if hasState(err, "42883", "42501") { // a pooler's session has the library of 1.1, or the role has only the older rights
+	if isFunctionUnavailable(err) {
 		r.unbatchedUntil = q.began + batchRetryInterval
 	}
-	for i, verdict := range results {
+	for i, result := range results {
 		if n := r.held[leases[i]]; n != nil && n.sent <= q.began && n.due != never {
-			n.note(verdict, q.began, s.server)
+			n.note(result, q.began, s.server)
 		}
 	}
 	return due, err
 }
 
-func renewEach(ctx context.Context, s *session, leases []*Lease) ([]verdict, error) {
+func renewEach(ctx context.Context, s *session, leases []*Lease) ([]renewalResult, error) {
 	response, err := s.execute(ctx, never, renewEachStatement(leases))
 	if err != nil {
 		return nil, err
 	}
-	responses, results := elements(response), make([]verdict, len(leases))
+	responses, results := elements(response), make([]renewalResult, len(leases))
 	for i, l := range leases {
 		if len(responses) < len(l.Names) {
 			return nil, errors.New("lease_renew_each gave too few answers")
 		}
-		results[i] = yes
-		for _, renewed := range responses[:len(l.Names)] {
-			if renewed == "f" {
-				results[i] = no
-			} else if renewed != "t" && results[i] == yes {
-				results[i] = unknown
+		results[i] = renewed
+		for _, element := range responses[:len(l.Names)] {
+			if element == "f" {
+				results[i] = refused
+			} else if element != "t" && results[i] == renewed {
+				results[i] = postponed
 			}
 		}
 		responses = responses[len(l.Names):]
@@ -275,28 +284,28 @@ func renewEach(ctx context.Context, s *session, leases []*Lease) ([]verdict, err
 }
 
 // renewOne is for servers before 1.2.
-func renewOne(ctx context.Context, s *session, leases []*Lease) ([]verdict, error) {
-	renewed, err := s.execute(ctx, never, leases[0].renewStatement(withoutWaiting))
+func renewOne(ctx context.Context, s *session, leases []*Lease) ([]renewalResult, error) {
+	response, err := s.execute(ctx, never, leases[0].renewStatement(withoutWaiting))
 	switch {
 	case hasState(err, "55P03", "22"):
-		return []verdict{unknown}, nil
+		return []renewalResult{postponed}, nil
 	case err != nil:
 		return nil, err
-	case renewed == "true":
-		return []verdict{yes}, nil
+	case response == "true":
+		return []renewalResult{renewed}, nil
 	}
-	return []verdict{no}, nil
+	return []renewalResult{refused}, nil
 }
 
 // note takes the answer to a renewal that was sent then.
-func (n *renewal) note(response verdict, sent instant, responder *server) {
+func (n *renewal) note(result renewalResult, sent instant, responder *server) {
 	l := n.lease
-	if response == unknown {
+	if result == postponed {
 		l.noteRenewalError(errPostponed)
 		n.due, n.isLocked = now()+lockedRenewalInterval, true
 		return
 	}
-	if response == no {
+	if result == refused {
 		l.loseUnlessHandedOver(l.explainRefusal(responder, "it has expired or was broken"))
 		if len(l.Names) == 1 {
 			l.mayHold.Store(false)

@@ -2,13 +2,24 @@ package lease
 
 import "sync"
 
+// A leaseState is one of the states in doc/internals/libraries.md. The last one, ended, is marked by Lease.ended,
+// because it has a result, and is guarded by another mutex.
+type leaseState int
+
+const (
+	stateAcquiring leaseState = iota // The application does not have the lease yet, so it gets no events.
+	stateHeld
+	stateLost      // The application has been signalled, but has not stopped yet.
+	stateReleasing // The application has stopped.
+)
+
 // A tenure is the state of a lease between its grant and its end.
 //
 // Invariant: Err is not nil before the lease expires, on clocks that run at the same rate. The time counts from
 // when the last renewal that succeeded was sent. A lease that is lost stays lost.
 type tenure struct {
 	mutex      sync.Mutex // for all below
-	isWorking  bool
+	state      leaseState
 	renewedAt  instant // when the grant or the last renewal that succeeded was sent
 	stopAt     instant
 	renewalErr error // of the last renewal
@@ -39,7 +50,8 @@ func (l *Lease) signalLoss(reason string, cause error) error {
 	if l.loss == nil {
 		l.loss = &lossError{l.Names, reason, cause}
 		l.cancel(l.loss)
-		if l.isWorking {
+		if l.state == stateHeld {
+			l.state = stateLost
 			l.reportLoss(l.loss, reason, l.renewedAt)
 		}
 	}
@@ -64,7 +76,7 @@ func (l *Lease) shutDown() {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	cause := ErrClosed
-	if l.isWorking {
+	if l.state == stateHeld {
 		cause = nil
 	}
 	_ = l.signalLoss(ErrClosed.Error(), cause)
@@ -74,8 +86,8 @@ func (l *Lease) shutDown() {
 func (l *Lease) markHeld(called instant) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	l.isWorking = l.check() == nil
-	if l.isWorking {
+	if l.check() == nil {
+		l.state = stateHeld
 		l.emit("grant", called)
 	}
 	return l.loss
@@ -86,7 +98,7 @@ func (l *Lease) beginRelease(reason string) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	loss := l.check()
-	l.isWorking = false
+	l.state = stateReleasing
 	_ = l.signalLoss(reason, nil)
 	return loss
 }
@@ -111,7 +123,7 @@ func (l *Lease) countFrom(sent instant) {
 		l.stopAt, l.renewalErr = add(sent, l.options.usable()), nil
 		l.leases.clock.alarm.set(l.stopAt)
 	}
-	if l.isWorking && l.loss == nil {
+	if l.state == stateHeld {
 		l.emit("renewal", sent)
 	}
 }
