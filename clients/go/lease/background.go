@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,4 +60,33 @@ func (m *mailbox[T]) drain() {
 	}
 	m.pending = nil
 	m.mutex.Unlock()
+}
+
+// A backgroundCheck is a goroutine whose result callers wait for, but only briefly. The zero value has finished.
+type backgroundCheck struct {
+	done         chan struct{}
+	awaitedUntil instant // After this, callers continue without the result.
+}
+
+func startCheck(timeout time.Duration, check func()) backgroundCheck {
+	c := backgroundCheck{make(chan struct{}), now() + timeout}
+	go func() {
+		defer close(c.done)
+		check()
+	}()
+	return c
+}
+
+func (c backgroundCheck) isRunning() bool { return c.done != nil && !isClosed(c.done) }
+
+// await returns when the check has finished or timed out, or when ctx ends.
+func (c backgroundCheck) await(ctx context.Context) {
+	if c.isRunning() {
+		ctx, cancel := context.WithTimeout(ctx, c.awaitedUntil-now())
+		defer cancel()
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+		}
+	}
 }

@@ -56,11 +56,11 @@ func (c *connections) isPoolSuspect() bool {
 
 // rebalance runs every second while a session is idle, so it also runs in a process that only holds a lease.
 func (c *connections) rebalance() {
-	f := c.source.policy
-	if f == nil || c.isRetired.Load() {
+	p := c.source.policy
+	if p == nil || c.isRetired.Load() {
 		return
 	}
-	if f.needsRecount() {
+	if p.needsRecount() {
 		recount := startCheck(headStart, c.recount)
 		c.lastRecount.Store(&recount)
 		return
@@ -68,9 +68,9 @@ func (c *connections) rebalance() {
 	kept, isFull := c.oldestIdle(), c.source.pool.stats().isFull()
 	switch {
 	case kept == nil:
-	case kept.isBorrowed && (isFull || !f.prefersPool() && !c.hasConnectFailedWithin(connectFailureWindow)):
+	case kept.isBorrowed && (isFull || !p.prefersPool() && !c.hasConnectFailedWithin(connectFailureWindow)):
 		c.switchToOwn()
-	case kept.predatesTightLimit && !isFull && f.hasTightLimit() && f.prefersPool():
+	case kept.predatesTightLimit && !isFull && p.limitKind() == tightLimit && p.prefersPool():
 		c.switchToBorrowed()
 	}
 }
@@ -92,7 +92,7 @@ func (c *connections) recount() {
 func (c *connections) switchToOwn() {
 	s, err := c.connect(context.Background(), request{began: now(), until: never, connectTimeout: connectTimeout})
 	if err == nil {
-		s.mustDiscard = c.source.policy.noteRole(s.server.Role) // another role could not renew the leases
+		s.mustDiscard = c.source.watcher.noteRole(s.server.Role) // another role could not renew the leases
 		c.put(s)
 	}
 }
@@ -105,7 +105,7 @@ func (c *connections) switchToBorrowed() {
 	if err != nil {
 		return
 	}
-	if s.identify(context.Background(), statementTimeout) != nil || c.source.policy.noteRole(s.server.Role) {
+	if s.identify(context.Background(), statementTimeout) != nil || c.source.watcher.noteRole(s.server.Role) {
 		s.end()
 		return
 	}

@@ -2,7 +2,6 @@ package lease
 
 import (
 	"context"
-	"strconv"
 	"time"
 )
 
@@ -12,52 +11,6 @@ import (
 type connectFailure struct {
 	err error
 	at  instant
-}
-
-// open returns a new session if there is one without a wait for a full pool.
-func (c *connections) open(ctx context.Context, req request) (*session, error) {
-	if c.mustShare(req) {
-		return nil, errNoConnection
-	}
-	if c.source.own == nil {
-		if req.purpose == forWait || req.purpose == forRecord && !c.source.pool.stats().isFull() {
-			return c.tryBorrow(ctx, req.purpose)
-		}
-		return nil, errPoolIsFull
-	}
-	if c.source.prefersPool() {
-		return c.openPreferringPool(ctx, req)
-	}
-	// Many waits can log in together, before any count shows that the limit has become tight. The calls need one slot more.
-	if f := c.source.policy; f != nil && req.purpose == forWait && f.hasGenerousLimit() && !c.limitHasSpare(ctx, req.waitNumber+1) {
-		return nil, errNoConnection
-	}
-	if req.purpose == forRenewal {
-		return c.connectOrQueue(ctx, req, false)
-	}
-	return c.connect(ctx, req)
-}
-
-// openSparingly prefers the pool to a login.
-func (c *connections) openPreferringPool(ctx context.Context, req request) (*session, error) {
-	pool := c.source.pool.stats()
-	switch {
-	case req.purpose == forWait && req.waitNumber > pool.waits():
-		if !c.limitHasSpare(ctx, req.waitNumber-pool.waits()) {
-			return nil, errNoConnection
-		}
-	case pool.isFull():
-	case c.isUrgent(req): // after a failed login, the pool has been asked already
-		return c.connectOrQueue(ctx, req, !c.hasConnectFailedWithin(tightConnectRetryInterval))
-	default:
-		if s, err := c.tryBorrow(ctx, req.purpose); err == nil {
-			return s, nil
-		}
-	}
-	if req.purpose == forRenewal {
-		return c.connectOrQueue(ctx, req, false)
-	}
-	return c.connect(ctx, req)
 }
 
 // logInOrTakeTurn returns a new session, or one that comes back or is borrowed before. A login can take longer than a
@@ -87,19 +40,6 @@ func (c *connections) connectOrQueue(ctx context.Context, req request, alsoBorro
 		c.put(created)
 	}
 	return s, nil
-}
-
-// limitHasRoom returns whether so many waits can have logins of their own, and the pool can still open all its
-// connections. Other processes can share the CONNECTION LIMIT, so the server tells how much of it is free.
-func (c *connections) limitHasSpare(ctx context.Context, waits int) bool {
-	share, spare := c.source.policy.divideLimit()
-	if waits > spare {
-		return false
-	}
-	free, err := strconv.Atoi(c.check(ctx, defaultTimeouts, func(s *session) (string, error) {
-		return s.execute(context.Background(), statementTimeout, query(findFreeSlots))
-	}))
-	return err == nil && free > 0 && free > share-c.source.pool.stats().open
 }
 
 // mustShare returns whether a new session would have another role than the leases, which still have one that answers.
@@ -156,7 +96,7 @@ func (c *connections) reasonNotToConnect(req request) error {
 	if c.isUrgent(req) { // after a failover, a pool can be full of connections that the new server does not count
 		return nil
 	}
-	if c.source.policy != nil && c.source.policy.leavesNoRoom() {
+	if c.source.policy != nil && c.source.policy.poolFillsLimit() {
 		return errPoolHasLimit
 	}
 	last, delay := c.lastFailure.Load(), connectRetryInterval

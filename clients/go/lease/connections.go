@@ -164,8 +164,8 @@ func (c *connections) get(ctx context.Context, req request) (*session, error) {
 	if s := c.take(req, c.prefersNew(req)); s != nil {
 		return s, nil
 	}
-	if req.purpose != forRenewal {
-		c.source.follow(ctx)
+	if req.purpose != forRenewal && c.source.policy != nil {
+		c.source.watcher.watch(ctx)
 	}
 	req.until = max(req.until, now()+cancelTimeout)
 	for {

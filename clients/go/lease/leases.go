@@ -25,7 +25,6 @@ type Leases struct {
 	source     *source
 	calls      int                        // the setting Connections
 	components atomic.Pointer[components] // for new calls
-	follow     func(context.Context)      // replaces the link if the pool has another role
 	waits      *waits
 	background tasks // that Close waits for
 
@@ -76,12 +75,13 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 		return nil, err
 	}
 	l := &Leases{clock: newClock(), source: source, calls: config.connections, waits: newWaits(config, source.own != nil)}
+	var seen turnover
 	if config.fallback != nil && source.pool == nil {
-		source.pool, source.policy = originOfPool(config.fallback), newPolicy(l)
+		source.pool, source.policy = originOfPool(config.fallback), &policy{leases: l, source: source, limit: unlimited}
+		seen.opened = -1 // No pool has this turnover, so the first call starts a check, which reads the limit.
 	}
-	l.follow = source.follow
-	if source.own == nil {
-		l.follow = (&follower{leases: l}).follow
+	if source.pool != nil {
+		source.watcher = &roleWatcher{leases: l, source: source, seen: seen}
 	}
 	l.log = newLogger(config.log, &l.background)
 	l.events = newEvents(config.onEvent, l.log, &l.background)
@@ -149,8 +149,8 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 }
 
 func (l *Leases) register(ctx context.Context, lease *Lease) bool {
-	if !l.isClosed.Load() {
-		l.follow(ctx)
+	if l.source.watcher != nil && !l.isClosed.Load() {
+		l.source.watcher.watch(ctx)
 	}
 	lease.components = l.components.Load()
 	l.mutex.Lock()

@@ -6,151 +6,161 @@ import (
 	"math"
 	"strconv"
 	"sync"
-	"time"
+	"sync/atomic"
 )
 
-const noLimit = math.MaxInt
+// This file decides whether a new session is an own connection or is borrowed from the application's pool. It follows
+// the table "Choosing a connection" in doc/internals/libraries.md.
 
-// A fallback is the application's pool beside the library's own connections. It tells when connections are scarce, so
-// that an own one could take the place of one of the pool. It also notices when the pool gets another role.
-//
-// Invariant: a pool with a checkout hook is left alone unless no connection slot is left, or connecting fails or is slow.
-// The hook may depend on a value in the context of a request, and panic or discard the pool's connections without it.
-type policy struct {
-	leases *Leases
-	source *source
-
-	mutex           sync.Mutex
-	role            string  // "" before the first connection
-	limit           int     // the lowest CONNECTION LIMIT of the role and the database
-	isTight         bool    // see judge
-	readAt          instant // of the limit
-	openAtCount     int     // connections of the pool at that time
-	borrowUntil     instant
-	seen            turnover // after the last look
-	backgroundCheck backgroundCheck
-}
-
-func newPolicy(leases *Leases) *policy {
-	f := &policy{leases: leases, source: leases.source, limit: noLimit}
-	f.seen.opened = -1 // so the first call starts a look, which reads the limit
-	return f
-}
-
-// follow reads the role and the limit again if the pool has opened or closed a connection. It does not wait for a full pool.
-func (f *policy) follow(ctx context.Context) {
-	pool, mayBorrow := f.source.pool.stats(), !f.source.pool.hasHook || f.prefersPool()
-	isBlocked := mayBorrow && pool.isFull()
-	f.mutex.Lock()
-	isOutdated := f.role != "" && now()-f.readAt > limitCheckInterval && !isBlocked
-	if !f.backgroundCheck.isRunning() && (pool.turnover != f.seen || isOutdated) {
-		var timeout time.Duration
-		if !isBlocked {
-			timeout = fallbackTimeout
-		} else if f.role == "" { // the pool may be logging in, under a limit
-			timeout = fallbackTimeout / 10
+// open returns a new session, unless that would mean waiting for a full pool. After errNoConnection, the caller queues.
+func (c *connections) open(ctx context.Context, req request) (*session, error) {
+	p := c.source.policy
+	switch {
+	case c.mustShare(req):
+		return nil, errNoConnection
+	case c.source.own == nil: // The library can only borrow. Most calls do that from the queue.
+		if req.purpose == forWait || req.purpose == forRecord && !c.source.pool.stats().isFull() {
+			return c.tryBorrow(ctx, req.purpose)
 		}
-		f.backgroundCheck = startCheck(timeout, func() {
-			if mayBorrow {
-				f.lookAtPool(detached{ctx})
-			} else {
-				f.lookAtNewConnection()
-			}
-			f.noteLook()
-		})
+		return nil, errPoolIsFull
+	case p == nil: // The library has no pool.
+	case p.prefersPool():
+		return c.openPreferringPool(ctx, req)
+	// Many waiters could connect at once before a count shows that the limit has become tight. Calls need one more slot.
+	case req.purpose == forWait && p.limitKind() == generousLimit && !c.limitHasSpare(ctx, req.waitNumber+1):
+		return nil, errNoConnection
 	}
-	backgroundCheck := f.backgroundCheck
-	f.mutex.Unlock()
-	backgroundCheck.await(ctx)
+	return c.openOwn(ctx, req)
 }
 
-// lookAtPool checks out with the values of the caller's context, for hooks that a wrapper of the pool hides.
-func (f *policy) lookAtPool(caller context.Context) {
-	ctx, cancel := context.WithTimeout(caller, statementTimeout)
-	defer cancel()
-	s, err := f.source.borrow(ctx)
-	if err != nil {
-		return
+// openPreferringPool borrows, unless all connections of the pool are in use, or it provides none in time.
+func (c *connections) openPreferringPool(ctx context.Context, req request) (*session, error) {
+	pool := c.source.pool.stats()
+	switch {
+	case req.purpose == forWait && req.waitNumber > pool.waits(): // The waiters have used up their share of the pool.
+		if !c.limitHasSpare(ctx, req.waitNumber-pool.waits()) {
+			return nil, errNoConnection
+		}
+	case pool.isFull():
+	case c.isUrgent(req): // If connecting has just failed, a checkout is already under way.
+		return c.connectOrQueue(ctx, req, !c.hasConnectFailedWithin(tightConnectRetryInterval))
+	default:
+		if s, err := c.tryBorrow(ctx, req.purpose); err == nil {
+			return s, nil
+		}
 	}
-	defer s.end()
-	if f.examine(context.Background(), s) == nil {
-		f.noteRole(s.server.Role)
-	}
+	return c.openOwn(ctx, req)
 }
 
-// lookAtNewConnection relies on the connector to connect as the pool does.
-func (f *policy) lookAtNewConnection() {
-	s, err := f.source.connect(connectTimeout)
-	if err != nil {
-		return
+// openOwn connects. If that fails or is slow, the caller queues, and borrows from there.
+func (c *connections) openOwn(ctx context.Context, req request) (*session, error) {
+	if req.purpose == forRenewal {
+		return c.connectOrQueue(ctx, req, false)
 	}
-	f.noteRole(s.server.Role)
-	if c := f.leases.connections(); c.hasSessions() || f.prefersPool() {
-		s.close()
-	} else {
-		c.adopt(s)
-	}
+	return c.connect(ctx, req)
 }
 
-func (f *policy) noteLook() {
-	seen := f.source.pool.stats().turnover
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	f.seen, f.readAt = seen, now()
+// limitHasSpare reports whether that many waiters can have own connections while the pool can still connect fully.
+// It queries the server, because other processes may share the CONNECTION LIMIT.
+func (c *connections) limitHasSpare(ctx context.Context, waits int) bool {
+	share, spare := c.source.policy.divideLimit()
+	if waits > spare {
+		return false
+	}
+	free, err := strconv.Atoi(c.check(ctx, defaultTimeouts, func(s *session) (string, error) {
+		return s.execute(context.Background(), statementTimeout, query(findFreeSlots))
+	}))
+	return err == nil && free > 0 && free > share-c.source.pool.stats().open
 }
 
-// examine reads the role and the limit. That also shows whether a pooler, which accepts each login, has a session for it.
-func (f *policy) examine(ctx context.Context, s *session) error {
-	if err := s.identify(ctx, statementTimeout); err != nil {
-		return err
-	}
-	if err := f.count(ctx, s); err != nil {
-		return err
-	}
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	if f.role == "" {
-		f.role = s.server.Role
-	}
-	return nil
+// unlimited is the value of a CONNECTION LIMIT or pool size that is not set.
+const unlimited = math.MaxInt
+
+type limitKind int
+
+const (
+	noLimit limitKind = iota
+	generousLimit
+	tightLimit // See policy.classify for the rule.
+)
+
+// A policy tells when the library prefers the pool of Fallback to its own connections. It exists only if the library
+// has both. Any goroutine may call its methods.
+//
+// A checkout hook may need a value from a request's context, and panic or discard connections without it. A pool with
+// such a hook is therefore used only if no connection slot is left, or if connecting fails or is slow.
+type policy struct {
+	leases    *Leases
+	source    *source
+	checkedAt atomic.Int64 // This is the instant at which the library last read the limit, or tried to.
+
+	mutex       sync.Mutex // It guards the fields below.
+	limit       int        // This is the lower CONNECTION LIMIT of the role and the database.
+	kind        limitKind
+	openAtCount int     // The pool had this many connections at the last count.
+	borrowUntil instant // The connect failure window ends then.
 }
+
+// prefersPool reports whether connecting has recently failed or been slow, or the limit is tight. A pool with only one
+// connection is left to the application.
+func (p *policy) prefersPool() bool {
+	p.mutex.Lock()
+	hasReason := now() < p.borrowUntil || p.kind == tightLimit
+	p.mutex.Unlock()
+	return hasReason && p.source.mayFallBack() && p.source.pool.stats().size > 1
+}
+
+// noteConnectFailure starts the connect failure window, once the pool has provided a connection instead.
+func (p *policy) noteConnectFailure() {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.borrowUntil = now() + connectFailureWindow
+}
+
+func (p *policy) limitKind() limitKind {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return p.kind
+}
+
+func (p *policy) ageOfLimit() instant { return now() - instant(p.checkedAt.Load()) }
 
 // count reads the limit, and counts the connections of all processes to decide whether it is tight.
-func (f *policy) count(ctx context.Context, s *session) error {
-	pool := f.source.pool.stats()
-	limit, err := queryCatalog(ctx, s, findLimit, noLimit)
-	isTight := false
-	if err == nil && limit != noLimit {
-		isTight, err = f.judge(ctx, s, limit, pool)
+func (p *policy) count(ctx context.Context, s *session) error {
+	pool, kind := p.source.pool.stats(), noLimit
+	limit, err := queryCatalog(ctx, s, findLimit, unlimited)
+	if err == nil && limit != unlimited {
+		kind, err = p.classify(ctx, s, limit, pool)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		p.mutex.Lock()
+		defer p.mutex.Unlock()
+		p.limit, p.kind, p.openAtCount = limit, kind, pool.open
+		p.checkedAt.Store(int64(now()))
 	}
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	f.limit, f.isTight, f.readAt, f.openAtCount = limit, isTight, now(), pool.open
-	return nil
+	return err
 }
 
-// judge returns whether less than half of the limit would be free with the pool fully connected. Beside a pool with a
-// checkout hook, a single free slot is enough.
-func (f *policy) judge(ctx context.Context, s *session, limit int, pool poolStats) (isTight bool, err error) {
-	findSpare, isTooLarge := findSpareBelowHalf, pool.size > limit/2
-	needed := pool.size - pool.open
-	if f.source.pool.hasHook {
+// classify calls a limit tight if less than half of it would be free with the pool fully connected. If the pool has a
+// checkout hook, the limit is tight only if no slot would be free.
+func (p *policy) classify(ctx context.Context, s *session, limit int, pool poolStats) (limitKind, error) {
+	findSpare, isTooLarge, needed := findSpareBelowHalf, pool.size > limit/2, pool.size-pool.open
+	if p.source.pool.hasHook {
 		findSpare, isTooLarge, needed = findFreeSlots, pool.size >= limit, needed+1
 	}
-	if isTooLarge { // even if the server does not have the pool's connections yet, or any more
-		return true, nil
+	if isTooLarge { // The count could mislead, because after a failover the server lacks the pool's connections.
+		return tightLimit, nil
 	}
-	if !s.isBorrowed { // so the result does not depend on which kind of connection counts
+	if !s.isBorrowed { // The connection that counts must not change the result.
 		needed--
 	}
-	spare, err := queryCatalog(ctx, s, findSpare, -limit)
-	return spare < needed, err
+	if spare, err := queryCatalog(ctx, s, findSpare, -limit); err != nil || spare < needed {
+		return tightLimit, err
+	}
+	return generousLimit, nil
 }
 
-// askCatalog returns a number, or the default if it is NULL or the role lacks the privilege to read the catalog.
+// queryCatalog returns a number, or the default if the number is NULL or the role may not read the catalog.
 func queryCatalog(ctx context.Context, s *session, text string, byDefault int) (int, error) {
 	response, err := s.execute(ctx, statementTimeout, query(text))
 	if err != nil && !hasState(err, "42501") {
@@ -162,83 +172,43 @@ func queryCatalog(ctx context.Context, s *session, text string, byDefault int) (
 	return strconv.Atoi(response)
 }
 
-// needsRecount also returns true if the pool has grown, because those of other processes have then probably grown, too.
-func (f *policy) needsRecount() bool {
-	open := f.source.pool.stats().open
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	return f.limit != noLimit && (now()-f.readAt > recountInterval || open > f.openAtCount)
+// needsRecount reports whether the count is old, or the pool has grown, as those of other processes then probably have.
+func (p *policy) needsRecount() bool {
+	open := p.source.pool.stats().open
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return p.kind != noLimit && (p.ageOfLimit() > recountInterval || open > p.openAtCount)
 }
 
-// noteRole returns whether the role is another one than before.
-func (f *policy) noteRole(role string) bool {
-	f.mutex.Lock()
-	isNew := role != f.role
-	f.role = role
-	f.mutex.Unlock()
-	if isNew {
-		f.leases.switchRole()
-	}
-	return isNew
-}
-
-// noteRescue follows a loan that has replaced a failed or slow login.
-func (f *policy) noteConnectFailure() {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	f.borrowUntil = now() + connectFailureWindow
-}
-
-// isScarce returns whether the pool comes first. The only connection of a pool is left to the work.
-func (f *policy) prefersPool() bool {
-	f.mutex.Lock()
-	prefersPool := f.isTight || now() < f.borrowUntil
-	f.mutex.Unlock()
-	return prefersPool && f.source.mayFallBack() && f.source.pool.stats().size > 1
-}
-
-func (f *policy) hasTightLimit() bool {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	return f.isTight
-}
-
-// hasGenerousLimit returns whether there is a CONNECTION LIMIT, and it is not tight.
-func (f *policy) hasGenerousLimit() bool {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	return f.limit != noLimit && !f.isTight
-}
-
-// recoverFromHook turns a panic of the pool's checkout hook into an error. The application cannot recover from it,
-// because it happens in a goroutine of the library.
-func (f *policy) recoverFromHook(err *error) {
-	if cause := recover(); cause != nil {
-		f.source.pool.hasPanicked.Store(true)
-		f.leases.log.warn(fmt.Sprintf("leases no longer borrow from the pool, because its checkout hook panicked: %v", cause))
-		*err = errNoConnection
-	}
-}
-
-// divideLimit returns the pool's share of the CONNECTION LIMIT, and the room beside it. A pool without a size gets half
-// of the limit. There is no room while logins fail.
-func (f *policy) divideLimit() (share, spare int) {
-	share = f.source.pool.stats().size
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	if now() < f.borrowUntil {
+// divideLimit returns the pool's share of the CONNECTION LIMIT, and the number of spare connections next to it.
+// A pool without a maximum size gets half of the limit. Nothing is spare while connecting fails.
+func (p *policy) divideLimit() (share, spare int) {
+	share = p.source.pool.stats().size
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if now() < p.borrowUntil {
 		return share, 0
 	}
-	if share == noLimit {
-		share = f.limit / 2
+	if share == unlimited {
+		share = p.limit / 2
 	}
-	return share, f.limit - share
+	return share, p.limit - share
 }
 
-// leavesNoRoom returns whether the pool is full, and needs the whole limit for that.
-func (f *policy) leavesNoRoom() bool {
-	pool := f.source.pool.stats()
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	return pool.isFull() && f.limit <= pool.size && now()-f.readAt <= limitCheckInterval
+// poolFillsLimit reports whether the pool is full and takes up the whole limit, so that the server would refuse a connection.
+func (p *policy) poolFillsLimit() bool {
+	pool := p.source.pool.stats()
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return pool.isFull() && p.limit <= pool.size && p.ageOfLimit() <= limitCheckInterval
+}
+
+// recoverFromHook turns a panic of the pool's checkout hook into an error, and stops all borrowing. The application
+// cannot recover from that panic, because it happens in a goroutine of the library.
+func (p *policy) recoverFromHook(err *error) {
+	if cause := recover(); cause != nil {
+		p.source.pool.hasPanicked.Store(true)
+		p.leases.log.warn(fmt.Sprintf("leases no longer borrow from the pool, because its checkout hook panicked: %v", cause))
+		*err = errNoConnection
+	}
 }

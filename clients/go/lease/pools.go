@@ -23,20 +23,20 @@ func (u poolStats) isFull() bool { return u.inUse >= u.size }
 
 // waits returns how many connections the waits may borrow.
 func (u poolStats) waits() int {
-	if u.size == noLimit {
+	if u.size == unlimited {
 		return 1
 	}
 	return u.size / 4
 }
 
-func unknownStats() poolStats { return poolStats{size: noLimit} }
+func unknownStats() poolStats { return poolStats{size: unlimited} }
 
 func statsOfDB(db *sql.DB) poolStats {
 	stats := db.Stats()
 	closed := stats.MaxIdleClosed + stats.MaxIdleTimeClosed + stats.MaxLifetimeClosed
 	found := poolStats{stats.MaxOpenConnections, stats.InUse, turnover{stats.OpenConnections, int64(stats.OpenConnections) + closed}}
 	if found.size == 0 {
-		found.size = noLimit
+		found.size = unlimited
 	}
 	return found
 }

@@ -3,91 +3,164 @@ package lease
 import (
 	"context"
 	"sync"
+	"time"
 )
 
-// A follower notices when a pool from which the library only borrows gets another role. Without it, new leases would
-// use the connection that is kept for an earlier lease, and the transactions of the new role could not fence them.
+// A roleWatcher notices when the application's pool switches to another role, and gives new calls new components.
+// Without it, a new lease could use a connection of the old role, and the pool's transactions could not fence it.
 //
-// Invariant: the connections that it lets the links keep leave at least one of the pool to the work.
-type follower struct {
+// Callers run watch in their own goroutines before they acquire. It starts one background check at a time.
+type roleWatcher struct {
 	leases *Leases
+	source *source
 
-	mutex           sync.Mutex
-	seen            turnover
-	backgroundCheck backgroundCheck
-	retired         []*connections // of earlier roles
+	mutex   sync.Mutex // It guards the fields below, and is never held while the library waits for the server.
+	seen    turnover   // This is the pool's turnover at the end of the last check.
+	check   backgroundCheck
+	role    string         // With a Fallback, this is the latest role, or "" before the first connection.
+	retired []*connections // Without a Fallback, these are the connections of earlier roles that still have leases.
 }
 
-// follow looks at the pool if that has opened or closed a connection. It does not wait for a full pool.
-func (f *follower) follow(ctx context.Context) {
-	pool := f.leases.source.pool.stats()
-	f.mutex.Lock()
-	if !f.backgroundCheck.isRunning() && pool.turnover != f.seen {
-		f.beginLook(pool)
+// watch checks the pool's role if the pool has opened or closed a connection, and waits briefly for the result.
+func (w *roleWatcher) watch(ctx context.Context) {
+	pool := w.source.pool.stats()
+	w.mutex.Lock()
+	switch {
+	case w.check.isRunning():
+	case w.source.policy != nil:
+		w.checkFallback(ctx, pool)
+	case pool.turnover != w.seen:
+		w.checkOnlySource(pool)
 	}
-	backgroundCheck := f.backgroundCheck
-	f.mutex.Unlock()
-	backgroundCheck.await(ctx)
+	check := w.check
+	w.mutex.Unlock()
+	check.await(ctx)
 }
 
-func (f *follower) beginLook(pool poolStats) {
-	c := f.leases.connections()
-	if !c.hasSessions() { // the next call borrows anyway, and only has to read its role
-		f.seen = pool.turnover
-		c.source.known.Store(nil)
+// checkFallback reads the role of a Fallback together with its connection limit, which it also refreshes when it is
+// outdated. A pool with a checkout hook is left alone, unless the library borrows from it anyway.
+func (w *roleWatcher) checkFallback(ctx context.Context, pool poolStats) {
+	p := w.source.policy
+	mayBorrow := !w.source.pool.hasHook || p.prefersPool()
+	isBlocked := mayBorrow && pool.isFull()
+	if pool.turnover == w.seen && (w.role == "" || isBlocked || p.ageOfLimit() <= limitCheckInterval) {
+		return
+	}
+	var timeout time.Duration
+	if !isBlocked {
+		timeout = fallbackTimeout
+	} else if w.role == "" { // The pool may only look full because it is still connecting.
+		timeout = fallbackTimeout / 10
+	}
+	w.start(timeout, func() {
+		if !mayBorrow {
+			w.checkOwnConnection()
+		} else if role := w.roleOfPool(detached{ctx}); role != "" { // A hook that a wrapper hides may need the caller's values.
+			w.noteRole(role)
+		}
+		p.checkedAt.Store(int64(now()))
+	})
+}
+
+// checkOnlySource reads the role of a pool that the library can only borrow from. Each role with leases keeps one of
+// its connections, so the library follows a new role only if that leaves a connection for the application.
+func (w *roleWatcher) checkOnlySource(pool poolStats) {
+	c := w.leases.connections()
+	if !c.hasSessions() { // The next call borrows anyway, and only has to read its role.
+		w.seen = pool.turnover
+		w.source.known.Store(nil)
 		c.first.Store(nil)
 		return
 	}
-	if !f.hasRoomForRole(pool) {
+	var inUse []*connections
+	for _, old := range w.retired {
+		if old.hasSessions() {
+			inUse = append(inUse, old)
+		}
+	}
+	w.retired = inUse
+	if roles := len(inUse) + 2; roles >= pool.size { // The two are the present role and a new one.
 		return
 	}
 	timeout := fallbackTimeout
 	if pool.isFull() {
 		timeout = 0
 	}
-	f.backgroundCheck = startCheck(timeout, func() { f.compareRoles(c) })
-}
-
-// hasRoomForRole returns whether the pool has a connection for each role, for a new one, and for the work.
-func (f *follower) hasRoomForRole(pool poolStats) bool {
-	var keeping []*connections
-	for _, c := range f.retired {
-		if c.hasSessions() {
-			keeping = append(keeping, c)
+	w.start(timeout, func() {
+		if role, first := w.roleOfPool(context.Background()), c.first.Load(); role != "" && first != nil && role != first.Role {
+			w.leases.switchRole()
+			w.mutex.Lock()
+			defer w.mutex.Unlock()
+			w.retired = append(w.retired, c)
 		}
-	}
-	f.retired = keeping
-	roles := len(keeping) + 1
-	return roles+1 < pool.size
+	})
 }
 
-func (f *follower) compareRoles(c *connections) {
-	role := c.source.roleOfPool()
-	first := c.first.Load()
-	isNew := role != "" && first != nil && role != first.Role
-	if isNew {
-		f.leases.switchRole()
-	}
-	seen := c.source.pool.stats().turnover
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	f.seen = seen
-	if isNew {
-		f.retired = append(f.retired, c)
-	}
+// start runs a check in the background. The caller must hold the mutex.
+func (w *roleWatcher) start(timeout time.Duration, check func()) {
+	w.check = startCheck(timeout, func() {
+		check()
+		seen := w.source.pool.stats().turnover
+		w.mutex.Lock()
+		defer w.mutex.Unlock()
+		w.seen = seen
+	})
 }
 
-// roleOfPool returns the role of a borrowed connection, or "" after any error.
-func (s *source) roleOfPool() string {
-	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
+// roleOfPool borrows a connection and returns its role, or "" after any error.
+func (w *roleWatcher) roleOfPool(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	borrowed, err := s.borrow(ctx)
+	s, err := w.source.borrow(ctx)
 	if err != nil {
 		return ""
 	}
-	defer borrowed.end()
-	if borrowed.identify(ctx, statementTimeout) != nil {
+	defer s.end()
+	if w.examine(context.Background(), s) != nil {
 		return ""
 	}
-	return borrowed.server.Role
+	return s.server.Role
+}
+
+// checkOwnConnection learns the role without touching the pool. It relies on the connector to connect as the pool does.
+func (w *roleWatcher) checkOwnConnection() {
+	s, err := w.source.connect(connectTimeout)
+	if err != nil {
+		return
+	}
+	w.noteRole(s.server.Role)
+	if c := w.leases.connections(); c.hasSessions() || w.source.prefersPool() {
+		s.close()
+	} else {
+		c.adopt(s)
+	}
+}
+
+// examine reads the role of a session and, with a Fallback, the connection limit. That also shows whether a pooler,
+// which accepts every client, has a server connection for this one.
+func (w *roleWatcher) examine(ctx context.Context, s *session) error {
+	if err := s.identify(ctx, statementTimeout); err != nil || w.source.policy == nil {
+		return err
+	}
+	if err := w.source.policy.count(ctx, s); err != nil {
+		return err
+	}
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	if w.role == "" {
+		w.role = s.server.Role
+	}
+	return nil
+}
+
+// noteRole switches to the role if it is new, and reports whether it was.
+func (w *roleWatcher) noteRole(role string) bool {
+	w.mutex.Lock()
+	isNew := role != w.role
+	w.role = role
+	w.mutex.Unlock()
+	if isNew {
+		w.leases.switchRole()
+	}
+	return isNew
 }

@@ -19,6 +19,7 @@ type source struct {
 	own            *origin
 	pool           *origin
 	policy         *policy       // if it has both
+	watcher        *roleWatcher  // It is nil without a pool.
 	isConnector    bool          // it connects with the application's connector
 	hasUserTimeout bool          // the connection string has the user's time limit, or one for each of several hosts
 	connectTimeout time.Duration // for which a call waits for a connection: 10 seconds, or a longer connect_timeout
@@ -124,13 +125,6 @@ func (s *source) prefersPool() bool { return s.policy != nil && s.policy.prefers
 // mayFallBack returns whether the pool replaces any login that fails or is slow.
 func (s *source) mayFallBack() bool { return s.policy != nil && !s.pool.hasPanicked.Load() }
 
-// follow lets a Fallback tell of a new role or limit.
-func (s *source) follow(ctx context.Context) {
-	if s.policy != nil {
-		s.policy.follow(ctx)
-	}
-}
-
 // mayBeStale returns how many connections in a row can have ended while they were idle. The library replaces all of its
 // own after the first one, but it cannot empty a pool.
 func (s *source) maxStale() int {
@@ -178,7 +172,7 @@ func (s *source) connect(timeout time.Duration) (*session, error) {
 		return created, err
 	}
 	created.predatesTightLimit = !s.prefersPool()
-	if err := s.policy.examine(ctx, created); err != nil {
+	if err := s.watcher.examine(ctx, created); err != nil {
 		created.end()
 		return nil, err
 	}
