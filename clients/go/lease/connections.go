@@ -51,8 +51,8 @@ func newRequest(p purpose, t timeouts) request {
 }
 
 func newConnections(source *source, calls int, background *tasks) *connections {
-	c := &connections{idleConnections: newIdleConnections(calls, background), source: source, slots: make(chan struct{}, calls)}
-	c.prefersPool = source.prefersPool
+	idle := &idleConnections{background: background, calls: calls, prefersPool: source.prefersPool, waits: make(map[*session]struct{})}
+	c := &connections{idleConnections: idle, source: source, slots: make(chan struct{}, calls)}
 	c.sweeper.fire = func() {
 		c.closeWhile(c.hasIdledOut)
 		c.rebalance()

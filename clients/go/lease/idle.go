@@ -32,10 +32,6 @@ type idleConnections struct {
 // A turn gets a session, or the error of the pool.
 type queuePosition chan callResult[*session]
 
-func newIdleConnections(calls int, background *tasks) *idleConnections {
-	return &idleConnections{background: background, calls: calls, waits: make(map[*session]struct{})}
-}
-
 // take returns an idle session, or nil.
 func (ic *idleConnections) take(req request, prefersNew bool) *session {
 	ic.mutex.Lock()

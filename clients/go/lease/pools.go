@@ -78,13 +78,13 @@ func hasCheckoutHook(connector reflect.Value) bool {
 }
 
 // usageOfPgxpool returns a function that asks the pool behind a connector of stdlib.GetPoolConnector, or nil.
-func statsOfPgxpool(connector reflect.Value) func() poolStats {
+func statsOfPgxpool(connector reflect.Value, otherwise func() poolStats) func() poolStats {
 	pool := pgxpoolOf(connector)
 	if !pool.IsValid() {
-		return nil
+		return otherwise
 	}
 	if _, hasStat := callMethods(pool.Interface(), "Stat").(pgxpoolStat); !hasStat {
-		return nil
+		return otherwise
 	}
 	stat := pool.MethodByName("Stat")
 	return func() poolStats {

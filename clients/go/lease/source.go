@@ -94,20 +94,14 @@ func sourceOfConnector(connector driver.Connector) *source {
 	if !isOfPgxpool(connector) {
 		return &source{own: created, isConnector: true, connectTimeout: max(connectTimeout, timeoutOfConnector(connector))}
 	}
-	created.stats = statsOfPgxpool(reflect.ValueOf(connector))
-	if created.stats == nil {
-		created.stats = unknownStats
-	}
+	created.stats = statsOfPgxpool(reflect.ValueOf(connector), unknownStats)
 	return &source{pool: created, connectTimeout: connectTimeout}
 }
 
 func originOfPool(pool *sql.DB) *origin {
 	connector := member(reflect.ValueOf(pool), "connector")
-	read := statsOfPgxpool(connector)
-	if read == nil {
-		read = func() poolStats { return statsOfDB(pool) }
-	}
-	return &origin{db: pool, stats: read, hasHook: hasCheckoutHook(connector), inlinesCalls: isFrom(pool.Driver(), pqPath)}
+	stats := statsOfPgxpool(connector, func() poolStats { return statsOfDB(pool) })
+	return &origin{db: pool, stats: stats, hasHook: hasCheckoutHook(connector), inlinesCalls: isFrom(pool.Driver(), pqPath)}
 }
 
 func (s *source) defaultWaits() int {
