@@ -12,12 +12,12 @@ import (
 )
 
 var (
-	// ErrNotAcquired is returned if another owner had the lease until the end of the wait. It is also returned if the
-	// key of Once or OncePer has succeeded, or has no attempt left.
+	// ErrNotAcquired means that another owner held the lease until the wait ended. With Once or OncePer, it can also
+	// mean that the key has already succeeded or has no attempts left.
 	ErrNotAcquired = errors.New("lease is not available")
-	// ErrLost is returned if the lease was lost before the work ended.
+	// ErrLost means that the lease was lost before your code finished.
 	ErrLost = errors.New("lost lease")
-	// ErrClosed is returned if the work did not run because of Shutdown.
+	// ErrClosed means that the lease was not acquired because Shutdown was called.
 	ErrClosed = errors.New("the leases are shut down")
 
 	errTimedOut     = errors.New("the server did not answer in time")
@@ -30,13 +30,13 @@ var (
 	errNoRuns       = stateError{"0A000", "runs need version 1.2 of lease: run ALTER EXTENSION lease UPDATE, or the current hosted script"}
 )
 
-// A stateError has a SQLSTATE, as the errors of the server do.
+// A stateError is an error of the library that has a SQLSTATE, like those of the server.
 type stateError struct{ state, message string }
 
 func (e stateError) Error() string    { return e.message }
 func (e stateError) SQLState() string { return e.state }
 
-// A lossError is an ErrLost. It wraps the error of the driver that showed the loss, if there is one.
+// A lossError is an ErrLost. If a driver's error revealed the loss, it wraps that error.
 type lossError struct {
 	names  []string
 	reason string
@@ -57,7 +57,7 @@ func (e *lossError) Unwrap() error {
 
 const roleAdvice = "let all logins of the application use one role, with ALTER ROLE .. SET role"
 
-// whyRefused explains why a session of that server was told that the lease is not held.
+// explainRefusal returns the usual reason for a "not held" response, unless it came from a session with another role.
 func (l *Lease) explainRefusal(responder *server, usual string) string {
 	if responder == nil || responder.Role == l.server.Role {
 		return usual
@@ -65,7 +65,7 @@ func (l *Lease) explainRefusal(responder *server, usual string) string {
 	return fmt.Sprintf("role %q has taken it, but the login now has role %q: %s", l.server.Role, responder.Role, roleAdvice)
 }
 
-// A slowLogin has not ended in time.
+// A slowConnect error means that connecting timed out.
 type slowConnect struct{ error }
 
 func (e slowConnect) Unwrap() error { return e.error }
@@ -74,7 +74,7 @@ func (e slowConnect) Error() string {
 	return e.error.Error() + "; the driver's setting connect_timeout can give the login more time"
 }
 
-// title returns the names for a message.
+// quoteNames formats lease names for a message.
 func quoteNames(names []string) string {
 	quoted := make([]string, len(names))
 	for i, name := range names {
@@ -85,13 +85,13 @@ func quoteNames(names []string) string {
 
 type serverError interface{ SQLState() string }
 
-// oneLine returns the message of an error, with the server's detail and hint, which the drivers leave out.
+// oneLine returns an error's message together with the server's detail and hint, which the drivers omit.
 func oneLine(err error) string {
 	text := err.Error() + " " + serverText(err, "Detail") + " " + serverText(err, "Hint")
 	return strings.Join(strings.Fields(text), " ")
 }
 
-// serverText returns a field of an error of the server, or "".
+// serverText returns a field of a server error, or "".
 func serverText(err error, name string) (text string) {
 	var refusal serverError
 	if errors.As(err, &refusal) {
@@ -100,13 +100,13 @@ func serverText(err error, name string) (text string) {
 	return text
 }
 
-// An explained error shows the detail and hint of the server.
+// A detailedError includes the server's detail and hint in its message.
 type detailedError struct{ error }
 
 func (e detailedError) Error() string { return oneLine(e.error) }
 func (e detailedError) Unwrap() error { return e.error }
 
-// sqlstate returns the SQLSTATE of an error of the server, or "".
+// sqlstate returns the SQLSTATE of an error, or "" if it has none.
 func sqlstate(err error) string {
 	if err == nil {
 		return ""
@@ -118,7 +118,7 @@ func sqlstate(err error) string {
 	return ""
 }
 
-// hasState returns whether the SQLSTATE of an error begins with one of these.
+// hasState reports whether the error's SQLSTATE starts with one of the prefixes.
 func hasState(err error, beginnings ...string) bool {
 	state := sqlstate(err)
 	for _, beginning := range beginnings {
@@ -129,14 +129,15 @@ func hasState(err error, beginnings ...string) bool {
 	return false
 }
 
-// A notAsked error came before the server was asked.
+// A notSent error occurred before the statement was sent, so the statement has had no effect.
 type notSent struct{ error }
 
 func (e notSent) Unwrap() error { return e.error }
 
-// isUnanswered returns whether the connection has failed, so that the server may have done what it was asked.
+// leavesInDoubt reports whether the connection failed in such a way that the statement may have taken effect.
 func leavesInDoubt(err error) bool {
-	// 57P: the server shuts down, or has ended the session. 08: a pooler has lost its server.
+	// 57P means that the server is shutting down or has terminated the session, and 08 that a pooler has lost its
+	// server.
 	return err != nil && !errors.As(err, &notSent{}) && (sqlstate(err) == "" || hasState(err, "57P", "08"))
 }
 
@@ -147,31 +148,31 @@ func isTimeout(err error) bool {
 	return isUnresponsive(err) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &limited) && limited.Timeout()
 }
 
-// isShortage returns whether the pool or the server had no room for a connection.
+// isOutOfConnections reports whether the pool or the server had no free connection.
 func isOutOfConnections(err error) bool {
 	return errors.Is(err, errNoConnection) || hasState(err, "53300")
 }
 
-// isFinal returns whether the same statement would fail again.
+// isPermanent reports whether the same statement would fail again.
 func isPermanent(err error) bool { return hasState(err, "22", "42", "0A") }
 
 // isFunctionUnavailable reports whether a function that the session found earlier is now missing or forbidden. Behind a
 // pooler, the next server connection can have an older library, and a role can lose its privileges.
 func isFunctionUnavailable(err error) bool { return hasState(err, "42883", "42501") }
 
-// hasMoved returns whether lease is no longer in the schema in which the connection has found it.
+// hasMoved reports whether the extension is no longer in the schema where the session found it.
 func hasMoved(err error) bool { return hasState(err, "42883", "3F000") }
 
-// refusesLogin returns whether the server refuses the user, the password or the name of the database.
+// isAccessDenied reports whether the server rejected the user, the password or the database name.
 func isAccessDenied(err error) bool { return hasState(err, "28", "3D000") }
 
-// isCancellation returns whether an error of the work only says that its context has ended.
+// isCancellation reports whether the callback's error only says that its context was cancelled.
 func isCancellation(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, sql.ErrTxDone) || hasState(err, "57014")
 }
 
-// followsCancellation returns whether an error of the work tells of a connection or transaction that a driver
-// gives up when a context ends.
+// followsCancellation reports whether the callback's error is about a connection or transaction that a driver abandons
+// when a context is cancelled.
 func followsCancellation(err error) bool {
 	var ofPgx interface{ SafeToRetry() bool }
 	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) || errors.Is(err, net.ErrClosed) ||

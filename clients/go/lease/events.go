@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// An Event is for the function of OnEvent. A tenure with several names has one for each name.
+// An Event is passed to the function of OnEvent. A lease with several names has one event for each name.
 type Event struct {
-	Kind  string // "grant", "renewal", "release" (also by HandOver) or "loss"
+	Kind  string // Kind is "grant", "renewal", "release" or "loss". A hand-over counts as a release.
 	Name  string
 	Token int64
 
-	// Latency is the time from the call to a grant, with the wait. For a renewal or release, it is that of the request.
-	// For a loss, it is the time since the last renewal that succeeded, or since the grant.
+	// Latency is the time that a grant, renewal or release took, which for a grant includes the wait. For a loss, it is
+	// the time since the last successful renewal, or since the grant.
 	Latency time.Duration
 }
 
@@ -35,6 +35,7 @@ func newEvents(receive func(Event), log *logger, background *tasks) *events {
 	}}
 }
 
+// emit queues an event for each name, and never blocks.
 func (l *Lease) emit(kind string, since instant) {
 	if l.leases.events == nil {
 		return

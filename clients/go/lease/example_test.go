@@ -17,7 +17,7 @@ var (
 	work   func(context.Context, *lease.Lease) error
 )
 
-// A server locks each order, with the pool that it has anyway.
+// A web server locks each order, using the pool that it already has.
 func ExampleOpenDB() {
 	leases, err := lease.OpenDB(db, lease.Waits(4))
 	if err != nil {
@@ -29,7 +29,7 @@ func ExampleOpenDB() {
 	}
 }
 
-// Each machine may call this every ten minutes. The first call after 03:00 does the job of that day.
+// Every machine can call this every ten minutes. The first call after 03:00 runs that day's job.
 func ExampleOncePer() {
 	err := leases.Run(ctx, "report", 30*time.Second, work,
 		lease.OncePer(24*time.Hour), lease.Zone("Europe/Berlin"), lease.Start(3*time.Hour), lease.Attempts(3))
@@ -45,7 +45,7 @@ func ExampleAlso() {
 	}
 }
 
-// A test checks that the work stops at a loss.
+// A test checks that the job stops when its lease is lost.
 func ExampleLeases_Lose() {
 	err := leases.Run(ctx, "report", 30*time.Second, func(ctx context.Context, l *lease.Lease) error {
 		leases.Lose(l.Name)

@@ -7,20 +7,22 @@ import (
 	"strings"
 )
 
-// Fence lets the transaction commit only before the next owner gets the lease. Call it first in each
-// transaction that writes. The transaction must be in the database of the lease.
-// If the server refuses, the error is an ErrLost that wraps the driver's error.
+// Fence guarantees that the transaction can commit only before the next owner acquires the lease. Call it first in
+// every transaction that writes. The transaction must be in the same database as the lease.
+//
+// If the lease is no longer held, Fence returns an ErrLost, which wraps the driver's error if the server refused the
+// fence.
 func (l *Lease) Fence(ctx context.Context, tx *sql.Tx) error {
 	return passFence(ctx, l, tx.ExecContext, watchSQL(tx), l.fenceStatement())
 }
 
-// A PgxTx is a pgx.Tx. A pool or a connection has no Commit, so a fence outside a transaction does not compile.
+// A PgxTx is a pgx.Tx. Pools and connections have no Commit method, so a fence outside a transaction does not compile.
 type PgxTx[Tag any] interface {
 	Exec(ctx context.Context, sql string, arguments ...any) (Tag, error)
 	Commit(ctx context.Context) error
 }
 
-// FencePgx is Fence for a pgx.Tx. Before Go 1.21, write FencePgx[pgconn.CommandTag].
+// FencePgx is like Lease.Fence, for a pgx.Tx. Before Go 1.21, write FencePgx[pgconn.CommandTag].
 func FencePgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
 	return passFence(ctx, l, tx.Exec, watchPgx(tx), l.fenceStatement())
 }
@@ -28,7 +30,7 @@ func FencePgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
 // A GormTx is the *gorm.DB that GORM's Transaction or Begin provides.
 type GormTx[DB any] interface{ Commit() DB }
 
-// FenceGorm is Fence for a transaction of GORM. It refuses a *gorm.DB outside a transaction.
+// FenceGorm is like Lease.Fence, for a GORM transaction. It returns an error if tx is not in a transaction.
 func FenceGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 	found, err := txOfGorm(tx)
 	if err != nil {
@@ -37,7 +39,7 @@ func FenceGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 	return passFence(ctx, l, found.ExecContext, watchSQL(found), l.fenceStatement())
 }
 
-// passFence executes a statement that includes the fence, in a transaction of the application.
+// passFence executes a statement that includes the fence in the application's transaction.
 func passFence[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *txWatch, statement statement) error {
 	if err := l.Err(); err != nil {
 		return err
@@ -53,7 +55,8 @@ func passFence[Result any](ctx context.Context, l *Lease, execute func(context.C
 	return err
 }
 
-// loseAtFence follows a refusal. If the transaction has another role, the next lease gets a new login, too.
+// loseAtFence signals the loss after a refused fence. If the transaction has another role than the lease, the
+// application's role has probably changed, so the next lease gets a new connection.
 func (l *Lease) loseAtFence(refusal error) error {
 	reason := oneLine(refusal)
 	if strings.Contains(serverText(refusal, "Detail"), "privileges") {

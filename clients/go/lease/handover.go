@@ -6,18 +6,18 @@ import (
 	"errors"
 )
 
-// After these SQLSTATEs, the server has rolled the statement back. Other errors can come after the commit.
+// These SQLSTATEs mean that the server rolled the statement back. Other errors can arrive after the commit.
 var rolledBack = []string{"0A", "22", "25006", "40001", "40P01", "42", "55P03"}
 
-// HandOver gives the lease to the successor, or with "" to the first process in the queue. Call it between two steps of
-// the work. db needs the role that has taken the lease.
+// HandOver transfers the lease to the first waiter in the queue if successor is "", and otherwise to the SQL client
+// with that owner name. Call it between two steps of your code. db must use the role that acquired the lease.
 //
-// After true, the context of the work has ended, and Run reports no loss. After false without an error, the lease is
-// still held: no process waits, or the server is in a recovery period. The error is an ErrLost if the lease had ended,
-// or if the outcome is unknown. After other errors, the lease is still held.
+// If it returns true, the lease's context is cancelled, and Run does not report a loss. If it returns false and no
+// error, you still hold the lease, because no process is waiting or the server is in a recovery period. It returns an
+// ErrLost if the lease had already ended or the outcome is unknown. After any other error, you still hold the lease.
 //
-// HandOver waits for the answer for one ttl, at most 10 seconds. Keep does not apply. A named successor is a SQL client
-// that chooses its own owner name. HandOver needs version 1.1 of the extension.
+// HandOver times out after one TTL, or 10 seconds if that is shorter. Keep does not apply to it. It requires version
+// 1.1 of the extension.
 func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (bool, error) {
 	if len(l.Names) > 1 {
 		return false, errors.New("several leases cannot be handed over")
@@ -42,7 +42,7 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	case outcome == "ended":
 		return false, l.lose("it has ended, or belongs to another role", nil)
 	}
-	loss := l.beginRelease("it was handed over") // not nil if the work has been told of one meanwhile
+	loss := l.beginRelease("it was handed over") // The clock may have signalled a loss in the meantime.
 	l.components.renewer.remove(l)
 	if loss == nil {
 		l.emit("release", began)
@@ -51,8 +51,8 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	return loss == nil, loss
 }
 
-// loseUnlessHandedOver follows a refused renewal. A hand-over may be the reason, so its answer comes first.
-// The renewer does not wait for that answer.
+// loseUnlessHandedOver signals the loss after a refused renewal. A hand-over in progress may be the cause, so its
+// response is awaited first, without blocking the renewer.
 func (l *Lease) loseUnlessHandedOver(reason string) {
 	lose := func() {
 		defer l.endMutex.Unlock()
@@ -68,14 +68,14 @@ func (l *Lease) loseUnlessHandedOver(reason string) {
 	}()
 }
 
-// askToHandOver returns "handed over", "held" or "ended".
+// sendHandOver returns "handed over", "held" or "ended".
 func (l *Lease) sendHandOver(ctx context.Context, db *sql.DB, successor string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.options.attemptTimeout())
 	defer cancel()
 	statement := l.handOverStatement(successor).in(l.server.Schema, false)
 	return await(ctx, func() (outcome string, err error) {
-		// A DB repeats a statement if its connection has ended, with lib/pq also after the commit. A Conn does not.
-		// So only a harmless statement goes through the DB, which then drops idle connections that have ended.
+		// A DB retries a statement on a broken connection, with lib/pq even after the commit, whereas a Conn does not.
+		// Only a harmless statement therefore goes through the DB, which makes it drop its broken idle connections.
 		_, _ = db.ExecContext(ctx, "SELECT 1")
 		conn, err := db.Conn(ctx)
 		if err != nil {

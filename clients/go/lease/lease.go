@@ -13,36 +13,37 @@ import (
 	"time"
 )
 
-// A Lease is held while the work of Run runs, or from Acquire until Release. All goroutines may call its methods.
+// A Lease is held while the callback of Run runs, or from Acquire until Release. Its methods are safe for concurrent
+// use.
 type Lease struct {
-	Owner  string           // in the view "leases", different for each tenure
-	Name   string           // empty if there are several
-	Token  int64            // the fencing token, which is larger than all earlier ones of this lease
-	Names  []string         // of all leases, sorted
-	Tokens map[string]int64 // by name
+	Owner  string           // Owner identifies this acquisition in the view "leases".
+	Name   string           // Name is empty if Also has added more names.
+	Token  int64            // Token is the fencing token, which is larger than all earlier tokens of this lease.
+	Names  []string         // Names has all names, sorted.
+	Tokens map[string]int64 // Tokens has the fencing token of each name.
 
-	RunKey     string // with Once or OncePer: what the work is for
-	RunAttempt int    // with Once or OncePer: counts from 1 for each key
+	RunKey     string // RunKey is the key of Once, or the period of OncePer.
+	RunAttempt int    // RunAttempt counts the attempts for that key, starting at 1. It is 0 without Once and OncePer.
 
 	tenure
 	leases        *Leases
 	components    *components
 	options       options
-	tag           string  // the random part of Owner
-	server        *server // that has granted the lease
-	outer         *Lease  // whose work has called Run, or nil
+	tag           string  // This is the random part of Owner.
+	server        *server // This server granted the lease.
+	outer         *Lease  // This lease's callback called Run. It is nil at the top level.
 	ctx           leaseContext
-	cancel        func(error)   // ends the wait, and ctx
-	lateBatch     chan struct{} // closed at the end of a batch that a call has left behind, or nil
-	isFromAcquire bool          // by Acquire
+	cancel        func(error)   // It cancels ctx, and with it a wait.
+	lateBatch     chan struct{} // If a call timed out in a batch, this is closed when that batch finishes.
+	isFromAcquire bool
 
-	mayHold    atomic.Bool             // one of the names, for all that the server has answered
-	isFinished atomic.Bool             // the work has called Finish
-	fenced     atomic.Pointer[txWatch] // of the last transaction that has passed the fence
-	finishTx   atomic.Pointer[txWatch] // of the transaction of Finish
+	mayHold    atomic.Bool             // It is false only if the server certainly holds none of the names for Owner.
+	isFinished atomic.Bool             // The application has called Finish.
+	fenced     atomic.Pointer[txWatch] // This watches the latest transaction that passed the fence.
+	finishTx   atomic.Pointer[txWatch] // This watches the transaction of Finish.
 
-	endMutex sync.Mutex // locked during a hand-over or release, and for end
-	ended    *ending    // nil before these
+	endMutex sync.Mutex // It guards ended, and is held throughout a hand-over or an immediate release.
+	ended    *ending    // It is nil until the lease has ended for the caller.
 }
 
 var ownerPrefix = func() string {
@@ -54,7 +55,7 @@ var ownerPrefix = func() string {
 func newLease(ctx context.Context, leases *Leases, name string, ttl time.Duration, settings []Option) *Lease {
 	var number [8]byte
 	if _, err := rand.Read(number[:]); err != nil {
-		panic(err) // two holders with the same owner would hold the lease together
+		panic(err) // Two callers with the same owner would not exclude each other.
 	}
 	l := &Lease{leases: leases, tag: hex.EncodeToString(number[:]), tenure: tenure{stopAt: never}}
 	l.Owner = ownerPrefix + l.tag
@@ -70,19 +71,20 @@ func newLease(ctx context.Context, leases *Leases, name string, ttl time.Duratio
 	return l
 }
 
-// hold runs the work, and then releases the lease, also if the work panics.
+// hold runs the callback, and then releases the lease, even if the callback panics.
 func (l *Lease) hold(ctx context.Context, callback func(context.Context, *Lease) error) (err error) {
 	defer func() {
 		l.cancel(nil)
 		err = l.outcome(err, l.endAfterCallback(err), ctx.Err() != nil)
 	}()
-	err = errPanic // stays if the work does not return
+	err = errPanic // This value remains if the callback does not return.
 	return callback(&l.ctx, l)
 }
 
 var errPanic = errors.New("the work panicked")
 
-// outcome returns the result of Run for an error of the work. isCancelled tells that the caller's context has ended.
+// outcome combines the callback's error and the ending into the result of Run. isCancelled is true if the caller's
+// context has ended.
 func (l *Lease) outcome(err error, end *ending, isCancelled bool) error {
 	if err == nil {
 		return end.err
@@ -93,7 +95,7 @@ func (l *Lease) outcome(err error, end *ending, isCancelled bool) error {
 		return end.err
 	case errors.Is(err, ErrLost):
 		return err
-	// A trigger or the fence of another lease can say LEASE, too. Then the server confirms the release of this lease.
+	// A trigger or the fence of another lease can raise LEASE too, but the release of this lease then succeeds.
 	case hasState(err, "LEASE") && (isLost || end.result != released), isLost && !isCancelled && followsCancellation(err):
 		return &lossError{l.Names, oneLine(err), err}
 	}
@@ -109,12 +111,12 @@ func (l *Lease) hasName(name string) bool {
 	return false
 }
 
-// Context returns the context that ends when the lease is lost or released. The work of Run gets the same one.
-// Its Err reads the clock, so call it before each step that cannot be undone.
+// Context returns a context that is cancelled when the lease is lost or released. The callback of Run receives the same
+// context. Check its Err before each step that cannot be undone, because Err reads the clock.
 func (l *Lease) Context() context.Context { return &l.ctx }
 
-// A workContext ends when the lease is lost. A process that was stopped can make the next step of the work
-// before any goroutine has noticed the loss, so Err looks itself.
+// A leaseContext is cancelled when the lease is lost. After the process was paused, the application can run before any
+// goroutine has noticed the loss, so Err checks the deadline itself.
 type leaseContext struct {
 	context.Context
 	lease *Lease
@@ -127,7 +129,7 @@ func (c *leaseContext) Err() error {
 		return err
 	}
 	for l := c.lease; l != nil; l = l.outer {
-		_ = l.Err() // ends the context if the lease is lost
+		_ = l.Err() // This cancels the context if the lease is lost.
 	}
 	return c.Context.Err()
 }
@@ -139,7 +141,7 @@ func (c *leaseContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// A detached context has the values of another one, and never ends.
+// A detached context has the values of its parent, but is never cancelled.
 type detached struct{ context.Context }
 
 func (detached) Deadline() (time.Time, bool) { return time.Time{}, false }
@@ -151,8 +153,9 @@ type Querier interface {
 	QueryRowContext(ctx context.Context, query string, arguments ...any) *sql.Row
 }
 
-// SetNote stores a text of at most 1000 bytes, which all roles can read in the view "leases" until the lease is released
-// or lost. db needs the role that has taken the lease. SetNote needs version 1.1 of the extension.
+// SetNote attaches a note of up to 1000 bytes to the lease, such as the progress of a job. Every role can read it in
+// the view "leases" until the lease is released or lost. db must use the role that acquired the lease. SetNote requires
+// version 1.1 of the extension.
 func (l *Lease) SetNote(ctx context.Context, db Querier, note string) error {
 	if err := l.Err(); err != nil {
 		return err

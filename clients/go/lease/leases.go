@@ -1,7 +1,10 @@
-// Package lease takes leases of the PostgreSQL extension "lease". It renews a lease while the work runs,
-// and ends the context of the work before the lease expires. Thousands of leases share a few connections.
+// Package lease provides distributed locks on top of the PostgreSQL extension "lease".
 //
-// The package uses pgx or lib/pq through database/sql, and imports neither.
+// Create one Leases per process, and pass Run the code that must not run twice at the same time. The library renews the
+// lease in the background, and cancels your code's context before the lease can expire. Thousands of leases share a few
+// connections.
+//
+// The package works with pgx and lib/pq through database/sql, and imports neither.
 package lease
 
 import (
@@ -17,28 +20,30 @@ import (
 	"time"
 )
 
-// Leases takes leases in one database. All goroutines of a process should use the same one.
+// Leases acquires leases in one database. It is safe for concurrent use, and all goroutines of a process should share
+// one, so that they share its connections.
 type Leases struct {
 	log        *logger
-	events     *events // or nil
+	events     *events // It is nil without OnEvent.
 	clock      *clock
 	source     *source
-	calls      int                        // the setting Connections
-	components atomic.Pointer[components] // for new calls
+	calls      int                        // This is the value of the setting Connections.
+	components atomic.Pointer[components] // New calls use these.
 	waits      *waits
-	background tasks // that Close waits for
+	background tasks // Close waits for these goroutines.
 
-	deferredAtFence sync.Map // for each lease whose release awaits its fenced transaction, the instant of that release
+	// deferredAtFence maps each lease whose release waits for an open fenced transaction to the start of that release.
+	deferredAtFence sync.Map
 
-	busy     sync.WaitGroup // tenures, and releases in the background
-	mutex    sync.Mutex     // for a change of isClosed
+	busy     sync.WaitGroup // Shutdown waits for it. It counts leases, and their cleanups in the background.
+	mutex    sync.Mutex     // It keeps Shutdown from setting isClosed while a lease is being registered.
 	isClosed atomic.Bool
 }
 
-// Open has the arguments of sql.Open, for pgx or lib/pq. It does not connect yet.
+// Open takes the same arguments as sql.Open, for pgx or lib/pq. It does not connect until the first call.
 func Open(driver, dsn string) (*Leases, error) { return OpenWith(driver, dsn) }
 
-// OpenWith is Open with settings.
+// OpenWith is like Open, and also accepts settings.
 func OpenWith(driver, dsn string, settings ...Setting) (*Leases, error) {
 	source, err := sourceOfDSN(driver, dsn)
 	if err != nil {
@@ -47,8 +52,11 @@ func OpenWith(driver, dsn string, settings ...Setting) (*Leases, error) {
 	return newLeases(source, settings)
 }
 
-// OpenConnector asks the connector for each new connection, so a password may change. The library never closes it.
-// For a pgxpool, pass stdlib.GetConnector with the pool's Config. stdlib.GetPoolConnector borrows, as OpenDB does.
+// OpenConnector opens each new connection through the connector, which lets you rotate passwords. The library never
+// closes the connector.
+//
+// For a pgxpool, pass stdlib.GetConnector with the pool's Config. With stdlib.GetPoolConnector, the library borrows
+// from the pool, as it does with OpenDB.
 func OpenConnector(connector driver.Connector, settings ...Setting) (*Leases, error) {
 	if connector == nil {
 		return nil, errors.New("the connector for leases must not be nil")
@@ -56,9 +64,11 @@ func OpenConnector(connector driver.Connector, settings ...Setting) (*Leases, er
 	return newLeases(sourceOfConnector(connector), settings)
 }
 
-// OpenDB borrows from the application's pool, and never closes it. It keeps one connection while a lease is held or
-// awaited, so the pool needs at least two. See also Waits. A call fails if the pool has no connection for 10 seconds,
-// as when all its users take leases inside their transactions. The other ways to open do not have that limit.
+// OpenDB borrows all connections from your pool, and never closes the pool. The pool needs at least two connections,
+// because the library keeps one while a lease is held or awaited. See also Waits.
+//
+// A call fails if the pool has no free connection for 10 seconds, which can happen when every request acquires a lease
+// inside a transaction. Prefer Open or OpenConnector, which do not depend on your pool.
 func OpenDB(pool *sql.DB, settings ...Setting) (*Leases, error) {
 	if pool == nil || pool.Stats().MaxOpenConnections == 1 {
 		return nil, errors.New("leases need a pool of at least two connections, because the renewals keep one")
@@ -89,16 +99,23 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	return l, nil
 }
 
-// Run takes the lease, calls work, and releases the lease. The lease expires after the ttl if this process
-// dies. The ttl is at least one second. The end of ctx ends the wait and the work. If the server is unresponsive at
-// that moment, Run does not wait for it, and a late grant is released in the background.
+// Run acquires the lease, calls work, and releases the lease when work returns or panics. By default it makes one
+// attempt, so pass Wait to queue for the lease.
 //
-// The context of the work ends when the lease is lost. Its Err reads the clock, so call it before each step
-// that cannot be undone. Contexts that are derived from it learn of the loss by Done only.
+// ttl is the time to live (TTL): if this process dies, the lease expires after at most that long. It must be at least
+// one second, but does not have to cover the whole job, because the library keeps renewing the lease.
 //
-// Run returns the error of the work. It returns an ErrLost if the lease was lost and the work returned nil
-// or ended because of its context. If the loss reached the work as a refused fence or a closed connection, the ErrLost
-// wraps that error. If the work did not run, Run returns an ErrNotAcquired, ErrClosed, or the error of ctx or of the driver.
+// The callback's context is cancelled when ctx ends or the lease is lost. Check its Err before each step that cannot be
+// undone. Unlike Done and derived contexts, Err reads the clock, so it is accurate even right after the process was
+// paused.
+//
+// Run returns the callback's error, with these exceptions:
+//   - If the callback did not run, the error is an ErrNotAcquired, ErrClosed, or that of ctx or the driver.
+//   - If the lease was lost, and the callback returned nil or stopped because of its context, the error is an
+//     ErrLost. It wraps the driver's error if the loss showed as a refused fence or a closed connection.
+//
+// If ctx ends during the acquisition, Run returns even if the server is unresponsive, and a late grant is released in
+// the background.
 func (l *Leases) Run(ctx context.Context, name string, ttl time.Duration, work func(context.Context, *Lease) error, settings ...Option) error {
 	lease := newLease(ctx, l, name, ttl, settings)
 	if err := l.begin(ctx, lease.ctx.Context, lease); err != nil {
@@ -108,11 +125,12 @@ func (l *Leases) Run(ctx context.Context, name string, ttl time.Duration, work f
 	return lease.hold(ctx, work)
 }
 
-// Acquire takes a lease that spans calls, as between the start and stop hooks of a framework. It waits without limit,
-// unless it has the option Wait. ctx ends only the wait. The errors are those of a Run whose work did not run.
+// Acquire acquires a lease that outlives the call, for example to hold it from a framework's start hook to its stop
+// hook. It waits indefinitely unless you pass Wait. ctx only limits the wait, and does not affect the lease afterwards.
+// The errors are the same as when Run fails to acquire.
 //
-// The library renews the lease until Release, or until a loss, which ends Lease.Context. Call Release in both cases.
-// Once and OncePer need Run, which knows the outcome of the work.
+// The library renews the lease until you call Release or the lease is lost, which cancels Lease.Context. Call Release
+// in both cases. Once and OncePer work only with Run, which knows the outcome of the job.
 func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, settings ...Option) (*Lease, error) {
 	lease := newLease(detached{ctx}, l, name, ttl, append([]Option{Wait(Forever)}, settings...))
 	lease.isFromAcquire = true
@@ -128,7 +146,8 @@ func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, se
 	return lease, nil
 }
 
-// begin acquires the lease. acquiring ends with the caller's ctx, and at Shutdown. After nil, the caller has to retire it.
+// begin registers and acquires the lease. acquiring ends with the caller's ctx, and at Shutdown. After a success, the
+// caller must unregister the lease.
 func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error) {
 	err = lease.options.check()
 	if err == nil && !l.register(ctx, lease) {
@@ -169,7 +188,7 @@ func (l *Leases) unregister(lease *Lease) {
 	l.endUse(lease)
 }
 
-// enter keeps a connection, and Shutdown waiting, until leave.
+// beginUse reserves a connection for the lease, and makes Shutdown wait, until endUse.
 func (l *Leases) beginUse(lease *Lease) {
 	l.busy.Add(1)
 	lease.components.connections.tenures.Add(1)
@@ -189,8 +208,10 @@ func (l *Lease) inBackground(cleanUp func()) {
 	})
 }
 
-// Close waits at most 5 seconds for releases, cancel requests, messages and events in the background, and closes the
-// idle connections. Running work goes on, and a later Run connects again. Shutdown ends both.
+// Close closes the idle connections. Call it before the process exits, because it first waits up to 5 seconds for
+// background work that an exit would abandon: releases, cancel requests, log messages and events.
+//
+// Close does not stop running callbacks, and a later Run connects again. Use Shutdown to prevent both.
 func (l *Leases) Close() {
 	until := now() + closeTimeout
 	l.log.flush()
@@ -199,11 +220,11 @@ func (l *Leases) Close() {
 	l.background.wait(max(until, now()+renewalDrainTimeout))
 }
 
-// Shutdown ends all waits and later calls with ErrClosed, and tells each work that its lease is lost.
-// A lease is still renewed until its work returns, and is then released. A lease from Acquire needs its Release.
+// Shutdown signals a loss to every holder, and makes all waiting and later calls fail with ErrClosed. Each lease is
+// still renewed until its callback returns, and is then released. You must call Release for a lease from Acquire.
 //
-// Shutdown waits for these releases, and closes the connections. If ctx ends before, Shutdown returns its error,
-// and the rest happens in the background.
+// Shutdown waits for these releases, and then closes the connections. If ctx ends first, Shutdown returns its error,
+// and the rest continues in the background.
 func (l *Leases) Shutdown(ctx context.Context) error {
 	l.mutex.Lock()
 	l.isClosed.Store(true)
@@ -225,9 +246,11 @@ func (l *Leases) Shutdown(ctx context.Context) error {
 	}
 }
 
-// ReleaseAll releases all leases of an owner, and returns their names. It is for a process that has died:
-// it does not stop the work of that owner. It fails after 10 seconds, and may then have released the leases.
-// It leaves out leases of roles whose privileges the caller lacks, and needs version 1.1 of the extension.
+// ReleaseAll releases all leases of an owner, and returns their names. Use it only for a process that has died, because
+// it does not stop that owner's code. It skips leases of roles whose privileges the caller lacks.
+//
+// It times out after 10 seconds, in which case the leases may or may not have been released. It requires version 1.1 of
+// the extension.
 func (l *Leases) ReleaseAll(ctx context.Context, owner string) ([]string, error) {
 	if strings.ContainsRune(owner, 0) {
 		return nil, errors.New("the owner of a lease must not contain a zero byte")
@@ -235,7 +258,7 @@ func (l *Leases) ReleaseAll(ctx context.Context, owner string) ([]string, error)
 	statementCtx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	var names []string
-	// The statement can wait for a fence, so it does not occupy one of the connections for calls.
+	// The statement can wait for a fence, so it must not occupy one of the slots for calls.
 	err := l.connections().with(statementCtx, newRequest(forCall, defaultTimeouts), func(s *session) error {
 		response, err := s.execute(statementCtx, never, releaseAllStatement(owner))
 		if err != nil {

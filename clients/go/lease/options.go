@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// Forever is a time to Wait without limit.
+// Forever makes Wait wait indefinitely.
 const Forever time.Duration = math.MaxInt64
 
-// An Option changes how Run or Acquire takes a lease.
+// An Option changes how Run or Acquire acquires a lease.
 type Option func(*options)
 
 type options struct {
@@ -22,22 +22,23 @@ type options struct {
 	run        runOptions
 }
 
-// Wait lets Run wait in the queue for the lease, also while the server restarts. Without it, Run tries once,
-// and Acquire waits without limit.
+// Wait queues for the lease for up to that long, and keeps waiting while the server restarts. Without it, Run makes one
+// attempt, and Acquire waits indefinitely.
 //
-// A wait ends with an error if the first connection fails because of a wrong role, password or database. Later it goes
-// on until the server accepts them again.
+// A wrong role, password or database name ends the wait with an error only if the library has never connected.
+// Otherwise the wait continues until the server accepts the connection again.
 func Wait(limit time.Duration) Option { return func(o *options) { o.wait = limit } }
 
-// Keep keeps other owners out until that time after the grant, also after the release. See also OncePer.
+// Keep blocks other owners until that long after the acquisition, even if the lease is released earlier. To run a job
+// once per period, use OncePer instead.
 func Keep(after time.Duration) Option { return func(o *options) { o.keep = after } }
 
-// Grace is the time that a step of the work needs to end: the context ends so much earlier. The default
-// is a quarter of the ttl, at most 2 seconds.
+// Grace sets how long your code needs to stop. If renewals fail, its context is cancelled that much earlier. The
+// default is a quarter of the TTL, up to 2 seconds.
 func Grace(step time.Duration) Option { return func(o *options) { o.grace = step } }
 
-// Also lets Run take more leases together with the first one: all, or none. All are lost as soon as one of them is.
-// The names of several Also add up. It needs version 1.1 of the extension.
+// Also acquires more leases together with the first one, either all of them or none. If one is lost, all are. You can
+// pass Also more than once. It requires version 1.1 of the extension.
 func Also(names ...string) Option { return func(o *options) { o.names = append(o.names, names...) } }
 
 func (o *options) check() error {
@@ -54,7 +55,7 @@ func (o *options) check() error {
 	return o.run.check(o.names)
 }
 
-// sorted returns each name once. All processes lock several leases in this order.
+// sorted sorts the names and removes duplicates, so that all processes lock them in the same order.
 func sorted(names []string) []string {
 	sort.Strings(names)
 	last := 0
@@ -67,45 +68,51 @@ func sorted(names []string) []string {
 	return names[:last+1]
 }
 
-// A Setting changes how a Leases uses connections, and what it reports.
+// A Setting changes how a Leases uses connections, or what it reports.
 type Setting func(*config)
 
 type config struct {
 	connections, waits int
-	hasWaits           bool // from the application
+	hasWaits           bool // The application has passed Waits.
 	log                func(string)
 	onEvent            func(Event)
 	fallback           *sql.DB
 }
 
-// Connections limits the connections for tries and releases. The default is 4. All renewals share one more.
+// Connections limits the number of connections for attempts and releases. The default is 4. All renewals share one
+// additional connection.
 func Connections(most int) Setting { return func(c *config) { c.connections = most } }
 
-// Waits limits the connections that wait on the server, one for each awaited name. Further names are tried every 0.1
-// seconds. They have no place in the server's queue, so other processes can overtake them, and a hand-over does not see them.
+// Waits limits the number of connections that wait on the server, one for each awaited name. Waiters beyond this limit
+// poll every 100 ms instead of joining the server's queue, so other processes can overtake them, and a hand-over does
+// not see them.
 //
-// By default, four names get a connection. Further ones do while the server uses less than half of max_connections,
-// unless there is a pooler or a CONNECTION LIMIT. A pool of the application must have connections left for the work
-// and the releases. So there the default is a quarter of its SetMaxOpenConns, or 1 if that is not set.
+// By default, four names get a connection, and more do while the server uses less than half of max_connections, unless
+// there is a pooler or a CONNECTION LIMIT. With OpenDB, the default is a quarter of the pool's SetMaxOpenConns, or 1 if
+// that is not set, so that connections are left for your code and for releases.
 func Waits(most int) Setting { return func(c *config) { c.waits, c.hasWaits = most, true } }
 
-// Fallback names the application's pool, which has the same role. For a pgxpool, pass stdlib.OpenDBFromPool(pool).
+// Fallback lets the library borrow from your pool when its own connections would compete with the pool or cannot be
+// opened. The pool must use the same role, and the library follows it when it switches to another one. For a pgxpool,
+// pass stdlib.OpenDBFromPool(pool).
 //
-// The library borrows from the pool under a tight CONNECTION LIMIT: one of which less than half would be free with the
-// pool fully connected. It also borrows for a minute after a new connection has failed or taken a second. Borrowed
-// connections keep their session state, pass the pool's hooks, and make a pgxpool's Close wait for held leases.
-// A pool with BeforeAcquire, PrepareConn or ResetSession is used only if the limit leaves no slot beside it, or the
-// server refuses a connection for lack of slots.
+// The library borrows while the CONNECTION LIMIT is tight, which means that less than half of it would be free with the
+// pool fully connected. It also borrows for a minute after connecting has failed or taken a second. Borrowed
+// connections keep their session state and go through the pool's hooks, and a pgxpool's Close waits until held leases
+// are released.
 //
-// The library also follows the pool to another role.
+// If the pool has a BeforeAcquire, PrepareConn or ResetSession hook, the limit counts as tight only if it leaves no
+// slot next to the pool. The hook must not rely on values in its context. If it panics, the library logs that and stops
+// borrowing.
 func Fallback(pool *sql.DB) Setting { return func(c *config) { c.fallback = pool } }
 
-// OnEvent passes each grant, renewal, release and loss to that function, one after the other. A goroutine of its own calls
-// the function, so it delays no lease. The log tells of a panic, and of events that were dropped because it was too slow.
+// OnEvent calls the function for each grant, renewal, release and loss, in order. The calls come from a separate
+// goroutine, so they never delay a lease. If the function panics, or is so slow that events are dropped, the library
+// logs a message.
 func OnEvent(receive func(Event)) Setting { return func(c *config) { c.onEvent = receive } }
 
-// Log passes each message to that function instead of the package log. A message is one line about a loss or an outage.
-// A goroutine of the library calls the function, for one message after the other.
+// Log sends the library's messages to the function instead of the standard logger. Each message is one line, for
+// example about a loss or an outage. The calls come from a separate goroutine, one at a time.
 func Log(write func(message string)) Setting { return func(c *config) { c.log = write } }
 
 func (c *config) check() error {

@@ -11,37 +11,39 @@ import (
 	"time"
 )
 
-// runOptions are values for statements: strings, or nil if the option is not set.
+// runOptions are statement parameters. Each is a string, or nil if the option is not set.
 type runOptions struct {
 	key, every, zone, start, attempts any
 }
 
-// Once lets the work succeed only once for that key, on any machine. If the key has succeeded or has no attempt left, Run
-// returns an ErrNotAcquired. An error or panic of the work is a failed run. The view "lease_runs" lists the runs.
-// They need version 1.2 of the extension.
+// Once lets the job succeed only once for that key, across all machines. If the key has already succeeded or has no
+// attempts left, Run returns an ErrNotAcquired. An error or panic in the callback counts as a failed run. The view
+// "lease_runs" lists all runs. Once requires version 1.2 of the extension.
 func Once(key string) Option { return func(o *options) { o.run.key = key } }
 
-// OncePer is Once with the current period as the key, by the clock of the database. The key is fixed before a wait.
-// A period has whole seconds, and needs a Zone above an hour. 24 hours are a day of its calendar, and weeks begin on Monday.
+// OncePer is like Once, and uses the current period on the database's clock as the key. The key is chosen before any
+// wait. The period must be a whole number of seconds, and needs a Zone if it is longer than an hour. 24 hours mean a
+// calendar day in that zone, and weeks start on Monday.
 func OncePer(period time.Duration) Option { return func(o *options) { o.run.every = interval(period) } }
 
-// OncePerMonths is OncePer for a period of so many months.
+// OncePerMonths is like OncePer, for a period of that many months.
 func OncePerMonths(months int) Option {
 	return func(o *options) { o.run.every = strconv.Itoa(months) + " months" }
 }
 
-// Zone names the time zone whose wall clock the periods follow, such as "Europe/Berlin".
+// Zone sets the time zone whose wall clock the periods follow, such as "Europe/Berlin".
 func Zone(name string) Option { return func(o *options) { o.run.zone = name } }
 
-// Start moves the beginning of each period: with 3 hours, a day begins at 03:00.
+// Start shifts the start of each period. For example, with 3 hours a day starts at 03:00.
 func Start(offset time.Duration) Option { return func(o *options) { o.run.start = interval(offset) } }
 
-// Attempts is how often the work may start for one key. The default is 1, because effects outside the database can repeat.
+// Attempts sets how many times the job may start for one key. The default is 1, because a second attempt would repeat
+// any side effects outside the database.
 func Attempts(most int) Option { return func(o *options) { o.run.attempts = strconv.Itoa(most) } }
 
 func (o *runOptions) isSet() bool { return o.key != nil || o.every != nil }
 
-// check refuses options that do not fit together. The server checks their values.
+// check rejects options that cannot be combined. The server validates their values.
 func (o *runOptions) check(names []string) error {
 	var problem string
 	switch {
@@ -61,16 +63,16 @@ func (o *runOptions) check(names []string) error {
 	return stateError{"22023", problem}
 }
 
-// A runCheck tells whether a key is due. The server words what the user has to know about it.
+// A runCheck is the server's response on whether a key is due. Warning and Overlap are messages for the log.
 type runCheck struct {
 	Key              string
 	Due              bool
 	Warning, Overlap string
 }
 
-// checkRun fixes the key. It returns an ErrNotAcquired if the key is not due.
+// checkRun determines the key. It returns an ErrNotAcquired if the key is not due.
 func (a *acquisition) checkRun(ctx context.Context, s *session) error {
-	if !s.server.supportsPeriods() { // the extension may have been updated since
+	if !s.server.supportsPeriods() { // The extension may have been updated since the session was opened.
 		if err := s.identify(ctx, a.options.attemptTimeout()); err != nil {
 			return err
 		}
@@ -103,7 +105,7 @@ func (l *Lease) notDue() error {
 	return fmt.Errorf("%w: key %q has succeeded, or has no attempt left", l.notAcquired(), l.RunKey)
 }
 
-// startRun persists, because a start whose answer is lost has used up an attempt. It tries for one ttl at most.
+// startRun retries for up to one TTL, because a start whose response was lost has already used up an attempt.
 func (a *acquisition) startRun() error {
 	if !a.options.run.isSet() {
 		return nil
@@ -112,7 +114,7 @@ func (a *acquisition) startRun() error {
 	start := func(ctx context.Context, s *session) (err error) {
 		attempt, err = s.execute(ctx, never, a.startStatement(s.server))
 		if err == nil && attempt == "" && s.server.supportsPeriods() {
-			_ = a.checkRun(ctx, s) // logs if an unrelated role has just done the key
+			_ = a.checkRun(ctx, s) // This logs a warning if an unrelated role has just completed the key.
 		}
 		return err
 	}
@@ -140,7 +142,8 @@ func (a *acquisition) startRun() error {
 
 func (l *Lease) hasOpenRun() bool { return l.RunAttempt > 0 && !l.isFinished.Load() }
 
-// persist repeats a start or record during an outage until the limit, which can move. It tries for 5 seconds in any case.
+// retryForRun retries the start or the record of a run during an outage. The deadline is a function, because renewals
+// extend it. It is never earlier than minRunTimeout from now.
 func (l *Lease) retryForRun(action string, until func() instant, attempt func(deadline func() instant) error) error {
 	earliest := now() + minRunTimeout
 	deadline := func() instant { return max(until(), earliest) }
@@ -161,10 +164,10 @@ func (l *Lease) retryForRun(action string, until func() instant, attempt func(de
 	}
 }
 
-// isHopelessForRun returns whether a start or record would fail again.
+// isPermanentForRun reports whether the start or the record of a run would fail again.
 func isPermanentForRun(err error) bool { return isPermanent(err) || hasState(err, "LEASE", "55000") }
 
-// callUntil makes one attempt for persist.
+// callUntil makes one attempt for retryForRun.
 func (l *Lease) callUntil(until instant, req request, call func(context.Context, *session) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), until-now())
 	defer cancel()
@@ -175,19 +178,19 @@ func (l *Lease) callUntil(until instant, req request, call func(context.Context,
 	})
 }
 
-// Finish passes the fence, and records the success of the run in the transaction of the work. So the writes of that
-// transaction commit at most once for a key. If the transaction does not commit, the run is no success, and Run returns an error.
-// Without Finish, Run records the outcome after the work.
+// Finish fences your transaction and records the run's success in it, so that its writes commit at most once for each
+// key. If the transaction rolls back, the run has not succeeded, and Run returns an error. Without Finish, Run records
+// the outcome separately after the callback returns.
 func (l *Lease) Finish(ctx context.Context, tx *sql.Tx) error {
 	return finish(ctx, l, tx.ExecContext, watchSQL(tx))
 }
 
-// FinishPgx is Finish for a pgx.Tx.
+// FinishPgx is like Lease.Finish, for a pgx.Tx.
 func FinishPgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
 	return finish(ctx, l, tx.Exec, watchPgx(tx))
 }
 
-// FinishGorm is Finish for a transaction of GORM.
+// FinishGorm is like Lease.Finish, for a GORM transaction.
 func FinishGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 	found, err := txOfGorm(tx)
 	if err != nil {

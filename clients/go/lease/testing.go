@@ -2,11 +2,11 @@ package lease
 
 import "context"
 
-// FreeAll is for the start of an application's test. The library commits on its own connections, so the rollback of
-// a test's transaction frees nothing.
+// FreeAll resets the database's leases at the start of a test. Never call it in production. Rolling back a test's
+// transaction frees nothing, because the library commits on its own connections.
 //
-// FreeAll releases the leases of all processes, ends their cooling times, and forgets their runs. It leaves out
-// roles whose privileges the caller lacks, and needs version 1.1 of the extension. Never call it in production.
+// FreeAll releases the leases of all processes, ends their cooling periods, and forgets their runs. It skips roles
+// whose privileges the caller lacks, and requires version 1.1 of the extension.
 func (l *Leases) FreeAll(ctx context.Context) error {
 	for _, lease := range l.clock.all() {
 		lease.loseForTest()
@@ -30,12 +30,12 @@ func (l *Leases) FreeAll(ctx context.Context) error {
 	})
 }
 
-// Lose is for an application's test of a loss. It tells the work that holds this name through l that its lease is lost,
-// and ends the tenure on the server. It returns false if there is no such work.
+// Lose simulates a loss in a test. It signals the loss to the code that holds this name through l, and releases the
+// lease on the server. It returns false if l does not hold the name.
 func (l *Leases) Lose(name string) bool {
 	for _, lease := range l.clock.all() {
 		if lease.hasName(name) && lease.loseForTest() {
-			_ = lease.Release() // returns the loss
+			_ = lease.Release() // Its error is the loss that was just signalled.
 			return true
 		}
 	}
