@@ -8,26 +8,29 @@ import (
 	"time"
 )
 
-// An acquisition takes a lease, and starts its run. Invariant: after an error, nothing is left held, or
-// it is being released in the background.
+// An acquisition is a lease in the state acquiring. It obtains the grant and starts the run. One goroutine at a time
+// uses it, so it needs no lock.
+//
+// Invariant: after an error, nothing is left held, or it is being released in the background.
 type acquisition struct {
 	*Lease
-	ctx          context.Context // ends the acquisition
-	began, until instant         // of the wait
-	pollUntil    instant         // because the wait had no connection
+	ctx          context.Context // It cancels the acquisition.
+	began, until instant         // These are the start and the end of the wait.
+	pollUntil    instant         // A waiter that got no connection polls until then.
 	run          runCheck
-	hasTimedOut  bool // the last request got no answer in time
-	hasRequested bool // for a session
+	hasTimedOut  bool // The latest statement got no response in time.
+	hasRequested bool // A session has been requested before.
 }
 
-// A grant is the server's answer to a request that was sent then.
+// A grant is the server's response to an attempt or a wait.
 type grant struct {
-	tokens string // empty if the lease is not available
+	tokens string // It is empty if the lease is not available.
 	sent   instant
 	server *server
 }
 
-// acquire ends with ctx. isCancellable tells whether the caller's own context can end, and not only Shutdown.
+// acquire returns when the lease is held, or when ctx ends. isCancellable is true if the caller's own context can end,
+// so that Shutdown is not the only thing that can end ctx.
 func (l *Lease) acquire(ctx context.Context, isCancellable bool) error {
 	began := now()
 	a := &acquisition{Lease: l, ctx: ctx, began: began, until: add(began, l.options.wait)}
@@ -38,7 +41,8 @@ func (l *Lease) acquire(ctx context.Context, isCancellable bool) error {
 	if err := obtain(); err != nil {
 		return err
 	}
-	err := a.startRun() // is never abandoned, because that could use up an attempt without calling the work
+	// The start is never abandoned, because that could use up an attempt of the run without calling the callback.
+	err := a.startRun()
 	if err == nil {
 		err = l.markHeld(began)
 	}
@@ -48,7 +52,7 @@ func (l *Lease) acquire(ctx context.Context, isCancellable bool) error {
 	return err
 }
 
-// obtain gets the grant.
+// obtain gets the grant, or cleans up after an error.
 func (a *acquisition) obtain() (err error) {
 	if a.options.keep != 0 || a.options.run.isSet() {
 		err = a.retry(a.prepare)
@@ -62,8 +66,8 @@ func (a *acquisition) obtain() (err error) {
 	return err
 }
 
-// obtainOrAbandon returns when the context ends, even if the server is unresponsive. The background then waits for the
-// response, and releases a late grant.
+// obtainOrAbandon returns when the context ends, even if the server is unresponsive. A background goroutine then waits
+// for the response, and releases a late grant.
 func (a *acquisition) obtainOrAbandon() error {
 	var err error
 	done := make(chan struct{})
@@ -91,7 +95,7 @@ func (a *acquisition) obtainOrAbandon() error {
 	return a.ctx.Err()
 }
 
-// undo releases whatever the server may have granted.
+// releaseIfGranted releases whatever the server may have granted.
 func (a *acquisition) releaseIfGranted() {
 	r := release{lease: a.Lease, timeout: releaseTimeout, expiry: add(now(), max(a.options.ttl, releaseTimeout))}
 	if a.hasTimedOut {
@@ -100,7 +104,8 @@ func (a *acquisition) releaseIfGranted() {
 	r.run()
 }
 
-// demand gives a login 10 seconds, because no lease can expire meanwhile. Only the first one may outlast the wait.
+// newRequest allows the full connect timeout, because no lease can expire yet. Only the first request may outlast the
+// wait.
 func (a *acquisition) newRequest(p purpose) request {
 	req := request{purpose: p, began: now(), until: never, connectTimeout: connectTimeout}
 	if a.hasRequested && a.until > req.began {
@@ -112,7 +117,7 @@ func (a *acquisition) newRequest(p purpose) request {
 	return req
 }
 
-// prepare lets the server refuse bad options before the wait and the work, and fixes the key of the run.
+// prepare lets the server reject bad options before the wait and the callback, and determines the key of the run.
 func (a *acquisition) prepare() error {
 	return a.components.connections.call(a.ctx, a.newRequest(forCall), func(s *session) (err error) {
 		if a.options.keep != 0 {
@@ -125,6 +130,7 @@ func (a *acquisition) prepare() error {
 	})
 }
 
+// acquireInOrder makes a caller that wants to wait queue behind the other waiters of this process first.
 func (a *acquisition) acquireInOrder() error {
 	if a.options.wait > 0 {
 		a.warnIfNested()
@@ -138,7 +144,7 @@ func (a *acquisition) acquireInOrder() error {
 	return a.retry(a.attemptAndWait)
 }
 
-// warnIfNested does not fail, because the caller can be a goroutine that the outer work does not wait for.
+// warnIfNested only warns, because the caller may be a goroutine that the outer callback does not wait for.
 func (l *Lease) warnIfNested() {
 	for outer := l.outer; outer != nil; outer = outer.outer {
 		for _, name := range l.Names {
@@ -149,7 +155,7 @@ func (l *Lease) warnIfNested() {
 	}
 }
 
-// warnOfDeadlock follows a long wait of a holder. Two holders that wait for each other renew their leases without end.
+// warnOfDeadlock runs after a long wait. Two holders that wait for each other would renew their leases forever.
 func (l *Lease) warnOfDeadlock() {
 	var held []string
 	for outer := l.outer; outer != nil; outer = outer.outer {
@@ -165,8 +171,8 @@ func (l *Lease) warnOfDeadlock() {
 	}
 }
 
-// warnOfOpenFence looks for a released lease that its fence has kept during the whole wait. No context tells whether
-// that transaction is the waiter's.
+// warnOfOpenFence checks for a release that a fenced transaction has deferred during the whole wait. The library cannot
+// know whether that transaction belongs to the waiter.
 func (l *Lease) warnOfOpenFence() {
 	l.leases.deferredAtFence.Range(func(key, since any) bool {
 		kept := key.(*Lease)
@@ -179,7 +185,7 @@ func (l *Lease) warnOfOpenFence() {
 	})
 }
 
-// repeat makes a step again during an outage, until the end of the wait.
+// retry repeats a step during an outage until the wait ends, and a little longer while an attempt is in doubt.
 func (a *acquisition) retry(step func() error) error {
 	var outage outage
 	for began := a.began; a.ctx.Err() == nil; began = now() {
@@ -191,14 +197,14 @@ func (a *acquisition) retry(step func() error) error {
 			return err
 		}
 		at := now()
-		// After a lost answer, the same owner asks again and gets the same tenure.
+		// After a lost response, a retry with the same owner gets the same tenure.
 		isInDoubt := a.mayHold.Load() && at-a.until < min(a.options.ttl, inDoubtTimeout)
 		isFatal := isPermanent(err) || isAccessDenied(err) && !a.components.connections.source.hasConnected.Load()
 		if isFatal || at >= a.until && !isInDoubt {
 			return err
 		}
 		if leavesInDoubt(err) && at-began > time.Second {
-			outage.since = 0 // the server was there until now
+			outage.since = 0 // The connection worked until now, so this is a new outage.
 		}
 		retryAt := outage.add("acquire", a.Lease, err, acquireBackoff)
 		if at < a.until && a.until < retryAt {
@@ -209,7 +215,7 @@ func (a *acquisition) retry(step func() error) error {
 	return a.ctx.Err()
 }
 
-// take tries the lease, and then waits for it.
+// attemptAndWait makes one attempt, and then waits until the lease is granted or the wait ends.
 func (a *acquisition) attemptAndWait() error {
 	for next := a.attempt; ; next = a.wait {
 		got, err := next()
@@ -229,6 +235,7 @@ func (a *acquisition) attemptAndWait() error {
 
 func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired, quoteNames(l.Names)) }
 
+// attempt calls lease_try, in a batch if other calls are due.
 func (a *acquisition) attempt() (got grant, err error) {
 	op := &operation{lease: a.Lease, duration: a.options.ttl, timeout: a.options.attemptTimeout(), request: a.newRequest(forCall)}
 	response := a.components.batches.submit(a.ctx, op, func() { got, err = a.attemptAlone(op.request) })
@@ -249,7 +256,7 @@ func (a *acquisition) attempt() (got grant, err error) {
 func (a *acquisition) attemptAlone(req request) (got grant, err error) {
 	err = a.components.connections.call(a.ctx, req, func(s *session) (err error) {
 		got, err = a.send(s, a.options.attemptTimeout(), a.tryStatement())
-		if a.options.wait > 0 && hasState(err, "42501") { // a role may have the right to wait, but not to try
+		if a.options.wait > 0 && hasState(err, "42501") { // A role may have the privilege to wait, but not to call lease_try.
 			got, err = a.send(s, a.options.attemptTimeout(), a.waitStatement(now()))
 		}
 		return err
@@ -257,8 +264,8 @@ func (a *acquisition) attemptAlone(req request) (got grant, err error) {
 	return got, err
 }
 
-// request asks for the lease. If the context ends, it still reads the answer. In any other order, a grant could come
-// after the release, and keep other owners out until it expires.
+// send executes an attempt or a wait. It reads the response even if the context ends, because the grant could otherwise
+// arrive after the release, and block other owners until it expires.
 func (a *acquisition) send(s *session, timeout time.Duration, statement statement) (got grant, err error) {
 	statementCtx, end := context.WithTimeout(context.Background(), timeout)
 	defer end()
@@ -272,7 +279,7 @@ func (a *acquisition) send(s *session, timeout time.Duration, statement statemen
 	a.hasTimedOut = isUnresponsive(err)
 	if got.tokens != "" || leavesInDoubt(err) || hasState(err, "57014") {
 		a.mayHold.Store(true)
-	} else if err == nil && len(a.Names) == 1 { // of several leases, some may be left
+	} else if err == nil && len(a.Names) == 1 { // With several names, some may still be held.
 		a.mayHold.Store(false)
 	}
 	if a.ctx.Err() != nil {
@@ -281,8 +288,8 @@ func (a *acquisition) send(s *session, timeout time.Duration, statement statemen
 	return got, err
 }
 
-// confirm renews a lease that the server has granted at an unknown time in a long request. It returns no grant if the
-// tenure is over already.
+// confirm renews a lease after a long wait, because the time of the grant is unknown, and so is its expiry. It returns
+// an empty grant if the lease has already expired.
 func (a *acquisition) confirm(got grant) (grant, error) {
 	if now()-got.sent <= a.options.renewalInterval() {
 		return got, nil
@@ -299,7 +306,7 @@ func (a *acquisition) confirm(got grant) (grant, error) {
 	return got, err
 }
 
-// accept passes a grant to the clock and the renewer.
+// accept stores the tokens, and passes the lease to the clock and the renewer.
 func (a *acquisition) accept(got grant) error {
 	a.Tokens = make(map[string]int64, len(a.Names))
 	for i, digits := range elements(got.tokens) {

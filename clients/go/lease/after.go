@@ -4,7 +4,7 @@ package lease
 
 import "context"
 
-// afterEnd makes the call in a goroutine when ctx ends, unless stop was called before.
+// afterFunc runs call in a new goroutine when ctx ends, unless stop was called first.
 func afterFunc(ctx context.Context, call func()) (stop func() bool) {
 	return context.AfterFunc(ctx, call)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// tasks counts the goroutines that should end before the process does.
+// tasks counts the goroutines that should finish before the process exits. Any goroutine may use it.
 type tasks struct{ running atomic.Int64 }
 
 func (t *tasks) start(task func()) {
@@ -24,19 +24,20 @@ func (t *tasks) wait(until instant) {
 	}
 }
 
-const mailboxSize = 50_000 // has room for the renewals of many leases, which come together
+const mailboxSize = 50_000 // This is enough for the renewal events of many leases, which arrive together.
 
-// A mailbox passes items to a function of the application, which may be slow or blocked. It uses one goroutine, so
-// that a thousand losses do not compete with the works that have to stop.
+// A mailbox passes items to a function of the application, which may be slow or blocked. Any goroutine may post. A
+// single goroutine delivers, so that a thousand losses do not compete with the callbacks that have to stop.
 type mailbox[T any] struct {
 	deliver    func(T)
 	background *tasks
 
+	// The mutex guards pending, and is not held during a delivery.
 	mutex   sync.Mutex
-	pending []T // the first one is being delivered
+	pending []T // The first item is being delivered.
 }
 
-// post never waits. It returns false if the mailbox is full.
+// post never blocks. It returns false if the mailbox is full.
 func (m *mailbox[T]) post(item T) bool {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()

@@ -8,47 +8,51 @@ import (
 	"time"
 )
 
-const maxBatchSize = 64 // a transaction's usual share of the lock table
+const maxBatchSize = 64 // This is a transaction's usual share of the server's lock table.
 
-// batches sends the tries and releases that arrive during a statement as the next one, with one commit.
-// Invariant: a call gets the answer that it would have got alone, or it then asks alone.
+// batches collects the attempts and releases that arrive while a statement is running, and sends them as the next
+// statement, with one commit. Callers submit from their own goroutines, and each batch is sent by a new goroutine.
+//
+// Invariant: a call gets the response that it would have got alone, or it is sent again alone.
 type batches struct {
 	connections    *connections
-	unbatchedUntil atomic.Int64 // the instant until which the server counts as unable to combine
+	unbatchedUntil atomic.Int64 // Until this instant, the server is assumed to lack the batch functions.
 
-	mutex  sync.Mutex // also for changes and isOpen of each batch
+	mutex  sync.Mutex // It guards latest, and the operations and isOpen of every batch.
 	latest *batch
 }
 
-// A batch is open until it has a session. One without changes stands for a lone call.
+// A batch is open to more operations until it has a session. A batch without operations stands for a call that goes
+// alone. The results may be read once done is closed.
 type batch struct {
 	operations  []*operation
 	isOpen      bool
 	begun, done chan struct{}
-	callers     atomic.Int64 // that have not seen their answer
+	callers     atomic.Int64 // This many callers have not read their response yet.
 
 	sent   instant
 	server *server
 	err    error
 }
 
-// A change is a try or a release of one lease.
+// An operation is an attempt or a release of one lease.
 type operation struct {
 	lease     *Lease
 	isRelease bool
-	duration  time.Duration // ttl or keep
+	duration  time.Duration // This is the TTL of an attempt, or the Keep of a release.
 	timeout   time.Duration
 	request   request
 
 	batch     *batch
-	response  string // the token, "1" for a release, "0" for false, "NULL", or ""
-	isInDoubt bool   // the batch may have made the change
-	isSkipped bool   // the batch has answered NULL, as it does for a locked lease
+	response  string // It is a token, "1" for released, "0" for false, "NULL" for skipped, or "" for none.
+	isInDoubt bool   // The batch may have taken effect.
+	isSkipped bool   // The batch skipped the operation, as it does for a locked lease.
 }
 
 func (b *batches) arePossible(at instant) bool { return at >= instant(b.unbatchedUntil.Load()) }
 
-// make returns the answer of a batch. Or it returns "", and has called alone unless ctx has ended.
+// submit returns the operation's response from a batch. If there is none, it calls alone, unless ctx has ended, and
+// returns "".
 func (b *batches) submit(ctx context.Context, op *operation, alone func()) (response string) {
 	switch {
 	case len(op.lease.Names) > 1 || !b.arePossible(op.request.began):
@@ -63,7 +67,8 @@ func (b *batches) submit(ctx context.Context, op *operation, alone func()) (resp
 	return response
 }
 
-// join returns false for a lone call.
+// join adds the operation to the open batch. It returns false if no statement is running, so that the call should go
+// alone.
 func (b *batches) join(op *operation) bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
@@ -84,7 +89,8 @@ func (b *batches) join(op *operation) bool {
 	return op.batch.isOpen
 }
 
-// await leaves an open batch at once when ctx ends, and another one after the farewell.
+// await waits for the operation's response. When ctx ends, it withdraws from an open batch immediately, and waits up to
+// cancelTimeout for a batch that has been sent.
 func (b *batches) await(ctx context.Context, op *operation) string {
 	defer op.batch.callers.Add(-1)
 	timer := time.NewTimer(op.timeout)
@@ -117,7 +123,7 @@ func (b *batches) await(ctx context.Context, op *operation) string {
 	return response
 }
 
-// withdraw returns false if the batch is not open any more.
+// withdraw removes the operation from its batch. It returns false if the batch is no longer open.
 func (b *batches) withdraw(op *operation) bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
@@ -127,8 +133,8 @@ func (b *batches) withdraw(op *operation) bool {
 	return op.batch.isOpen
 }
 
-// send waits for the statement before, and for its callers, many of which are about to ask again. A full batch does not.
-// If the batch gets no session, or the server refuses it, each call goes alone.
+// send executes a batch. Unless the batch is full, it first waits for the previous statement and its callers, many of
+// which are about to submit again. If the batch gets no session, or the server rejects it, each call goes alone.
 func (b *batches) send(next, before *batch, req request) {
 	defer close(next.done)
 	<-before.begun
@@ -163,7 +169,7 @@ func (b *batches) seal(next *batch) {
 	next.isOpen = false
 }
 
-// ask gives the statement the longest patience of its calls.
+// execute sends the batch with the longest timeout of its operations.
 func (b *batch) execute(s *session) {
 	var releases, attempts []*operation
 	var timeout time.Duration
@@ -186,7 +192,7 @@ func (b *batch) execute(s *session) {
 	b.err = err
 }
 
-// without removes the first such item.
+// without removes the first occurrence of item.
 func without[T comparable](items []T, item T) []T {
 	for i := range items {
 		if items[i] == item {

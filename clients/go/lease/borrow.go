@@ -2,12 +2,14 @@ package lease
 
 import "context"
 
-// This file borrows connections from the application's pool, and moves the renewals between borrowed connections and
-// the library's connections.
+// This file borrows connections from the application's pool, and moves the renewals between borrowed and own
+// connections.
 //
-// Invariant: after a connection has failed or timed out, a connection of the Fallback is used only once it has responded.
+// Invariant: after a connection has failed or timed out, a connection of the Fallback is used only once it has
+// responded.
 
-// borrow asks the pool for one connection, for the caller whose turn is the first by then.
+// borrowForQueue borrows one connection for whichever caller is first in the queue by then. It runs in its own
+// goroutine.
 func (c *connections) borrowForQueue() {
 	ctx, cancel := context.WithTimeout(context.Background(), c.source.connectTimeout)
 	defer cancel()
@@ -25,7 +27,7 @@ func (c *connections) borrowForQueue() {
 	c.adopt(s)
 }
 
-// borrowSoon is for callers that have another way.
+// tryBorrow waits only briefly for the pool, because its callers have an alternative.
 func (c *connections) tryBorrow(ctx context.Context, p purpose) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, fallbackTimeout)
 	defer cancel()
@@ -36,7 +38,7 @@ func (c *connections) tryBorrow(ctx context.Context, p purpose) (*session, error
 	return s, err
 }
 
-// checkOut borrows a connection. One that does not respond counts as a shortage, so that the caller keeps trying.
+// checkOut borrows a connection. It treats an unresponsive one like a full pool, so that the caller keeps trying.
 func (c *connections) checkOut(ctx context.Context) (*session, error) {
 	s, err := c.source.borrow(ctx)
 	if err != nil || !c.isPoolSuspect() {
@@ -49,12 +51,13 @@ func (c *connections) checkOut(ctx context.Context) (*session, error) {
 	return s, nil
 }
 
-// distrustsPool returns whether the idle connections of the Fallback may all hang, as they do after some failovers.
+// isPoolSuspect reports whether the idle connections of the Fallback may all hang, as they do after some failovers.
 func (c *connections) isPoolSuspect() bool {
 	return c.source.policy != nil && c.wasSuspectWithin(connectFailureWindow)
 }
 
-// rebalance runs every second while a session is idle, so it also runs in a process that only holds a lease.
+// rebalance keeps the count of connections current, and moves the session for renewals to where the policy wants it.
+// The sweeper calls it every second while a session is idle, so it also runs in a process that only holds a lease.
 func (c *connections) rebalance() {
 	p := c.source.policy
 	if p == nil || c.isRetired.Load() {
@@ -81,23 +84,24 @@ func (c *connections) recount() {
 		return
 	}
 	idleSince := s.idleSince
-	_ = c.source.policy.count(context.Background(), s) // after an error, the last count stays in force
+	_ = c.source.policy.count(context.Background(), s) // After an error, the last count remains in force.
 	if c.tenures.Load() == 0 {
-		s.idleSince = idleSince // or the counts would keep an unused session open forever
+		s.idleSince = idleSince // Counting would otherwise keep an unused session open forever.
 	}
 	c.put(s)
 }
 
-// endLoan replaces the borrowed connection that is kept for the renewals, because the work may need the whole pool.
+// switchToOwn replaces the borrowed connection that is reserved for renewals, because the application may need its
+// whole pool.
 func (c *connections) switchToOwn() {
 	s, err := c.connect(context.Background(), request{began: now(), until: never, connectTimeout: connectTimeout})
 	if err == nil {
-		s.mustDiscard = c.source.watcher.noteRole(s.server.Role) // another role could not renew the leases
+		s.mustDiscard = c.source.watcher.noteRole(s.server.Role) // Another role could not renew the leases.
 		c.put(s)
 	}
 }
 
-// startLoan replaces the library's idle connections with a borrowed one, because the pools need their connection slots.
+// switchToBorrowed replaces the library's idle connections with a borrowed one, because the pools need their slots.
 func (c *connections) switchToBorrowed() {
 	ctx, cancel := context.WithTimeout(context.Background(), fallbackTimeout)
 	defer cancel()

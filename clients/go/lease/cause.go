@@ -4,7 +4,7 @@ package lease
 
 import "context"
 
-// withCancelCause lets context.Cause tell the work why the lease was lost.
+// withCancelCause lets the application learn from context.Cause why the lease was lost.
 func withCancelCause(ctx context.Context) (context.Context, func(error)) {
 	derived, cancel := context.WithCancelCause(ctx)
 	return derived, cancel

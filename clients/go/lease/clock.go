@@ -5,11 +5,13 @@ import (
 	"time"
 )
 
-// inASecond lets an alarm ring at the latest after longestSleep.
+// afterMaxSleep makes an alarm fire after maxSleep at the latest.
 const afterMaxSleep = never - 1
 
-// The clock knows each tenure, and tells its work when the time of the lease is up. It never calls the driver.
+// The clock signals the loss of each lease whose deadline has passed. It runs in the goroutine of its alarm, and never
+// calls the driver, so it is on time even if the driver hangs.
 type clock struct {
+	// The mutex guards leases.
 	mutex  sync.Mutex
 	leases map[*Lease]struct{}
 	alarm  alarm
@@ -48,13 +50,14 @@ func (c *clock) all() []*Lease {
 	return all
 }
 
-// An alarm calls ring in a new goroutine, no later than the earliest time that was set since the last call.
-// It can ring early, so ring looks what is due, and sets the alarm again. An alarm that is not set costs nothing.
+// An alarm calls fire in a new goroutine, no later than the earliest time that was set since it last fired. It can fire
+// early, so fire must check what is due, and set the alarm again. Any goroutine may set it. The mutex guards at and
+// timer.
 type alarm struct {
 	fire func()
 
 	mutex sync.Mutex
-	at    instant // 0: not set
+	at    instant // It is 0 while the alarm is not set.
 	timer *time.Timer
 }
 
@@ -78,7 +81,7 @@ func (a *alarm) set(at instant) {
 	})
 }
 
-// sleep waits until that time. It returns false if done was closed before.
+// sleep waits until that instant. It returns false if done was closed first.
 func sleep(done <-chan struct{}, until instant) bool {
 	for left := until - now(); left > 0 && !isClosed(done); left = until - now() {
 		timer := time.NewTimer(min(left, maxSleep))

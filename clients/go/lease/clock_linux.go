@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-// A reading of the boot clock was made just after that time.
+// A reading pairs the boot clock with Go's time just before it was read.
 type reading struct {
 	after time.Time
 	boot  instant
@@ -15,8 +15,8 @@ type reading struct {
 
 var lastReading atomic.Pointer[reading]
 
-// now reads a clock that also runs while the machine is suspended. That takes a system call, so a reading serves for a
-// millisecond, which is also its largest error. The wall clock shows a suspension meanwhile.
+// now reads a clock that keeps running while the machine is suspended. That takes a system call, so a reading is reused
+// for a millisecond, which is also the largest error. A suspension within that millisecond shows on the wall clock.
 func now() instant {
 	at := time.Now()
 	if last := lastReading.Load(); last != nil {

@@ -1,7 +1,7 @@
 package lease
 
-// A link has the connections of one role, and the parts that use them. A lease belongs to the role that has taken it.
-// So if the application gets another role, new calls get a new link, and each lease keeps its own.
+// components has the connections of one role, and everything that uses them. Only the role that acquired a lease can
+// renew it, so when the application switches roles, new calls get new components, and existing leases keep theirs.
 type components struct {
 	connections *connections
 	batches     *batches
@@ -14,8 +14,8 @@ func (l *Leases) newComponents() *components {
 	return &components{connections: c, batches: &batches{connections: c}, renewer: newRenewer(c), recorder: newRecorder()}
 }
 
-// connections returns those for new calls.
+// connections returns the connections that new calls use.
 func (l *Leases) connections() *connections { return l.components.Load().connections }
 
-// followRole leaves the present connections to the leases that have them.
+// switchRole creates new components, and leaves the present ones to the leases that use them.
 func (l *Leases) switchRole() { l.components.Swap(l.newComponents()).connections.retire() }

@@ -5,16 +5,17 @@ import (
 	"time"
 )
 
-// This file gets new sessions for connections. It decides between a login and the application's pool.
+// This file opens the library's own connections, and paces the attempts while connecting fails.
 
-// A refusal tells that the server had no room for a connection. Beside a Fallback, it tells of any login that failed.
+// A connectFailure records that the server had no free connection slot. With a Fallback, it records any failure to
+// connect.
 type connectFailure struct {
 	err error
 	at  instant
 }
 
-// logInOrTakeTurn returns a new session, or one that comes back or is borrowed before. A login can take longer than a
-// lease has left, while calls have all sessions only for a moment.
+// connectOrQueue connects for a renewal, but takes any session that is returned or borrowed first. Connecting can take
+// longer than a lease has left, whereas calls occupy all sessions only for a moment.
 func (c *connections) connectOrQueue(ctx context.Context, req request, alsoBorrows bool) (*session, error) {
 	connecting, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -42,11 +43,13 @@ func (c *connections) connectOrQueue(ctx context.Context, req request, alsoBorro
 	return s, nil
 }
 
-// mustShare returns whether a new session would have another role than the leases, which still have one that answers.
+// mustShare reports whether a new session would have the wrong role, while the leases still have a session that
+// responds.
 func (c *connections) mustShare(req request) bool {
 	return c.isRetired.Load() && !req.isRetry && c.hasSessions()
 }
 
+// connect opens an own connection. If the caller stops waiting for it, the connection is kept for the next caller.
 func (c *connections) connect(ctx context.Context, req request) (*session, error) {
 	if err := c.reasonNotToConnect(req); err != nil {
 		return nil, err
@@ -86,14 +89,14 @@ func (c *connections) connect(ctx context.Context, req request) (*session, error
 	return nil, err
 }
 
-// isUrgent returns whether a renewal cannot count on the Fallback.
+// isUrgent reports whether the request is for a renewal that cannot rely on the Fallback.
 func (c *connections) isUrgent(req request) bool {
 	return req.purpose == forRenewal && c.isPoolSuspect()
 }
 
-// obstacle returns why no login is tried now, or nil.
+// reasonNotToConnect returns the error to report instead of connecting now, or nil.
 func (c *connections) reasonNotToConnect(req request) error {
-	if c.isUrgent(req) { // after a failover, a pool can be full of connections that the new server does not count
+	if c.isUrgent(req) { // After a failover, a pool can be full of connections that the new server does not count.
 		return nil
 	}
 	if c.source.policy != nil && c.source.policy.poolFillsLimit() {

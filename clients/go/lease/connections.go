@@ -6,40 +6,43 @@ import (
 	"time"
 )
 
-// connections lends sessions to calls, waits and the renewer. It opens its own if it can, and else borrows.
-// Invariant: a caller without a session fails after the source's patience, counted from the last answer to any call.
+// connections provides sessions to calls, waiters and the renewer, each of which calls it from its own goroutine. It
+// has no lock apart from that of idleConnections. policy.go decides where a new session comes from.
+//
+// Invariant: a caller that gets no session fails after the source's timeout, which restarts whenever any call gets a
+// response.
 type connections struct {
 	*idleConnections
 	source         *source
-	slots          chan struct{} // one for each call that has a session, in the order of arrival
-	respondedAt    atomic.Int64  // the instant of the last answer to a call
-	isRetired      atomic.Bool   // new connections have another role
+	slots          chan struct{} // Each call that has a session occupies a slot. Slots are granted in order of arrival.
+	respondedAt    atomic.Int64  // This is the instant of the latest response to a call.
+	isRetired      atomic.Bool   // New connections would have another role.
 	isBorrowing    atomic.Bool
-	first          atomic.Pointer[server] // of the first session, with whose role a follower compares
+	first          atomic.Pointer[server] // The roleWatcher compares the pool's role with that of this first session.
 	lastFailure    atomic.Pointer[connectFailure]
-	pendingConnect atomic.Pointer[chan struct{}] // closed at the end of the last login that a Fallback had to replace
+	pendingConnect atomic.Pointer[chan struct{}] // It is closed when the latest slow connection attempt finishes.
 	lastRecount    atomic.Pointer[backgroundCheck]
 }
 
-// A demand tells what a session is for, and how long to try for one.
+// A request says what a session is needed for, and how long to try to get one.
 type request struct {
 	purpose          purpose
-	began, until     instant       // it has at least 2 seconds
-	connectTimeout   time.Duration // for each host
-	isRetry          bool          // of a statement that got no answer
-	mayBeOnlyAttempt bool          // the first request of an acquisition, or one after the end of its wait
-	waitNumber       int           // of a wait: the number of waits on the server, with this one
+	began, until     instant       // A request gets at least cancelTimeout, even if until is earlier.
+	connectTimeout   time.Duration // This applies to each host.
+	isRetry          bool          // The previous statement got no response.
+	mayBeOnlyAttempt bool          // It is the first request of an acquisition, or comes after the end of its wait.
+	waitNumber       int           // For a waiter, this is the number of waiters on the server, including itself.
 }
 
 type purpose int
 
 const (
-	forCall    purpose = iota // a statement that does not wait
-	forRenewal                // goes first
-	forCheck                  // a call that takes no session from a wait, and soon gives up
-	forRecord                 // a call that may wait for a lock if it gets a session beside that of the renewals
-	forRetry                  // a call that is repeated often, and therefore does not log in beside an idle session
-	forWait                   // takes no session that others need
+	forCall    purpose = iota // The statement does not block.
+	forRenewal                // A renewal goes ahead of all other requests.
+	forCheck                  // A check gives up soon, and never takes the session of a waiter.
+	forRecord                 // A record may wait for a lock if the renewer has another session.
+	forRetry                  // A frequent retry never connects while a session is idle.
+	forWait                   // A waiter never takes a session that others need.
 )
 
 func newRequest(p purpose, t timeouts) request {
@@ -60,13 +63,13 @@ func newConnections(source *source, calls int, background *tasks) *connections {
 	return c
 }
 
-// retire keeps only the session that the present leases need.
+// retire closes all sessions except the one that the existing leases need.
 func (c *connections) retire() {
 	c.isRetired.Store(true)
 	c.close(true)
 }
 
-// ask sends a statement that may be repeated, and returns the first value of the answer.
+// execute sends a statement that is safe to retry, and returns the first value of the response.
 func (c *connections) execute(ctx context.Context, p purpose, t timeouts, statement statement) (response string, err error) {
 	err = c.call(ctx, newRequest(p, t), func(s *session) (err error) {
 		response, err = s.execute(ctx, t.attemptTimeout(), statement)
@@ -75,8 +78,8 @@ func (c *connections) execute(ctx context.Context, p purpose, t timeouts, statem
 	return response, err
 }
 
-// consult makes a short call for a waiter, and returns its answer, or "" after any error. The call goes on after the end
-// of ctx, because to end it would break its session.
+// check runs a short query for a waiter, and returns its response, or "" after any error. The query continues after ctx
+// ends, because cancelling it would break its session.
 func (c *connections) check(ctx context.Context, t timeouts, run func(*session) (string, error)) string {
 	response, _ := await(ctx, func() (response string, err error) {
 		err = c.call(context.Background(), newRequest(forCheck, t), func(s *session) (err error) {
@@ -88,8 +91,8 @@ func (c *connections) check(ctx context.Context, t timeouts, run func(*session) 
 	return response
 }
 
-// call is with, within the limit of the setting Connections. d.until does not end the wait for a slot, so a short
-// wait gets its turn among many calls, as a try does.
+// call is like with, but respects the setting Connections. req.until does not limit the wait for a slot, so that a
+// caller with a short wait is served among many calls, just as a single attempt is.
 func (c *connections) call(ctx context.Context, req request, call func(*session) error) error {
 	select {
 	case c.slots <- struct{}{}:
@@ -130,8 +133,8 @@ func (c *connections) timeLeft(req request) time.Duration {
 	return max(instant(c.respondedAt.Load()), req.began) + c.source.timeoutFor(req) - now()
 }
 
-// with lends a session to the call. The drivers do not show that an idle connection has ended, or leads to a server
-// that is a standby now. So the call is repeated if it fails like that. After silence, it is repeated once.
+// with runs call on a session. The drivers do not show that an idle connection is dead, or that its server has become a
+// standby, so a call that fails for such a reason is retried. After a timeout, it is retried once.
 func (c *connections) with(ctx context.Context, req request, call func(*session) error) error {
 	for retries := 0; ; retries++ {
 		s, err := c.get(ctx, req)
@@ -156,10 +159,11 @@ func (c *connections) with(ctx context.Context, req request, call func(*session)
 	}
 }
 
-// get returns an idle session, or a new one, or one that comes back or is borrowed.
+// get returns an idle session if a suitable one exists, and otherwise opens a new one. If that is not possible, it
+// queues for a session that is returned or borrowed.
 func (c *connections) get(ctx context.Context, req request) (*session, error) {
 	if recount := c.lastRecount.Load(); recount != nil {
-		recount.await(ctx) // which may have the only session, for less time than a login takes
+		recount.await(ctx) // The recount may have the only session, and is quicker than connecting.
 	}
 	if s := c.take(req, c.prefersNew(req)); s != nil {
 		return s, nil
@@ -182,7 +186,7 @@ func (c *connections) get(ctx context.Context, req request) (*session, error) {
 		if !mayQueue {
 			return nil, notSent{err}
 		}
-		if req.purpose == forWait { // the waiter polls instead
+		if req.purpose == forWait { // The waiter polls instead.
 			return nil, notSent{errNoConnection}
 		}
 		s, err = c.awaitConnection(ctx, req, err)
@@ -192,13 +196,14 @@ func (c *connections) get(ctx context.Context, req request) (*session, error) {
 	}
 }
 
-// prefersNew returns whether a new session is better than an idle one that is doubted, or that the renewals need.
+// prefersNew reports whether a new session is better than an idle one that is suspect or reserved for renewals.
 func (c *connections) prefersNew(req request) bool {
 	mayConnect := c.source.own != nil && (!c.source.prefersPool() || req.purpose == forRenewal && req.isRetry)
 	return !c.isRetired.Load() && (req.purpose == forRecord || mayConnect)
 }
 
-// awaitTurn waits one round for a session that comes back or is borrowed. After nil and no error, another round is due.
+// awaitConnection queues for a session for up to connectRetryInterval. If it returns neither a session nor an error,
+// the caller should try again.
 func (c *connections) awaitConnection(ctx context.Context, req request, openErr error) (*session, error) {
 	position, hasAny := c.enqueue(req.purpose)
 	left := min(c.timeLeft(req), req.until-now())
@@ -206,7 +211,7 @@ func (c *connections) awaitConnection(ctx context.Context, req request, openErr 
 	if c.source.pool == nil && !hasAny {
 		left = 0
 	} else if mayBorrow && len(position) == 0 && (!c.isBorrowing.Swap(true) || req.purpose == forRenewal) {
-		go c.borrowForQueue() // for a renewal also beside an earlier request, which may hang on a dead connection
+		go c.borrowForQueue() // A renewal does not rely on an earlier checkout, which may hang on a dead connection.
 	}
 	timer := time.NewTimer(min(left, connectRetryInterval))
 	defer timer.Stop()

@@ -12,16 +12,18 @@ import (
 	"time"
 )
 
-// The library reaches the drivers and GORM by reflection, so that the module depends on none. If reflection finds
-// nothing, a connection is used like that of any other driver.
+// The library reaches the drivers and GORM by reflection, so that the module depends on none of them. If reflection
+// finds nothing, the connection is treated like that of an unknown driver.
 //
-// It reads these private fields, because no method tells the same, and writes none:
-//   - The flag of a pgx.Tx shows an open fence. Without it, the release waits 0.2 seconds for that fence.
-//   - The pgxpool behind a connector or DB tells its size, use and hooks. Without it, the pool counts as having no size or hook.
-//   - The process ID of lib/pq shows that there is no pooler. Without it, the waits get no more than their limit.
-//   - The settings of a connector of lib/pq have connect_timeout. Without them, a login has the usual time.
+// It reads the following private fields, because no method provides the same information. It never writes to one.
+//   - A flag of pgx.Tx shows that a fenced transaction is open. Without it, the release waits for the fence timeout.
+//   - The pgxpool behind a connector or DB has the pool's size, statistics and hooks. Without it, the pool counts as
+//     unlimited and without hooks.
+//   - The process ID of lib/pq shows that there is no pooler. Without it, waiters get no connections beyond their
+//     limit.
+//   - The settings of a lib/pq connector have connect_timeout. Without them, the default connect timeout applies.
 
-// Parts of the import paths of the drivers
+// These substrings of import paths identify the drivers.
 const (
 	pgxPath  = "/jackc/pgx/"
 	pgx4Path = "/pgx/v4/"
@@ -29,12 +31,14 @@ const (
 	pqPath   = "/lib/pq"
 )
 
-// A connection prepares statements only after so many, because a single job would gain nothing.
+// A connection starts to prepare statements only after this many, because a single job would gain nothing from it.
 const prepareAfter = 20
 
 type pgx struct {
-	conn       pgConn
-	unprepared any // pgx.QueryExecModeExec: parameters in one round trip, and nothing stays on the server; nil in version 4
+	conn pgConn
+	// unprepared is pgx.QueryExecModeExec, which takes one round trip and leaves nothing on the server. It is nil for
+	// pgx 4.
+	unprepared any
 }
 
 // A pgConn is a *pgconn.PgConn.
@@ -59,7 +63,7 @@ func findPgx(conn *sql.Conn) (found *pgx) {
 }
 
 func execMode(conn any) any {
-	mode := field(callMethods(conn, "Conn", "Config"), "DefaultQueryExecMode") // of a copy
+	mode := field(callMethods(conn, "Conn", "Config"), "DefaultQueryExecMode") // Config returns a copy, so setting the field is harmless.
 	for number := int64(0); mode.CanInt() && mode.CanSet() && number < 10; number++ {
 		mode.SetInt(number)
 		if fmt.Sprint(mode.Interface()) == "exec" {
@@ -69,10 +73,10 @@ func execMode(conn any) any {
 	return nil
 }
 
-// askPgx needs no second goroutine, because pgx returns when ctx ends.
+// executePgx needs no second goroutine, because pgx returns when ctx ends.
 //
-// The connection's own mode, which prepares by default, counts where it is safe: without a pooler, or in a pool whose
-// mode the application has chosen. The text of each wait is different, so no wait is prepared.
+// The connection's own mode, which prepares statements by default, is used where that is safe: without a pooler, or in
+// a pool whose mode the application has chosen. Waits are never prepared, because each has a different text.
 func (s *session) executePgx(ctx context.Context, statement statement) (string, error) {
 	values := make([]driver.NamedValue, 0, len(statement.values)+1)
 	if mayPrepare := s.isBorrowed || s.isDirect && s.statements >= prepareAfter; !mayPrepare || statement.isWait {
@@ -89,7 +93,7 @@ func (s *session) executePgx(ctx context.Context, statement statement) (string, 
 		}
 		defer rows.Close()
 		row := make([]driver.Value, 1)
-		for err == nil { // until the end, because the commit comes after the row, and can fail
+		for err == nil { // Read to the end, because the commit comes after the row and can fail.
 			err = rows.Next(row)
 		}
 		if err != io.EOF {
@@ -103,7 +107,7 @@ func (s *session) executePgx(ctx context.Context, statement statement) (string, 
 	return response.String, err
 }
 
-// login returns the user of the connection if the driver knows it, or "".
+// user returns the session's user if the driver knows it, or "".
 func (s *session) user() string {
 	if s.pgx == nil {
 		return ""
@@ -111,13 +115,13 @@ func (s *session) user() string {
 	return s.pgx.conn.ParameterStatus("session_authorization")
 }
 
-// announcedPID returns the process ID that the driver has got at the login, or 0.
+// announcedPID returns the process ID that the driver received when it connected, or 0.
 func (s *session) announcedPID() (pid uint64) {
 	if s.pgx != nil {
 		return uint64(s.pgx.conn.PID())
 	}
 	_ = s.conn.Raw(func(conn any) error {
-		for _, name := range []string{"pid", "processID"} { // in newer and older versions of lib/pq
+		for _, name := range []string{"pid", "processID"} { // The name depends on the version of lib/pq.
 			if found := field(conn, name); found.CanInt() {
 				pid = uint64(found.Int())
 			}
@@ -159,7 +163,7 @@ func txOfGorm(tx any) (sqlTx, error) {
 	return nil, errors.New("a fence needs a transaction: pass the tx of GORM's Transaction or Begin")
 }
 
-// isFrom returns whether the type of a value is from that package.
+// isFrom reports whether the value's type is declared in that package.
 func isFrom(value any, path string) bool {
 	found := reflect.Indirect(reflect.ValueOf(value))
 	return found.IsValid() && isOfPackage(found.Type(), path)
@@ -167,7 +171,8 @@ func isFrom(value any, path string) bool {
 
 func isOfPackage(kind reflect.Type, path string) bool { return strings.Contains(kind.PkgPath(), path) }
 
-// get calls a chain of methods without arguments. It returns nil if one is missing, or has another form.
+// callMethods calls a chain of methods that take no arguments. It returns nil if one is missing or has another
+// signature.
 func callMethods(value any, methods ...string) any {
 	found := reflect.ValueOf(value)
 	for _, name := range methods {
@@ -183,7 +188,7 @@ func callMethods(value any, methods ...string) any {
 // field returns that field of a struct or of a pointer to one, or the zero Value.
 func field(value any, name string) reflect.Value { return member(reflect.ValueOf(value), name) }
 
-// member is field for a Value, which may be a private field itself.
+// member is like field, for a Value that may itself be a private field.
 func member(value reflect.Value, name string) reflect.Value {
 	value = behindPointers(value)
 	if value.Kind() != reflect.Struct {
@@ -193,11 +198,12 @@ func member(value reflect.Value, name string) reflect.Value {
 	if !exists {
 		return reflect.Value{}
 	}
-	found, _ := value.FieldByIndexErr(declared.Index) // fails at an embedded nil
+	found, _ := value.FieldByIndexErr(declared.Index) // This fails at an embedded nil pointer.
 	return found
 }
 
-// privateOfPgx is member for the types of pgx alone. In an application's wrapper, the same name can have another meaning.
+// privateOfPgx is like member, but only for pgx's types, because the name can mean something else in an application's
+// wrapper.
 func privateOfPgx(value reflect.Value, name string) reflect.Value {
 	value = behindPointers(value)
 	if !value.IsValid() || !isOfPackage(value.Type(), pgxPath) {

@@ -6,33 +6,35 @@ import (
 	"time"
 )
 
-const spareIdle = 5 // idle sessions for the renewer and for waits, beside those for calls
+const spareIdle = 5 // This many idle sessions are kept for the renewer and waiters, in addition to those for calls.
 
-// The stock keeps the idle sessions, and passes them on to callers that can get no other.
+// idleConnections keeps the idle sessions, and the queue of callers that could not get one. Any goroutine may use it.
+// Its sweeper closes sessions that have been idle for too long.
 //
-// Invariant: while a lease is held or awaited, one session stays for calls and renewals, so a full pool or server stops
-// neither. A wait gets that session only if no other tenure needs it, and gives it back on demand.
+// Invariant: while a lease is held or awaited, one session stays reserved for calls and renewals, so that a full pool
+// or server stops neither. A waiter gets that session only if no other tenure needs it, and returns it on request.
 type idleConnections struct {
 	background  *tasks
-	calls       int          // at the same time, at most
-	tenures     atomic.Int64 // held, awaited or being released
+	calls       int          // This is the maximum number of concurrent calls.
+	tenures     atomic.Int64 // This many leases are held, awaited or being released.
 	sweeper     alarm
-	prefersPool func() bool // then no spare session is kept
+	prefersPool func() bool // While it returns true, no spare session is kept.
 
+	// The mutex guards the fields below, and is never held during I/O.
 	mutex         sync.Mutex
-	count         int        // of all sessions
-	blocking      int        // of the sessions that may wait for a lock
-	idle          []*session // the last one is used next
+	count         int        // This counts all sessions, idle or not.
+	blocking      int        // This many sessions may be waiting for a lock.
+	idle          []*session // The last one is used next.
 	waits         map[*session]struct{}
-	queue         []queuePosition // the first one is served next
-	suspectBefore instant         // a session that has been idle since before may be dead
+	queue         []queuePosition // The first one is served next.
+	suspectBefore instant         // A session that has been idle since before this instant may be dead.
 	isClosed      bool
 }
 
-// A turn gets a session, or the error of the pool.
+// A queuePosition receives a session, or the pool's error.
 type queuePosition chan callResult[*session]
 
-// take returns an idle session, or nil.
+// take returns an idle session, or nil if none suits the request.
 func (ic *idleConnections) take(req request, prefersNew bool) *session {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
@@ -41,15 +43,15 @@ func (ic *idleConnections) take(req request, prefersNew bool) *session {
 		return nil
 	}
 	s := ic.idle[last]
-	if req.purpose == forRecord { // which may lose its session, so the renewals keep the one that has answered last
+	if req.purpose == forRecord { // A record may lose its session, so the renewer keeps the one that responded last.
 		s = ic.idle[0]
 	}
-	if req.purpose != forRenewal && req.began-s.idleSince > idleTimeout { // a router may have forgotten it
+	if req.purpose != forRenewal && req.began-s.idleSince > idleTimeout { // A router may have dropped the connection.
 		ic.suspectBefore = req.began
 	}
 	isForOthers := req.purpose != forRenewal && ic.isNeeded(len(ic.waits)+1)
 	isOnly := ic.available() == 1
-	wantsSecond := isOnly && (req.purpose == forRecord || isForOthers && req.purpose != forRetry) // so the renewer needs no login
+	wantsSecond := isOnly && (req.purpose == forRecord || isForOthers && req.purpose != forRetry) // The renewer then never has to connect.
 	if isForOthers && req.purpose == forWait || prefersNew && (ic.isSuspect(s) || wantsSecond) {
 		return nil
 	}
@@ -58,7 +60,7 @@ func (ic *idleConnections) take(req request, prefersNew bool) *session {
 	return s
 }
 
-// available counts the sessions that are idle, or will be soon.
+// available counts the sessions that are idle or will be soon.
 func (ic *idleConnections) available() int { return ic.count - len(ic.waits) - ic.blocking }
 
 func (ic *idleConnections) assign(s *session, p purpose) {
@@ -70,7 +72,8 @@ func (ic *idleConnections) assign(s *session, p purpose) {
 	}
 }
 
-// add notes a new session, which replaces the doubted ones. A record leaves one of them, because it may lose its own.
+// add registers a new session, which replaces the suspect ones. A record leaves one of those, because it may lose its
+// own.
 func (ic *idleConnections) add(s *session, p purpose) {
 	ic.mutex.Lock()
 	ic.count++
@@ -86,7 +89,7 @@ func (ic *idleConnections) adopt(s *session) {
 	ic.put(s)
 }
 
-// put takes a session back. What has broken one connection has probably broken the idle ones, too.
+// put takes a session back. If it is broken, the idle ones become suspect, because the cause probably affects them too.
 func (ic *idleConnections) put(s *session) {
 	if s.isBroken {
 		ic.markSuspect()
@@ -130,7 +133,7 @@ func (ic *idleConnections) hasSessions() bool {
 	return ic.count > 0
 }
 
-// oldestIdle returns the idle session that is closed first, or nil. Another goroutine can take it at any time.
+// oldestIdle returns the idle session that would be closed first, or nil. Another goroutine can take it at any time.
 func (ic *idleConnections) oldestIdle() *session {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
@@ -140,7 +143,7 @@ func (ic *idleConnections) oldestIdle() *session {
 	return ic.idle[0]
 }
 
-// replaceIdle keeps a new session instead of the idle ones.
+// replaceIdle closes the idle sessions, and keeps a new one instead.
 func (ic *idleConnections) replaceIdle(s *session) {
 	ic.mutex.Lock()
 	ic.count++
@@ -148,7 +151,7 @@ func (ic *idleConnections) replaceIdle(s *session) {
 	ic.put(s)
 }
 
-// queue returns a turn for the next session that comes back, and whether there is any that could.
+// enqueue queues for the next session that is returned. hasAny is false if no session exists that could be.
 func (ic *idleConnections) enqueue(p purpose) (position queuePosition, hasAny bool) {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
@@ -165,7 +168,8 @@ func (ic *idleConnections) enqueue(p purpose) (position queuePosition, hasAny bo
 	return position, ic.count > 0
 }
 
-// queueForRenewal returns the first turn. It passes over doubted sessions, which the renewal's login is to replace.
+// enqueueRenewal goes to the front of the queue. It skips suspect sessions, which the renewal's new connection will
+// replace.
 func (ic *idleConnections) enqueueRenewal() queuePosition {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
@@ -179,7 +183,7 @@ func (ic *idleConnections) enqueueRenewal() queuePosition {
 	return position
 }
 
-// endTurn closes a turn, which may have been served.
+// dequeue leaves the queue and closes the position, which may already have received a session.
 func (ic *idleConnections) dequeue(position queuePosition) {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
@@ -187,7 +191,7 @@ func (ic *idleConnections) dequeue(position queuePosition) {
 	close(position)
 }
 
-// reclaimFromWaits asks a wait to give way if waits have all sessions.
+// reclaimFromWaits asks one waiter to return its session if waiters have all of them.
 func (ic *idleConnections) reclaimFromWaits() {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
@@ -199,7 +203,7 @@ func (ic *idleConnections) reclaimFromWaits() {
 	}
 }
 
-// refuse ends all turns with an error.
+// refuse passes the error to every caller in the queue.
 func (ic *idleConnections) refuse(err error) {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
@@ -208,13 +212,13 @@ func (ic *idleConnections) refuse(err error) {
 	}
 }
 
-// leave ends what tenures.Add(1) has begun.
+// endTenure undoes tenures.Add(1), and closes the sessions that are no longer needed.
 func (ic *idleConnections) endTenure() {
 	ic.tenures.Add(-1)
 	ic.closeWhile(ic.isSurplus)
 }
 
-// close ends the idle sessions that no tenure needs. If it is final, later ones are not kept either.
+// close closes the idle sessions that no tenure needs. With isFinal, sessions that are returned later are closed too.
 func (ic *idleConnections) close(isFinal bool) {
 	ic.mutex.Lock()
 	ic.isClosed = ic.isClosed || isFinal
@@ -226,7 +230,8 @@ func (ic *idleConnections) closeWhile(condition func(*session) bool) {
 	ic.closeAndUnlock(condition)
 }
 
-// closeAndUnlock closes the oldest idle session as long as it meets the condition. A pool has its connections back at once.
+// closeAndUnlock closes the oldest idle session for as long as it meets the condition. Own sessions are closed in the
+// background, and borrowed ones are back in their pool when it returns.
 func (ic *idleConnections) closeAndUnlock(condition func(*session) bool) {
 	var borrowed []*session
 	for ; len(ic.idle) > 0 && condition(ic.idle[0]); ic.idle = ic.idle[1:] {
@@ -246,12 +251,13 @@ func (ic *idleConnections) closeAndUnlock(condition func(*session) bool) {
 	}
 }
 
-// isNeeded returns whether a single session is idle, and has to stay beside so many waits.
+// isNeeded reports whether only one session is idle, and must stay because there are more tenures than waiters on the
+// server.
 func (ic *idleConnections) isNeeded(waits int) bool {
 	if len(ic.idle) != 1 {
 		return false
 	}
-	if s := ic.idle[0]; s.isBorrowed && s.pgx == nil { // a wait could give way only by closing its connection
+	if s := ic.idle[0]; s.isBorrowed && s.pgx == nil { // A waiter could return this session only by closing its connection.
 		waits = 0
 	}
 	return ic.tenures.Load() > int64(waits)

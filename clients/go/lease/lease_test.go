@@ -36,7 +36,7 @@ func TestLossDuringRenewal(t *testing.T) {
 		}
 		others.Add(5)
 		go repeat(func() { l.countFrom(now()) })
-		for j := 0; j < 4; j++ { // so each call has to wait for the mutex
+		for j := 0; j < 4; j++ { // This makes each call wait for the mutex.
 			go repeat(func() {
 				l.mutex.Lock()
 				time.Sleep(time.Microsecond)
@@ -53,7 +53,7 @@ func TestLossDuringRenewal(t *testing.T) {
 	}
 }
 
-// Package context starts a goroutine for each context that is derived from such a context, until one of both ends.
+// Package context starts a goroutine for each context that is derived from a foreignContext, until either ends.
 type foreignContext struct{ context.Context }
 
 func (foreignContext) Done() <-chan struct{} { return make(chan struct{}) }
@@ -77,7 +77,7 @@ func TestWaitLeavesNoContext(t *testing.T) {
 func TestInnerContextReadsTheClockOfTheOuterLease(t *testing.T) {
 	outer := withoutDriver(context.Background(), time.Hour)
 	ctx := withoutDriver(outer.Context(), time.Hour).Context()
-	outer.stopAt = now() // no alarm is set, as in a process that has just been resumed
+	outer.stopAt = now() // No alarm is set, as in a process that has just been resumed.
 	if ctx.Err() == nil {
 		t.Fatal("the inner work goes on")
 	}

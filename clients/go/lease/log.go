@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// A logger writes in the background, because standard error may be blocked.
+// A logger writes from a background goroutine, because standard error may be blocked. Any goroutine may call it.
 type logger struct {
 	lines mailbox[string]
 
+	// The mutex guards topics and its values.
 	mutex  sync.Mutex
-	topics map[string]*throttled // by topic
+	topics map[string]*throttled
 }
 
-// A flood counts the messages that are held back.
+// throttled counts the messages on one topic that have been held back.
 type throttled struct {
 	count int
 	last  error
@@ -26,7 +27,8 @@ func newLogger(write func(string), background *tasks) *logger {
 
 func (l *logger) warn(message string) { l.lines.post(message) }
 
-// sayRarely writes the first message about a topic at once. One more line sums up those that follow within the pause.
+// warnThrottled writes the first message on a topic immediately, and summarizes those that follow within
+// logSummaryInterval in one more line.
 func (l *logger) warnThrottled(topic string, message error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -54,13 +56,13 @@ func (l *logger) flush() {
 	}
 }
 
-// An outage lasts from the first failure until a success, which sets since to 0.
+// An outage lasts from the first failure until a success, which resets since to 0.
 type outage struct {
 	since instant
 }
 
-// add notes a failure, and returns when to try again. The first failure is logged and repeated at once, because most
-// connections that are lost can be replaced. Then the pauses grow from the shortest to the longest.
+// add records a failure, and returns when to retry. The first failure is logged and retried immediately, because a lost
+// connection can usually be replaced. After that, the delay grows with the length of the outage.
 func (o *outage) add(action string, l *Lease, err error, delays backoff) instant {
 	at := now()
 	if o.since == 0 {

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// A usage describes a pool of the application at one moment.
+// poolStats describes the application's pool at one moment.
 type poolStats struct {
 	size, inUse int
 	turnover
 }
 
-// A turnover changes when a pool opens or closes a connection.
+// A turnover changes whenever the pool opens or closes a connection.
 type turnover struct {
 	open   int
 	opened int64
@@ -21,7 +21,7 @@ type turnover struct {
 
 func (u poolStats) isFull() bool { return u.inUse >= u.size }
 
-// waits returns how many connections the waits may borrow.
+// waits returns how many connections waiters may borrow.
 func (u poolStats) waits() int {
 	if u.size == unlimited {
 		return 1
@@ -58,8 +58,8 @@ func pgxpoolOf(connector reflect.Value) reflect.Value {
 	return reflect.NewAt(pool.Type().Elem(), pool.UnsafePointer())
 }
 
-// hasCheckoutHook returns whether the application has set ResetSession for a connector of pgx, or BeforeAcquire or
-// PrepareConn for the pgxpool behind it.
+// hasCheckoutHook reports whether the application has set ResetSession on a pgx connector, or BeforeAcquire or
+// PrepareConn on the pgxpool behind it.
 func hasCheckoutHook(connector reflect.Value) bool {
 	hooks := []reflect.Value{privateOfPgx(connector, "ResetSession")}
 	if pool := pgxpoolOf(connector); pool.IsValid() {
@@ -69,7 +69,7 @@ func hasCheckoutHook(connector reflect.Value) bool {
 	for _, hook := range hooks {
 		if hook.Kind() == reflect.Func && !hook.IsNil() {
 			file, _ := runtime.FuncForPC(hook.Pointer()).FileLine(hook.Pointer())
-			if !strings.Contains(file, pgxPath) { // the default of ResetSession is an empty function of pgx
+			if !strings.Contains(file, pgxPath) { // The default ResetSession is an empty function in pgx itself.
 				return true
 			}
 		}
@@ -77,7 +77,8 @@ func hasCheckoutHook(connector reflect.Value) bool {
 	return false
 }
 
-// usageOfPgxpool returns a function that asks the pool behind a connector of stdlib.GetPoolConnector, or nil.
+// statsOfPgxpool returns a function that reads the statistics of the pgxpool behind a connector. If there is no such
+// pool, it returns otherwise.
 func statsOfPgxpool(connector reflect.Value, otherwise func() poolStats) func() poolStats {
 	pool := pgxpoolOf(connector)
 	if !pool.IsValid() {

@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// A recorder keeps the records of many runs from using up the connections while the table of the runs is locked.
+// A recorder keeps the records of many runs from using up the connections while the table of runs is locked. The
+// goroutines of all records share it.
 type recorder struct {
-	lockedUntil atomic.Int64  // the instant until which no record waits for a lock
-	retrySlot   chan struct{} // lets one record at a time ask again
+	lockedUntil atomic.Int64  // Until this instant, no record waits for a lock.
+	retrySlot   chan struct{} // It lets one record at a time retry.
 }
 
 func newRecorder() *recorder { return &recorder{retrySlot: make(chan struct{}, 1)} }
@@ -19,18 +20,18 @@ func newRecorder() *recorder { return &recorder{retrySlot: make(chan struct{}, 1
 func (r *recorder) isLocked() bool { return now() < instant(r.lockedUntil.Load()) }
 func (r *recorder) noteLock()      { r.lockedUntil.Store(int64(now() + 2*recordLockTimeout)) }
 
-// A record writes the outcome of a run, while the lease is still renewed.
+// A record writes the outcome of a run while the lease is still being renewed. One goroutine uses it.
 //
-// Invariant: it waits for no lock on the session that the renewals need. A statement that waits for none needs
-// set_config, after which a proxy may pin the connection. So the first request asks for another session.
+// Invariant: it never waits for a lock on the session that the renewer needs. A statement that does not wait needs
+// set_config, after which a proxy may pin the connection, so the first attempt requests a second session instead.
 type record struct {
 	*Lease
-	failure any // the detail, or nil for a success
+	failure any // This is the detail of a failure, or nil for a success.
 
 	isRetry, isInDoubt, hasWaited bool
 }
 
-// recordSuccess does nothing after Finish, because only the commit of its transaction then makes the run a success.
+// recordSuccess does nothing after Finish, because only the commit of that transaction can then make the run a success.
 func (l *Lease) recordSuccess() error {
 	if !l.hasOpenRun() {
 		return nil
@@ -44,13 +45,13 @@ func detailOf(failure error) string {
 
 func (l *Lease) recordFailure(detail string, timeout time.Duration) error {
 	err := l.record(detail, timeout)
-	if hasState(err, "22P05") { // the database's encoding lacks a character of the detail
+	if hasState(err, "22P05") { // The database's encoding lacks a character of the detail.
 		err = l.record(fmt.Sprintf("%+q", detail), timeout)
 	}
 	return err
 }
 
-// record tries until the timeout, the expiry of the lease or Shutdown, but for 5 seconds in any case.
+// record retries until the timeout, the lease's expiry or Shutdown, but for at least minRunTimeout.
 func (l *Lease) record(failure any, timeout time.Duration) error {
 	r, began := &record{Lease: l, failure: failure}, now()
 	return l.retryForRun("record the run of", func() instant {
@@ -61,10 +62,10 @@ func (l *Lease) record(failure any, timeout time.Duration) error {
 	}, r.write)
 }
 
-// write asks until the record meets no lock, or until the deadline.
+// write retries for as long as a lock blocks the record, until the deadline.
 func (r *record) write(deadline func() instant) error {
 	err := r.attempt(deadline())
-	if r.isFinished.Load() && hasState(err, "55P03") { // the transaction of Finish is still open, and decides
+	if r.isFinished.Load() && hasState(err, "55P03") { // The transaction of Finish is still open, and decides the outcome.
 		return nil
 	}
 	for hasState(err, "55P03") && now() < deadline() {
@@ -77,7 +78,8 @@ func (r *record) write(deadline func() instant) error {
 	return err
 }
 
-// askInTurn returns the error of the lock if it has got no turn. The turn includes the pause after a lock.
+// retryInSlot makes an attempt if it gets the retry slot, and otherwise returns lockErr. It keeps the slot during the
+// delay after a lock.
 func (r *record) retryInSlot(deadline func() instant, lockErr error) error {
 	retrySlot, timer := r.components.recorder.retrySlot, time.NewTimer(recordRetryInterval)
 	defer timer.Stop()
@@ -114,7 +116,8 @@ func (r *record) attempt(until instant) error {
 	})
 }
 
-// interpret returns nil for a refusal if the run has its outcome. A request whose answer was lost may have written it.
+// interpret ignores the server's refusal if the run already has its outcome, which an attempt in doubt may have
+// written.
 func (r *record) interpret(ctx context.Context, s *session, err error) error {
 	hasOutcome := hasState(err, "55000")
 	if r.failure != nil && hasOutcome {
@@ -129,8 +132,8 @@ func (r *record) interpret(ctx context.Context, s *session, err error) error {
 	return err
 }
 
-// checkFinish follows the release, which shows that the transaction of Finish has ended. It returns an error if the
-// server answers that this transaction has not committed.
+// checkFinish returns an error if the server says that the transaction of Finish has not committed. Call it only once
+// that transaction has ended.
 func (l *Lease) checkFinish() error {
 	if !l.isFinished.Load() {
 		return nil

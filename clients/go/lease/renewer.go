@@ -12,23 +12,27 @@ const maxRenewalSize = 250
 
 var errPostponed = errors.New("its row is locked, or the server refuses its ttl")
 
-// The renewer renews all leases over one connection, until their work has ended. It goes on after a loss by the clock,
-// and after the loss of one of several leases. So other owners do not start beside a work that stops slowly.
+// The renewer renews all leases over one connection until their callbacks have returned. It continues after the clock
+// has signalled a loss, and after one of several names was lost, so that no other owner starts while the application is
+// still stopping.
 //
-// A request that is late for the shortest ttl goes on, while the next one takes another connection and gets twice the
-// time. So a slow answer still renews the longer leases, and costs no connection.
+// If a request times out for the shortest TTL, it keeps running as the late request, while the next one uses another
+// connection with twice the timeout. A slow response therefore still renews the longer leases, and costs no connection.
+//
+// Callers add and remove leases from their own goroutines, and the renewals run in the goroutine of the alarm.
 type renewer struct {
 	connections *connections
 	alarm       alarm
 
+	// The mutex guards the fields below, and every renewal and renewalRequest. It is never held during I/O.
 	mutex             sync.Mutex
 	held              map[*Lease]*renewal
-	shortest, longest timeouts        // of the held leases
-	current, late     *renewalRequest // or nil
-	lastLatency       time.Duration   // how long the last request took
-	resumeAt          instant         // the current request is late then, or a pause of the outage ends
+	shortest, longest timeouts        // These belong to the shortest and the longest TTL of the held leases.
+	current, late     *renewalRequest // Each is nil if there is no such request.
+	lastLatency       time.Duration   // The last request took this long.
+	resumeAt          instant         // The current request times out then, or the delay after a failure ends.
 	outage            outage
-	unbatchedUntil    instant // until then, the renewer does without lease_renew_each
+	unbatchedUntil    instant // Until then, the renewer does not use lease_renew_each.
 }
 
 // A renewalResult is the outcome of renewing one lease.
@@ -40,17 +44,18 @@ const (
 	refused // The lease has expired or was broken.
 )
 
+// A renewal is the schedule of one lease.
 type renewal struct {
 	lease       *Lease
 	sent, due   instant
 	isLocked    bool
-	lastRequest *renewalRequest // the last one with this lease
+	lastRequest *renewalRequest // This is the latest request that included the lease.
 }
 
-// A request renews some leases with one statement.
+// A renewalRequest renews some leases with one statement.
 type renewalRequest struct {
 	first  *Lease
-	began  instant // of the login, and later of the statement
+	began  instant // This is when it began to connect, and later when it was sent.
 	isSent bool
 	cancel func()
 	done   chan struct{}
@@ -66,7 +71,8 @@ func (n *renewal) countFrom(sent instant) {
 	n.sent, n.due, n.isLocked = sent, sent+n.lease.options.renewalInterval(), false
 }
 
-// add renews a lease whose grant was requested then. That grant shows that the server is there, so no pause outlasts it.
+// add starts renewing a lease whose attempt was sent at that instant. The grant shows that the server is reachable, so
+// it ends any backoff.
 func (r *renewer) add(l *Lease, sent instant) {
 	n := &renewal{lease: l}
 	n.countFrom(sent)
@@ -81,7 +87,7 @@ func (r *renewer) add(l *Lease, sent instant) {
 	r.alarm.set(n.due)
 }
 
-// remove ends the renewals of a lease. The last lease ends the requests, too.
+// remove stops renewing a lease. After the last lease, it also cancels the requests in flight.
 func (r *renewer) remove(l *Lease) {
 	r.mutex.Lock()
 	n := r.held[l]
@@ -97,7 +103,7 @@ func (r *renewer) remove(l *Lease) {
 	}
 }
 
-// abandon lets Close wait for the end of a request.
+// abandon cancels a request after a short wait, and makes Close wait until it has finished.
 func (r *renewer) abandon(q *renewalRequest) {
 	if q != nil {
 		r.connections.background.start(func() {
@@ -108,7 +114,7 @@ func (r *renewer) abandon(q *renewalRequest) {
 	}
 }
 
-// run goes on in another goroutine if its request is late.
+// run renews the leases that are due. If its request times out, the alarm starts another run alongside it.
 func (r *renewer) run() {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
@@ -126,7 +132,7 @@ func (r *renewer) run() {
 	}
 }
 
-// leaveBehind lets the next request begin beside a late one. Only one that has a connection is worth waiting for.
+// leaveBehind lets the next request start alongside one that has timed out. That one is kept only if it was sent.
 func (r *renewer) leaveBehind(q *renewalRequest) {
 	ended := q
 	if q.isSent {
@@ -140,7 +146,7 @@ func (r *renewer) leaveBehind(q *renewalRequest) {
 	r.resumeAt = 0
 }
 
-// plan returns the leases to renew now, the most urgent one first. If there is none, it sets the alarm.
+// plan returns the leases to renew now, the most urgent first. If none is due, it sets the alarm.
 func (r *renewer) plan() (due []*renewal) {
 	if r.current != nil {
 		r.alarm.set(r.resumeAt)
@@ -174,8 +180,8 @@ func (r *renewer) plan() (due []*renewal) {
 	return due
 }
 
-// renewFirst renews the first leases, and returns the others, or none if another plan is due.
-// It unlocks the mutex while it waits for the server.
+// renewFirst renews the first leases and returns the rest, or nil if a new plan is needed. It unlocks the mutex while
+// it waits for the server.
 func (r *renewer) renewFirst(due []*renewal) []*renewal {
 	ctx, cancel := context.WithTimeout(context.Background(), r.longest.ttl)
 	defer cancel()
@@ -202,7 +208,7 @@ func (r *renewer) renewFirst(due []*renewal) []*renewal {
 		r.fail(q, err)
 	case r.current == q:
 		r.succeed(q)
-		if r.late != nil { // whose commit may be slow, and may have made this request skip its rows
+		if r.late != nil { // Its commit may just be slow, and may have made this request skip its rows.
 			time.AfterFunc(statementTimeout, r.late.cancel)
 		}
 		return due
@@ -228,7 +234,7 @@ func (r *renewer) fail(q *renewalRequest, err error) {
 	r.resumeAt = r.outage.add("renew", q.first, err, r.shortest.renewalBackoff())
 }
 
-// send renews as many of the leases as one statement can, and returns the others.
+// send renews as many of the leases as fit into one statement, and returns the rest.
 func (r *renewer) send(ctx context.Context, s *session, q *renewalRequest, due []*renewal) ([]*renewal, error) {
 	size, renew := maxRenewalSize, renewEach
 	if !s.server.May["lease_renew_each"] || q.began < r.unbatchedUntil {
@@ -237,7 +243,7 @@ func (r *renewer) send(ctx context.Context, s *session, q *renewalRequest, due [
 	var leases []*Lease
 	for ; len(due) > 0 && size > 0; due = due[1:] {
 		if n := due[0]; n.lease.isFromAcquire && n.lease.Err() != nil && !n.lease.leases.isClosed.Load() {
-			n.due = never // no work shows when it has stopped
+			n.due = never // No callback would show when the application has stopped.
 		} else if r.held[n.lease] != nil {
 			n.lastRequest = q
 			leases, size = append(leases, n.lease), size-len(n.lease.Names)
@@ -283,7 +289,7 @@ func renewEach(ctx context.Context, s *session, leases []*Lease) ([]renewalResul
 	return results, nil
 }
 
-// renewOne is for servers before 1.2.
+// renewOne is for servers before version 1.2, which lack lease_renew_each.
 func renewOne(ctx context.Context, s *session, leases []*Lease) ([]renewalResult, error) {
 	response, err := s.execute(ctx, never, leases[0].renewStatement(withoutWaiting))
 	switch {
@@ -297,7 +303,7 @@ func renewOne(ctx context.Context, s *session, leases []*Lease) ([]renewalResult
 	return []renewalResult{refused}, nil
 }
 
-// note takes the answer to a renewal that was sent then.
+// note applies the result of a renewal that was sent at that instant.
 func (n *renewal) note(result renewalResult, sent instant, responder *server) {
 	l := n.lease
 	if result == postponed {

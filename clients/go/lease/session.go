@@ -9,35 +9,36 @@ import (
 	"time"
 )
 
-// A session is one connection to the server. One goroutine at a time uses it.
+// A session is one connection to the server, with a deadline on every statement. One goroutine at a time uses it.
 type session struct {
 	source     *source
 	origin     *origin
 	db         *sql.DB
 	conn       *sql.Conn
-	pgx        *pgx          // nil for other drivers
-	reclaimed  chan struct{} // asks a wait to give way
+	pgx        *pgx          // It is nil for other drivers.
+	reclaimed  chan struct{} // A value asks the waiter to return this session.
 	isBorrowed bool
-	isDirect   bool // known to have no pooler in between
-	mayBlock   bool // the stock has another session for the renewals meanwhile
+	isDirect   bool // There is certainly no pooler in between.
+	mayBlock   bool // It may wait for a lock, because the renewer has another session.
 
-	predatesTightLimit bool // it was opened while the library did not prefer the Fallback
+	predatesTightLimit bool // It was opened while the library did not prefer the pool.
 
-	server      *server // nil before identify
-	statements  int     // sent so far
+	server      *server // It is nil until identify has run.
+	statements  int     // This many statements have been sent.
 	idleSince   instant
 	isBroken    bool
-	mustDiscard bool // a cancel may still hit a later statement, or the server lacks lease
+	mustDiscard bool // A cancel request may still hit a later statement, or the server lacks the extension.
 }
 
-// A server tells where lease is installed, and which of the functions after version 1.1 the role may call.
+// A server describes where the extension is installed, and which of the functions added after version 1.1 the role may
+// call.
 type server struct {
-	Schema string // quoted
+	Schema string // The name is quoted.
 	PID    uint64
-	May    map[string]bool // has each function that exists
-	Role   string          // to which a grant belongs
+	May    map[string]bool // It has an entry for each function that exists.
+	Role   string          // Leases that the session acquires belong to this role.
 
-	user string // of the session that has asked
+	user string // This is the user of the session that read the description.
 }
 
 func (s *server) hasRuns() bool {
@@ -52,7 +53,7 @@ func (s *server) supportsBatches() bool {
 	return s.May["lease_try_each"] && s.May["lease_release_each"]
 }
 
-// prepare finds the functions of lease before the first statement.
+// prepare locates the extension before the session's first statement.
 func (s *session) prepare(ctx context.Context, timeout time.Duration) error {
 	if s.server != nil {
 		return nil
@@ -77,13 +78,13 @@ func (s *session) identify(ctx context.Context, timeout time.Duration) error {
 		return err
 	}
 	s.server, found.user = found, s.user()
-	s.isDirect = s.announcedPID() == found.PID // a pooler invents the PID of the login
+	s.isDirect = s.announcedPID() == found.PID // A pooler announces a made-up process ID.
 	s.source.known.Store(found)
 	return nil
 }
 
-// ask returns the first value of the answer, or "" for NULL and for no row. It returns errSilent when ctx or the patience
-// ends. It repeats a statement that has failed to serialize, as those of the hosted script can above READ COMMITTED.
+// execute returns the first value of the response, or "" for NULL or no row. It returns errTimedOut when ctx ends or
+// the timeout passes. It retries after a serialization failure, which the hosted script can cause above READ COMMITTED.
 func (s *session) execute(ctx context.Context, timeout time.Duration, statement statement) (response string, err error) {
 	if ctx.Err() != nil {
 		return "", notSent{errTimedOut}
@@ -112,7 +113,7 @@ func (s *session) execute(ctx context.Context, timeout time.Duration, statement 
 	}
 	s.statements++
 	s.idleSince = now()
-	if leavesInDoubt(err) || hasMoved(err) || hasState(err, "25006", "42704") { // of a standby, and after DROP ROLE
+	if leavesInDoubt(err) || hasMoved(err) || hasState(err, "25006", "42704") { // These come from a standby, and after DROP ROLE.
 		s.isBroken = true
 		s.source.known.Store(nil)
 	}
@@ -130,7 +131,7 @@ func (s *session) executeAnyDriver(ctx context.Context, statement statement) (st
 	}, func(string) {})
 }
 
-// reclaim asks the wait on this session to give way. Any goroutine may call it.
+// reclaim asks the waiter on this session to return it. Any goroutine may call it.
 func (s *session) reclaim() {
 	select {
 	case s.reclaimed <- struct{}{}:
@@ -138,7 +139,7 @@ func (s *session) reclaim() {
 	}
 }
 
-// cancelNatively cancels the running statement without a second session. It returns whether the server has confirmed that.
+// cancelNatively cancels the running statement without a second session. It reports whether the server confirmed that.
 func (s *session) cancelNatively() bool {
 	if s.pgx == nil {
 		return false
@@ -149,13 +150,14 @@ func (s *session) cancelNatively() bool {
 	return err == nil
 }
 
-// close ends the connection, or gives it back to the application. It waits until the driver has returned from its last call.
+// close closes the connection, or returns it to the application's pool. It blocks until the driver's last call has
+// returned.
 func (s *session) close() {
 	s.conn.Close()
 	s.closeDB()
 }
 
-// end closes a session that the stock does not have.
+// end closes a session that idleConnections does not know about.
 func (s *session) end() {
 	if s.isBroken {
 		s.discard()
@@ -170,15 +172,15 @@ func (s *session) closeDB() {
 	}
 }
 
-// discard ends the connection, also one of the application. It waits a while for the cancel request that a driver sends
-// for a statement without an answer: pgbouncer 1.18 crashes if the process exits during that request.
+// discard closes the connection, even a borrowed one. It waits briefly for the cancel request that a driver sends for
+// an interrupted statement, because pgbouncer 1.18 crashes if the process exits during that request.
 func (s *session) discard() {
 	ctx, cancel := context.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	_, _ = await(ctx, func() (bool, error) {
 		_ = s.conn.Raw(func(any) error {
 			if s.pgx != nil {
-				_ = s.pgx.conn.Close(ctx) // or a pgxpool would use it again
+				_ = s.pgx.conn.Close(ctx) // A pgxpool would otherwise reuse the connection.
 			}
 			return driver.ErrBadConn
 		})
@@ -195,8 +197,8 @@ type callResult[T any] struct {
 	err   error
 }
 
-// await makes a call of the driver, and does not wait for it after the end of ctx. lib/pq does not return while the
-// network is silent. A result that comes too late is passed to late.
+// await runs a call to the driver in a new goroutine, and returns when ctx ends, because lib/pq does not return during
+// a network partition. A result that arrives after that is passed to late.
 func await[T any](ctx context.Context, call func() (T, error), late func(T)) (T, error) {
 	results := make(chan callResult[T])
 	go func() {
@@ -212,7 +214,7 @@ func await[T any](ctx context.Context, call func() (T, error), late func(T)) (T,
 	select {
 	case result := <-results:
 		if deadline, has := ctx.Deadline(); has && !time.Now().Before(deadline) {
-			<-ctx.Done() // a driver's own timer for the deadline can fire before that of the context
+			<-ctx.Done() // The driver's own timer for the deadline can fire before the context's.
 		}
 		if result.err == nil || ctx.Err() == nil {
 			return result.value, result.err

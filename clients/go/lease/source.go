@@ -14,31 +14,33 @@ import (
 	"time"
 )
 
-// A source is what the application has passed: the means to connect, a pool to borrow from, or both.
+// A source connects with what the application passed: settings for own connections, a pool to borrow from, or both. Any
+// goroutine may use it, and only its atomic fields change.
 type source struct {
 	own            *origin
 	pool           *origin
-	policy         *policy       // if it has both
+	policy         *policy       // It is nil unless the source has both own and pool.
 	watcher        *roleWatcher  // It is nil without a pool.
-	isConnector    bool          // it connects with the application's connector
-	hasUserTimeout bool          // the connection string has the user's time limit, or one for each of several hosts
-	connectTimeout time.Duration // for which a call waits for a connection: 10 seconds, or a longer connect_timeout
+	isConnector    bool          // Own connections come from the application's connector.
+	hasUserTimeout bool          // The connection string has the user's timeout, or several hosts with a timeout each.
+	connectTimeout time.Duration // A call waits this long for a connection. A long connect_timeout extends it.
 
 	hasConnected atomic.Bool
-	known        atomic.Pointer[server] // for borrowed connections
+	known        atomic.Pointer[server] // This saves borrowed connections from identifying the server each time.
 }
 
-// An origin has a pool of the application, or makes a new DB for each connection.
+// An origin is either the application's pool, or a way to create a new DB for each connection.
 type origin struct {
 	db    *sql.DB
 	newDB func(timeout time.Duration) (*sql.DB, error)
-	stats func() poolStats // of a pool
+	stats func() poolStats // It is set only for a pool.
 
-	hasHook     bool        // the pool calls the application with the context of each checkout
-	hasPanicked atomic.Bool // that hook has panicked, so the library no longer borrows
+	hasHook     bool        // The pool passes the context of each checkout to the application.
+	hasPanicked atomic.Bool // That hook has panicked, so the library no longer borrows.
 
-	// Parameters can take a driver a second round trip, between which a pooler can change the server connection.
-	// Literals are safe, but each CALL with literals has an entry of its own in pg_stat_statements.
+	// These fields replace parameters with literals. Parameters can cost a driver a second round trip, before which a
+	// pooler may switch the server connection. Literals are safe, but each CALL with literals gets its own entry in
+	// pg_stat_statements.
 	inlinesCalls, inlinesWaits bool
 }
 
@@ -55,10 +57,10 @@ func sourceOfDSN(name, dsn string) (*source, error) {
 	switch {
 	case isFrom(probe.Driver(), pgx5Path):
 	case isFrom(probe.Driver(), pgx4Path):
-		// pgx 4 prepares statements by names that other clients of a pooler use, too.
+		// pgx 4 gives prepared statements names that other clients of a pooler also use.
 		settings = append(settings, "statement_cache_mode=describe")
 	case isFrom(probe.Driver(), pqPath):
-		settings = append(settings, "binary_parameters=yes") // one round trip
+		settings = append(settings, "binary_parameters=yes") // This makes each statement a single round trip.
 		own.inlinesCalls, own.inlinesWaits = true, strings.Contains(dsn, "binary_parameters=no")
 	default:
 		own.inlinesCalls, own.inlinesWaits = true, true
@@ -89,7 +91,7 @@ func timeoutOfDSN(dsn string) time.Duration {
 
 func sourceOfConnector(connector driver.Connector) *source {
 	created := &origin{inlinesCalls: isFrom(connector.Driver(), pqPath), newDB: func(time.Duration) (*sql.DB, error) {
-		return sql.OpenDB(struct{ driver.Connector }{connector}), nil // the struct hides a method Close, which the DB would call
+		return sql.OpenDB(struct{ driver.Connector }{connector}), nil // The struct hides any Close method, which the DB would call.
 	}}
 	if !isOfPgxpool(connector) {
 		return &source{own: created, isConnector: true, connectTimeout: max(connectTimeout, timeoutOfConnector(connector))}
@@ -116,13 +118,13 @@ func (s *source) defaultWaits() int {
 
 func (s *source) prefersPool() bool { return s.policy != nil && s.policy.prefersPool() }
 
-// mayFallBack returns whether the pool replaces any login that fails or is slow.
+// mayFallBack reports whether the library borrows when connecting fails or is slow.
 func (s *source) mayFallBack() bool { return s.policy != nil && !s.pool.hasPanicked.Load() }
 
-// mayBeStale returns how many connections in a row can have ended while they were idle. The library replaces all of its
-// own after the first one, but it cannot empty a pool.
+// maxStale returns how many connections in a row may have died while idle. The library replaces all of its own after
+// the first failure, but it cannot empty a pool.
 func (s *source) maxStale() int {
-	const ofPgxpool = 16 // which itself checks those that were idle for a second
+	const ofPgxpool = 16 // A pgxpool itself checks connections that were idle for a second.
 	switch {
 	case s.pool == nil:
 		return 1
@@ -132,8 +134,8 @@ func (s *source) maxStale() int {
 	return ofPgxpool
 }
 
-// patience returns how long a call waits for a connection. The library cannot give a connector a time limit for each
-// of its hosts. So a try that may be the only one awaits the whole login, unless a Fallback can serve.
+// timeoutFor returns how long a call waits for a connection. The library cannot give a connector a timeout for each of
+// its hosts, so an attempt that may be the only one waits for all hosts, unless there is a Fallback.
 func (s *source) timeoutFor(req request) time.Duration {
 	if req.mayBeOnlyAttempt && s.isConnector && s.policy == nil {
 		return s.timeoutForAllHosts(req.connectTimeout)
@@ -146,7 +148,7 @@ func (s *source) timeoutForAllHosts(timeout time.Duration) time.Duration {
 	return max(hosts*timeout, s.connectTimeout)
 }
 
-// shortage returns the error for a call that got no connection in time.
+// noConnectionError returns the error for a call that got no connection in time.
 func (s *source) noConnectionError() error {
 	if s.own == nil {
 		return errPoolIsFull
@@ -154,9 +156,9 @@ func (s *source) noConnectionError() error {
 	return errNoConnection
 }
 
-// logIn opens a connection of our own. The timeout is for each host, in whole seconds.
+// connect opens an own connection. The timeout applies to each host, and is a whole number of seconds.
 func (s *source) connect(timeout time.Duration) (*session, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), s.timeoutForAllHosts(timeout)) // a connector may lack a time limit
+	ctx, cancel := context.WithTimeout(context.Background(), s.timeoutForAllHosts(timeout)) // A connector may have no timeout.
 	defer cancel()
 	if s.hasUserTimeout {
 		ctx = context.Background()
@@ -173,7 +175,7 @@ func (s *source) connect(timeout time.Duration) (*session, error) {
 	return created, nil
 }
 
-// lend borrows a connection from the application's pool.
+// borrow checks a connection out of the application's pool.
 func (s *source) borrow(ctx context.Context) (*session, error) {
 	if s.pool.hasPanicked.Load() {
 		return nil, notSent{errNoConnection}
@@ -216,16 +218,16 @@ func (s *source) open(ctx context.Context, from *origin, timeout time.Duration) 
 	}, (*session).close)
 }
 
-// withDefaults adds settings to a connection string. Those of the user win.
+// withDefaults adds settings to a connection string, without overriding those of the user.
 func withDefaults(dsn string, settings ...string) string {
 	if !strings.HasPrefix(dsn, "postgres://") && !strings.HasPrefix(dsn, "postgresql://") {
 		if dsn != "" && !strings.Contains(dsn, "=") {
-			return dsn // a name that stands for a configuration of pgx
+			return dsn // This is the name of a registered pgx configuration.
 		}
-		return strings.Join(settings, " ") + " " + dsn // the last of two values counts
+		return strings.Join(settings, " ") + " " + dsn // If a key appears twice, the last value wins.
 	}
 	address, query, _ := strings.Cut(dsn, "?")
-	for _, setting := range settings { // in a URL, the drivers differ in which of two values counts
+	for _, setting := range settings { // In a URL, the drivers disagree on which of two values wins.
 		if key, _, _ := strings.Cut(setting, "="); !strings.Contains("&"+query, "&"+key+"=") {
 			query = strings.TrimSuffix(setting+"&"+query, "&")
 		}

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// A statement has "@." for the schema of lease, and at most nine values: strings, or nil for NULL.
-// It looks up no function, type or operator in search_path. For one name, it needs only version 1.0 of the extension.
+// A statement is SQL with "@." for the extension's schema, and up to nine values, each a string or nil for NULL. It
+// never looks up a function, type or operator in search_path. For a single name, it needs only version 1.0 of the
+// extension.
 type statement struct {
 	text   string
 	values []any
@@ -16,7 +17,7 @@ type statement struct {
 
 func query(text string, values ...any) statement { return statement{text: text, values: values} }
 
-// in returns the statement for that schema, with literals in the place of its parameters if it inlines.
+// in returns the statement for that schema. With inlines, it replaces the parameters with literals.
 func (s statement) in(schema string, inlines bool) statement {
 	var text strings.Builder
 	text.Grow(2 * len(s.text))
@@ -45,7 +46,8 @@ func (s statement) in(schema string, inlines bool) statement {
 const (
 	equals = " OPERATOR(pg_catalog.=) "
 
-	// Finds the extension, or the functions of the hosted script, or functions in search_path. The answer is a server.
+	// findServer looks for the extension, then for the hosted script, and then in search_path. It returns a server as
+	// JSON.
 	findServer = "SELECT pg_catalog.json_build_object('schema', pg_catalog.quote_ident(n.nspname), 'pid', pg_catalog.pg_backend_pid()" +
 		", 'role', current_user, 'may', (SELECT pg_catalog.json_object_agg(f.proname, pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))" +
 		" FROM pg_catalog.pg_proc AS f WHERE f.pronamespace" + equals + "n.oid AND f.proname" + equals + "ANY ('{lease_renew_each," +
@@ -58,41 +60,43 @@ const (
 		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p" +
 		" WHERE p.oid" + equals + "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
 
-	// The CONNECTION LIMITs of the login's role and of the database, as l.most. A superuser has none.
+	// limits selects the CONNECTION LIMITs of the session's user and of the database, as l.most. A superuser has none.
 	limits = " FROM (SELECT rolconnlimit, true FROM pg_catalog.pg_roles WHERE rolname" + equals + "session_user UNION ALL" +
 		" SELECT datconnlimit, false FROM pg_catalog.pg_database WHERE datname" + equals + "pg_catalog.current_database()) AS l (most, is_of_role)" +
 		" WHERE l.most OPERATOR(pg_catalog.>=) 0 AND pg_catalog.current_setting('is_superuser')" + equals + "'off'"
 	findLimit = "SELECT pg_catalog.min(l.most)" + limits
 
-	// The number of open connections that count towards the limit l
+	// inUse is the number of open connections that count towards the limit l.
 	inUse = "(SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity WHERE" +
 		" CASE WHEN l.is_of_role THEN usename" + equals + "session_user ELSE datname" + equals + "pg_catalog.current_database() END)"
 
-	// Returns how many more logins these limits allow now, or NULL.
+	// findFreeSlots returns how many more connections these limits allow now, or NULL.
 	findFreeSlots = "SELECT pg_catalog.min(l.most OPERATOR(pg_catalog.-) " + inUse + ")" + limits
 
-	// Returns how many more connections would leave at least half of each limit free, or NULL. It can be negative.
+	// findSpareBelowHalf returns how many more connections would leave at least half of each limit free, or NULL. The
+	// number can be negative.
 	findSpareBelowHalf = "SELECT pg_catalog.min((l.most OPERATOR(pg_catalog./) 2) OPERATOR(pg_catalog.-) " + inUse + ")" + limits
 
-	// Returns whether the server uses less than half of max_connections, and has no other limit.
+	// findHasSpare returns whether the server uses less than half of max_connections, and has no other limit.
 	findHasSpare = "SELECT NOT EXISTS (SELECT" + limits + ") AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2" +
 		" FROM pg_catalog.pg_stat_database) OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::bigint"
 
-	// For servers before 1.2, and for rare statements. A proxy may pin the connection because of set_config.
+	// withoutWaiting makes a statement fail instead of waiting for a lock. It is only for servers before 1.2 and for
+	// rare statements, because set_config may make a proxy pin the connection.
 	withoutWaiting = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
 
 	texts1   = "pg_catalog.unnest($1::pg_catalog.text[])"
 	eachName = " FROM " + texts1 + " AS name"
 
-	// The session that waits with the tag $1
+	// fromTaggedWait selects the session that waits with the tag $1.
 	fromTaggedWait = " FROM pg_catalog.pg_stat_activity WHERE state" + equals + "'active'" +
 		" AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0"
 
-	// Only the role of the login sees and cancels its sessions. This condition returns to it for one statement, after SET ROLE.
+	// Only the session's user can see and cancel its sessions, so this condition undoes SET ROLE for one statement.
 	asSessionUser = "CASE WHEN current_user" + equals + "session_user THEN true ELSE pg_catalog.set_config('role', 'none', true) IS NOT NULL END"
 )
 
-// keepStatement lets the server check the duration as for a release. No tenure has the token 0, so this renews nothing.
+// keepStatement lets the server validate the duration of Keep. It renews nothing, because no tenure has the token 0.
 func (l *Lease) keepStatement() statement {
 	return query("SELECT @.lease_renew($1, $2, $3, 0)", l.Names[0], l.Owner, interval(l.options.keep))
 }
@@ -104,7 +108,7 @@ func (l *Lease) tryStatement() statement {
 	return query("SELECT @.lease_token($1, $2) WHERE @.lease_try($1, $2, $3)", l.Names[0], l.Owner, interval(l.options.ttl))
 }
 
-// batchStatement returns an array with an answer for each release, and then for each try.
+// batchStatement returns an array with an element for each release, followed by one for each attempt.
 func batchStatement(releases, attempts []*operation) statement {
 	switch {
 	case len(attempts) == 0:
@@ -124,8 +128,8 @@ func arraysOf(operations []*operation) []any {
 	return []any{array(names), array(owners), plainArray(durations)}
 }
 
-// waitStatement has a tag by which pg_stat_activity shows its session. pg_stat_statements ignores what follows the
-// semicolon. Long literals can push the comment out of the view, so the owner, which has the same tag, comes first.
+// waitStatement ends with a tag that identifies its session in pg_stat_activity, and that pg_stat_statements ignores.
+// Long literals can push the tag out of the view, so the owner, which also contains it, comes first.
 func (l *Lease) waitStatement(until instant) statement {
 	var wait any
 	if until != never {
@@ -142,8 +146,8 @@ func (l *Lease) cancelStatement() statement {
 	return query("SELECT CASE WHEN "+asSessionUser+" THEN (SELECT pg_catalog.count(pg_catalog.pg_cancel_backend(pid))"+fromTaggedWait+") END", l.tag)
 }
 
-// mayWaitStatement returns false if the server does not know the wait. A standby does not list the sessions of its
-// primary. A session that cannot see its own activity, as without track_activities, cannot see that of the wait either.
+// mayWaitStatement returns false only if the server certainly does not know the waiter. A standby does not list the
+// sessions of its primary, and without track_activities a session sees no activity, not even its own.
 func (l *Lease) mayWaitStatement() statement {
 	return query("SELECT CASE WHEN "+asSessionUser+" THEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT"+fromTaggedWait+") OR NOT EXISTS"+
 		" (SELECT FROM pg_catalog.pg_stat_activity WHERE state"+equals+"'active' AND pid"+equals+"pg_catalog.pg_backend_pid()) END", l.tag)
@@ -210,7 +214,7 @@ func (l *Lease) handOverStatement(successor string) statement {
 		" WHEN @.lease_token($1, $2)"+equals+"$4 THEN 'held' ELSE 'ended' END", l.Name, l.Owner, next, digits(l.Token))
 }
 
-// checkStatement returns a runCheck. Without a key, it takes that of the current period.
+// checkStatement returns a runCheck. Without a key, it uses that of the current period.
 func (l *Lease) checkStatement(server *server) statement {
 	o := l.options.run
 	values := []any{l.Names[0], o.every, o.zone, o.start, o.attempts, o.key}
@@ -244,7 +248,7 @@ func (l *Lease) succeededStatement() statement {
 		" AND state"+equals+"'succeeded')", l.Name, l.RunKey, digits(l.Token))
 }
 
-// columns returns the arrays of names, owners, ttls and tokens, with an element for each name.
+// columns returns the arrays of names, owners, TTLs and tokens, with an element for each name.
 func columns(leases []*Lease) []any {
 	var names, owners, ttls, tokens []string
 	for _, l := range leases {
@@ -267,13 +271,13 @@ func array(texts []string) string {
 	return `{"` + strings.Join(escaped, `","`) + `"}`
 }
 
-// plainArray is array for elements that need no quotes, and for NULL.
+// plainArray is like array, for NULL and other elements that need no quotes.
 func plainArray(elements []string) string { return "{" + strings.Join(elements, ",") + "}" }
 
 // elements splits the text form of an array of numbers or booleans, or returns a single value.
 func elements(response string) []string { return strings.Split(strings.Trim(response, "{}"), ",") }
 
-// literal quotes a text, for each value of standard_conforming_strings.
+// literal quotes a string so that it is safe with either value of standard_conforming_strings.
 func literal(text string) string {
 	text = strings.ReplaceAll(text, "'", "''")
 	if strings.Contains(text, `\`) {

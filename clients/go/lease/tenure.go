@@ -13,28 +13,30 @@ const (
 	stateReleasing // The application has stopped.
 )
 
-// A tenure is the state of a lease between its grant and its end.
+// A tenure is the state and the deadline of a lease. The application, the clock and the renewer all use it from their
+// own goroutines.
 //
-// Invariant: Err is not nil before the lease expires, on clocks that run at the same rate. The time counts from
-// when the last renewal that succeeded was sent. A lease that is lost stays lost.
+// Invariant: Err returns an error before the lease expires, provided that the clocks run at the same rate. The TTL
+// counts from when the last successful request was sent. A loss is final.
 type tenure struct {
-	mutex      sync.Mutex // for all below
-	state      leaseState
-	renewedAt  instant // when the grant or the last renewal that succeeded was sent
+	mutex     sync.Mutex // It guards the fields below, and is never held during I/O or a call to the application.
+	state     leaseState
+	renewedAt instant // This is when the last successful attempt or renewal was sent.
+	// The lease is lost at stopAt, unless a renewal succeeds first.
 	stopAt     instant
-	renewalErr error // of the last renewal
+	renewalErr error // This is the error of the last renewal, if it failed.
 	loss       error
 }
 
-// Err returns an ErrLost if the lease is lost, released or handed over, else nil. It reads the clock, and does not wait.
-// Since Go 1.20, context.Cause returns the same for the context of the work.
+// Err returns nil while the lease is held, and an ErrLost once it has been lost, released or handed over. It reads the
+// clock, and never blocks. With Go 1.20 or later, context.Cause returns the same error for the lease's context.
 func (l *Lease) Err() error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	return l.check()
 }
 
-// check is Err for a caller that has locked the mutex.
+// check is Err for a caller that holds the mutex.
 func (l *Lease) check() error {
 	if l.loss != nil || now() < l.stopAt {
 		return l.loss
@@ -45,7 +47,7 @@ func (l *Lease) check() error {
 	return l.signalLoss("it could not be renewed in time", nil)
 }
 
-// tell is lose for a caller that has locked the mutex.
+// signalLoss is lose for a caller that holds the mutex.
 func (l *Lease) signalLoss(reason string, cause error) error {
 	if l.loss == nil {
 		l.loss = &lossError{l.Names, reason, cause}
@@ -58,20 +60,20 @@ func (l *Lease) signalLoss(reason string, cause error) error {
 	return l.loss
 }
 
-// announce passes a loss to the log and the function for events. Losses for one reason share a line.
+// reportLoss logs a loss and emits its event. Losses with the same reason share a line in the log.
 func (l *Lease) reportLoss(loss error, reason string, renewedAt instant) {
 	l.leases.log.warnThrottled(reason, loss)
 	l.emit("loss", renewedAt)
 }
 
-// lose makes the lease count as lost from now on. It returns why it was lost, which may be an earlier reason.
+// lose marks the lease as lost, and cancels its context. It returns the loss, which may have an earlier reason.
 func (l *Lease) lose(reason string, cause error) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	return l.signalLoss(reason, cause)
 }
 
-// shutDown ends the wait with ErrClosed, or the work with a loss.
+// shutDown ends an acquisition with ErrClosed, or signals a loss to the holder.
 func (l *Lease) shutDown() {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -82,7 +84,7 @@ func (l *Lease) shutDown() {
 	_ = l.signalLoss(ErrClosed.Error(), cause)
 }
 
-// startWork notes that the work begins, unless it returns a loss.
+// markHeld moves the lease to the state held, unless it has already been lost, in which case it returns the loss.
 func (l *Lease) markHeld(called instant) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -93,7 +95,8 @@ func (l *Lease) markHeld(called instant) error {
 	return l.loss
 }
 
-// stopWork ends the work on purpose. It returns the loss that came before, or nil.
+// beginRelease moves the lease to the state releasing, and cancels its context without reporting a loss. It returns any
+// earlier loss.
 func (l *Lease) beginRelease(reason string) error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -103,7 +106,7 @@ func (l *Lease) beginRelease(reason string) error {
 	return loss
 }
 
-// deadline tells the work of a loss that is due. It returns when to look again.
+// deadline signals a loss that is due, and returns when to check again.
 func (l *Lease) deadline() instant {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -113,8 +116,8 @@ func (l *Lease) deadline() instant {
 	return l.stopAt
 }
 
-// countFrom puts off the loss, as a request that was sent then has succeeded. A loss that no call has noticed yet is
-// final, too.
+// countFrom restarts the TTL from the instant at which a successful request was sent. If the deadline has already
+// passed, the lease is lost, even if nothing has noticed that yet.
 func (l *Lease) countFrom(sent instant) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -137,7 +140,7 @@ func (l *Lease) lastRenewal() instant {
 // expiresAt returns the earliest time at which the server can let the tenure expire.
 func (l *Lease) expiresAt() instant { return add(l.lastRenewal(), l.options.ttl) }
 
-// noteTrouble keeps the error of a renewal, as the reason for a loss that may follow.
+// noteRenewalError keeps the error of a renewal as the reason for a loss that may follow.
 func (l *Lease) noteRenewalError(err error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()

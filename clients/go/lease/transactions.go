@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// A watch tells whether a transaction of the application is still open.
+// A txWatch shows whether a transaction of the application is still open.
 type txWatch struct {
-	isOpen          func() bool // sends nothing, and any goroutine may call it
-	endsWithContext bool        // another goroutine rolls the transaction back when its context ends
+	isOpen          func() bool // It sends nothing to the server, and any goroutine may call it.
+	endsWithContext bool        // Another goroutine rolls the transaction back when its context ends.
 }
 
-// watchSQL returns nil for a transaction that is not one of database/sql. An open *sql.Tx refuses the statement of
-// another DB, and one that has ended returns ErrTxDone before that.
+// watchSQL returns nil unless the transaction comes from database/sql. It probes with a statement of another DB, which
+// an open *sql.Tx rejects as foreign, and a finished one with ErrTxDone.
 func watchSQL(tx any) *txWatch {
 	found, isTx := tx.(interface {
 		StmtContext(context.Context, *sql.Stmt) *sql.Stmt
@@ -29,15 +29,15 @@ func watchSQL(tx any) *txWatch {
 	}}
 }
 
-// watchPgx returns nil for a transaction that is not one of pgx. Each method of pgx that tells the state also uses the
-// connection, which another goroutine may have by then. So this reads the flag of the outermost transaction.
+// watchPgx returns nil unless the transaction comes from pgx. It reads a private flag of the outermost transaction,
+// because every method that shows the state also uses the connection, which another goroutine may have by then.
 func watchPgx(tx any) *txWatch {
 	outermost := reflect.ValueOf(tx)
 	for inner := outermost; inner.IsValid(); {
 		outermost = inner
-		inner = privateOfPgx(outermost, "tx") // of a savepoint
+		inner = privateOfPgx(outermost, "tx") // A savepoint has its parent here.
 		if !inner.IsValid() {
-			inner = privateOfPgx(outermost, "t") // of a pgxpool
+			inner = privateOfPgx(outermost, "t") // A pgxpool's transaction wraps the real one.
 		}
 	}
 	closed := privateOfPgx(outermost, "closed")
@@ -48,21 +48,22 @@ func watchPgx(tx any) *txWatch {
 	return &txWatch{isOpen: func() bool { return !peek(flag) }}
 }
 
-// peek reads a flag that another goroutine may set. An old value only changes the statement that the release uses.
+// peek reads a flag that another goroutine may set. A stale value only changes which statement the release uses.
 //
 //go:norace
 //go:noinline
 func peek(flag *bool) bool { return *flag }
 
-// hasOpenFence returns whether the last transaction that has passed the fence is known to be open.
+// hasOpenFence reports whether the latest transaction that passed the fence is known to be open.
 func (l *Lease) hasOpenFence() bool {
 	tx := l.fenced.Load()
 	return tx != nil && tx.isOpen()
 }
 
-// awaitRollback follows the end of the work's context. A transaction with that context still looks open until a
-// goroutine of database/sql has run, and would be mistaken for one that the caller commits after Run. Nothing tells the
-// two apart in advance, so only a failure or a Finish, where the mistake matters most, gets more than a yield.
+// awaitRollback runs after the lease's context was cancelled. A transaction with that context looks open until a
+// goroutine of database/sql has run, and would be mistaken for one that the caller commits after Run. Nothing
+// distinguishes the two in advance, so it only yields, except after a failure or Finish, where the mistake matters
+// most.
 func (l *Lease) awaitRollback(shouldWait bool) {
 	tx := l.fenced.Load()
 	if tx == nil || !tx.endsWithContext || !tx.isOpen() {
@@ -75,8 +76,8 @@ func (l *Lease) awaitRollback(shouldWait bool) {
 	}
 }
 
-// timeAtFence returns how long the caller waits for a release that meets a lock. If the transaction of Finish is known
-// to be ending, the result of Run depends on its outcome.
+// timeoutAtFence returns how long the caller waits for a release that a fence blocks. It is longer if the transaction
+// of Finish is known to be ending, because the result of Run depends on its outcome.
 func (l *Lease) timeoutAtFence() time.Duration {
 	if l.isFinished.Load() && l.fenced.Load() != nil {
 		return commitTimeout

@@ -15,18 +15,19 @@ const defaultMaxWaits = 4
 const pollingMessage = "further awaited names get no connection: they are tried every 0.1 s, " +
 	"without a place in the server's queue; the setting lease.Waits allows more waits on the server"
 
-// waits lets the waiters for one name form a queue in the process. Only the first of them asks the server.
-// The next one then joins the end of the server's queue, so processes take turns.
+// waits queues the waiters for each name inside the process. Only the first one waits on the server, and the next one
+// then joins the end of the server's queue, so processes take turns. Each waiter uses it from its own goroutine.
 type waits struct {
-	slots     chan struct{} // one for each wait on the server
-	growth    chan struct{} // lets one waiter at a time ask for a connection beyond the slots, or nil
-	fullUntil atomic.Int64  // the instant until which the server counts as having no room for that
-	onServer  atomic.Int64  // waits on the server
-	polling   atomic.Int64  // waiters without a slot
-	hasWarned atomic.Bool   // the application knows that names can be polled
+	slots     chan struct{} // Each waiter on the server occupies a slot.
+	growth    chan struct{} // It lets one waiter at a time request a connection beyond the slots. It is nil if the limit is fixed.
+	fullUntil atomic.Int64  // Until this instant, the server is assumed to have no spare connections.
+	onServer  atomic.Int64  // This many waiters are on the server.
+	polling   atomic.Int64  // This many waiters are polling or looking for a slot.
+	hasWarned atomic.Bool   // The application knows that waiters may poll.
 
+	// The mutex guards queues and its lists.
 	mutex  sync.Mutex
-	queues map[string]*list.List // of channels, each closed when it is the first
+	queues map[string]*list.List // Each element is a channel that is closed when it reaches the front.
 }
 
 func newWaits(config config, canConnect bool) *waits {
@@ -38,7 +39,7 @@ func newWaits(config config, canConnect bool) *waits {
 	return w
 }
 
-// awaitTurn returns when the lease is the first of its queue. The caller has to leave the queue, also after an error.
+// awaitFront returns when the acquisition is first in its queue. The caller must call leave, even after an error.
 func (w *waits) awaitFront(a *acquisition) (leave func(), err error) {
 	key, isFirst := strings.Join(a.Names, "\x00"), make(chan struct{})
 	w.mutex.Lock()
@@ -76,8 +77,9 @@ func (w *waits) leave(key string, position *list.Element) {
 	}
 }
 
-// wait follows a failed try. It waits on the server if it gets a slot, and else tries again after a pause. All pauses
-// end together, so that the tries share a statement. If they cannot, each waiter adds a millisecond to the pause.
+// wait runs after a failed attempt. It waits on the server if it gets a slot, and otherwise polls. All polls are
+// aligned, so that their attempts share a batch. Without batches, each waiter adds a millisecond to the interval
+// instead.
 func (a *acquisition) wait() (grant, error) {
 	w, at, delay := a.leases.waits, now(), pollInterval
 	slots, growth := w.slots, w.growth
@@ -111,7 +113,8 @@ func (a *acquisition) wait() (grant, error) {
 	}
 }
 
-// waitBeyondSlots waits on the server if that has room. The next waiter asks when the server counts this connection.
+// waitBeyondSlots waits on the server if that has spare connections. The next waiter checks only once the server counts
+// this connection.
 func (a *acquisition) waitBeyondSlots() (grant, error) {
 	w := a.leases.waits
 	var once sync.Once
@@ -127,7 +130,7 @@ func (a *acquisition) waitBeyondSlots() (grant, error) {
 	return a.waitOnServer(freeGrowth)
 }
 
-// hasRoom returns false behind a pooler, whose limit the server does not know, and after any error.
+// hasSpareConnections returns false after any error, and behind a pooler, whose limit the server does not know.
 func (a *acquisition) hasSpareConnections() bool {
 	response := a.components.connections.check(a.ctx, a.options.timeouts, func(s *session) (string, error) {
 		if !s.isDirect {
@@ -138,6 +141,8 @@ func (a *acquisition) hasSpareConnections() bool {
 	return response == "true"
 }
 
+// waitOnServer calls lease_acquire. If it gets no connection, it returns an empty grant, and the waiter polls for a
+// while.
 func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 	waiting, cancel := context.WithTimeout(a.ctx, a.until-now())
 	defer cancel()
@@ -149,31 +154,31 @@ func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 		for {
 			began := now()
 			got, err = a.send(s, add(max(a.until-began, 0), waitSlack), a.waitStatement(a.until))
-			if err != nil && began < a.pollUntil { // it has given way
+			if err != nil && began < a.pollUntil { // The waiter has returned its session to a call.
 				return a.ctx.Err()
 			}
 			if !hasState(err, "57014", "40001") {
 				return err
 			}
-			// A statement_timeout is no outage. The pause only limits the rate of requests.
+			// A statement_timeout is not an outage. The delay only limits the rate of retries.
 			if now() >= a.until || !sleep(waiting.Done(), began+pollInterval) {
 				return a.ctx.Err()
 			}
 		}
 	})
-	if isOutOfConnections(err) || errors.As(err, &notSent{}) && isUnresponsive(err) && waiting.Err() != nil { // the try has had the last answer
+	if isOutOfConnections(err) || errors.As(err, &notSent{}) && isUnresponsive(err) && waiting.Err() != nil { // The result of the last attempt stands.
 		a.pollUntil = now() + waitRetryInterval
 		return grant{}, a.ctx.Err()
 	}
 	return got, err
 }
 
-// supervise sends a wait, and returns its answer. It cancels the wait on the server when the context ends, or when a
+// supervise sends a wait and returns its response. It cancels the wait on the server when the context ends, or when a
 // call needs the session.
 func (a *acquisition) supervise(statementCtx context.Context, end func(), s *session, statement statement) (string, error) {
 	lease, isOver, responses := a.Lease, a.ctx.Done(), make(chan callResult[string], 1)
 	if len(s.reclaimed) > 0 {
-		<-s.reclaimed // was for an earlier wait
+		<-s.reclaimed // This request was meant for an earlier waiter.
 	}
 	go lease.checkWait(statementCtx, end)
 	go func() {
@@ -199,7 +204,8 @@ func (a *acquisition) supervise(statementCtx context.Context, end func(), s *ses
 	}
 }
 
-// checkWait ends a wait that the server does not know any more, because pgx and poolers notice very late that a server has vanished.
+// checkWait ends a wait that the server no longer knows, because pgx and poolers are very slow to notice that a server
+// has vanished.
 func (l *Lease) checkWait(statementCtx context.Context, end func()) {
 	interval := clamp(l.options.ttl, minWaitCheckInterval, maxWaitCheckInterval)
 	timer := time.NewTimer(interval)
@@ -222,7 +228,8 @@ func (l *Lease) checkWait(statementCtx context.Context, end func()) {
 	}
 }
 
-// cancelWait repeats its request, which can overtake the wait. If a context ends, the drivers do not let us read the answer.
+// cancelWait cancels a wait from another session, because the drivers discard the response if a context is cancelled.
+// It retries, because the cancellation can reach the server before the wait does.
 func (l *Lease) cancelWait(statementCtx context.Context) {
 	ctx, cancel := context.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
