@@ -31,7 +31,7 @@ type Lease struct {
 	options       options
 	tag           string  // This is the random part of Owner.
 	server        *server // This server granted the lease.
-	outer         *Lease  // This lease's callback called Run. It is nil at the top level.
+	outer         *Lease  // If Run was called inside the callback of another lease, this is that lease.
 	ctx           leaseContext
 	cancel        func(error)   // It cancels ctx, and with it a wait.
 	lateBatch     chan struct{} // If a call timed out in a batch, this is closed when that batch finishes.
