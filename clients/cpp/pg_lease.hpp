@@ -2323,15 +2323,19 @@ private:
 
 namespace pg_lease::detail {
 
+// A failed run that a lock has kept from being recorded. Only the holder can record it.
+struct FailedRun {
+    std::string detail;
+    std::shared_ptr<Tenure> renewed; // The renewals stop when this pointer is destroyed.
+};
+
 struct Release {
     Claim claim;
     Instant expiry;
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
     std::uint64_t taken_by = 0; // the number of a thread
-    // The detail of a failed run that a lock has kept from being recorded. Only the holder can
-    // record it, so the release waits for that, until shortly before the expiry.
-    std::optional<std::string> failure = std::nullopt;
+    std::optional<FailedRun> failure = std::nullopt;
     bool is_behind_caller = false; // that transaction was open at the last try
     bool may_be_done = false;      // by a request whose answer was lost
     bool is_awaited = false;       // by drain(), because the server is there
@@ -2457,10 +2461,11 @@ private:
     // Returns a result if the release may follow. 55000 means that the run is finished already.
     Answer record_failure(Session &session, Release &release, const Demand &demand) {
         const Claim &claim = release.claim;
-        const Instant last = std::min(demand.until - 1s, records_until_.load());
-        Answer answer =
-            session.ask(without_waiting(run_statements.finish),
-                        {claim.name, claim.token, "f", release.failure}, demand.until, &interrupt_);
+        const Instant last = std::min(
+            {release.failure->renewed->deadline(), release.began + 1h, records_until_.load()});
+        Answer answer = session.ask(without_waiting(run_statements.finish),
+                                    {claim.name, claim.token, "f", release.failure->detail},
+                                    demand.until, &interrupt_);
         if (answer.kind == Answer::Kind::none || (answer.sqlstate == "55P03" && now() < last))
             return answer;
         release.failure.reset();
@@ -2546,6 +2551,8 @@ private:
         if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
         release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        if (release.failure && release.is_awaited)
+            release.expiry = release.failure->renewed->expiry();
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
         if (answer.is_final() || next >= release.expiry)
@@ -2590,7 +2597,8 @@ public:
     std::shared_ptr<Wait> watch(const Claim &claim) {
         Tenures held;
         for (const auto &tenure : clock_.tenures())
-            if (tenure->taken_by == this_thread_number() && !tenure->is_over)
+            if (tenure->taken_by == this_thread_number() && !tenure->is_released &&
+                !tenure->is_over)
                 held.push_back(tenure);
         const bool holds_any = !held.empty() || releases_.kept_by_fence(this_thread_number());
         if (!holds_any || warns_of_own_lease(claim, held))
@@ -2978,16 +2986,22 @@ public:
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
         const bool is_held = tenure->end_work();
-        clock.remove(tenure);
-        connections.count_tenures(-1);
-        events.count_tenures(-1);
+        const auto stop_renewing = [this, tenure](const Tenure *) {
+            clock.remove(tenure);
+            connections.count_tenures(-1);
+            events.count_tenures(-1);
+        };
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim,    tenure->expiry(), is_held, tenure->fenced_transaction,
-                           tenure->taken_by, failure};
+        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
+                           tenure->taken_by};
         if (!keeps)
             release.claim.keep.reset();
         if (failure && !tenure->is_over)
+            release.failure = {*failure, {tenure.get(), stop_renewing}};
+        else
+            stop_renewing(nullptr);
+        if (release.failure)
             releases.release_later(std::move(release));
         else if (!tenure->is_over && (is_held || now() < until))
             if (const auto loss = releases.release(std::move(release), until))
@@ -3826,7 +3840,7 @@ public:
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
     // It repeats the record of a success as long as the lease lasts, at most for an hour and until
     // close(), and throws if that fails. The record of a failure waits five seconds for a lock, and
-    // then goes on in the background until the lease is about to expire.
+    // then goes on in the background for up to an hour, while the lease is renewed.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))

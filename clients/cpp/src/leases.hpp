@@ -35,7 +35,7 @@ public:
     // With once or once_per, it also returns false if the key is done or its attempts are used up.
     // It repeats the record of a success as long as the lease lasts, at most for an hour and until
     // close(), and throws if that fails. The record of a failure waits five seconds for a lock, and
-    // then goes on in the background until the lease is about to expire.
+    // then goes on in the background for up to an hour, while the lease is renewed.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_wanted(options))

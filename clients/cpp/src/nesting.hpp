@@ -23,7 +23,8 @@ public:
     std::shared_ptr<Wait> watch(const Claim &claim) {
         Tenures held;
         for (const auto &tenure : clock_.tenures())
-            if (tenure->taken_by == this_thread_number() && !tenure->is_over)
+            if (tenure->taken_by == this_thread_number() && !tenure->is_released &&
+                !tenure->is_over)
                 held.push_back(tenure);
         const bool holds_any = !held.empty() || releases_.kept_by_fence(this_thread_number());
         if (!holds_any || warns_of_own_lease(claim, held))

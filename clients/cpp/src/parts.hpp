@@ -45,16 +45,22 @@ public:
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
         const bool is_held = tenure->end_work();
-        clock.remove(tenure);
-        connections.count_tenures(-1);
-        events.count_tenures(-1);
+        const auto stop_renewing = [this, tenure](const Tenure *) {
+            clock.remove(tenure);
+            connections.count_tenures(-1);
+            events.count_tenures(-1);
+        };
         // After a loss the caller should hear of it soon.
         const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
-        Release release = {tenure->claim,    tenure->expiry(), is_held, tenure->fenced_transaction,
-                           tenure->taken_by, failure};
+        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
+                           tenure->taken_by};
         if (!keeps)
             release.claim.keep.reset();
         if (failure && !tenure->is_over)
+            release.failure = {*failure, {tenure.get(), stop_renewing}};
+        else
+            stop_renewing(nullptr);
+        if (release.failure)
             releases.release_later(std::move(release));
         else if (!tenure->is_over && (is_held || now() < until))
             if (const auto loss = releases.release(std::move(release), until))

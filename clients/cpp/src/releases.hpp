@@ -4,9 +4,15 @@
 #pragma once
 
 #include "batches.hpp"
-#include "events.hpp"
+#include "tenure.hpp"
 
 namespace pg_lease::detail {
+
+// A failed run that a lock has kept from being recorded. Only the holder can record it.
+struct FailedRun {
+    std::string detail;
+    std::shared_ptr<Tenure> renewed; // The renewals stop when this pointer is destroyed.
+};
 
 struct Release {
     Claim claim;
@@ -14,9 +20,7 @@ struct Release {
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
     std::uint64_t taken_by = 0; // the number of a thread
-    // The detail of a failed run that a lock has kept from being recorded. Only the holder can
-    // record it, so the release waits for that, until shortly before the expiry.
-    std::optional<std::string> failure = std::nullopt;
+    std::optional<FailedRun> failure = std::nullopt;
     bool is_behind_caller = false; // that transaction was open at the last try
     bool may_be_done = false;      // by a request whose answer was lost
     bool is_awaited = false;       // by drain(), because the server is there
@@ -142,10 +146,11 @@ private:
     // Returns a result if the release may follow. 55000 means that the run is finished already.
     Answer record_failure(Session &session, Release &release, const Demand &demand) {
         const Claim &claim = release.claim;
-        const Instant last = std::min(demand.until - 1s, records_until_.load());
-        Answer answer =
-            session.ask(without_waiting(run_statements.finish),
-                        {claim.name, claim.token, "f", release.failure}, demand.until, &interrupt_);
+        const Instant last = std::min(
+            {release.failure->renewed->deadline(), release.began + 1h, records_until_.load()});
+        Answer answer = session.ask(without_waiting(run_statements.finish),
+                                    {claim.name, claim.token, "f", release.failure->detail},
+                                    demand.until, &interrupt_);
         if (answer.kind == Answer::Kind::none || (answer.sqlstate == "55P03" && now() < last))
             return answer;
         release.failure.reset();
@@ -231,6 +236,8 @@ private:
         if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
         release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        if (release.failure && release.is_awaited)
+            release.expiry = release.failure->renewed->expiry();
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
         if (answer.is_final() || next >= release.expiry)

@@ -270,11 +270,17 @@ BOOST_AUTO_TEST_CASE(the_destructor_releases_a_lease_whose_failure_cannot_be_rec
     BOOST_CHECK(log.find("could not record the failed run") != std::string::npos);
 }
 
-BOOST_AUTO_TEST_CASE(a_lease_whose_failure_cannot_be_recorded_is_released_before_its_expiry) {
+BOOST_AUTO_TEST_CASE(a_failure_is_recorded_after_a_lock_that_outlasts_the_ttl) {
     const Database db;
     const Leases leases;
-    fail_behind_lock(leases, db, 6s);
+    fail_behind_lock(leases, db, 3s);
+    const std::string thrown_at = db.sql("SELECT clock_timestamp()");
+    until("SELECT FROM leases WHERE state <> 'held' OR renewed_at - interval '3 s' > '" +
+          thrown_at + "'");
+    db.sql("COMMIT");
     until("SELECT FROM leases WHERE state <> 'held'");
+    BOOST_CHECK_EQUAL(db.sql("SELECT state FROM lease_runs"), "failed");
+    BOOST_CHECK_EQUAL(db.sql("SELECT detail FROM lease_runs"), "broken");
     BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
 }
 
