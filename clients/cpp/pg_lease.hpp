@@ -357,7 +357,7 @@ inline std::string for_old_server(std::string sql) {
 
 } // namespace pg_lease::detail
 
-// src/times.hpp
+// src/timeouts.hpp
 // The clock of the machine, and the times that follow from a ttl.
 
 #include <algorithm>
@@ -387,7 +387,42 @@ inline Instant after(Duration duration) {
     return duration > never / 2 ? never : now() + duration;
 }
 
-// The times that follow from the ttl. All client libraries and leasectl use the same numbers.
+// These have the names and values of the table in doc/internals/libraries.md, which gives reasons.
+constexpr Duration wait_slack = 5s;
+constexpr Duration poll_interval = 100ms;
+constexpr Duration deadlock_warning_delay = 10s;
+constexpr Duration cancel_timeout = 2s;
+constexpr std::chrono::seconds connect_timeout = 10s;
+constexpr Duration idle_timeout = 10s;
+constexpr Duration record_timeout = 1h;
+constexpr Duration release_timeout = 5s;
+constexpr Duration lost_release_timeout = 1s;
+constexpr Duration fence_timeout = 200ms;
+constexpr Duration close_timeout = 5s;
+
+// After connecting has failed, holders try the renewer's connection first for this long.
+constexpr Duration connect_failure_window = 5s;
+// While waiters poll, one of them checks this often whether the server has spare connections.
+constexpr Duration limit_check_interval = 3s;
+// The caller of a failed job waits this long for the record, which then moves to the background.
+constexpr Duration failure_record_timeout = 5s;
+// A caller or close() waits this long for the release of a lease that the application never got.
+constexpr Duration cleanup_timeout = 1s;
+// This applies to statements that have no TTL to go by, such as that of release_all().
+constexpr Duration query_timeout = 5s;
+// A holder waits this long for the renewer's connection, or for permission to wait for a lock.
+constexpr Duration slot_timeout = 1s;
+// A batch waits this long for the previous one, so that a slow statement delays no other calls.
+constexpr Duration gather_timeout = 20ms;
+// An exiting process waits this long for its cancel requests.
+constexpr Duration exit_timeout = 1s;
+// After the server has rejected a batch function, the library avoids it for this long.
+constexpr Duration old_server_window = 1min;
+// A topic gets one line of the log in this time, and an outage gets one in the longer time.
+constexpr Duration log_interval = 5s;
+constexpr Duration outage_log_interval = 5min;
+
+// The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
 struct Times {
     explicit Times(const Options &options)
         : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
@@ -401,15 +436,15 @@ struct Times {
     Duration grace;
 
     Duration margin() const { return std::clamp<Duration>(ttl / 50, 20ms, 500ms); }
-    Duration usable() const { return ttl - margin() - grace; }
-    Duration between_renewals() const { return ttl / 3; }
-    Duration patience() const { return ttl / 6; } // then a silent connection is given up
-    Duration call_limit() const { return std::min<Duration>(ttl, 10s); } // try, hand-over
-    std::chrono::seconds connect_timeout() const { return connect_timeout(patience()); }
-    static std::chrono::seconds connect_timeout(Duration patience) {
-        return std::clamp(std::chrono::ceil<std::chrono::seconds>(patience), 2s, 10s);
-    }
+    Duration renewal_interval() const { return ttl / 3; }
+    Duration renewal_timeout() const { return ttl / 6; }
+    Duration attempt_timeout() const { return std::min<Duration>(ttl, 10s); }
+    Duration in_doubt_timeout() const { return std::min<Duration>(ttl, 5s); }
 };
+
+inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
+    return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
+}
 
 // Failures that follow each other.
 class Outage {
@@ -433,7 +468,7 @@ public:
         const Instant time = now();
         if (time < tell_at_)
             return false;
-        tell_at_ = time + 300s;
+        tell_at_ = time + outage_log_interval;
         return true;
     }
 
@@ -1038,7 +1073,7 @@ private:
             if (time >= topic.quiet_until) {
                 const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
                 lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
-                topic = {"", 0, now() + 5s};
+                topic = {"", 0, now() + log_interval};
             }
             if (topic.count > 0)
                 next = std::min(next, topic.quiet_until);
@@ -1224,7 +1259,7 @@ public:
     // Waits up to five seconds for on_event.
     void drain() {
         std::unique_lock lock(mutex_);
-        await(changed_, lock, now() + 5s, nullptr, [this] { return queue_.empty(); });
+        await(changed_, lock, now() + close_timeout, nullptr, [this] { return queue_.empty(); });
     }
 
 private:
@@ -1323,7 +1358,7 @@ namespace pg_lease::detail {
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
     Tenure(Claim its_claim, Instant granted, Events &events)
-        : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
+        : claim(std::move(its_claim)), renew_at(granted + claim.times.renewal_interval()),
           counted_from_(granted), events_(events) {}
 
     const Claim claim;
@@ -1335,7 +1370,7 @@ public:
     std::atomic<bool> is_released{false}; // or its release has begun
 
     bool is_of_this_process() const { return process_ == this_process(); }
-    Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
+    Instant deadline() const { return expiry() - claim.times.margin() - claim.times.grace; }
     Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
 
     // Reads the clock, so that the answer is right even if all threads were stopped for a while.
@@ -1554,7 +1589,7 @@ inline std::atomic<int> cancels_under_way{0};
 inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
 
 inline void finish_canceling() {
-    for (const Instant until = now() + 1s; cancels_under_way > 0 && now() < until;)
+    for (const Instant until = now() + exit_timeout; cancels_under_way > 0 && now() < until;)
         std::this_thread::sleep_for(1ms);
 }
 
@@ -1729,18 +1764,19 @@ struct Demand {
     };
 
     Demand(const Times &times, Instant its_until, const Signal *its_interrupt = nullptr)
-        : patience(times.call_limit()), connect_timeout(times.connect_timeout()), until(its_until),
+        : patience(times.attempt_timeout()),
+          host_timeout(renewal_connect_timeout(times.renewal_timeout())), until(its_until),
           interrupt(its_interrupt) {}
 
     // For a call that holds nothing yet, and so has no ttl to keep
     void allow_slow_login() {
-        login_time = 10s;
+        login_time = connect_timeout;
         turn_until = std::min(until, now() + login_time);
     }
 
     Use use = Use::call;
     Duration patience; // for an answer
-    std::chrono::seconds connect_timeout;
+    std::chrono::seconds host_timeout;
     std::chrono::seconds login_time = 0s; // at least, also for the first answer of a pooler
     Instant until;
     Instant turn_until = std::min(until, now() + patience); // behind other calls
@@ -1771,7 +1807,7 @@ public:
 
     Answer open(Source &source, const Demand &demand) {
         Source::Dialed dialed =
-            source.dial(demand.connect_timeout, demand.login_time, demand.until, demand.interrupt);
+            source.dial(demand.host_timeout, demand.login_time, demand.until, demand.interrupt);
         connection_ = std::move(dialed.connection);
         if (!is_open())
             return dialed.failure;
@@ -1828,9 +1864,9 @@ public:
     void abandon() {
         if (!is_busy())
             return;
-        for (int i = 0; i < 8 && is_busy(); i++) {
+        for (int i = 0; i < cancel_requests && is_busy(); i++) {
             cancel_apart(connection_.get());
-            resume(now() + 250ms);
+            resume(now() + cancel_timeout / cancel_requests);
         }
         const bool is_server_responsive = !is_busy();
         close();
@@ -1839,6 +1875,7 @@ public:
     }
 
 private:
+    static constexpr int cancel_requests = 8;
     static constexpr int uses_before_preparing = 10; // a short program would gain nothing
 
     struct Frequent {
@@ -1935,7 +1972,7 @@ public:
                 return std::move(*answer);
         auto fresh = std::make_unique<Session>();
         if (Answer failure = fresh->open(*source_, demand); !failure.is_result()) {
-            logins_fail_until_ = now() + 5s;
+            logins_fail_until_ = now() + connect_failure_window;
             return demand.use == Use::holder ? with_renewer(demand, talk).value_or(failure)
                                              : failure;
         }
@@ -1966,8 +2003,6 @@ public:
 private:
     using Use = Demand::Use;
 
-    static constexpr Duration longest_idle_time = 10s;
-
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
     struct Loan {
         Loan(Connections &its_owner, Use its_use)
@@ -1986,7 +2021,7 @@ private:
     // Lends the session of the renewer. Returns nothing if that has none.
     std::optional<Answer> with_renewer(const Demand &demand, const Talk &talk) {
         Queue::Turn turn(renewals_);
-        if (!turn.comes(std::min(demand.until, now() + 1s), demand.interrupt) ||
+        if (!turn.comes(std::min(demand.until, now() + slot_timeout), demand.interrupt) ||
             now() >= demand.until)
             return std::nullopt;
         const Loan loan(*this, Use::renewal);
@@ -2020,7 +2055,7 @@ private:
             idle_.pop_back();
             lock.unlock();
             // trim() is late if the process was frozen.
-            const bool is_old = now() > session->idle_since + longest_idle_time;
+            const bool is_old = now() > session->idle_since + idle_timeout;
             if ((use == Use::renewal || !is_old) && session->is_idle())
                 return session;
         }
@@ -2051,7 +2086,7 @@ private:
     std::atomic<Instant> logins_fail_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // the oldest first
-    Duration idle_time_ = longest_idle_time;
+    Duration idle_time_ = idle_timeout;
     int tenures_ = 0;
     int renewing_ = 0;
     Timer timer_{[this] {
@@ -2114,8 +2149,6 @@ public:
     }
 
 private:
-    static constexpr Duration late = 20ms; // then a statement no longer holds back the next one
-
     struct Call {
         Kind kind;
         std::string name;
@@ -2198,7 +2231,7 @@ private:
     // has woken.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
         const std::shared_ptr<Batch> before = batch.before; // a later sender resets that member
-        await(before->is_left, lock, now() + late, nullptr,
+        await(before->is_left, lock, now() + gather_timeout, nullptr,
               [&] { return before->callers == 0 || batch.is_full(); });
         if (batch.is_full())
             return;
@@ -2249,7 +2282,7 @@ private:
     // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
     bool ask_for_all(Session &session, Batch &batch, const Demand &demand) {
         if (!session.server->has_batches) {
-            singly_until_ = now() + 60s;
+            singly_until_ = now() + old_server_window;
             return false;
         }
         std::vector<Call *> calls;
@@ -2264,12 +2297,12 @@ private:
             call->answer = no_answer("the answer was lost"); // stays after an exception
         Answer answer =
             session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
-        if (has_tries &&
-            session.is_busy()) // a cancel request would cost the releases their answers
-            answer = session.resume(std::min(until, now() + 2s));
+        // a cancel request would cost the releases their answers
+        if (has_tries && session.is_busy())
+            answer = session.resume(std::min(until, now() + cancel_timeout));
         // Behind a pooler, a session can have an older library. A role can lose its rights.
         if (answer.has_sqlstate({"42883", "42501"}))
-            singly_until_ = now() + 60s;
+            singly_until_ = now() + old_server_window;
         const std::vector<std::string> verdicts = elements(answer.value);
         for (std::size_t i = 0; i < calls.size(); i++)
             if (answer.is_in_doubt())
@@ -2336,11 +2369,11 @@ struct Release {
     std::uint64_t fenced_transaction = 0;
     std::uint64_t taken_by = 0; // the number of a thread
     std::optional<FailedRun> failure = std::nullopt;
-    bool is_behind_caller = false; // that transaction was open at the last try
-    bool may_be_done = false;      // by a request whose answer was lost
-    bool is_awaited = false;       // by drain(), because the server is there
-    Duration drain_time = 5s;      // how long drain() awaits it
-    Duration pause = 60ms;         // in the background
+    bool is_behind_caller = false;       // that transaction was open at the last try
+    bool may_be_done = false;            // by a request whose answer was lost
+    bool is_awaited = false;             // by drain(), because the server is there
+    Duration drain_time = close_timeout; // how long drain() awaits it
+    Duration pause = 60ms;               // in the background
     Instant began = now();
 
     // A batch that has lost its answer may lose it again.
@@ -2360,7 +2393,7 @@ public:
     // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
     // wait for the caller's own fence. Returns the reason if the tenure had ended before.
     std::optional<std::string> release(Release release, Instant until) {
-        const Instant fence_until = std::min(until, now() + 200ms);
+        const Instant fence_until = std::min(until, now() + fence_timeout);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
             release.may_be_done = release.may_be_done || answer.is_in_doubt();
@@ -2392,7 +2425,7 @@ public:
 
     // Waits up to five seconds for the releases in the background, and then gives them up.
     void drain() {
-        records_until_ = now() + 4s; // leaves a second for the release itself
+        records_until_ = now() + close_timeout - 1s; // leaves a second for the release itself
         std::unique_lock lock(mutex_);
         Duration longest = 0s;
         for (const auto &[time, release] : pending_)
@@ -2461,8 +2494,8 @@ private:
     // Returns a result if the release may follow. 55000 means that the run is finished already.
     Answer record_failure(Session &session, Release &release, const Demand &demand) {
         const Claim &claim = release.claim;
-        const Instant last = std::min(
-            {release.failure->renewed->deadline(), release.began + 1h, records_until_.load()});
+        const Instant last = std::min({release.failure->renewed->deadline(),
+                                       release.began + record_timeout, records_until_.load()});
         Answer answer = session.ask(without_waiting(run_statements.finish),
                                     {claim.name, claim.token, "f", release.failure->detail},
                                     demand.until, &interrupt_);
@@ -2510,7 +2543,8 @@ private:
         if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
             return time;
         const std::vector<Pending::iterator> due = next_batch();
-        const Demand demand(first.claim.times, std::min(now() + 5s, first.expiry), &interrupt_);
+        const Demand demand(first.claim.times, std::min(now() + release_timeout, first.expiry),
+                            &interrupt_);
         lock.unlock();
         std::vector<Answer> answers = ask_together(due);
         if (answers.empty())
@@ -2539,7 +2573,7 @@ private:
         claims.reserve(due.size());
         for (const auto &each : due)
             claims.push_back(&each->second.claim);
-        Demand demand(claims[0]->times, now() + 5s, &interrupt_);
+        Demand demand(claims[0]->times, now() + release_timeout, &interrupt_);
         demand.use = Demand::Use::holder;
         return batches_.release_each(claims, demand);
     }
@@ -2605,7 +2639,7 @@ public:
             return nullptr;
         auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
         const std::lock_guard guard(mutex_);
-        waits_.emplace(claim.began + 10s, wait);
+        waits_.emplace(claim.began + deadlock_warning_delay, wait);
         timer_.plan(waits_.begin()->first);
         return wait;
     }
@@ -2683,7 +2717,8 @@ public:
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.
         if (tenure.claim.times.ttl < shortest_ttl_.load())
-            interrupt_.hurry(now() + std::max(tenure.claim.times.patience(), slowness_.load()));
+            interrupt_.hurry(now() +
+                             std::max(tenure.claim.times.renewal_timeout(), slowness_.load()));
         timer_.plan(tenure.renew_at);
     }
     void wake() { timer_.plan(now()); }
@@ -2732,8 +2767,9 @@ private:
             last = std::max(last, tenure->expiry());
         Demand demand(shortest, never, &interrupt_);
         demand.use = Demand::Use::renewal;
-        demand.patience = std::max(shortest.patience(), std::min(slowness_.load(), last - now()));
-        demand.connect_timeout = Times::connect_timeout(demand.patience);
+        demand.patience =
+            std::max(shortest.renewal_timeout(), std::min(slowness_.load(), last - now()));
+        demand.host_timeout = renewal_connect_timeout(demand.patience);
         return demand;
     }
 
@@ -2758,7 +2794,7 @@ private:
             const Times &times = tenure->claim.times;
             const Instant renew_at = tenure->renew_at;
             const bool was_locked =
-                renew_at != tenure->expiry() - times.ttl + times.between_renewals();
+                renew_at != tenure->expiry() - times.ttl + times.renewal_interval();
             if (renew_at <= time + times.ttl / 12)
                 due.insert({{was_locked, tenure->deadline()}, tenure});
         }
@@ -2792,7 +2828,7 @@ private:
                         sent + patience, &interrupt_);
         // Behind a pooler, a session can still have the server's library from before an update.
         if (answer.sqlstate == "42883")
-            is_old_until_ = now() + 60s;
+            is_old_until_ = now() + old_server_window;
         if (!answer.is_result())
             return answer;
         std::size_t next = 0;
@@ -2831,7 +2867,7 @@ private:
         }
         if (verdicts.count("t") > 0)
             tenure.note_renewal(sent);
-        tenure.renew_at = sent + tenure.claim.times.between_renewals();
+        tenure.renew_at = sent + tenure.claim.times.renewal_interval();
     }
 
     Connections &connections_;
@@ -2895,7 +2931,7 @@ public:
             session.ask(has_room_statement, {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
             return answer;
-        full_until_ = now() + full_time;
+        full_until_ = now() + limit_check_interval;
         is_full_ = !answer.is_true();
         places_.resize(least, answer.is_true() ? 1 : -1);
         return {};
@@ -2905,7 +2941,7 @@ public:
     bool should_ask_again() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
-               full_until_.compare_exchange_strong(due, now() + full_time);
+               full_until_.compare_exchange_strong(due, now() + limit_check_interval);
     }
 
     // Call it for a name that got no connection. Returns true once, if the default is the reason.
@@ -2925,7 +2961,6 @@ public:
 
 private:
     static constexpr int least = 4;
-    static constexpr Duration full_time = 3s;
 
     struct Line {
         Queue queue{1};
@@ -2992,7 +3027,8 @@ public:
             events.count_tenures(-1);
         };
         // After a loss the caller should hear of it soon.
-        const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
+        const Instant until =
+            std::min(now() + (is_held ? release_timeout : lost_release_timeout), tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
                            tenure->taken_by};
         if (!keeps)
@@ -3136,7 +3172,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
         throw Error("another hand_over() has not returned yet", "55006");
     const Answer answer = request(connection, qualified(hand_over_statement, claim.server->schema),
                                   {claim.name, claim.owner, successor, claim.token},
-                                  now() + claim.times.call_limit(), nullptr);
+                                  now() + claim.times.attempt_timeout(), nullptr);
     // Leaves the connection as after a network failure, ready for PQreset.
     if (is_busy(connection)) {
         cancel_apart(connection);
@@ -3257,7 +3293,7 @@ public:
                     return state;
             return answer;
         };
-        const Instant last = after(1h);
+        const Instant last = after(record_timeout);
         const Answer answer =
             persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
         if (answer.is_result())
@@ -3277,7 +3313,7 @@ public:
     std::optional<std::string> fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
         if (tenure.is_lost())
             return std::nullopt;
-        longest_statement_ = 5s;
+        longest_statement_ = failure_record_timeout;
         const auto talk = [&](Session &session) {
             may_wait_ = may_wait_ && !is_finished_by_work;
             return ask(session, tenure, run_statements.finish,
@@ -3304,7 +3340,7 @@ public:
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Answer state =
-            parts_.connections.with(Demand(tenure.claim.times, after(5s)),
+            parts_.connections.with(Demand(tenure.claim.times, after(query_timeout)),
                                     [&](Session &session) { return ask_state(session, tenure); });
         if (state.value == "lost")
             log.note("lost", "the run of " + tenure.claim.title +
@@ -3320,7 +3356,7 @@ private:
 
     Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
                const Values &values) const {
-        const Duration timeout = std::min(longest_statement_, tenure.claim.times.call_limit());
+        const Duration timeout = std::min(longest_statement_, tenure.claim.times.attempt_timeout());
         return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
                            values, now() + timeout);
     }
@@ -3333,14 +3369,14 @@ private:
 
     Answer ask_state(Session &session, const Tenure &tenure) const {
         return session.ask(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
-                           now() + tenure.claim.times.call_limit());
+                           now() + tenure.claim.times.attempt_timeout());
     }
 
     // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
     // table collects no waiting sessions.
     Answer try_once(const Tenure &tenure, const Connections::Talk &talk, bool is_first) {
         std::optional<Queue::Turn> turn;
-        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + 1s, nullptr);
+        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + slot_timeout, nullptr);
         if (!may_wait_)
             turn.reset();
         Demand demand(tenure.claim.times, never);
@@ -3431,7 +3467,7 @@ private:
     void check_keep() {
         const auto check = [this](Session &session) {
             return session.ask(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
-                               now() + claim_.times.call_limit(), &stop_);
+                               now() + claim_.times.attempt_timeout(), &stop_);
         };
         persist([&] { return parts_.connections.with(demand(), check); });
     }
@@ -3462,7 +3498,7 @@ private:
             if (answer.is_result() || stop_.is_given())
                 return answer;
             if (answer.kind == Answer::Kind::none && last == until_ && now() >= last)
-                last = now() + std::min<Duration>(claim_.times.ttl, 5s);
+                last = now() + claim_.times.in_doubt_timeout();
             if (answer.is_final() || now() >= last)
                 answer.or_throw();
             if (outage_.is_news())
@@ -3484,7 +3520,7 @@ private:
     // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
     // free for that. All such names have the same ticks, so that they share a statement.
     Answer ask() {
-        const Instant tick = now() / 100ms * 100ms + 100ms;
+        const Instant tick = (now() / poll_interval + 1) * poll_interval;
         const bool queues =
             place_ && now() < until_ && place_->comes(std::min(until_, tick), &stop_);
         if (place_ && !queues && now() < until_)
@@ -3520,13 +3556,13 @@ private:
                     "queue, because connections are scarce: set Limits::waits to allow more");
         if (parts_.waits.should_ask_again())
             parts_.connections.with(demand(), [this](Session &session) {
-                return parts_.waits.ask_for_room(session, now() + claim_.times.call_limit(),
+                return parts_.waits.ask_for_room(session, now() + claim_.times.attempt_timeout(),
                                                  &stop_);
             });
     }
 
     Answer try_over(Session &session) const {
-        const Instant limit = now() + claim_.times.call_limit();
+        const Instant limit = now() + claim_.times.attempt_timeout();
         Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl)};
         Answer answer = session.ask(claim_.statements->take, values, limit, &stop_);
         if (!may_wait_ || answer.sqlstate != "42501")
@@ -3536,14 +3572,14 @@ private:
     }
 
     Answer queue_over(Session &session) {
-        const Instant limit = now() + claim_.times.call_limit();
+        const Instant limit = now() + claim_.times.attempt_timeout();
         if (Answer failure = place_->make_room(session, limit, &stop_); !failure.is_result())
             return failure;
         Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl), std::nullopt};
         if (until_ != never)
             values.back() = interval(std::max<Duration>(until_ - now(), 0s));
-        const Answer answer = session.ask_once(claim_.statements->wait, values,
-                                               until_ == never ? never : until_ + 5s, &stop_);
+        const Answer answer = session.ask_once(
+            claim_.statements->wait, values, until_ == never ? never : until_ + wait_slack, &stop_);
         // A time limit of the server for statements or locks is no outage, nor is an old snapshot.
         return answer.has_sqlstate({"57014", "55P03", "40001"}) ? try_over(session) : answer;
     }
@@ -3552,8 +3588,8 @@ private:
     // renewal tells how much time is left.
     Answer confirmed(Answer answer) {
         const Times &times = claim_.times;
-        if (answer.is_result() && may_be_held_ && now() - answer.sent > times.between_renewals()) {
-            const Demand wanted(times, now() + times.between_renewals(), &stop_);
+        if (answer.is_result() && may_be_held_ && now() - answer.sent > times.renewal_interval()) {
+            const Demand wanted(times, now() + times.renewal_interval(), &stop_);
             answer = parts_.connections.with(wanted, [&](Session &session) {
                 return session.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
                                    wanted.until, &stop_);
@@ -3581,10 +3617,10 @@ private:
         claim_.token.clear(); // it may be that of an earlier tenure
         Release release = {claim_, after(claim_.times.ttl), false};
         release.claim.keep.reset();
-        if (now() - 2s < stop_.given_at()) {
-            parts_.releases.release(std::move(release), now() + 1s);
+        if (now() - cancel_timeout < stop_.given_at()) {
+            parts_.releases.release(std::move(release), now() + cleanup_timeout);
         } else { // the caller has waited long enough for an unresponsive server
-            release.drain_time = 1s;
+            release.drain_time = cleanup_timeout;
             parts_.releases.release_later(std::move(release));
         }
         claim_.owner = unique_owner();
@@ -3891,7 +3927,7 @@ private:
 
     detail::Answer ask(const std::string &sql, const detail::Values &values) const {
         return shared_->parts().connections.ask(sql, values, detail::Times(Options()),
-                                                detail::after(std::chrono::seconds(5)));
+                                                detail::after(detail::query_timeout));
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.

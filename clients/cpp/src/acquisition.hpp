@@ -49,7 +49,7 @@ private:
     void check_keep() {
         const auto check = [this](Session &session) {
             return session.ask(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
-                               now() + claim_.times.call_limit(), &stop_);
+                               now() + claim_.times.attempt_timeout(), &stop_);
         };
         persist([&] { return parts_.connections.with(demand(), check); });
     }
@@ -80,7 +80,7 @@ private:
             if (answer.is_result() || stop_.is_given())
                 return answer;
             if (answer.kind == Answer::Kind::none && last == until_ && now() >= last)
-                last = now() + std::min<Duration>(claim_.times.ttl, 5s);
+                last = now() + claim_.times.in_doubt_timeout();
             if (answer.is_final() || now() >= last)
                 answer.or_throw();
             if (outage_.is_news())
@@ -102,7 +102,7 @@ private:
     // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
     // free for that. All such names have the same ticks, so that they share a statement.
     Answer ask() {
-        const Instant tick = now() / 100ms * 100ms + 100ms;
+        const Instant tick = (now() / poll_interval + 1) * poll_interval;
         const bool queues =
             place_ && now() < until_ && place_->comes(std::min(until_, tick), &stop_);
         if (place_ && !queues && now() < until_)
@@ -138,13 +138,13 @@ private:
                     "queue, because connections are scarce: set Limits::waits to allow more");
         if (parts_.waits.should_ask_again())
             parts_.connections.with(demand(), [this](Session &session) {
-                return parts_.waits.ask_for_room(session, now() + claim_.times.call_limit(),
+                return parts_.waits.ask_for_room(session, now() + claim_.times.attempt_timeout(),
                                                  &stop_);
             });
     }
 
     Answer try_over(Session &session) const {
-        const Instant limit = now() + claim_.times.call_limit();
+        const Instant limit = now() + claim_.times.attempt_timeout();
         Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl)};
         Answer answer = session.ask(claim_.statements->take, values, limit, &stop_);
         if (!may_wait_ || answer.sqlstate != "42501")
@@ -154,14 +154,14 @@ private:
     }
 
     Answer queue_over(Session &session) {
-        const Instant limit = now() + claim_.times.call_limit();
+        const Instant limit = now() + claim_.times.attempt_timeout();
         if (Answer failure = place_->make_room(session, limit, &stop_); !failure.is_result())
             return failure;
         Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl), std::nullopt};
         if (until_ != never)
             values.back() = interval(std::max<Duration>(until_ - now(), 0s));
-        const Answer answer = session.ask_once(claim_.statements->wait, values,
-                                               until_ == never ? never : until_ + 5s, &stop_);
+        const Answer answer = session.ask_once(
+            claim_.statements->wait, values, until_ == never ? never : until_ + wait_slack, &stop_);
         // A time limit of the server for statements or locks is no outage, nor is an old snapshot.
         return answer.has_sqlstate({"57014", "55P03", "40001"}) ? try_over(session) : answer;
     }
@@ -170,8 +170,8 @@ private:
     // renewal tells how much time is left.
     Answer confirmed(Answer answer) {
         const Times &times = claim_.times;
-        if (answer.is_result() && may_be_held_ && now() - answer.sent > times.between_renewals()) {
-            const Demand wanted(times, now() + times.between_renewals(), &stop_);
+        if (answer.is_result() && may_be_held_ && now() - answer.sent > times.renewal_interval()) {
+            const Demand wanted(times, now() + times.renewal_interval(), &stop_);
             answer = parts_.connections.with(wanted, [&](Session &session) {
                 return session.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
                                    wanted.until, &stop_);
@@ -199,10 +199,10 @@ private:
         claim_.token.clear(); // it may be that of an earlier tenure
         Release release = {claim_, after(claim_.times.ttl), false};
         release.claim.keep.reset();
-        if (now() - 2s < stop_.given_at()) {
-            parts_.releases.release(std::move(release), now() + 1s);
+        if (now() - cancel_timeout < stop_.given_at()) {
+            parts_.releases.release(std::move(release), now() + cleanup_timeout);
         } else { // the caller has waited long enough for an unresponsive server
-            release.drain_time = 1s;
+            release.drain_time = cleanup_timeout;
             parts_.releases.release_later(std::move(release));
         }
         claim_.owner = unique_owner();

@@ -53,8 +53,6 @@ public:
     }
 
 private:
-    static constexpr Duration late = 20ms; // then a statement no longer holds back the next one
-
     struct Call {
         Kind kind;
         std::string name;
@@ -137,7 +135,7 @@ private:
     // has woken.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
         const std::shared_ptr<Batch> before = batch.before; // a later sender resets that member
-        await(before->is_left, lock, now() + late, nullptr,
+        await(before->is_left, lock, now() + gather_timeout, nullptr,
               [&] { return before->callers == 0 || batch.is_full(); });
         if (batch.is_full())
             return;
@@ -188,7 +186,7 @@ private:
     // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
     bool ask_for_all(Session &session, Batch &batch, const Demand &demand) {
         if (!session.server->has_batches) {
-            singly_until_ = now() + 60s;
+            singly_until_ = now() + old_server_window;
             return false;
         }
         std::vector<Call *> calls;
@@ -203,12 +201,12 @@ private:
             call->answer = no_answer("the answer was lost"); // stays after an exception
         Answer answer =
             session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
-        if (has_tries &&
-            session.is_busy()) // a cancel request would cost the releases their answers
-            answer = session.resume(std::min(until, now() + 2s));
+        // a cancel request would cost the releases their answers
+        if (has_tries && session.is_busy())
+            answer = session.resume(std::min(until, now() + cancel_timeout));
         // Behind a pooler, a session can have an older library. A role can lose its rights.
         if (answer.has_sqlstate({"42883", "42501"}))
-            singly_until_ = now() + 60s;
+            singly_until_ = now() + old_server_window;
         const std::vector<std::string> verdicts = elements(answer.value);
         for (std::size_t i = 0; i < calls.size(); i++)
             if (answer.is_in_doubt())

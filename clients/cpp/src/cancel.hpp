@@ -14,7 +14,7 @@ inline std::atomic<int> cancels_under_way{0};
 inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
 
 inline void finish_canceling() {
-    for (const Instant until = now() + 1s; cancels_under_way > 0 && now() < until;)
+    for (const Instant until = now() + exit_timeout; cancels_under_way > 0 && now() < until;)
         std::this_thread::sleep_for(1ms);
 }
 

@@ -31,7 +31,7 @@ public:
                 return std::move(*answer);
         auto fresh = std::make_unique<Session>();
         if (Answer failure = fresh->open(*source_, demand); !failure.is_result()) {
-            logins_fail_until_ = now() + 5s;
+            logins_fail_until_ = now() + connect_failure_window;
             return demand.use == Use::holder ? with_renewer(demand, talk).value_or(failure)
                                              : failure;
         }
@@ -62,8 +62,6 @@ public:
 private:
     using Use = Demand::Use;
 
-    static constexpr Duration longest_idle_time = 10s;
-
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
     struct Loan {
         Loan(Connections &its_owner, Use its_use)
@@ -82,7 +80,7 @@ private:
     // Lends the session of the renewer. Returns nothing if that has none.
     std::optional<Answer> with_renewer(const Demand &demand, const Talk &talk) {
         Queue::Turn turn(renewals_);
-        if (!turn.comes(std::min(demand.until, now() + 1s), demand.interrupt) ||
+        if (!turn.comes(std::min(demand.until, now() + slot_timeout), demand.interrupt) ||
             now() >= demand.until)
             return std::nullopt;
         const Loan loan(*this, Use::renewal);
@@ -116,7 +114,7 @@ private:
             idle_.pop_back();
             lock.unlock();
             // trim() is late if the process was frozen.
-            const bool is_old = now() > session->idle_since + longest_idle_time;
+            const bool is_old = now() > session->idle_since + idle_timeout;
             if ((use == Use::renewal || !is_old) && session->is_idle())
                 return session;
         }
@@ -147,7 +145,7 @@ private:
     std::atomic<Instant> logins_fail_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // the oldest first
-    Duration idle_time_ = longest_idle_time;
+    Duration idle_time_ = idle_timeout;
     int tenures_ = 0;
     int renewing_ = 0;
     Timer timer_{[this] {

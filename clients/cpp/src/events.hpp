@@ -68,7 +68,7 @@ public:
     // Waits up to five seconds for on_event.
     void drain() {
         std::unique_lock lock(mutex_);
-        await(changed_, lock, now() + 5s, nullptr, [this] { return queue_.empty(); });
+        await(changed_, lock, now() + close_timeout, nullptr, [this] { return queue_.empty(); });
     }
 
 private:

@@ -61,7 +61,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
         throw Error("another hand_over() has not returned yet", "55006");
     const Answer answer = request(connection, qualified(hand_over_statement, claim.server->schema),
                                   {claim.name, claim.owner, successor, claim.token},
-                                  now() + claim.times.call_limit(), nullptr);
+                                  now() + claim.times.attempt_timeout(), nullptr);
     // Leaves the connection as after a network failure, ready for PQreset.
     if (is_busy(connection)) {
         cancel_apart(connection);

@@ -86,7 +86,7 @@ private:
 
     detail::Answer ask(const std::string &sql, const detail::Values &values) const {
         return shared_->parts().connections.ask(sql, values, detail::Times(Options()),
-                                                detail::after(std::chrono::seconds(5)));
+                                                detail::after(detail::query_timeout));
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.

@@ -58,7 +58,7 @@ private:
             if (time >= topic.quiet_until) {
                 const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
                 lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
-                topic = {"", 0, now() + 5s};
+                topic = {"", 0, now() + log_interval};
             }
             if (topic.count > 0)
                 next = std::min(next, topic.quiet_until);

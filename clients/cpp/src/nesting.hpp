@@ -31,7 +31,7 @@ public:
             return nullptr;
         auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
         const std::lock_guard guard(mutex_);
-        waits_.emplace(claim.began + 10s, wait);
+        waits_.emplace(claim.began + deadlock_warning_delay, wait);
         timer_.plan(waits_.begin()->first);
         return wait;
     }

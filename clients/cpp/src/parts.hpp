@@ -51,7 +51,8 @@ public:
             events.count_tenures(-1);
         };
         // After a loss the caller should hear of it soon.
-        const Instant until = std::min(now() + (is_held ? 5s : 1s), tenure->expiry());
+        const Instant until =
+            std::min(now() + (is_held ? release_timeout : lost_release_timeout), tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
                            tenure->taken_by};
         if (!keeps)

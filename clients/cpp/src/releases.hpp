@@ -21,11 +21,11 @@ struct Release {
     std::uint64_t fenced_transaction = 0;
     std::uint64_t taken_by = 0; // the number of a thread
     std::optional<FailedRun> failure = std::nullopt;
-    bool is_behind_caller = false; // that transaction was open at the last try
-    bool may_be_done = false;      // by a request whose answer was lost
-    bool is_awaited = false;       // by drain(), because the server is there
-    Duration drain_time = 5s;      // how long drain() awaits it
-    Duration pause = 60ms;         // in the background
+    bool is_behind_caller = false;       // that transaction was open at the last try
+    bool may_be_done = false;            // by a request whose answer was lost
+    bool is_awaited = false;             // by drain(), because the server is there
+    Duration drain_time = close_timeout; // how long drain() awaits it
+    Duration pause = 60ms;               // in the background
     Instant began = now();
 
     // A batch that has lost its answer may lose it again.
@@ -45,7 +45,7 @@ public:
     // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
     // wait for the caller's own fence. Returns the reason if the tenure had ended before.
     std::optional<std::string> release(Release release, Instant until) {
-        const Instant fence_until = std::min(until, now() + 200ms);
+        const Instant fence_until = std::min(until, now() + fence_timeout);
         for (bool is_first = true;; is_first = false) {
             const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
             release.may_be_done = release.may_be_done || answer.is_in_doubt();
@@ -77,7 +77,7 @@ public:
 
     // Waits up to five seconds for the releases in the background, and then gives them up.
     void drain() {
-        records_until_ = now() + 4s; // leaves a second for the release itself
+        records_until_ = now() + close_timeout - 1s; // leaves a second for the release itself
         std::unique_lock lock(mutex_);
         Duration longest = 0s;
         for (const auto &[time, release] : pending_)
@@ -146,8 +146,8 @@ private:
     // Returns a result if the release may follow. 55000 means that the run is finished already.
     Answer record_failure(Session &session, Release &release, const Demand &demand) {
         const Claim &claim = release.claim;
-        const Instant last = std::min(
-            {release.failure->renewed->deadline(), release.began + 1h, records_until_.load()});
+        const Instant last = std::min({release.failure->renewed->deadline(),
+                                       release.began + record_timeout, records_until_.load()});
         Answer answer = session.ask(without_waiting(run_statements.finish),
                                     {claim.name, claim.token, "f", release.failure->detail},
                                     demand.until, &interrupt_);
@@ -195,7 +195,8 @@ private:
         if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
             return time;
         const std::vector<Pending::iterator> due = next_batch();
-        const Demand demand(first.claim.times, std::min(now() + 5s, first.expiry), &interrupt_);
+        const Demand demand(first.claim.times, std::min(now() + release_timeout, first.expiry),
+                            &interrupt_);
         lock.unlock();
         std::vector<Answer> answers = ask_together(due);
         if (answers.empty())
@@ -224,7 +225,7 @@ private:
         claims.reserve(due.size());
         for (const auto &each : due)
             claims.push_back(&each->second.claim);
-        Demand demand(claims[0]->times, now() + 5s, &interrupt_);
+        Demand demand(claims[0]->times, now() + release_timeout, &interrupt_);
         demand.use = Demand::Use::holder;
         return batches_.release_each(claims, demand);
     }

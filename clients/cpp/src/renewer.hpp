@@ -19,7 +19,8 @@ public:
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.
         if (tenure.claim.times.ttl < shortest_ttl_.load())
-            interrupt_.hurry(now() + std::max(tenure.claim.times.patience(), slowness_.load()));
+            interrupt_.hurry(now() +
+                             std::max(tenure.claim.times.renewal_timeout(), slowness_.load()));
         timer_.plan(tenure.renew_at);
     }
     void wake() { timer_.plan(now()); }
@@ -68,8 +69,9 @@ private:
             last = std::max(last, tenure->expiry());
         Demand demand(shortest, never, &interrupt_);
         demand.use = Demand::Use::renewal;
-        demand.patience = std::max(shortest.patience(), std::min(slowness_.load(), last - now()));
-        demand.connect_timeout = Times::connect_timeout(demand.patience);
+        demand.patience =
+            std::max(shortest.renewal_timeout(), std::min(slowness_.load(), last - now()));
+        demand.host_timeout = renewal_connect_timeout(demand.patience);
         return demand;
     }
 
@@ -94,7 +96,7 @@ private:
             const Times &times = tenure->claim.times;
             const Instant renew_at = tenure->renew_at;
             const bool was_locked =
-                renew_at != tenure->expiry() - times.ttl + times.between_renewals();
+                renew_at != tenure->expiry() - times.ttl + times.renewal_interval();
             if (renew_at <= time + times.ttl / 12)
                 due.insert({{was_locked, tenure->deadline()}, tenure});
         }
@@ -128,7 +130,7 @@ private:
                         sent + patience, &interrupt_);
         // Behind a pooler, a session can still have the server's library from before an update.
         if (answer.sqlstate == "42883")
-            is_old_until_ = now() + 60s;
+            is_old_until_ = now() + old_server_window;
         if (!answer.is_result())
             return answer;
         std::size_t next = 0;
@@ -167,7 +169,7 @@ private:
         }
         if (verdicts.count("t") > 0)
             tenure.note_renewal(sent);
-        tenure.renew_at = sent + tenure.claim.times.between_renewals();
+        tenure.renew_at = sent + tenure.claim.times.renewal_interval();
     }
 
     Connections &connections_;

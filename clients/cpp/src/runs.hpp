@@ -99,7 +99,7 @@ public:
                     return state;
             return answer;
         };
-        const Instant last = after(1h);
+        const Instant last = after(record_timeout);
         const Answer answer =
             persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
         if (answer.is_result())
@@ -119,7 +119,7 @@ public:
     std::optional<std::string> fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
         if (tenure.is_lost())
             return std::nullopt;
-        longest_statement_ = 5s;
+        longest_statement_ = failure_record_timeout;
         const auto talk = [&](Session &session) {
             may_wait_ = may_wait_ && !is_finished_by_work;
             return ask(session, tenure, run_statements.finish,
@@ -146,7 +146,7 @@ public:
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Answer state =
-            parts_.connections.with(Demand(tenure.claim.times, after(5s)),
+            parts_.connections.with(Demand(tenure.claim.times, after(query_timeout)),
                                     [&](Session &session) { return ask_state(session, tenure); });
         if (state.value == "lost")
             log.note("lost", "the run of " + tenure.claim.title +
@@ -162,7 +162,7 @@ private:
 
     Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
                const Values &values) const {
-        const Duration timeout = std::min(longest_statement_, tenure.claim.times.call_limit());
+        const Duration timeout = std::min(longest_statement_, tenure.claim.times.attempt_timeout());
         return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
                            values, now() + timeout);
     }
@@ -175,14 +175,14 @@ private:
 
     Answer ask_state(Session &session, const Tenure &tenure) const {
         return session.ask(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
-                           now() + tenure.claim.times.call_limit());
+                           now() + tenure.claim.times.attempt_timeout());
     }
 
     // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
     // table collects no waiting sessions.
     Answer try_once(const Tenure &tenure, const Connections::Talk &talk, bool is_first) {
         std::optional<Queue::Turn> turn;
-        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + 1s, nullptr);
+        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + slot_timeout, nullptr);
         if (!may_wait_)
             turn.reset();
         Demand demand(tenure.claim.times, never);

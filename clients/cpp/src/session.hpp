@@ -17,18 +17,19 @@ struct Demand {
     };
 
     Demand(const Times &times, Instant its_until, const Signal *its_interrupt = nullptr)
-        : patience(times.call_limit()), connect_timeout(times.connect_timeout()), until(its_until),
+        : patience(times.attempt_timeout()),
+          host_timeout(renewal_connect_timeout(times.renewal_timeout())), until(its_until),
           interrupt(its_interrupt) {}
 
     // For a call that holds nothing yet, and so has no ttl to keep
     void allow_slow_login() {
-        login_time = 10s;
+        login_time = connect_timeout;
         turn_until = std::min(until, now() + login_time);
     }
 
     Use use = Use::call;
     Duration patience; // for an answer
-    std::chrono::seconds connect_timeout;
+    std::chrono::seconds host_timeout;
     std::chrono::seconds login_time = 0s; // at least, also for the first answer of a pooler
     Instant until;
     Instant turn_until = std::min(until, now() + patience); // behind other calls
@@ -59,7 +60,7 @@ public:
 
     Answer open(Source &source, const Demand &demand) {
         Source::Dialed dialed =
-            source.dial(demand.connect_timeout, demand.login_time, demand.until, demand.interrupt);
+            source.dial(demand.host_timeout, demand.login_time, demand.until, demand.interrupt);
         connection_ = std::move(dialed.connection);
         if (!is_open())
             return dialed.failure;
@@ -116,9 +117,9 @@ public:
     void abandon() {
         if (!is_busy())
             return;
-        for (int i = 0; i < 8 && is_busy(); i++) {
+        for (int i = 0; i < cancel_requests && is_busy(); i++) {
             cancel_apart(connection_.get());
-            resume(now() + 250ms);
+            resume(now() + cancel_timeout / cancel_requests);
         }
         const bool is_server_responsive = !is_busy();
         close();
@@ -127,6 +128,7 @@ public:
     }
 
 private:
+    static constexpr int cancel_requests = 8;
     static constexpr int uses_before_preparing = 10; // a short program would gain nothing
 
     struct Frequent {

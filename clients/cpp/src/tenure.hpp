@@ -9,7 +9,7 @@ namespace pg_lease::detail {
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
     Tenure(Claim its_claim, Instant granted, Events &events)
-        : claim(std::move(its_claim)), renew_at(granted + claim.times.between_renewals()),
+        : claim(std::move(its_claim)), renew_at(granted + claim.times.renewal_interval()),
           counted_from_(granted), events_(events) {}
 
     const Claim claim;
@@ -21,7 +21,7 @@ public:
     std::atomic<bool> is_released{false}; // or its release has begun
 
     bool is_of_this_process() const { return process_ == this_process(); }
-    Instant deadline() const { return counted_from_.load() + claim.times.usable(); }
+    Instant deadline() const { return expiry() - claim.times.margin() - claim.times.grace; }
     Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
 
     // Reads the clock, so that the answer is right even if all threads were stopped for a while.

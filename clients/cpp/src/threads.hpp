@@ -2,7 +2,7 @@
 // Invariant: only a Signal needs file descriptors, and only when it is made.
 #pragma once
 
-#include "times.hpp"
+#include "timeouts.hpp"
 
 #include <atomic>
 #include <cerrno>

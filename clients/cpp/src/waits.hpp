@@ -48,7 +48,7 @@ public:
             session.ask(has_room_statement, {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
             return answer;
-        full_until_ = now() + full_time;
+        full_until_ = now() + limit_check_interval;
         is_full_ = !answer.is_true();
         places_.resize(least, answer.is_true() ? 1 : -1);
         return {};
@@ -58,7 +58,7 @@ public:
     bool should_ask_again() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
-               full_until_.compare_exchange_strong(due, now() + full_time);
+               full_until_.compare_exchange_strong(due, now() + limit_check_interval);
     }
 
     // Call it for a name that got no connection. Returns true once, if the default is the reason.
@@ -78,7 +78,6 @@ public:
 
 private:
     static constexpr int least = 4;
-    static constexpr Duration full_time = 3s;
 
     struct Line {
         Queue queue{1};

@@ -11,8 +11,8 @@ void print_numbers(const pg_lease::Options &options) {
     const pg_lease::detail::Times times(options);
     std::string line = "numbers";
     for (const pg_lease::Duration each :
-         {times.grace, times.margin(), times.between_renewals(), times.patience(),
-          pg_lease::Duration(times.connect_timeout())})
+         {times.grace, times.margin(), times.renewal_interval(), times.renewal_timeout(),
+          pg_lease::Duration(pg_lease::detail::renewal_connect_timeout(times.renewal_timeout()))})
         line += " " + std::to_string(each.count());
     print(line);
 }

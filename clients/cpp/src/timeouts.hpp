@@ -1,0 +1,125 @@
+// The clock of the machine, and the times that follow from a ttl.
+#pragma once
+
+#include "options.hpp"
+
+#include <algorithm>
+#include <ctime>
+
+namespace pg_lease::detail {
+
+using namespace std::chrono_literals;
+
+// Time since the start of the machine. Its clock cannot be set, and also runs while the machine is
+// suspended.
+using Instant = Duration;
+constexpr Instant never = Instant::max();
+
+inline Instant now() {
+#ifdef CLOCK_BOOTTIME
+    constexpr clockid_t clock = CLOCK_BOOTTIME;
+#else
+    constexpr clockid_t clock = CLOCK_MONOTONIC;
+#endif
+    timespec time = {};
+    clock_gettime(clock, &time);
+    return std::chrono::seconds(time.tv_sec) + std::chrono::microseconds(time.tv_nsec / 1000);
+}
+
+inline Instant after(Duration duration) {
+    return duration > never / 2 ? never : now() + duration;
+}
+
+// These have the names and values of the table in doc/internals/libraries.md, which gives reasons.
+constexpr Duration wait_slack = 5s;
+constexpr Duration poll_interval = 100ms;
+constexpr Duration deadlock_warning_delay = 10s;
+constexpr Duration cancel_timeout = 2s;
+constexpr std::chrono::seconds connect_timeout = 10s;
+constexpr Duration idle_timeout = 10s;
+constexpr Duration record_timeout = 1h;
+constexpr Duration release_timeout = 5s;
+constexpr Duration lost_release_timeout = 1s;
+constexpr Duration fence_timeout = 200ms;
+constexpr Duration close_timeout = 5s;
+
+// After connecting has failed, holders try the renewer's connection first for this long.
+constexpr Duration connect_failure_window = 5s;
+// While waiters poll, one of them checks this often whether the server has spare connections.
+constexpr Duration limit_check_interval = 3s;
+// The caller of a failed job waits this long for the record, which then moves to the background.
+constexpr Duration failure_record_timeout = 5s;
+// A caller or close() waits this long for the release of a lease that the application never got.
+constexpr Duration cleanup_timeout = 1s;
+// This applies to statements that have no TTL to go by, such as that of release_all().
+constexpr Duration query_timeout = 5s;
+// A holder waits this long for the renewer's connection, or for permission to wait for a lock.
+constexpr Duration slot_timeout = 1s;
+// A batch waits this long for the previous one, so that a slow statement delays no other calls.
+constexpr Duration gather_timeout = 20ms;
+// An exiting process waits this long for its cancel requests.
+constexpr Duration exit_timeout = 1s;
+// After the server has rejected a batch function, the library avoids it for this long.
+constexpr Duration old_server_window = 1min;
+// A topic gets one line of the log in this time, and an outage gets one in the longer time.
+constexpr Duration log_interval = 5s;
+constexpr Duration outage_log_interval = 5min;
+
+// The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
+struct Times {
+    explicit Times(const Options &options)
+        : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
+        if (ttl < 1s)
+            throw Error("the ttl of a lease must be at least one second", "22023");
+        if (grace < 0s || grace > ttl / 2)
+            throw Error("the grace of a lease must be at most half of its ttl", "22023");
+    }
+
+    Duration ttl;
+    Duration grace;
+
+    Duration margin() const { return std::clamp<Duration>(ttl / 50, 20ms, 500ms); }
+    Duration renewal_interval() const { return ttl / 3; }
+    Duration renewal_timeout() const { return ttl / 6; }
+    Duration attempt_timeout() const { return std::min<Duration>(ttl, 10s); }
+    Duration in_doubt_timeout() const { return std::min<Duration>(ttl, 5s); }
+};
+
+inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
+    return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
+}
+
+// Failures that follow each other.
+class Outage {
+public:
+    Outage(Duration shortest_pause, Duration longest_pause)
+        : shortest_(shortest_pause), longest_(std::max(shortest_pause, longest_pause)) {}
+
+    // Returns the pause before the next try. The first failure has none. Later ones have a quarter
+    // of the time that the outage has lasted.
+    Duration add() {
+        if (since_ == never) {
+            since_ = now();
+            return 0s;
+        }
+        return std::clamp((now() - since_) / 4, shortest_, longest_);
+    }
+    void end() { since_ = never; }
+
+    // Returns whether a failure is worth a line: one in five minutes, so that no log fills up.
+    bool is_news() {
+        const Instant time = now();
+        if (time < tell_at_)
+            return false;
+        tell_at_ = time + outage_log_interval;
+        return true;
+    }
+
+private:
+    Duration shortest_;
+    Duration longest_;
+    Instant since_ = never;
+    Instant tell_at_ = 0s;
+};
+
+} // namespace pg_lease::detail
