@@ -147,6 +147,451 @@ struct Options {
 
 } // namespace pg_lease
 
+// src/timeouts.hpp
+// The clock of the machine, and the times that follow from a ttl.
+
+#include <algorithm>
+#include <ctime>
+
+namespace pg_lease::detail {
+
+using namespace std::chrono_literals;
+
+// Time since the start of the machine. Its clock cannot be set, and also runs while the machine is
+// suspended.
+using Instant = Duration;
+constexpr Instant never = Instant::max();
+
+inline Instant now() {
+#ifdef CLOCK_BOOTTIME
+    constexpr clockid_t clock = CLOCK_BOOTTIME;
+#else
+    constexpr clockid_t clock = CLOCK_MONOTONIC;
+#endif
+    timespec time = {};
+    clock_gettime(clock, &time);
+    return std::chrono::seconds(time.tv_sec) + std::chrono::microseconds(time.tv_nsec / 1000);
+}
+
+inline Instant after(Duration duration) {
+    return duration > never / 2 ? never : now() + duration;
+}
+
+// These have the names and values of the table in doc/internals/libraries.md, which gives reasons.
+constexpr Duration wait_slack = 5s;
+constexpr Duration poll_interval = 100ms;
+constexpr Duration deadlock_warning_delay = 10s;
+constexpr Duration cancel_timeout = 2s;
+constexpr std::chrono::seconds connect_timeout = 10s;
+constexpr Duration idle_timeout = 10s;
+constexpr Duration record_timeout = 1h;
+constexpr Duration release_timeout = 5s;
+constexpr Duration lost_release_timeout = 1s;
+constexpr Duration fence_timeout = 200ms;
+constexpr Duration close_timeout = 5s;
+
+// After connecting has failed, holders try the renewer's connection first for this long.
+constexpr Duration connect_failure_window = 5s;
+// While waiters poll, one of them checks this often whether the server has spare connections.
+constexpr Duration limit_check_interval = 3s;
+// The caller of a failed job waits this long for the record, which then moves to the background.
+constexpr Duration failure_record_timeout = 5s;
+// A caller or close() waits this long for the release of a lease that the application never got.
+constexpr Duration cleanup_timeout = 1s;
+// This applies to statements that have no TTL to go by, such as that of release_all().
+constexpr Duration query_timeout = 5s;
+// A holder waits this long for the renewer's connection, or for permission to wait for a lock.
+constexpr Duration slot_timeout = 1s;
+// A batch waits this long for the previous one, so that a slow statement delays no other calls.
+constexpr Duration gather_timeout = 20ms;
+// An exiting process waits this long for its cancel requests.
+constexpr Duration exit_timeout = 1s;
+// After the server has rejected a batch function, the library avoids it for this long.
+constexpr Duration old_server_window = 1min;
+// A topic gets one line of the log in this time, and an outage gets one in the longer time.
+constexpr Duration log_interval = 5s;
+constexpr Duration outage_log_interval = 5min;
+
+// The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
+struct Times {
+    explicit Times(const Options &options)
+        : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
+        if (ttl < 1s)
+            throw Error("the ttl of a lease must be at least one second", "22023");
+        if (grace < 0s || grace > ttl / 2)
+            throw Error("the grace of a lease must be at most half of its ttl", "22023");
+    }
+
+    Duration ttl;
+    Duration grace;
+
+    Duration margin() const { return std::clamp<Duration>(ttl / 50, 20ms, 500ms); }
+    Duration renewal_interval() const { return ttl / 3; }
+    Duration renewal_timeout() const { return ttl / 6; }
+    Duration attempt_timeout() const { return std::min<Duration>(ttl, 10s); }
+    Duration in_doubt_timeout() const { return std::min<Duration>(ttl, 5s); }
+};
+
+inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
+    return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
+}
+
+// Failures that follow each other.
+class Outage {
+public:
+    Outage(Duration shortest_pause, Duration longest_pause)
+        : shortest_(shortest_pause), longest_(std::max(shortest_pause, longest_pause)) {}
+
+    // Returns the pause before the next try. The first failure has none. Later ones have a quarter
+    // of the time that the outage has lasted.
+    Duration add() {
+        if (since_ == never) {
+            since_ = now();
+            return 0s;
+        }
+        return std::clamp((now() - since_) / 4, shortest_, longest_);
+    }
+    void end() { since_ = never; }
+
+    // Returns whether a failure is worth a line: one in five minutes, so that no log fills up.
+    bool is_news() {
+        const Instant time = now();
+        if (time < tell_at_)
+            return false;
+        tell_at_ = time + outage_log_interval;
+        return true;
+    }
+
+private:
+    Duration shortest_;
+    Duration longest_;
+    Instant since_ = never;
+    Instant tell_at_ = 0s;
+};
+
+} // namespace pg_lease::detail
+
+// src/threads.hpp
+// What the parts need to wait and to work in the background.
+// Invariant: only a Signal needs file descriptors, and only when it is made.
+
+#include <atomic>
+#include <csignal>
+#include <memory>
+#include <system_error>
+#include <thread>
+#include <utility>
+#include <pthread.h>
+#include <unistd.h>
+
+namespace pg_lease::detail {
+
+// A base for classes whose destructor must run exactly once.
+struct NonCopyable {
+    NonCopyable() = default;
+    NonCopyable(const NonCopyable &) = delete;
+    NonCopyable &operator=(const NonCopyable &) = delete;
+};
+
+// Puts off a pthread_cancel() of this thread until the end of the scope.
+class Uninterrupted : NonCopyable {
+public:
+    Uninterrupted() { pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &before_); }
+    ~Uninterrupted() { pthread_setcancelstate(before_, &before_); }
+
+private:
+    int before_ = 0;
+};
+
+// Calls a function at the end of the scope.
+template <class Function> class Finally : NonCopyable {
+public:
+    explicit Finally(Function function) : function_(std::move(function)) {}
+    ~Finally() {
+        const Uninterrupted destructor;
+        try {
+            function_();
+        } catch (const std::exception &) { // without memory or threads: a lease expires by itself
+        }
+    }
+
+private:
+    Function function_;
+};
+
+// Answers as getpid(), which would be ten system calls for each lease.
+inline pid_t this_process() {
+    static std::atomic<pid_t> known{getpid()};
+    static const bool follows_forks =
+        pthread_atfork(nullptr, nullptr, [] { known = getpid(); }) == 0;
+    return follows_forks ? known.load() : getpid();
+}
+
+// Unlike its ID, the number of a thread that has ended goes to no other.
+inline std::uint64_t this_thread_number() {
+    static std::atomic<std::uint64_t> count{0};
+    thread_local const std::uint64_t number = count++;
+    return number;
+}
+
+// Starts a thread that handles no signals, so that the application's own threads do.
+inline std::thread start_thread(std::function<void()> work) {
+    sigset_t all;
+    sigset_t before;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const Finally unblock([&] { pthread_sigmask(SIG_SETMASK, &before, nullptr); });
+    return std::thread(std::move(work));
+}
+
+// Runs work that may block, in a detached thread. Returns false if the system has no thread left.
+inline bool run_apart(std::function<void()> work) {
+    try {
+        start_thread(std::move(work)).detach();
+        return true;
+    } catch (const std::system_error &) {
+        return false;
+    }
+}
+
+} // namespace pg_lease::detail
+
+// src/signal.hpp
+// Blocking waits that end at a deadline, or when another thread interrupts them.
+// Invariant: a Signal opens its file descriptors when it is created, so waiting never needs one.
+
+#include <cerrno>
+#include <condition_variable>
+#include <mutex>
+#include <fcntl.h>
+#include <poll.h>
+
+namespace pg_lease::detail {
+
+// Ends the waits of other threads. A signal handler may call give().
+class Signal : NonCopyable {
+public:
+    Signal() {
+        if (pipe(ends_) != 0)
+            throw std::system_error(errno, std::generic_category(), "could not create a pipe");
+        for (const int end : ends_) {
+            fcntl(end, F_SETFD, FD_CLOEXEC);
+            fcntl(end, F_SETFL, O_NONBLOCK);
+        }
+    }
+    ~Signal() {
+        const Uninterrupted destructor;
+        for (const int end : ends_)
+            close(end);
+    }
+
+    void give() noexcept {
+        if (!is_given())
+            given_at_ = now();
+        wake();
+    }
+    bool is_given() const noexcept { return given_at() != never; }
+    Instant given_at() const noexcept { return given_at_; }
+    int fd() const noexcept { return ends_[0]; } // readable when the signal is given
+
+    // Lets the waits end by that time, as if it were their own limit, until relax().
+    void hurry(Instant time) noexcept {
+        if (time < limit()) {
+            limit_ = time;
+            wake();
+        }
+    }
+    void relax() noexcept { limit_ = never; }
+    Instant limit() const noexcept { return limit_; }
+
+    // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
+    void drain() const {
+        char byte = 0;
+        while (!is_given() && read(ends_[0], &byte, 1) > 0) {
+        }
+    }
+
+private:
+    void wake() const noexcept {
+        const int error = errno;
+        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
+            errno = error;
+    }
+
+    int ends_[2] = {-1, -1};
+    std::atomic<Instant> given_at_{never};
+    std::atomic<Instant> limit_{never};
+};
+
+// Returns how long a wait may still take.
+inline Duration time_left(Instant until, const Signal *interrupt) {
+    if (interrupt == nullptr)
+        return until - now();
+    return interrupt->is_given() ? 0s : std::min(until, interrupt->limit()) - now();
+}
+
+// Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
+inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
+    for (;;) {
+        const Duration left = time_left(until, interrupt);
+        if (left <= 0s)
+            return false;
+        pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
+        // Timers stand still while the machine is suspended. So no single wait is long.
+        const auto pause =
+            std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
+        poll(fds, 2, static_cast<int>(pause.count()));
+        if (fds[0].revents != 0)
+            return true;
+        if (interrupt != nullptr && fds[1].revents != 0)
+            interrupt->drain();
+    }
+}
+
+// Waits until the condition is true. Returns false at `until`, or soon after the signal.
+template <class Condition>
+bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
+           const Signal *interrupt, const Condition &condition) {
+    while (!condition()) {
+        const Duration left = time_left(until, interrupt);
+        if (left <= 0s)
+            return false;
+        pthread_testcancel();
+        const Uninterrupted because_the_wait_is_noexcept;
+        changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
+    }
+    return true;
+}
+
+} // namespace pg_lease::detail
+
+// src/background.hpp
+// Runs functions in background threads, which exit when they have nothing to do.
+
+#include <deque>
+
+namespace pg_lease::detail {
+
+// Runs jobs that may block. No job waits for another one, but many short ones share a few threads.
+class Workers : public std::enable_shared_from_this<Workers> {
+public:
+    // Call staff() afterwards.
+    void submit(std::function<void()> job) {
+        const std::lock_guard guard(mutex_);
+        jobs_.push_back(std::move(job));
+        changed_.notify_one();
+    }
+
+    bool has_jobs() {
+        const std::lock_guard guard(mutex_);
+        return !jobs_.empty();
+    }
+
+    // Starts a thread if a job waits and none is free. Returns false if the system has none left.
+    bool staff() {
+        std::unique_lock lock(mutex_);
+        if (jobs_.empty() || free_ > 0)
+            return true;
+        free_++;
+        lock.unlock();
+        if (run_apart([self = shared_from_this()] { self->work(); }))
+            return true;
+        lock.lock();
+        free_--;
+        return false;
+    }
+
+private:
+    void work() {
+        std::unique_lock lock(mutex_);
+        while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
+            std::function<void()> job = std::move(jobs_.front());
+            jobs_.pop_front();
+            free_--;
+            lock.unlock();
+            staff();
+            std::exchange(job, nullptr)();
+            lock.lock();
+            free_++;
+        }
+        free_--;
+    }
+
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::deque<std::function<void()>> jobs_;
+    int free_ = 0; // threads that start, or wait for a job
+};
+
+// Calls a step, which returns the time of the next one. Has a thread only while a step is planned.
+// No error ends it.
+class Timer : NonCopyable {
+public:
+    explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
+    ~Timer() {
+        {
+            const std::lock_guard guard(mutex_);
+            is_over_ = true;
+        }
+        changed_.notify_one();
+        if (thread_.get_id() == std::this_thread::get_id())
+            thread_.detach(); // the step has called exit()
+        if (thread_.joinable())
+            thread_.join();
+    }
+
+    // Plans a step for that time at the latest.
+    void plan(Instant time) {
+        if (time == never)
+            return;
+        const std::lock_guard guard(mutex_);
+        if (!is_running_) {
+            if (thread_.joinable())
+                thread_.join();
+            thread_ = start_thread([this] { run(); });
+            is_running_ = true;
+        }
+        if (time < next_) {
+            next_ = time;
+            changed_.notify_one();
+        }
+    }
+
+private:
+    void run() {
+        std::unique_lock lock(mutex_);
+        while (!is_over_ && next_ != never) {
+            const Instant planned = next_;
+            if (await(changed_, lock, planned, nullptr,
+                      [&] { return is_over_ || next_ != planned; }))
+                continue;
+            next_ = never;
+            lock.unlock();
+            const Instant wanted = step();
+            lock.lock();
+            next_ = std::min(next_, wanted);
+        }
+        is_running_ = false;
+    }
+    Instant step() const {
+        try {
+            return step_();
+        } catch (const std::exception &) { // for example without memory
+            return now() + 100ms;
+        }
+    }
+
+    const std::function<Instant()> step_;
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    Instant next_ = never;
+    bool is_running_ = false;
+    bool is_over_ = false;
+    std::thread thread_;
+};
+
+} // namespace pg_lease::detail
+
 // src/statements.hpp
 // The SQL of the library. "@." stands for the schema of the functions.
 // Invariant: no statement depends on search_path, or changes the state of its session.
@@ -354,504 +799,6 @@ inline std::string for_old_server(std::string sql) {
         sql.erase(at, suffix.size());
     return without_waiting(sql);
 }
-
-} // namespace pg_lease::detail
-
-// src/timeouts.hpp
-// The clock of the machine, and the times that follow from a ttl.
-
-#include <algorithm>
-#include <ctime>
-
-namespace pg_lease::detail {
-
-using namespace std::chrono_literals;
-
-// Time since the start of the machine. Its clock cannot be set, and also runs while the machine is
-// suspended.
-using Instant = Duration;
-constexpr Instant never = Instant::max();
-
-inline Instant now() {
-#ifdef CLOCK_BOOTTIME
-    constexpr clockid_t clock = CLOCK_BOOTTIME;
-#else
-    constexpr clockid_t clock = CLOCK_MONOTONIC;
-#endif
-    timespec time = {};
-    clock_gettime(clock, &time);
-    return std::chrono::seconds(time.tv_sec) + std::chrono::microseconds(time.tv_nsec / 1000);
-}
-
-inline Instant after(Duration duration) {
-    return duration > never / 2 ? never : now() + duration;
-}
-
-// These have the names and values of the table in doc/internals/libraries.md, which gives reasons.
-constexpr Duration wait_slack = 5s;
-constexpr Duration poll_interval = 100ms;
-constexpr Duration deadlock_warning_delay = 10s;
-constexpr Duration cancel_timeout = 2s;
-constexpr std::chrono::seconds connect_timeout = 10s;
-constexpr Duration idle_timeout = 10s;
-constexpr Duration record_timeout = 1h;
-constexpr Duration release_timeout = 5s;
-constexpr Duration lost_release_timeout = 1s;
-constexpr Duration fence_timeout = 200ms;
-constexpr Duration close_timeout = 5s;
-
-// After connecting has failed, holders try the renewer's connection first for this long.
-constexpr Duration connect_failure_window = 5s;
-// While waiters poll, one of them checks this often whether the server has spare connections.
-constexpr Duration limit_check_interval = 3s;
-// The caller of a failed job waits this long for the record, which then moves to the background.
-constexpr Duration failure_record_timeout = 5s;
-// A caller or close() waits this long for the release of a lease that the application never got.
-constexpr Duration cleanup_timeout = 1s;
-// This applies to statements that have no TTL to go by, such as that of release_all().
-constexpr Duration query_timeout = 5s;
-// A holder waits this long for the renewer's connection, or for permission to wait for a lock.
-constexpr Duration slot_timeout = 1s;
-// A batch waits this long for the previous one, so that a slow statement delays no other calls.
-constexpr Duration gather_timeout = 20ms;
-// An exiting process waits this long for its cancel requests.
-constexpr Duration exit_timeout = 1s;
-// After the server has rejected a batch function, the library avoids it for this long.
-constexpr Duration old_server_window = 1min;
-// A topic gets one line of the log in this time, and an outage gets one in the longer time.
-constexpr Duration log_interval = 5s;
-constexpr Duration outage_log_interval = 5min;
-
-// The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
-struct Times {
-    explicit Times(const Options &options)
-        : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
-        if (ttl < 1s)
-            throw Error("the ttl of a lease must be at least one second", "22023");
-        if (grace < 0s || grace > ttl / 2)
-            throw Error("the grace of a lease must be at most half of its ttl", "22023");
-    }
-
-    Duration ttl;
-    Duration grace;
-
-    Duration margin() const { return std::clamp<Duration>(ttl / 50, 20ms, 500ms); }
-    Duration renewal_interval() const { return ttl / 3; }
-    Duration renewal_timeout() const { return ttl / 6; }
-    Duration attempt_timeout() const { return std::min<Duration>(ttl, 10s); }
-    Duration in_doubt_timeout() const { return std::min<Duration>(ttl, 5s); }
-};
-
-inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
-    return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
-}
-
-// Failures that follow each other.
-class Outage {
-public:
-    Outage(Duration shortest_pause, Duration longest_pause)
-        : shortest_(shortest_pause), longest_(std::max(shortest_pause, longest_pause)) {}
-
-    // Returns the pause before the next try. The first failure has none. Later ones have a quarter
-    // of the time that the outage has lasted.
-    Duration add() {
-        if (since_ == never) {
-            since_ = now();
-            return 0s;
-        }
-        return std::clamp((now() - since_) / 4, shortest_, longest_);
-    }
-    void end() { since_ = never; }
-
-    // Returns whether a failure is worth a line: one in five minutes, so that no log fills up.
-    bool is_news() {
-        const Instant time = now();
-        if (time < tell_at_)
-            return false;
-        tell_at_ = time + outage_log_interval;
-        return true;
-    }
-
-private:
-    Duration shortest_;
-    Duration longest_;
-    Instant since_ = never;
-    Instant tell_at_ = 0s;
-};
-
-} // namespace pg_lease::detail
-
-// src/threads.hpp
-// What the parts need to wait and to work in the background.
-// Invariant: only a Signal needs file descriptors, and only when it is made.
-
-#include <atomic>
-#include <cerrno>
-#include <condition_variable>
-#include <csignal>
-#include <deque>
-#include <list>
-#include <memory>
-#include <mutex>
-#include <system_error>
-#include <thread>
-#include <utility>
-#include <fcntl.h>
-#include <poll.h>
-#include <pthread.h>
-#include <unistd.h>
-
-namespace pg_lease::detail {
-
-// Puts off a pthread_cancel() of this thread until the end of the scope.
-class Uninterrupted {
-public:
-    Uninterrupted() { pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &before_); }
-    ~Uninterrupted() { pthread_setcancelstate(before_, &before_); }
-    Uninterrupted(const Uninterrupted &) = delete;
-    Uninterrupted &operator=(const Uninterrupted &) = delete;
-
-private:
-    int before_ = 0;
-};
-
-// Calls a function at the end of the scope.
-template <class Function> class Finally {
-public:
-    explicit Finally(Function function) : function_(std::move(function)) {}
-    ~Finally() {
-        const Uninterrupted destructor;
-        try {
-            function_();
-        } catch (const std::exception &) { // without memory or threads: a lease expires by itself
-        }
-    }
-    Finally(const Finally &) = delete;
-    Finally &operator=(const Finally &) = delete;
-
-private:
-    Function function_;
-};
-
-// Ends the waits of other threads. A signal handler may call give().
-class Signal {
-public:
-    Signal() {
-        if (pipe(ends_) != 0)
-            throw std::system_error(errno, std::generic_category(), "could not create a pipe");
-        for (const int end : ends_) {
-            fcntl(end, F_SETFD, FD_CLOEXEC);
-            fcntl(end, F_SETFL, O_NONBLOCK);
-        }
-    }
-    ~Signal() {
-        const Uninterrupted destructor;
-        for (const int end : ends_)
-            close(end);
-    }
-    Signal(const Signal &) = delete;
-    Signal &operator=(const Signal &) = delete;
-
-    void give() noexcept {
-        if (!is_given())
-            given_at_ = now();
-        wake();
-    }
-    bool is_given() const noexcept { return given_at() != never; }
-    Instant given_at() const noexcept { return given_at_; }
-    int fd() const noexcept { return ends_[0]; } // readable when the signal is given
-
-    // Lets the waits end by that time, as if it were their own limit, until relax().
-    void hurry(Instant time) noexcept {
-        if (time < limit()) {
-            limit_ = time;
-            wake();
-        }
-    }
-    void relax() noexcept { limit_ = never; }
-    Instant limit() const noexcept { return limit_; }
-
-    // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
-    void drain() const {
-        char byte = 0;
-        while (!is_given() && read(ends_[0], &byte, 1) > 0) {
-        }
-    }
-
-private:
-    void wake() const noexcept {
-        const int error = errno;
-        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
-            errno = error;
-    }
-
-    int ends_[2] = {-1, -1};
-    std::atomic<Instant> given_at_{never};
-    std::atomic<Instant> limit_{never};
-};
-
-// Returns how long a wait may still take.
-inline Duration time_left(Instant until, const Signal *interrupt) {
-    if (interrupt == nullptr)
-        return until - now();
-    return interrupt->is_given() ? 0s : std::min(until, interrupt->limit()) - now();
-}
-
-// Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
-inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
-    for (;;) {
-        const Duration left = time_left(until, interrupt);
-        if (left <= 0s)
-            return false;
-        pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
-        // Timers stand still while the machine is suspended. So no single wait is long.
-        const auto pause =
-            std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
-        poll(fds, 2, static_cast<int>(pause.count()));
-        if (fds[0].revents != 0)
-            return true;
-        if (interrupt != nullptr && fds[1].revents != 0)
-            interrupt->drain();
-    }
-}
-
-// Answers as getpid(), which would be ten system calls for each lease.
-inline pid_t this_process() {
-    static std::atomic<pid_t> known{getpid()};
-    static const bool follows_forks =
-        pthread_atfork(nullptr, nullptr, [] { known = getpid(); }) == 0;
-    return follows_forks ? known.load() : getpid();
-}
-
-// Unlike its ID, the number of a thread that has ended goes to no other.
-inline std::uint64_t this_thread_number() {
-    static std::atomic<std::uint64_t> count{0};
-    thread_local const std::uint64_t number = count++;
-    return number;
-}
-
-// Starts a thread that handles no signals, so that the application's own threads do.
-inline std::thread start_thread(std::function<void()> work) {
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    const Finally unblock([&] { pthread_sigmask(SIG_SETMASK, &before, nullptr); });
-    return std::thread(std::move(work));
-}
-
-// Runs work that may block, in a detached thread. Returns false if the system has no thread left.
-inline bool run_apart(std::function<void()> work) {
-    try {
-        start_thread(std::move(work)).detach();
-        return true;
-    } catch (const std::system_error &) {
-        return false;
-    }
-}
-
-// Waits until the condition is true. Returns false at `until`, or soon after the signal.
-template <class Condition>
-bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
-           const Signal *interrupt, const Condition &condition) {
-    while (!condition()) {
-        const Duration left = time_left(until, interrupt);
-        if (left <= 0s)
-            return false;
-        pthread_testcancel();
-        const Uninterrupted because_the_wait_is_noexcept;
-        changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
-    }
-    return true;
-}
-
-// Runs jobs that may block. No job waits for another one, but many short ones share a few threads.
-class Workers : public std::enable_shared_from_this<Workers> {
-public:
-    // Call staff() afterwards.
-    void submit(std::function<void()> job) {
-        const std::lock_guard guard(mutex_);
-        jobs_.push_back(std::move(job));
-        changed_.notify_one();
-    }
-
-    bool has_jobs() {
-        const std::lock_guard guard(mutex_);
-        return !jobs_.empty();
-    }
-
-    // Starts a thread if a job waits and none is free. Returns false if the system has none left.
-    bool staff() {
-        std::unique_lock lock(mutex_);
-        if (jobs_.empty() || free_ > 0)
-            return true;
-        free_++;
-        lock.unlock();
-        if (run_apart([self = shared_from_this()] { self->work(); }))
-            return true;
-        lock.lock();
-        free_--;
-        return false;
-    }
-
-private:
-    void work() {
-        std::unique_lock lock(mutex_);
-        while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
-            std::function<void()> job = std::move(jobs_.front());
-            jobs_.pop_front();
-            free_--;
-            lock.unlock();
-            staff();
-            std::exchange(job, nullptr)();
-            lock.lock();
-            free_++;
-        }
-        free_--;
-    }
-
-    std::mutex mutex_;
-    std::condition_variable changed_;
-    std::deque<std::function<void()>> jobs_;
-    int free_ = 0; // threads that start, or wait for a job
-};
-
-// Admits a limited number of threads, in the order of their arrival.
-class Queue {
-public:
-    explicit Queue(int size = 1) : size_(size) {}
-
-    // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
-    void resize(int least, int change) {
-        const std::lock_guard guard(mutex_);
-        size_ = std::max(least, admitted_ + change);
-        admit();
-    }
-    // Gives up the places that are free, but not below `least`.
-    void shrink(int least) {
-        const std::lock_guard guard(mutex_);
-        size_ = std::max(least, std::min(size_, admitted_));
-    }
-
-    // A place in the queue, and later the admission
-    class Turn {
-    public:
-        explicit Turn(Queue &queue) : queue_(queue) {
-            const std::lock_guard guard(queue_.mutex_);
-            place_ = queue_.waiting_.insert(queue_.waiting_.end(), this);
-            queue_.admit();
-        }
-        ~Turn() {
-            const std::lock_guard guard(queue_.mutex_);
-            if (has_come_)
-                queue_.admitted_--;
-            else
-                queue_.waiting_.erase(place_);
-            queue_.admit();
-        }
-        Turn(const Turn &) = delete;
-        Turn &operator=(const Turn &) = delete;
-
-        bool has_come() const { return has_come_; }
-        bool has_last_place() const { return has_come_ && is_last_; }
-        bool comes(Instant until, const Signal *interrupt) {
-            std::unique_lock lock(queue_.mutex_);
-            return await(changed_, lock, until, interrupt, [this] { return has_come(); });
-        }
-
-    private:
-        friend class Queue;
-        Queue &queue_;
-        std::list<Turn *>::iterator place_;
-        std::condition_variable changed_;
-        bool is_last_ = false;
-        std::atomic<bool> has_come_{false};
-    };
-
-private:
-    void admit() {
-        for (; admitted_ < size_ && !waiting_.empty(); waiting_.pop_front()) {
-            admitted_++;
-            waiting_.front()->is_last_ = admitted_ == size_;
-            waiting_.front()->has_come_ = true;
-            waiting_.front()->changed_.notify_one();
-        }
-    }
-
-    std::mutex mutex_;
-    int size_;
-    int admitted_ = 0;
-    std::list<Turn *> waiting_;
-};
-
-// Calls a step, which returns the time of the next one. Has a thread only while a step is planned.
-// No error ends it.
-class Timer {
-public:
-    explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
-    ~Timer() {
-        {
-            const std::lock_guard guard(mutex_);
-            is_over_ = true;
-        }
-        changed_.notify_one();
-        if (thread_.get_id() == std::this_thread::get_id())
-            thread_.detach(); // the step has called exit()
-        if (thread_.joinable())
-            thread_.join();
-    }
-    Timer(const Timer &) = delete;
-    Timer &operator=(const Timer &) = delete;
-
-    // Plans a step for that time at the latest.
-    void plan(Instant time) {
-        if (time == never)
-            return;
-        const std::lock_guard guard(mutex_);
-        if (!is_running_) {
-            if (thread_.joinable())
-                thread_.join();
-            thread_ = start_thread([this] { run(); });
-            is_running_ = true;
-        }
-        if (time < next_) {
-            next_ = time;
-            changed_.notify_one();
-        }
-    }
-
-private:
-    void run() {
-        std::unique_lock lock(mutex_);
-        while (!is_over_ && next_ != never) {
-            const Instant planned = next_;
-            if (await(changed_, lock, planned, nullptr,
-                      [&] { return is_over_ || next_ != planned; }))
-                continue;
-            next_ = never;
-            lock.unlock();
-            const Instant wanted = step();
-            lock.lock();
-            next_ = std::min(next_, wanted);
-        }
-        is_running_ = false;
-    }
-    Instant step() const {
-        try {
-            return step_();
-        } catch (const std::exception &) { // for example without memory
-            return now() + 100ms;
-        }
-    }
-
-    const std::function<Instant()> step_;
-    std::mutex mutex_;
-    std::condition_variable changed_;
-    Instant next_ = never;
-    bool is_running_ = false;
-    bool is_over_ = false;
-    std::thread thread_;
-};
 
 } // namespace pg_lease::detail
 
@@ -1209,7 +1156,7 @@ struct Event {
 };
 using OnEvent = std::function<void(const Event &)>;
 
-class Events {
+class Events : NonCopyable {
 public:
     explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
     ~Events() {
@@ -1219,8 +1166,6 @@ public:
             default_log->note("dropped", too_slow);
         default_log->write(never);
     }
-    Events(const Events &) = delete;
-    Events &operator=(const Events &) = delete;
 
     const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
@@ -1575,6 +1520,81 @@ private:
 
 } // namespace pg_lease::detail
 
+// src/queue.hpp
+// A fair semaphore for the threads of one process.
+
+#include <list>
+
+namespace pg_lease::detail {
+
+// Admits a limited number of threads, in the order of their arrival.
+class Queue {
+public:
+    explicit Queue(int size = 1) : size_(size) {}
+
+    // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
+    void resize(int least, int change) {
+        const std::lock_guard guard(mutex_);
+        size_ = std::max(least, admitted_ + change);
+        admit();
+    }
+    // Gives up the places that are free, but not below `least`.
+    void shrink(int least) {
+        const std::lock_guard guard(mutex_);
+        size_ = std::max(least, std::min(size_, admitted_));
+    }
+
+    // A place in the queue, and later the admission
+    class Turn : NonCopyable {
+    public:
+        explicit Turn(Queue &queue) : queue_(queue) {
+            const std::lock_guard guard(queue_.mutex_);
+            place_ = queue_.waiting_.insert(queue_.waiting_.end(), this);
+            queue_.admit();
+        }
+        ~Turn() {
+            const std::lock_guard guard(queue_.mutex_);
+            if (has_come_)
+                queue_.admitted_--;
+            else
+                queue_.waiting_.erase(place_);
+            queue_.admit();
+        }
+
+        bool has_come() const { return has_come_; }
+        bool has_last_place() const { return has_come_ && is_last_; }
+        bool comes(Instant until, const Signal *interrupt) {
+            std::unique_lock lock(queue_.mutex_);
+            return await(changed_, lock, until, interrupt, [this] { return has_come(); });
+        }
+
+    private:
+        friend class Queue;
+        Queue &queue_;
+        std::list<Turn *>::iterator place_;
+        std::condition_variable changed_;
+        bool is_last_ = false;
+        std::atomic<bool> has_come_{false};
+    };
+
+private:
+    void admit() {
+        for (; admitted_ < size_ && !waiting_.empty(); waiting_.pop_front()) {
+            admitted_++;
+            waiting_.front()->is_last_ = admitted_ == size_;
+            waiting_.front()->has_come_ = true;
+            waiting_.front()->changed_.notify_one();
+        }
+    }
+
+    std::mutex mutex_;
+    int size_;
+    int admitted_ = 0;
+    std::list<Turn *> waiting_;
+};
+
+} // namespace pg_lease::detail
+
 // src/cancel.hpp
 // Asks the server to cancel a statement.
 // Invariant: a request stays open until the server closes it, and exit() waits a second for that.
@@ -1783,12 +1803,10 @@ struct Demand {
     const Signal *interrupt;
 };
 
-class Session {
+class Session : NonCopyable {
 public:
     Session() = default;
     ~Session() { close(); }
-    Session(const Session &) = delete;
-    Session &operator=(const Session &) = delete;
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;
@@ -2004,14 +2022,12 @@ private:
     using Use = Demand::Use;
 
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
-    struct Loan {
+    struct Loan : NonCopyable {
         Loan(Connections &its_owner, Use its_use)
             : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
         ~Loan() {
             const Finally without_exceptions([this] { owner.give_back(use, std::move(session)); });
         }
-        Loan(const Loan &) = delete;
-        Loan &operator=(const Loan &) = delete;
 
         Connections &owner;
         const Use use;
@@ -2382,13 +2398,11 @@ struct Release {
     }
 };
 
-class Releases {
+class Releases : NonCopyable {
 public:
     Releases(Connections &connections, Batches &batches, Events &events)
         : connections_(connections), batches_(batches), events_(events) {}
     ~Releases() { interrupt_.give(); }
-    Releases(const Releases &) = delete;
-    Releases &operator=(const Releases &) = delete;
 
     // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
     // wait for the caller's own fence. Returns the reason if the tenure had ended before.
@@ -2706,13 +2720,11 @@ private:
 
 namespace pg_lease::detail {
 
-class Renewer {
+class Renewer : NonCopyable {
 public:
     Renewer(Connections &connections, Clock &clock, Events &events)
         : connections_(connections), clock_(clock), events_(events) {}
     ~Renewer() { interrupt_.give(); }
-    Renewer(const Renewer &) = delete;
-    Renewer &operator=(const Renewer &) = delete;
 
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.
@@ -2888,8 +2900,6 @@ private:
 // Invariant: of the waiters for one name, only the first one talks to the server. By default, four
 // names get a connection, and further ones one at a time while the server has room.
 
-#include <map>
-
 namespace pg_lease::detail {
 
 class Waits {
@@ -2897,15 +2907,13 @@ public:
     explicit Waits(std::optional<int> limit) : adapts_(!limit), places_(limit.value_or(least)) {}
 
     // A name's claim to a connection, and so to a place in the server's queue
-    class Place {
+    class Place : NonCopyable {
     public:
         explicit Place(Waits &waits) : waits_(waits), turn_(waits.places_) {}
         ~Place() {
             if (waits_.adapts_) // or many names could connect at once later
                 waits_.places_.shrink(least);
         }
-        Place(const Place &) = delete;
-        Place &operator=(const Place &) = delete;
 
         bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
 
@@ -3073,7 +3081,7 @@ private:
 };
 
 // What the copies of a Leases object and their leases share. It ends with the last of them.
-class Shared {
+class Shared : NonCopyable {
 public:
     Shared(std::shared_ptr<Source> source, const Limits &limits, OnEvent on_event)
         : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
@@ -3089,8 +3097,6 @@ public:
         last->releases.drain();
         delete last;
     }
-    Shared(const Shared &) = delete;
-    Shared &operator=(const Shared &) = delete;
 
     Parts &parts() {
         Parts *known = parts_;
@@ -3660,14 +3666,12 @@ namespace detail {
 struct Access;
 
 // Keeps a tenure renewed as long as it exists.
-struct Scope {
+struct Scope : NonCopyable {
     Scope(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
         : shared(std::move(its_shared)), tenure(std::move(its_tenure)) {}
     ~Scope() {
         const Finally without_exceptions([this] { end(); });
     }
-    Scope(const Scope &) = delete;
-    Scope &operator=(const Scope &) = delete;
 
     const std::shared_ptr<Shared> shared;
     const std::shared_ptr<Tenure> tenure;

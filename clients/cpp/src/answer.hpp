@@ -1,8 +1,8 @@
 // Sends statements with libpq, and reads their answers within a time limit.
 #pragma once
 
+#include "signal.hpp"
 #include "statements.hpp"
-#include "threads.hpp"
 
 #include <libpq-fe.h>
 #include <sstream>

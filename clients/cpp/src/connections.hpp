@@ -3,6 +3,8 @@
 // a holder borrows it, if no login succeeds.
 #pragma once
 
+#include "background.hpp"
+#include "queue.hpp"
 #include "session.hpp"
 
 namespace pg_lease::detail {
@@ -63,14 +65,12 @@ private:
     using Use = Demand::Use;
 
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
-    struct Loan {
+    struct Loan : NonCopyable {
         Loan(Connections &its_owner, Use its_use)
             : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
         ~Loan() {
             const Finally without_exceptions([this] { owner.give_back(use, std::move(session)); });
         }
-        Loan(const Loan &) = delete;
-        Loan &operator=(const Loan &) = delete;
 
         Connections &owner;
         const Use use;

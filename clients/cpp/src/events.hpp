@@ -3,6 +3,7 @@
 // starts threads.
 #pragma once
 
+#include "background.hpp"
 #include "claim.hpp"
 
 namespace pg_lease::detail {
@@ -18,7 +19,7 @@ struct Event {
 };
 using OnEvent = std::function<void(const Event &)>;
 
-class Events {
+class Events : NonCopyable {
 public:
     explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
     ~Events() {
@@ -28,8 +29,6 @@ public:
             default_log->note("dropped", too_slow);
         default_log->write(never);
     }
-    Events(const Events &) = delete;
-    Events &operator=(const Events &) = delete;
 
     const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();

@@ -17,14 +17,12 @@ namespace detail {
 struct Access;
 
 // Keeps a tenure renewed as long as it exists.
-struct Scope {
+struct Scope : NonCopyable {
     Scope(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
         : shared(std::move(its_shared)), tenure(std::move(its_tenure)) {}
     ~Scope() {
         const Finally without_exceptions([this] { end(); });
     }
-    Scope(const Scope &) = delete;
-    Scope &operator=(const Scope &) = delete;
 
     const std::shared_ptr<Shared> shared;
     const std::shared_ptr<Tenure> tenure;

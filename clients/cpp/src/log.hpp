@@ -2,7 +2,7 @@
 // Invariant: note() never waits for the function. A topic gets one line in five seconds.
 #pragma once
 
-#include "threads.hpp"
+#include "signal.hpp"
 
 #include <iostream>
 #include <map>

@@ -97,7 +97,7 @@ private:
 };
 
 // What the copies of a Leases object and their leases share. It ends with the last of them.
-class Shared {
+class Shared : NonCopyable {
 public:
     Shared(std::shared_ptr<Source> source, const Limits &limits, OnEvent on_event)
         : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
@@ -113,8 +113,6 @@ public:
         last->releases.drain();
         delete last;
     }
-    Shared(const Shared &) = delete;
-    Shared &operator=(const Shared &) = delete;
 
     Parts &parts() {
         Parts *known = parts_;

@@ -34,13 +34,11 @@ struct Release {
     }
 };
 
-class Releases {
+class Releases : NonCopyable {
 public:
     Releases(Connections &connections, Batches &batches, Events &events)
         : connections_(connections), batches_(batches), events_(events) {}
     ~Releases() { interrupt_.give(); }
-    Releases(const Releases &) = delete;
-    Releases &operator=(const Releases &) = delete;
 
     // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
     // wait for the caller's own fence. Returns the reason if the tenure had ended before.

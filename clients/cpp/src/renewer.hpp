@@ -8,13 +8,11 @@
 
 namespace pg_lease::detail {
 
-class Renewer {
+class Renewer : NonCopyable {
 public:
     Renewer(Connections &connections, Clock &clock, Events &events)
         : connections_(connections), clock_(clock), events_(events) {}
     ~Renewer() { interrupt_.give(); }
-    Renewer(const Renewer &) = delete;
-    Renewer &operator=(const Renewer &) = delete;
 
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.

@@ -36,12 +36,10 @@ struct Demand {
     const Signal *interrupt;
 };
 
-class Session {
+class Session : NonCopyable {
 public:
     Session() = default;
     ~Session() { close(); }
-    Session(const Session &) = delete;
-    Session &operator=(const Session &) = delete;
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;

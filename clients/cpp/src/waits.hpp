@@ -3,9 +3,7 @@
 // names get a connection, and further ones one at a time while the server has room.
 #pragma once
 
-#include "session.hpp"
-
-#include <map>
+#include "connections.hpp"
 
 namespace pg_lease::detail {
 
@@ -14,15 +12,13 @@ public:
     explicit Waits(std::optional<int> limit) : adapts_(!limit), places_(limit.value_or(least)) {}
 
     // A name's claim to a connection, and so to a place in the server's queue
-    class Place {
+    class Place : NonCopyable {
     public:
         explicit Place(Waits &waits) : waits_(waits), turn_(waits.places_) {}
         ~Place() {
             if (waits_.adapts_) // or many names could connect at once later
                 waits_.places_.shrink(least);
         }
-        Place(const Place &) = delete;
-        Place &operator=(const Place &) = delete;
 
         bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
 

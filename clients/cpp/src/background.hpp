@@ -1,0 +1,128 @@
+// Runs functions in background threads, which exit when they have nothing to do.
+#pragma once
+
+#include "signal.hpp"
+
+#include <deque>
+
+namespace pg_lease::detail {
+
+// Runs jobs that may block. No job waits for another one, but many short ones share a few threads.
+class Workers : public std::enable_shared_from_this<Workers> {
+public:
+    // Call staff() afterwards.
+    void submit(std::function<void()> job) {
+        const std::lock_guard guard(mutex_);
+        jobs_.push_back(std::move(job));
+        changed_.notify_one();
+    }
+
+    bool has_jobs() {
+        const std::lock_guard guard(mutex_);
+        return !jobs_.empty();
+    }
+
+    // Starts a thread if a job waits and none is free. Returns false if the system has none left.
+    bool staff() {
+        std::unique_lock lock(mutex_);
+        if (jobs_.empty() || free_ > 0)
+            return true;
+        free_++;
+        lock.unlock();
+        if (run_apart([self = shared_from_this()] { self->work(); }))
+            return true;
+        lock.lock();
+        free_--;
+        return false;
+    }
+
+private:
+    void work() {
+        std::unique_lock lock(mutex_);
+        while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
+            std::function<void()> job = std::move(jobs_.front());
+            jobs_.pop_front();
+            free_--;
+            lock.unlock();
+            staff();
+            std::exchange(job, nullptr)();
+            lock.lock();
+            free_++;
+        }
+        free_--;
+    }
+
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    std::deque<std::function<void()>> jobs_;
+    int free_ = 0; // threads that start, or wait for a job
+};
+
+// Calls a step, which returns the time of the next one. Has a thread only while a step is planned.
+// No error ends it.
+class Timer : NonCopyable {
+public:
+    explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
+    ~Timer() {
+        {
+            const std::lock_guard guard(mutex_);
+            is_over_ = true;
+        }
+        changed_.notify_one();
+        if (thread_.get_id() == std::this_thread::get_id())
+            thread_.detach(); // the step has called exit()
+        if (thread_.joinable())
+            thread_.join();
+    }
+
+    // Plans a step for that time at the latest.
+    void plan(Instant time) {
+        if (time == never)
+            return;
+        const std::lock_guard guard(mutex_);
+        if (!is_running_) {
+            if (thread_.joinable())
+                thread_.join();
+            thread_ = start_thread([this] { run(); });
+            is_running_ = true;
+        }
+        if (time < next_) {
+            next_ = time;
+            changed_.notify_one();
+        }
+    }
+
+private:
+    void run() {
+        std::unique_lock lock(mutex_);
+        while (!is_over_ && next_ != never) {
+            const Instant planned = next_;
+            if (await(changed_, lock, planned, nullptr,
+                      [&] { return is_over_ || next_ != planned; }))
+                continue;
+            next_ = never;
+            lock.unlock();
+            const Instant wanted = step();
+            lock.lock();
+            next_ = std::min(next_, wanted);
+        }
+        is_running_ = false;
+    }
+    Instant step() const {
+        try {
+            return step_();
+        } catch (const std::exception &) { // for example without memory
+            return now() + 100ms;
+        }
+    }
+
+    const std::function<Instant()> step_;
+    std::mutex mutex_;
+    std::condition_variable changed_;
+    Instant next_ = never;
+    bool is_running_ = false;
+    bool is_over_ = false;
+    std::thread thread_;
+};
+
+} // namespace pg_lease::detail
