@@ -213,8 +213,8 @@ constexpr Duration log_interval = 5s;
 constexpr Duration outage_log_interval = 5min;
 
 // The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
-struct Times {
-    explicit Times(const Options &options)
+struct Timeouts {
+    explicit Timeouts(const Options &options)
         : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
         if (ttl < 1s)
             throw Error("the ttl of a lease must be at least one second", "22023");
@@ -237,36 +237,36 @@ inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
 }
 
 // Failures that follow each other.
-class Outage {
+class Backoff {
 public:
-    Outage(Duration shortest_pause, Duration longest_pause)
-        : shortest_(shortest_pause), longest_(std::max(shortest_pause, longest_pause)) {}
+    Backoff(Duration min_delay, Duration max_delay)
+        : min_delay_(min_delay), max_delay_(std::max(min_delay, max_delay)) {}
 
     // Returns the pause before the next try. The first failure has none. Later ones have a quarter
     // of the time that the outage has lasted.
-    Duration add() {
+    Duration next_delay() {
         if (since_ == never) {
             since_ = now();
             return 0s;
         }
-        return std::clamp((now() - since_) / 4, shortest_, longest_);
+        return std::clamp((now() - since_) / 4, min_delay_, max_delay_);
     }
-    void end() { since_ = never; }
+    void reset() { since_ = never; }
 
     // Returns whether a failure is worth a line: one in five minutes, so that no log fills up.
-    bool is_news() {
+    bool should_warn() {
         const Instant time = now();
-        if (time < tell_at_)
+        if (time < warn_at_)
             return false;
-        tell_at_ = time + outage_log_interval;
+        warn_at_ = time + outage_log_interval;
         return true;
     }
 
 private:
-    Duration shortest_;
-    Duration longest_;
+    Duration min_delay_;
+    Duration max_delay_;
     Instant since_ = never;
-    Instant tell_at_ = 0s;
+    Instant warn_at_ = 0s;
 };
 
 } // namespace pg_lease::detail
@@ -308,7 +308,7 @@ template <class Function> class Finally : NonCopyable {
 public:
     explicit Finally(Function function) : function_(std::move(function)) {}
     ~Finally() {
-        const Uninterrupted destructor;
+        const Uninterrupted no_cancel;
         try {
             function_();
         } catch (const std::exception &) { // without memory or threads: a lease expires by itself
@@ -335,19 +335,19 @@ inline std::uint64_t this_thread_number() {
 }
 
 // Starts a thread that handles no signals, so that the application's own threads do.
-inline std::thread start_thread(std::function<void()> work) {
+inline std::thread start_thread(std::function<void()> function) {
     sigset_t all;
     sigset_t before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     const Finally unblock([&] { pthread_sigmask(SIG_SETMASK, &before, nullptr); });
-    return std::thread(std::move(work));
+    return std::thread(std::move(function));
 }
 
 // Runs work that may block, in a detached thread. Returns false if the system has no thread left.
-inline bool run_apart(std::function<void()> work) {
+inline bool run_detached(std::function<void()> function) {
     try {
-        start_thread(std::move(work)).detach();
+        start_thread(std::move(function)).detach();
         return true;
     } catch (const std::system_error &) {
         return false;
@@ -380,34 +380,34 @@ public:
         }
     }
     ~Signal() {
-        const Uninterrupted destructor;
+        const Uninterrupted no_cancel;
         for (const int end : ends_)
             close(end);
     }
 
-    void give() noexcept {
-        if (!is_given())
-            given_at_ = now();
+    void set() noexcept {
+        if (!is_set())
+            set_at_ = now();
         wake();
     }
-    bool is_given() const noexcept { return given_at() != never; }
-    Instant given_at() const noexcept { return given_at_; }
+    bool is_set() const noexcept { return set_at() != never; }
+    Instant set_at() const noexcept { return set_at_; }
     int fd() const noexcept { return ends_[0]; } // readable when the signal is given
 
     // Lets the waits end by that time, as if it were their own limit, until relax().
-    void hurry(Instant time) noexcept {
-        if (time < limit()) {
-            limit_ = time;
+    void set_deadline(Instant time) noexcept {
+        if (time < deadline()) {
+            deadline_ = time;
             wake();
         }
     }
-    void relax() noexcept { limit_ = never; }
-    Instant limit() const noexcept { return limit_; }
+    void clear_deadline() noexcept { deadline_ = never; }
+    Instant deadline() const noexcept { return deadline_; }
 
     // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
     void drain() const {
         char byte = 0;
-        while (!is_given() && read(ends_[0], &byte, 1) > 0) {
+        while (!is_set() && read(ends_[0], &byte, 1) > 0) {
         }
     }
 
@@ -419,15 +419,15 @@ private:
     }
 
     int ends_[2] = {-1, -1};
-    std::atomic<Instant> given_at_{never};
-    std::atomic<Instant> limit_{never};
+    std::atomic<Instant> set_at_{never};
+    std::atomic<Instant> deadline_{never};
 };
 
 // Returns how long a wait may still take.
 inline Duration time_left(Instant until, const Signal *interrupt) {
     if (interrupt == nullptr)
         return until - now();
-    return interrupt->is_given() ? 0s : std::min(until, interrupt->limit()) - now();
+    return interrupt->is_set() ? 0s : std::min(until, interrupt->deadline()) - now();
 }
 
 // Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
@@ -438,9 +438,9 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
             return false;
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
         // Timers stand still while the machine is suspended. So no single wait is long.
-        const auto pause =
+        const auto timeout =
             std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
-        poll(fds, 2, static_cast<int>(pause.count()));
+        poll(fds, 2, static_cast<int>(timeout.count()));
         if (fds[0].revents != 0)
             return true;
         if (interrupt != nullptr && fds[1].revents != 0)
@@ -457,7 +457,7 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
         if (left <= 0s)
             return false;
         pthread_testcancel();
-        const Uninterrupted because_the_wait_is_noexcept;
+        const Uninterrupted no_cancel;
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }
     return true;
@@ -488,13 +488,13 @@ public:
     }
 
     // Starts a thread if a job waits and none is free. Returns false if the system has none left.
-    bool staff() {
+    bool ensure_thread() {
         std::unique_lock lock(mutex_);
         if (jobs_.empty() || free_ > 0)
             return true;
         free_++;
         lock.unlock();
-        if (run_apart([self = shared_from_this()] { self->work(); }))
+        if (run_detached([self = shared_from_this()] { self->run_jobs(); }))
             return true;
         lock.lock();
         free_--;
@@ -502,14 +502,14 @@ public:
     }
 
 private:
-    void work() {
+    void run_jobs() {
         std::unique_lock lock(mutex_);
         while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
             std::function<void()> job = std::move(jobs_.front());
             jobs_.pop_front();
             free_--;
             lock.unlock();
-            staff();
+            ensure_thread();
             std::exchange(job, nullptr)();
             lock.lock();
             free_++;
@@ -531,7 +531,7 @@ public:
     ~Timer() {
         {
             const std::lock_guard guard(mutex_);
-            is_over_ = true;
+            is_stopping_ = true;
         }
         changed_.notify_one();
         if (thread_.get_id() == std::this_thread::get_id())
@@ -541,7 +541,7 @@ public:
     }
 
     // Plans a step for that time at the latest.
-    void plan(Instant time) {
+    void schedule(Instant time) {
         if (time == never)
             return;
         const std::lock_guard guard(mutex_);
@@ -560,16 +560,16 @@ public:
 private:
     void run() {
         std::unique_lock lock(mutex_);
-        while (!is_over_ && next_ != never) {
-            const Instant planned = next_;
-            if (await(changed_, lock, planned, nullptr,
-                      [&] { return is_over_ || next_ != planned; }))
+        while (!is_stopping_ && next_ != never) {
+            const Instant scheduled = next_;
+            if (await(changed_, lock, scheduled, nullptr,
+                      [&] { return is_stopping_ || next_ != scheduled; }))
                 continue;
             next_ = never;
             lock.unlock();
-            const Instant wanted = step();
+            const Instant requested = step();
             lock.lock();
-            next_ = std::min(next_, wanted);
+            next_ = std::min(next_, requested);
         }
         is_running_ = false;
     }
@@ -586,7 +586,7 @@ private:
     std::condition_variable changed_;
     Instant next_ = never;
     bool is_running_ = false;
-    bool is_over_ = false;
+    bool is_stopping_ = false;
     std::thread thread_;
 };
 
@@ -656,20 +656,20 @@ inline std::vector<std::string> elements(const std::string &array) {
 // What a session has found. The database may be older, or the role may lack a right.
 struct Server {
     std::string schema; // of the functions, quoted
-    std::string login;
+    std::string user;
     std::string role;
     bool has_nowait = false;  // version 1.2
     bool has_batches = false; // version 1.3
     bool has_periods = false;
 };
 
-inline Server server_from(const std::vector<std::string> &found, const std::string &login) {
+inline Server server_from(const std::vector<std::string> &found, const std::string &user) {
     const std::vector<std::string> functions = elements(found.at(1));
     const auto has = [&](const char *function) {
         return std::count(functions.begin(), functions.end(), function) > 0;
     };
     return {found.at(0),
-            login,
+            user,
             found.at(2),
             has("lease_renew_each") && has("lease_release_nowait"),
             has("lease_try_each") && has("lease_release_each"),
@@ -696,7 +696,7 @@ inline constexpr const char *find_server =
 
 // Returns whether the server uses less than half of its connections, and has no other limit. A
 // pooler has one that the server does not know. It shows by another process ID, which is $1.
-inline constexpr const char *has_room_statement =
+inline constexpr const char *spare_connections_statement =
     "SELECT GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $1"
     " AND (SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid))"
@@ -709,7 +709,7 @@ inline constexpr const char *has_room_statement =
 // The statements about one lease, or about several. $1 is a name or an array of names. The parser
 // qualifies UNNEST itself.
 struct Statements {
-    const char *take;
+    const char *attempt;
     const char *wait;
     const char *renew;
     const char *release;
@@ -747,8 +747,8 @@ inline constexpr const char *renew_each_statement =
     "SELECT pg_catalog.unnest(@.lease_renew_each($1, $2, $3, $4))";
 
 // Returns one array, with the answers to the releases first.
-inline const char *batch_statement(bool has_releases, bool has_tries) {
-    if (!has_tries)
+inline const char *batch_statement(bool has_releases, bool has_attempts) {
+    if (!has_attempts)
         return "SELECT @.lease_release_each($1, $2, $3)";
     if (!has_releases)
         return "SELECT @.lease_try_each($1, $2, $3)";
@@ -758,7 +758,7 @@ inline const char *batch_statement(bool has_releases, bool has_tries) {
 
 // Returns whether the statement is a usual try or release, which a busy process sends all the time.
 inline bool is_worth_preparing(const std::string &sql) {
-    return sql == for_one_lease.take || sql == for_one_lease.release ||
+    return sql == for_one_lease.attempt || sql == for_one_lease.release ||
            sql == batch_statement(true, true) || sql == batch_statement(true, false) ||
            sql == batch_statement(false, true);
 }
@@ -802,7 +802,7 @@ inline std::string for_old_server(std::string sql) {
 
 } // namespace pg_lease::detail
 
-// src/answer.hpp
+// src/response.hpp
 // Sends statements with libpq, and reads their answers within a time limit.
 
 #include <libpq-fe.h>
@@ -818,15 +818,15 @@ inline std::string one_line(const char *message) {
     return line;
 }
 
-struct Answer {
+struct Response {
     enum class Kind {
-        result,
-        refusal,
+        ok,
+        error,
         none,    // the connection is lost, or the wait was interrupted
         unsent,  // no connection could be made
-        no_turn, // other calls have occupied all connections
+        no_slot, // other calls have occupied all connections
     };
-    Kind kind = Kind::result;
+    Kind kind = Kind::ok;
     std::string value; // empty: NULL or no row
     std::string message;
     std::string sqlstate;
@@ -834,20 +834,20 @@ struct Answer {
     Instant sent = 0s;
     std::shared_ptr<const Server> server = nullptr; // as the session has found it
 
-    bool is_result() const { return kind == Kind::result; }
-    bool is_true() const { return is_result() && value == "t"; }
+    bool is_ok() const { return kind == Kind::ok; }
+    bool is_true() const { return is_ok() && value == "t"; }
     // Returns whether the same request would fail again, for example without a privilege. Only the
     // first connection can be refused with 28 or 3D.
-    bool is_final() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
+    bool is_permanent() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
     // Returns whether the statement has failed, but may have changed something. Most errors can
     // follow a commit.
     bool is_in_doubt() const {
         return kind == Kind::none ||
-               (kind == Kind::refusal &&
+               (kind == Kind::error &&
                 !has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"}));
     }
-    const Answer &or_throw() const {
-        if (!is_result())
+    const Response &or_throw() const {
+        if (!is_ok())
             throw Error(message, sqlstate);
         return *this;
     }
@@ -857,27 +857,27 @@ struct Answer {
     }
 };
 
-inline Answer no_answer(const std::string &why) {
-    return {Answer::Kind::none, "", why, ""};
+inline Response no_response(const std::string &reason) {
+    return {Response::Kind::none, "", reason, ""};
 }
 
-inline Answer unsent(const std::string &why, const std::string &sqlstate = "") {
-    return {Answer::Kind::unsent, "", why, sqlstate};
+inline Response unsent(const std::string &reason, const std::string &sqlstate = "") {
+    return {Response::Kind::unsent, "", reason, sqlstate};
 }
 
-inline Answer locked(const std::string &why) {
-    return {Answer::Kind::refusal, "", why, "55P03"};
+inline Response locked(const std::string &reason) {
+    return {Response::Kind::error, "", reason, "55P03"};
 }
 
-inline Answer read_result(const PGresult *result) {
+inline Response read_result(const PGresult *result) {
     const ExecStatusType status = PQresultStatus(result);
     if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
-        Answer answer;
+        Response response;
         for (int row = 0; row < PQntuples(result); row++)
             for (int column = 0; column < PQnfields(result); column++)
-                answer.cells.emplace_back(PQgetvalue(result, row, column));
-        answer.value = answer.cells.empty() ? "" : answer.cells[0];
-        return answer;
+                response.cells.emplace_back(PQgetvalue(result, row, column));
+        response.value = response.cells.empty() ? "" : response.cells[0];
+        return response;
     }
     const char *const sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
     const char *const primary = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
@@ -887,10 +887,10 @@ inline Answer read_result(const PGresult *result) {
         message += ": " + one_line(detail);
     if (const char *const hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT))
         message += (detail != nullptr ? " " : ": ") + one_line(hint);
-    return {Answer::Kind::refusal, "", message, sqlstate != nullptr ? sqlstate : ""};
+    return {Response::Kind::error, "", message, sqlstate != nullptr ? sqlstate : ""};
 }
 
-inline void refuse_zero_byte(const std::string &text) {
+inline void reject_zero_byte(const std::string &text) {
     if (text.find('\0') != std::string::npos)
         throw Error("a text for the database must not contain a zero byte", "22021");
 }
@@ -900,7 +900,7 @@ inline std::vector<const char *> pointers(const Values &values) {
     texts.reserve(values.size());
     for (const auto &value : values) {
         if (value)
-            refuse_zero_byte(*value);
+            reject_zero_byte(*value);
         texts.push_back(value ? value->c_str() : nullptr);
     }
     return texts;
@@ -922,38 +922,38 @@ inline bool flush(PGconn *connection, Instant until) {
 }
 
 // Waits for the answer to a statement. If the wait ends first, the connection is still busy.
-inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt) {
-    for (Answer answer;;) {
+inline Response collect(PGconn *connection, Instant until, const Signal *interrupt) {
+    for (Response response;;) {
         while (PQisBusy(connection) != 0) {
             if (!flush(connection, until) || !wait_for(PQsocket(connection), until, interrupt))
-                return no_answer("the server did not answer in time");
+                return no_response("the server did not answer in time");
             if (PQconsumeInput(connection) == 0)
-                return no_answer(one_line(PQerrorMessage(connection)));
+                return no_response(one_line(PQerrorMessage(connection)));
         }
         PGresult *const result = PQgetResult(connection);
         if (result == nullptr) // 57P: the server shuts down, or has ended the session
-            return PQstatus(connection) != CONNECTION_OK || answer.has_sqlstate({"57P"})
-                       ? no_answer(answer.message)
-                       : answer;
-        if (answer.is_result())
-            answer = read_result(result);
+            return PQstatus(connection) != CONNECTION_OK || response.has_sqlstate({"57P"})
+                       ? no_response(response.message)
+                       : response;
+        if (response.is_ok())
+            response = read_result(result);
         PQclear(result);
     }
 }
 
 // Calls `send`, which is one of libpq's PQsend functions, and waits for the answer.
 template <class Send>
-Answer round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
+Response round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
     const Instant sent = now();
     if (send() == 0)
-        return no_answer(one_line(PQerrorMessage(connection)));
-    Answer answer = collect(connection, until, interrupt);
-    answer.sent = sent;
-    return answer;
+        return no_response(one_line(PQerrorMessage(connection)));
+    Response response = collect(connection, until, interrupt);
+    response.sent = sent;
+    return response;
 }
 
-inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
-                      Instant until, const Signal *interrupt) {
+inline Response send_query(PGconn *connection, const std::string &sql, const Values &values,
+                           Instant until, const Signal *interrupt) {
     return round_trip(connection, until, interrupt, [&] {
         return PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
                                  pointers(values).data(), nullptr, nullptr, 0);
@@ -974,9 +974,9 @@ namespace pg_lease::detail {
 class Log {
 public:
     explicit Log(std::function<void(const std::string &)> function)
-        : is_of_one_call_(function), function_(std::move(function)) {}
+        : is_per_call_(function), function_(std::move(function)) {}
 
-    void note(const std::string &topic, const std::string &line) {
+    void add(const std::string &topic, const std::string &line) {
         const std::lock_guard guard(mutex_);
         if (Topic &known = topics_[topic]; known.count++ == 0)
             known.line = line;
@@ -988,13 +988,13 @@ public:
         std::vector<std::string> lines;
         const Instant next = take_lines(time, lines);
         for (const std::string &line : lines)
-            put(line);
+            write_line(line);
         return next;
     }
 
     // The application's function may refer to a scope that ends with the call.
     void end_call() {
-        if (!is_of_one_call_)
+        if (!is_per_call_)
             return;
         const std::lock_guard guard(writing_);
         write(never);
@@ -1005,7 +1005,7 @@ private:
     struct Topic {
         std::string line; // the first that is not written yet
         long count = 0;
-        Instant quiet_until = 0s;
+        Instant muted_until = 0s;
     };
 
     Instant take_lines(Instant time, std::vector<std::string> &lines) {
@@ -1013,23 +1013,23 @@ private:
         Instant next = never;
         for (auto each = topics_.begin(); each != topics_.end();) {
             Topic &topic = each->second;
-            if (time >= topic.quiet_until && topic.count == 0) {
+            if (time >= topic.muted_until && topic.count == 0) {
                 each = topics_.erase(each);
                 continue;
             }
-            if (time >= topic.quiet_until) {
+            if (time >= topic.muted_until) {
                 const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
                 lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
                 topic = {"", 0, now() + log_interval};
             }
             if (topic.count > 0)
-                next = std::min(next, topic.quiet_until);
+                next = std::min(next, topic.muted_until);
             ++each;
         }
         return next;
     }
 
-    void put(const std::string &line) const {
+    void write_line(const std::string &line) const {
         try {
             if (function_)
                 return function_(line);
@@ -1038,7 +1038,7 @@ private:
         std::cerr << "pg_lease: " + line + "\n";
     }
 
-    const bool is_of_one_call_;
+    const bool is_per_call_;
     std::recursive_mutex writing_; // for the function, which may call the library
     std::function<void(const std::string &)> function_;
     std::mutex mutex_;
@@ -1082,11 +1082,11 @@ inline std::string title_of(const std::set<std::string> &names) {
 
 struct Claim {
     Claim(const Names &its_names, const Options &options, const std::shared_ptr<Log> &default_log)
-        : names(its_names.all()), times(options), keep(options.keep),
+        : names(its_names.all()), timeouts(options), keep(options.keep),
           log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
-        refuse_zero_byte(name); // which would fail a whole batch
+        reject_zero_byte(name); // which would fail a whole batch
     }
 
     Instant began = now();
@@ -1097,7 +1097,7 @@ struct Claim {
     std::string name = is_single ? *names.begin() : array_of(names); // for $1
     std::string owner = unique_owner();
     std::string token; // or an array of tokens; empty: not known
-    Times times;
+    Timeouts timeouts;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
     std::shared_ptr<const Server> server; // that has granted the lease
@@ -1111,15 +1111,15 @@ struct Claim {
     }
 
     // Returns what to add to the reason of a loss that a session with this role has found.
-    std::string about_role(const std::string &role) const {
+    std::string role_hint(const std::string &role) const {
         if (!server || role == server->role)
             return "";
         return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
                role + "\": give all logins one role with ALTER ROLE .. SET role";
     }
     // The same if only the login is known. That tells the role only if logins keep theirs.
-    std::string about_login(const char *login) const {
-        return login != nullptr && server->login == server->role ? about_role(login) : "";
+    std::string user_hint(const char *user) const {
+        return user != nullptr && server->user == server->role ? role_hint(user) : "";
     }
 
     Values for_renewal(Duration ttl) const {
@@ -1163,7 +1163,7 @@ public:
         drain();
         const std::lock_guard guard(mutex_);
         for (; queue_.size() > 1; queue_.pop_back())
-            default_log->note("dropped", too_slow);
+            default_log->add("dropped", too_slow);
         default_log->write(never);
     }
 
@@ -1173,22 +1173,23 @@ public:
     void count_tenures(int change) {
         tenures_ += change;
         if (change > 0)
-            herald_.plan(now() + 1s);
+            starter_.schedule(now() + 1s);
     }
 
     void start(std::function<void()> listener) {
         workers->submit(std::move(listener));
-        herald_.plan(now());
+        starter_.schedule(now());
     }
 
     // Lines of one topic are counted rather than repeated.
-    void note(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
-        keep_line(log, topic, line);
-        herald_.plan(now());
+    void warn(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        queue_line(log, topic, line);
+        starter_.schedule(now());
     }
     // For threads of the application that hold nothing yet, and so may wait for the log.
-    void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
-        note(log, topic, line);
+    void warn_now(const std::shared_ptr<Log> &log, const std::string &topic,
+                  const std::string &line) {
+        warn(log, topic, line);
         log->write();
     }
 
@@ -1198,7 +1199,7 @@ public:
         const Duration latency = now() - since;
         for (const auto &[name, token] : claim.tokens())
             if (!enqueue({kind, name, token, latency}))
-                note(default_log, "dropped", too_slow);
+                warn(default_log, "dropped", too_slow);
     }
 
     // Waits up to five seconds for on_event.
@@ -1208,33 +1209,34 @@ public:
     }
 
 private:
-    static constexpr std::size_t most_events = 50'000;
+    static constexpr std::size_t max_events = 50'000;
     static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
 
-    void keep_line(const std::shared_ptr<Log> &log, const std::string &topic,
-                   const std::string &line) {
-        log->note(topic, line);
+    void queue_line(const std::shared_ptr<Log> &log, const std::string &topic,
+                    const std::string &line) {
+        log->add(topic, line);
         const std::lock_guard guard(mutex_);
         logs_.insert(log);
     }
 
     bool enqueue(Event event) {
         const std::lock_guard guard(mutex_);
-        if (queue_.size() == most_events)
+        if (queue_.size() == max_events)
             return false;
         queue_.push_back(std::move(event));
         if (queue_.size() == 1)
-            herald_.plan(now() + 10ms); // a wake-up for each event would cost more than the event
+            starter_.schedule(now() +
+                              10ms); // a wake-up for each event would cost more than the event
         return true;
     }
 
     Instant start_threads() {
-        workers->staff();
+        workers->ensure_thread();
         const std::lock_guard guard(mutex_);
         if (!logs_.empty())
-            writer_.plan(now());
+            writer_.schedule(now());
         if (!queue_.empty())
-            deliverer_.plan(now());
+            deliverer_.schedule(now());
         if (workers->has_jobs()) // the system may have no thread for them yet
             return now() + 5ms;
         return tenures_ > 0 ? now() + 1s : never;
@@ -1270,15 +1272,15 @@ private:
     }
 
     void call(const Event &event) {
-        std::string why = "unknown exception";
+        std::string reason = "unknown exception";
         try {
             return on_event_(event);
         } catch (const std::exception &error) {
-            why = error.what();
+            reason = error.what();
         } catch (...) {
         }
-        keep_line(default_log, "on_event", "on_event failed: " + why);
-        writer_.plan(now());
+        queue_line(default_log, "on_event", "on_event failed: " + reason);
+        writer_.schedule(now());
     }
 
     const OnEvent &on_event_;
@@ -1289,7 +1291,7 @@ private:
     std::deque<Event> queue_;
     Timer writer_{[this] { return write_lines(); }};
     Timer deliverer_{[this] { return deliver(); }};
-    Timer herald_{[this] { return start_threads(); }};
+    Timer starter_{[this] { return start_threads(); }};
 };
 
 } // namespace pg_lease::detail
@@ -1303,39 +1305,39 @@ namespace pg_lease::detail {
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
     Tenure(Claim its_claim, Instant granted, Events &events)
-        : claim(std::move(its_claim)), renew_at(granted + claim.times.renewal_interval()),
+        : claim(std::move(its_claim)), renew_at(granted + claim.timeouts.renewal_interval()),
           counted_from_(granted), events_(events) {}
 
     const Claim claim;
-    const std::uint64_t taken_by = this_thread_number();
+    const std::uint64_t acquired_by = this_thread_number();
     std::atomic<Instant> renew_at;
-    std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
+    std::atomic<bool> is_gone{false}; // on the server, so that nothing is left to renew or release
     std::atomic<std::uint64_t> fenced_transaction{0}; // the last one of fence() or finish()
     std::atomic<bool> is_handing_over{false};
-    std::atomic<bool> is_released{false}; // or its release has begun
+    std::atomic<bool> is_release_called{false}; // or its release has begun
 
-    bool is_of_this_process() const { return process_ == this_process(); }
-    Instant deadline() const { return expiry() - claim.times.margin() - claim.times.grace; }
-    Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
+    bool is_in_this_process() const { return process_ == this_process(); }
+    Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
+    Instant expiry() const { return counted_from_.load() + claim.timeouts.ttl; }
 
     // Reads the clock, so that the answer is right even if all threads were stopped for a while.
     bool is_lost() {
-        if (!is_of_this_process())
+        if (!is_in_this_process())
             return true;
         const std::lock_guard guard(mutex_);
         if (!has_ended_ && loss_.empty() && now() >= deadline())
-            mark_lost(trouble_.empty() ? "it could not be renewed in time" : trouble_);
+            mark_lost(renewal_error_.empty() ? "it could not be renewed in time" : renewal_error_);
         return has_ended_ || !loss_.empty();
     }
 
     void check() {
         if (!is_lost())
             return;
-        if (!is_of_this_process())
+        if (!is_in_this_process())
             throw Lost("the parent process holds " + claim.title);
         const std::lock_guard guard(mutex_);
-        const char *const why = is_handed_over_ ? ": it was handed over" : ": it was released";
-        throw Lost(loss_.empty() ? "lost " + claim.title + why : loss_);
+        const char *const reason = is_handed_over_ ? ": it was handed over" : ": it was released";
+        throw Lost(loss_.empty() ? "lost " + claim.title + reason : loss_);
     }
 
     void sleep(Instant until) {
@@ -1356,22 +1358,22 @@ public:
     }
 
     // Tells the work, unless that has ended. Waits for nothing.
-    void note_loss(const std::string &why) {
+    void signal_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (!has_ended_ && loss_.empty())
-            mark_lost(why);
+            mark_lost(reason);
     }
     // For threads of the application, which may wait for the log.
-    void lose(const std::string &why) {
-        note_loss(why);
-        if (is_of_this_process())
+    void lose(const std::string &reason) {
+        signal_loss(reason);
+        if (is_in_this_process())
             claim.log->write();
     }
     // Only the record of a run and the release can find a loss after the end of the work.
-    void note_late_loss(const std::string &why) {
+    void record_late_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (loss_.empty() && !is_handed_over_)
-            mark_lost(why);
+            mark_lost(reason);
     }
 
     bool has_loss() {
@@ -1379,23 +1381,23 @@ public:
         return !loss_.empty();
     }
 
-    void note_renewal(Instant sent) {
+    void on_renewed(Instant sent) {
         is_lost(); // a loss is final, also if no call has noticed it yet
         const std::lock_guard guard(mutex_);
         counted_from_ = sent;
-        trouble_.clear();
-        if (loss_.empty() && !is_handed_over_ && !is_released)
+        renewal_error_.clear();
+        if (loss_.empty() && !is_handed_over_ && !is_release_called)
             events_.emit("renewal", claim, sent);
     }
 
     // Ends the renewals without a loss. Returns false if the lease was lost before.
-    bool note_hand_over(Instant sent) {
+    bool on_handed_over(Instant sent) {
         const std::lock_guard guard(mutex_);
         if (!loss_.empty())
             return false;
         is_handed_over_ = true;
         has_ended_ = true;
-        is_over = true;
+        is_gone = true;
         changed_.notify_all();
         events_.emit("release", claim, sent);
         return true;
@@ -1403,28 +1405,28 @@ public:
 
     // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
     // that call tells whether this is a loss.
-    void note_refusal(const std::string &role) {
+    void on_refused(const std::string &role) {
         if (is_handing_over)
             return;
-        note_loss("the server says that it is over" + claim.about_role(role));
+        signal_loss("the server says that it is over" + claim.role_hint(role));
         if (claim.is_single && has_loss())
-            is_over = true;
+            is_gone = true;
     }
 
-    void note_trouble(const std::string &why) {
+    void set_renewal_error(const std::string &reason) {
         const std::lock_guard guard(mutex_);
-        trouble_ = why;
+        renewal_error_ = reason;
     }
 
     // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
-    bool end_work() {
+    bool begin_release() {
         is_lost();
         std::vector<std::function<void()>> unused;
         std::unique_lock lock(mutex_);
         has_ended_ = true;
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
-        while (listening_.size() > own || (submitted_ > 0 && events_.workers->staff()))
+        while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
             changed_.wait_for(lock, 100ms);
         unused.swap(listeners_);
         submitted_ = 0;
@@ -1432,11 +1434,11 @@ public:
     }
 
 private:
-    void mark_lost(const std::string &why) {
-        loss_ = "lost " + claim.title + ": " + why;
+    void mark_lost(const std::string &reason) {
+        loss_ = "lost " + claim.title + ": " + reason;
         changed_.notify_all();
         start_listeners();
-        events_.note(claim.log, "loss", loss_);
+        events_.warn(claim.log, "loss", loss_);
         events_.emit("loss", claim, counted_from_);
     }
 
@@ -1452,11 +1454,11 @@ private:
         std::function<void()> call = std::move(listeners_.back());
         listeners_.pop_back();
         submitted_--;
-        const auto place = listening_.insert(std::this_thread::get_id()).first;
+        const auto position = listening_.insert(std::this_thread::get_id()).first;
         lock.unlock();
         std::exchange(call, nullptr)();
         lock.lock();
-        listening_.erase(place);
+        listening_.erase(position);
         changed_.notify_all();
     }
 
@@ -1466,9 +1468,9 @@ private:
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
-    std::string trouble_;    // why the last renewal failed
-    std::string loss_;       // empty: not lost
-    bool has_ended_ = false; // the work has ended, or has handed the lease over
+    std::string renewal_error_; // why the last renewal failed
+    std::string loss_;          // empty: not lost
+    bool has_ended_ = false;    // the work has ended, or has handed the lease over
     bool is_handed_over_ = false;
     std::vector<std::function<void()>> listeners_;
     std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
@@ -1492,7 +1494,7 @@ public:
             const std::lock_guard guard(mutex_);
             tenures_.insert(tenure);
         }
-        timer_.plan(tenure->deadline());
+        timer_.schedule(tenure->deadline());
     }
     void remove(const std::shared_ptr<Tenure> &tenure) {
         const std::lock_guard guard(mutex_);
@@ -1502,10 +1504,10 @@ public:
         const std::lock_guard guard(mutex_);
         return {tenures_.begin(), tenures_.end()};
     }
-    void wake() { timer_.plan(now()); }
+    void wake() { timer_.schedule(now()); }
 
 private:
-    Instant look() {
+    Instant check_deadlines() {
         Instant next = never;
         for (const auto &tenure : tenures())
             if (!tenure->is_lost())
@@ -1515,7 +1517,7 @@ private:
 
     std::mutex mutex_;
     std::set<std::shared_ptr<Tenure>> tenures_;
-    Timer timer_{[this] { return look(); }};
+    Timer timer_{[this] { return check_deadlines(); }};
 };
 
 } // namespace pg_lease::detail
@@ -1533,48 +1535,48 @@ public:
     explicit Queue(int size = 1) : size_(size) {}
 
     // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
-    void resize(int least, int change) {
+    void resize(int minimum, int change) {
         const std::lock_guard guard(mutex_);
-        size_ = std::max(least, admitted_ + change);
+        size_ = std::max(minimum, admitted_ + change);
         admit();
     }
     // Gives up the places that are free, but not below `least`.
-    void shrink(int least) {
+    void shrink(int minimum) {
         const std::lock_guard guard(mutex_);
-        size_ = std::max(least, std::min(size_, admitted_));
+        size_ = std::max(minimum, std::min(size_, admitted_));
     }
 
     // A place in the queue, and later the admission
-    class Turn : NonCopyable {
+    class Slot : NonCopyable {
     public:
-        explicit Turn(Queue &queue) : queue_(queue) {
+        explicit Slot(Queue &queue) : queue_(queue) {
             const std::lock_guard guard(queue_.mutex_);
-            place_ = queue_.waiting_.insert(queue_.waiting_.end(), this);
+            position_ = queue_.waiting_.insert(queue_.waiting_.end(), this);
             queue_.admit();
         }
-        ~Turn() {
+        ~Slot() {
             const std::lock_guard guard(queue_.mutex_);
-            if (has_come_)
+            if (is_admitted_)
                 queue_.admitted_--;
             else
-                queue_.waiting_.erase(place_);
+                queue_.waiting_.erase(position_);
             queue_.admit();
         }
 
-        bool has_come() const { return has_come_; }
-        bool has_last_place() const { return has_come_ && is_last_; }
-        bool comes(Instant until, const Signal *interrupt) {
+        bool is_admitted() const { return is_admitted_; }
+        bool is_last() const { return is_admitted_ && is_last_; }
+        bool wait(Instant until, const Signal *interrupt) {
             std::unique_lock lock(queue_.mutex_);
-            return await(changed_, lock, until, interrupt, [this] { return has_come(); });
+            return await(changed_, lock, until, interrupt, [this] { return is_admitted(); });
         }
 
     private:
         friend class Queue;
         Queue &queue_;
-        std::list<Turn *>::iterator place_;
+        std::list<Slot *>::iterator position_;
         std::condition_variable changed_;
         bool is_last_ = false;
-        std::atomic<bool> has_come_{false};
+        std::atomic<bool> is_admitted_{false};
     };
 
 private:
@@ -1582,7 +1584,7 @@ private:
         for (; admitted_ < size_ && !waiting_.empty(); waiting_.pop_front()) {
             admitted_++;
             waiting_.front()->is_last_ = admitted_ == size_;
-            waiting_.front()->has_come_ = true;
+            waiting_.front()->is_admitted_ = true;
             waiting_.front()->changed_.notify_one();
         }
     }
@@ -1590,7 +1592,7 @@ private:
     std::mutex mutex_;
     int size_;
     int admitted_ = 0;
-    std::list<Turn *> waiting_;
+    std::list<Slot *> waiting_;
 };
 
 } // namespace pg_lease::detail
@@ -1605,11 +1607,11 @@ private:
 
 namespace pg_lease::detail {
 
-inline std::atomic<int> cancels_under_way{0};
+inline std::atomic<int> pending_cancels{0};
 inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
 
 inline void finish_canceling() {
-    for (const Instant until = now() + exit_timeout; cancels_under_way > 0 && now() < until;)
+    for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
         std::this_thread::sleep_for(1ms);
 }
 
@@ -1620,20 +1622,20 @@ inline void finish_canceling_at_exit() {
 }
 
 // The statement's answer comes all the same. `kept` is not closed before the request has ended.
-inline void cancel_apart(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
+inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
     const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
     if (canceling_process.exchange(getpid()) != getpid() &&
         std::atexit(finish_canceling_at_exit) != 0)
         canceling_process = 0;
-    cancels_under_way++;
-    const bool is_started = run_apart([ticket, kept = std::move(kept)]() mutable {
+    pending_cancels++;
+    const bool is_started = run_detached([ticket, kept = std::move(kept)]() mutable {
         char error[256];
         PQcancel(ticket.get(), error, sizeof error);
         kept.reset();
-        cancels_under_way--;
+        pending_cancels--;
     });
     if (!is_started)
-        cancels_under_way--;
+        pending_cancels--;
 }
 
 } // namespace pg_lease::detail
@@ -1650,56 +1652,57 @@ using Connection = std::shared_ptr<PGconn>;
 
 class Source : public std::enable_shared_from_this<Source> {
 public:
-    Source(std::string settings, std::function<PGconn *()> connect)
-        : settings_(std::move(settings)), connect_(std::move(connect)) {}
+    Source(std::string settings, std::function<PGconn *()> connect_with_settings)
+        : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
 
-    struct Dialed {
+    struct Result {
         Connection connection; // or the failure
-        Answer failure;
+        Response failure;
     };
 
     // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
     // server may be silent, too.
-    Dialed dial(std::chrono::seconds timeout, std::chrono::seconds least, Instant until,
-                const Signal *interrupt) {
+    Result connect(std::chrono::seconds timeout, std::chrono::seconds min_timeout, Instant until,
+                   const Signal *interrupt) {
         if (connect_) // it may lack a time limit, and may try several hosts
-            until = std::min(until, now() + std::max(3 * timeout, least));
-        timeout = std::max(timeout, least);
-        const auto dialing = std::make_shared<Dialing>();
-        const bool is_started = run_apart([dialing, self = shared_from_this(), timeout] {
-            Dialed dialed = self->reach(timeout);
-            const std::lock_guard guard(dialing->mutex);
-            dialing->dialed = std::move(dialed);
-            dialing->changed.notify_one();
+            until = std::min(until, now() + std::max(3 * timeout, min_timeout));
+        timeout = std::max(timeout, min_timeout);
+        const auto attempt = std::make_shared<Attempt>();
+        const bool is_started = run_detached([attempt, self = shared_from_this(), timeout] {
+            Result result = self->connect_blocking(timeout);
+            const std::lock_guard guard(attempt->mutex);
+            attempt->result = std::move(result);
+            attempt->changed.notify_one();
         });
         if (!is_started)
             return {nullptr, unsent("no thread could be started to connect")};
-        std::unique_lock lock(dialing->mutex);
-        if (!await(dialing->changed, lock, until, interrupt, [&] { return dialing->dialed; }))
+        std::unique_lock lock(attempt->mutex);
+        if (!await(attempt->changed, lock, until, interrupt, [&] { return attempt->result; }))
             return {nullptr, unsent("could not connect in time")};
-        return std::move(*dialing->dialed);
+        return std::move(*attempt->result);
     }
 
 private:
-    struct Dialing {
+    struct Attempt {
         std::mutex mutex;
         std::condition_variable changed;
-        std::optional<Dialed> dialed;
+        std::optional<Result> result;
     };
 
-    Dialed reach(std::chrono::seconds timeout) {
+    Result connect_blocking(std::chrono::seconds timeout) {
         try {
             const Instant began = now();
-            const Connection made(connect_ ? connect_() : connect(timeout), PQfinish);
-            if (PQstatus(made.get()) == CONNECTION_OK) {
-                was_reached_ = true;
-                return {made, {}};
+            const Connection connection(connect_ ? connect_() : connect_with_settings(timeout),
+                                        PQfinish);
+            if (PQstatus(connection.get()) == CONNECTION_OK) {
+                has_connected_ = true;
+                return {connection, {}};
             }
-            Answer failure = unsent(one_line(PQerrorMessage(made.get())));
+            Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!was_reached_ && now() - began < 1s) // a server that refuses answers at once
-                failure.sqlstate = wrong_login(made.get());
+            if (!has_connected_ && now() - began < 1s) // a server that refuses answers at once
+                failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {
             return {nullptr, unsent(error.what())};
@@ -1707,7 +1710,7 @@ private:
     }
 
     // Of two values for a keyword libpq takes the last one, so the connection string wins.
-    PGconn *connect(std::chrono::seconds timeout) const {
+    PGconn *connect_with_settings(std::chrono::seconds timeout) const {
         // The message of libpq would quote the string, which can have a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
         if (parsed == nullptr && settings_.find("://") != std::string::npos)
@@ -1721,7 +1724,7 @@ private:
             {"keepalives_interval", "10"},
             {"keepalives_count", "3"},
             {"tcp_user_timeout", "60000"}};
-        const std::set<std::string> given = keywords_of_user();
+        const std::set<std::string> given = given_keywords();
         std::vector<const char *> keywords;
         std::vector<const char *> values;
         for (const auto &[keyword, value] : defaults) {
@@ -1735,7 +1738,7 @@ private:
 
     // libpq reads the service of a connection string only when it connects. The invalid sslmode
     // ends that before it uses the network.
-    std::set<std::string> keywords_of_user() const {
+    std::set<std::string> given_keywords() const {
         const char *const keywords[] = {"dbname", "sslmode", nullptr};
         const char *const values[] = {settings_.c_str(), "invalid", nullptr};
         const Connection refused(PQconnectStartParams(keywords, values, 1), PQfinish);
@@ -1749,21 +1752,21 @@ private:
 
     // Returns the SQLSTATE if the role, its password or the database is wrong. Connects once more,
     // because libpq tells an SQLSTATE only in messages of this verbosity.
-    static std::string wrong_login(PGconn *connection) {
+    static std::string rejection_sqlstate(PGconn *connection) {
         PQsetErrorVerbosity(connection, PQERRORS_SQLSTATE);
         PQreset(connection);
         if (PQconnectionNeedsPassword(connection) != 0)
             return "28P01";
-        const std::string why = one_line(PQerrorMessage(connection));
+        const std::string reason = one_line(PQerrorMessage(connection));
         for (const char *const sqlstate : {"28P01", "28000", "3D000"})
-            if (why.size() >= 5 && why.compare(why.size() - 5, 5, sqlstate) == 0)
+            if (reason.size() >= 5 && reason.compare(reason.size() - 5, 5, sqlstate) == 0)
                 return sqlstate;
         return "";
     }
 
     const std::string settings_;
     const std::function<PGconn *()> connect_; // replaces the settings
-    std::atomic<bool> was_reached_{false};
+    std::atomic<bool> has_connected_{false};
 };
 
 } // namespace pg_lease::detail
@@ -1775,7 +1778,7 @@ private:
 namespace pg_lease::detail {
 
 // What a caller needs a session for, and how long it waits for one.
-struct Demand {
+struct Request {
     enum class Use {
         call,
         holder, // a call about a held lease: without another session, it gets that of the renewer
@@ -1783,23 +1786,23 @@ struct Demand {
         renewal,
     };
 
-    Demand(const Times &times, Instant its_until, const Signal *its_interrupt = nullptr)
-        : patience(times.attempt_timeout()),
-          host_timeout(renewal_connect_timeout(times.renewal_timeout())), until(its_until),
+    Request(const Timeouts &timeouts, Instant its_until, const Signal *its_interrupt = nullptr)
+        : timeout{timeouts.attempt_timeout()},
+          host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())), until(its_until),
           interrupt(its_interrupt) {}
 
     // For a call that holds nothing yet, and so has no ttl to keep
-    void allow_slow_login() {
-        login_time = connect_timeout;
-        turn_until = std::min(until, now() + login_time);
+    void allow_slow_connect() {
+        min_timeout = connect_timeout;
+        slot_until = std::min(until, now() + min_timeout);
     }
 
     Use use = Use::call;
-    Duration patience; // for an answer
+    Duration timeout; // for an answer
     std::chrono::seconds host_timeout;
-    std::chrono::seconds login_time = 0s; // at least, also for the first answer of a pooler
+    std::chrono::seconds min_timeout = 0s; // at least, also for the first answer of a pooler
     Instant until;
-    Instant turn_until = std::min(until, now() + patience); // behind other calls
+    Instant slot_until = std::min(until, now() + timeout); // behind other calls
     const Signal *interrupt;
 };
 
@@ -1823,20 +1826,20 @@ public:
         return poll(&fd, 1, 0) == 0;
     }
 
-    Answer open(Source &source, const Demand &demand) {
-        Source::Dialed dialed =
-            source.dial(demand.host_timeout, demand.login_time, demand.until, demand.interrupt);
-        connection_ = std::move(dialed.connection);
+    Response open(Source &source, const Request &request) {
+        Source::Result result = source.connect(request.host_timeout, request.min_timeout,
+                                               request.until, request.interrupt);
+        connection_ = std::move(result.connection);
         if (!is_open())
-            return dialed.failure;
+            return result.failure;
         PQsetnonblocking(connection_.get(), 1);
         // The library reads from the answers what the server's warnings say.
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
-        const Duration patience = std::max<Duration>(demand.patience, demand.login_time);
-        const Answer found =
-            ask(find_server, {}, std::min(demand.until, now() + patience), demand.interrupt);
-        if (!found.is_result())
+        const Duration timeout = std::max<Duration>(request.timeout, request.min_timeout);
+        const Response found =
+            query(find_server, {}, std::min(request.until, now() + timeout), request.interrupt);
+        if (!found.is_ok())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())
             return unsent("the database has no leases: run CREATE EXTENSION lease, or the script"
@@ -1849,33 +1852,33 @@ public:
     }
 
     // Sends a statement and waits for the answer. Repeats it after a serialization failure.
-    Answer ask(const std::string &sql, const Values &values, Instant until,
-               const Signal *interrupt = nullptr) {
+    Response query(const std::string &sql, const Values &values, Instant until,
+                   const Signal *interrupt = nullptr) {
         for (;;) {
-            Answer answer = ask_once(sql, values, until, interrupt);
-            if (answer.sqlstate != "40001" || time_left(until, interrupt) <= 0s)
-                return answer;
+            Response response = query_once(sql, values, until, interrupt);
+            if (response.sqlstate != "40001" || time_left(until, interrupt) <= 0s)
+                return response;
         }
     }
 
     // Closes the connection if the answer is late, or if a new connection may do better: it can
     // reach another server, find the functions elsewhere, or have a role that was not dropped. An
     // interruption leaves it busy.
-    Answer ask_once(const std::string &sql, const Values &values, Instant until,
-                    const Signal *interrupt) {
-        Answer answer = may_prepare_ && is_worth_preparing(sql)
-                            ? send_frequent(sql, values, until, interrupt)
-                            : send(sql, values, until, interrupt);
-        answer.server = server;
-        const bool is_interrupted = interrupt != nullptr && interrupt->is_given() && is_busy();
-        if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
-            answer.has_sqlstate({"25006", "42883", "42704", "3F000"}))
+    Response query_once(const std::string &sql, const Values &values, Instant until,
+                        const Signal *interrupt) {
+        Response response = may_prepare_ && is_worth_preparing(sql)
+                                ? send_frequent(sql, values, until, interrupt)
+                                : send(sql, values, until, interrupt);
+        response.server = server;
+        const bool is_interrupted = interrupt != nullptr && interrupt->is_set() && is_busy();
+        if ((response.kind == Response::Kind::none && !is_interrupted) ||
+            response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
-        return answer;
+        return response;
     }
 
     // Waits on for the answer to an interrupted statement.
-    Answer resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
+    Response resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
 
     // Cancels an interrupted statement, and waits for its end. A cancel request can overtake its
     // statement, so it is repeated. It can also hit a later one, so the connection is closed.
@@ -1883,7 +1886,7 @@ public:
         if (!is_busy())
             return;
         for (int i = 0; i < cancel_requests && is_busy(); i++) {
-            cancel_apart(connection_.get());
+            cancel_async(connection_.get());
             resume(now() + cancel_timeout / cancel_requests);
         }
         const bool is_server_responsive = !is_busy();
@@ -1901,30 +1904,31 @@ private:
         std::string prepared_name; // empty: not prepared
     };
 
-    Answer send(const std::string &sql, const Values &values, Instant until,
-                const Signal *interrupt) const {
-        return request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+    Response send(const std::string &sql, const Values &values, Instant until,
+                  const Signal *interrupt) const {
+        return send_query(connection_.get(), qualified(sql, server->schema), values, until,
+                          interrupt);
     }
 
     // Prepares the statement only after an answer, so that no trouble with that can fail a call.
-    Answer send_frequent(const std::string &sql, const Values &values, Instant until,
-                         const Signal *interrupt) {
+    Response send_frequent(const std::string &sql, const Values &values, Instant until,
+                           const Signal *interrupt) {
         auto &[uses, name] = frequent_[sql];
         if (name.empty()) {
-            Answer answer = send(sql, values, until, interrupt);
-            if (answer.is_result() && ++uses == uses_before_preparing)
+            Response response = send(sql, values, until, interrupt);
+            if (response.is_ok() && ++uses == uses_before_preparing)
                 name = prepare(qualified(sql, server->schema), until, interrupt);
-            return answer;
+            return response;
         }
-        Answer answer = send_prepared(name, values, until, interrupt);
-        if (answer.sqlstate != "26000")
-            return answer;
+        Response response = send_prepared(name, values, until, interrupt);
+        if (response.sqlstate != "26000")
+            return response;
         may_prepare_ = false; // a proxy has discarded the statement
         return send(sql, values, until, interrupt);
     }
 
-    Answer send_prepared(const std::string &name, const Values &values, Instant until,
-                         const Signal *interrupt) const {
+    Response send_prepared(const std::string &name, const Values &values, Instant until,
+                           const Signal *interrupt) const {
         return round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendQueryPrepared(connection_.get(), name.c_str(),
                                        static_cast<int>(values.size()), pointers(values).data(),
@@ -1936,19 +1940,19 @@ private:
     // means the same to all clients, in case a proxy lets them share a session.
     std::string prepare(const std::string &text, Instant until, const Signal *interrupt) {
         const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
-        const Answer answer = round_trip(connection_.get(), until, interrupt, [&] {
+        const Response response = round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
         });
-        if (answer.kind == Answer::Kind::none)
+        if (response.kind == Response::Kind::none)
             close();
-        may_prepare_ = answer.is_result();
-        return answer.is_result() ? name : "";
+        may_prepare_ = response.is_ok();
+        return response.is_ok() ? name : "";
     }
 
     void close() {
-        const Uninterrupted for_the_destructor;
+        const Uninterrupted no_cancel;
         if (is_busy())
-            cancel_apart(connection_.get(), connection_);
+            cancel_async(connection_.get(), connection_);
         connection_.reset();
     }
 
@@ -1968,41 +1972,43 @@ namespace pg_lease::detail {
 
 class Connections {
 public:
-    using Talk = std::function<Answer(Session &)>;
+    using Operation = std::function<Response(Session &)>;
 
     Connections(std::shared_ptr<Source> source, int limit)
         : source_(std::move(source)), calls_(limit) {}
 
     // Lends a session to `talk`, and connects if necessary. A call first waits for its turn.
-    Answer with(const Demand &demand, const Talk &talk) {
-        std::optional<Queue::Turn> turn;
-        if (demand.use == Use::renewal) // if a holder keeps its session for longer, it connects
-            turn.emplace(renewals_).comes(now() + demand.patience / 2, demand.interrupt);
-        else if (demand.use != Use::wait &&
-                 (time_left(demand.until, demand.interrupt) <= 0s ||
-                  !turn.emplace(calls_).comes(demand.turn_until, demand.interrupt)))
-            return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
-        Loan loan(*this, demand.use);
-        if (loan.session)
-            return talk(*loan.session);
-        if (demand.use == Use::holder && now() < logins_fail_until_.load())
-            if (auto answer = with_renewer(demand, talk))
-                return std::move(*answer);
+    Response with_session(const Request &request, const Operation &operation) {
+        std::optional<Queue::Slot> slot;
+        if (request.use == Use::renewal) // if a holder keeps its session for longer, it connects
+            slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
+        else if (request.use != Use::wait &&
+                 (time_left(request.until, request.interrupt) <= 0s ||
+                  !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
+            return {Response::Kind::no_slot, "", "no connection became free in time", ""};
+        Checkout checkout(*this, request.use);
+        if (checkout.session)
+            return operation(*checkout.session);
+        if (request.use == Use::holder && now() < connect_fails_until_.load())
+            if (auto response = with_renewal_session(request, operation))
+                return std::move(*response);
         auto fresh = std::make_unique<Session>();
-        if (Answer failure = fresh->open(*source_, demand); !failure.is_result()) {
-            logins_fail_until_ = now() + connect_failure_window;
-            return demand.use == Use::holder ? with_renewer(demand, talk).value_or(failure)
-                                             : failure;
+        if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
+            connect_fails_until_ = now() + connect_failure_window;
+            return request.use == Use::holder
+                       ? with_renewal_session(request, operation).value_or(failure)
+                       : failure;
         }
-        logins_fail_until_ = 0s;
-        loan.session = std::move(fresh);
-        return talk(*loan.session);
+        connect_fails_until_ = 0s;
+        checkout.session = std::move(fresh);
+        return operation(*checkout.session);
     }
 
     // Sends one statement. `until` includes the wait for a session.
-    Answer ask(const std::string &sql, const Values &values, const Times &times, Instant until) {
-        return with(Demand(times, until),
-                    [&](Session &session) { return session.ask(sql, values, until); });
+    Response query(const std::string &sql, const Values &values, const Timeouts &timeouts,
+                   Instant until) {
+        return with_session(Request(timeouts, until),
+                            [&](Session &session) { return session.query(sql, values, until); });
     }
 
     void count_tenures(int change) {
@@ -2013,20 +2019,20 @@ public:
     // From now on keeps only the connection for renewals, and only while a lease is held.
     void close() {
         const std::lock_guard guard(mutex_);
-        idle_time_ = 0s;
+        idle_timeout_ = 0s;
         trim();
-        timer_.plan(now());
+        timer_.schedule(now());
     }
 
 private:
-    using Use = Demand::Use;
+    using Use = Request::Use;
 
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
-    struct Loan : NonCopyable {
-        Loan(Connections &its_owner, Use its_use)
+    struct Checkout : NonCopyable {
+        Checkout(Connections &its_owner, Use its_use)
             : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
-        ~Loan() {
-            const Finally without_exceptions([this] { owner.give_back(use, std::move(session)); });
+        ~Checkout() {
+            const Finally without_exceptions([this] { owner.check_in(use, std::move(session)); });
         }
 
         Connections &owner;
@@ -2035,16 +2041,17 @@ private:
     };
 
     // Lends the session of the renewer. Returns nothing if that has none.
-    std::optional<Answer> with_renewer(const Demand &demand, const Talk &talk) {
-        Queue::Turn turn(renewals_);
-        if (!turn.comes(std::min(demand.until, now() + slot_timeout), demand.interrupt) ||
-            now() >= demand.until)
+    std::optional<Response> with_renewal_session(const Request &request,
+                                                 const Operation &operation) {
+        Queue::Slot slot(renewals_);
+        if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
+            now() >= request.until)
             return std::nullopt;
-        const Loan loan(*this, Use::renewal);
-        if (!loan.session)
+        const Checkout checkout(*this, Use::renewal);
+        if (!checkout.session)
             return std::nullopt;
-        loan.session->is_for_renewals = true;
-        return talk(*loan.session);
+        checkout.session->is_for_renewals = true;
+        return operation(*checkout.session);
     }
 
     std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
@@ -2052,7 +2059,7 @@ private:
     // Closes the connections that have been idle for long. Returns when to look again.
     Instant trim() {
         for (; idle_.size() > reserved(); idle_.pop_front())
-            if (const Instant end = idle_.front()->idle_since + idle_time_; now() < end)
+            if (const Instant end = idle_.front()->idle_since + idle_timeout_; now() < end)
                 return end;
         if (idle_.empty())
             return never;
@@ -2078,7 +2085,7 @@ private:
         return nullptr;
     }
 
-    void give_back(Use use, std::unique_ptr<Session> session) {
+    void check_in(Use use, std::unique_ptr<Session> session) {
         const std::lock_guard guard(mutex_);
         if (use == Use::renewal)
             renewing_--;
@@ -2093,16 +2100,16 @@ private:
         session->idle_since = now();
         session->is_for_renewals = false;
         idle_.push_back(std::move(session));
-        timer_.plan(trim());
+        timer_.schedule(trim());
     }
 
     const std::shared_ptr<Source> source_;
     Queue calls_;
     Queue renewals_{1}; // the renewer, and the holders that need its session
-    std::atomic<Instant> logins_fail_until_{0s};
+    std::atomic<Instant> connect_fails_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // the oldest first
-    Duration idle_time_ = idle_timeout;
+    Duration idle_timeout_ = idle_timeout;
     int tenures_ = 0;
     int renewing_ = 0;
     Timer timer_{[this] {
@@ -2122,46 +2129,46 @@ namespace pg_lease::detail {
 
 class Batches {
 public:
-    enum class Kind { take, release };
+    enum class Kind { attempt, release };
 
-    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
+    static constexpr std::size_t max_size = 64; // a transaction's usual share of the lock table
 
     explicit Batches(Connections &connections) : connections_(connections) {}
 
     // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
     // Repeat a call that is in doubt without this class: the batch may fail again.
-    Answer ask(Kind kind, const Claim &claim, const Demand &demand,
-               const Connections::Talk &alone) {
-        if (claim.is_single && now() >= singly_until_.load()) {
-            const Uninterrupted others_need_their_answers;
-            if (auto answer = take_part(call_for(kind, claim, demand), demand, alone))
-                return std::move(*answer);
+    Response submit(Kind kind, const Claim &claim, const Request &request,
+                    const Connections::Operation &alone) {
+        if (claim.is_single && now() >= unbatched_until_.load()) {
+            const Uninterrupted no_cancel;
+            if (auto response = join(call_for(kind, claim, request), request, alone))
+                return std::move(*response);
         }
-        return connections_.with(demand, alone);
+        return connections_.with_session(request, alone);
     }
 
     // Sends releases of single leases as a batch of their own, and returns their answers in order.
     // A lease that a transaction uses gets 55P03. Returns none if each release has to ask alone.
-    std::vector<Answer> release_each(const std::vector<const Claim *> &claims,
-                                     const Demand &demand) {
-        if (claims.size() < 2 || now() < singly_until_.load())
+    std::vector<Response> release_each(const std::vector<const Claim *> &claims,
+                                       const Request &request) {
+        if (claims.size() < 2 || now() < unbatched_until_.load())
             return {};
         Batch batch;
         for (const Claim *const claim : claims)
-            batch.calls.push_back(call_for(Kind::release, *claim, demand));
+            batch.calls.push_back(call_for(Kind::release, *claim, request));
         batch.sender = &batch.calls.front();
         bool is_refused = false;
-        const Answer failure = connections_.with(demand, [&](Session &session) {
-            is_refused = !ask_for_all(session, batch, demand);
-            return Answer();
+        const Response failure = connections_.with_session(request, [&](Session &session) {
+            is_refused = !send_batch(session, batch, request);
+            return Response();
         });
         if (is_refused)
             return {};
-        const Answer unanswered = failure.is_result() ? locked("a transaction uses it") : failure;
-        std::vector<Answer> answers;
+        const Response otherwise = failure.is_ok() ? locked("a transaction uses it") : failure;
+        std::vector<Response> responses;
         for (const Call &call : batch.calls)
-            answers.push_back(call.answer.value_or(unanswered));
-        return answers;
+            responses.push_back(call.response.value_or(otherwise));
+        return responses;
     }
 
 private:
@@ -2169,18 +2176,18 @@ private:
         Kind kind;
         std::string name;
         std::string owner;
-        std::optional<std::string> time; // ttl or keep
+        std::optional<std::string> duration; // ttl or keep
         Instant until; // never for a try, which has the time limit and interruption of its sender
-        std::optional<Answer> answer = std::nullopt; // nothing: ask alone
+        std::optional<Response> response = std::nullopt; // nothing: ask alone
 
         // Without the margin, each release would take the batch from the one before.
         bool outlasts(const Call &other) const { return until - 100ms > other.until; }
     };
 
-    static Call call_for(Kind kind, const Claim &claim, const Demand &demand) {
-        if (kind == Kind::take)
-            return {kind, claim.name, claim.owner, interval(claim.times.ttl), never};
-        return {kind, claim.name, claim.owner, claim.keep_text(), demand.until};
+    static Call call_for(Kind kind, const Claim &claim, const Request &request) {
+        if (kind == Kind::attempt)
+            return {kind, claim.name, claim.owner, interval(claim.timeouts.ttl), never};
+        return {kind, claim.name, claim.owner, claim.keep_text(), request.until};
     }
 
     enum class State { gathering, connecting, sent, done };
@@ -2188,56 +2195,56 @@ private:
         State state = State::gathering;
         std::list<Call> calls;
         const Call *sender = nullptr;
-        std::shared_ptr<Batch> before;
+        std::shared_ptr<Batch> previous;
         int callers = 0; // that have not left
         std::condition_variable is_done;
-        std::condition_variable is_left;
+        std::condition_variable all_left;
 
-        bool is_full() const { return calls.size() == largest; }
+        bool is_full() const { return calls.size() == max_size; }
 
         // The sender can change only while the batch gathers.
-        bool has_room_for(const Call &call) const {
+        bool accepts(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
                 return false;
             return state < State::sent && !is_full();
         }
     };
 
-    std::optional<Answer> take_part(Call wanted, const Demand &demand,
-                                    const Connections::Talk &alone) {
+    std::optional<Response> join(Call new_call, const Request &request,
+                                 const Connections::Operation &alone) {
         std::unique_lock lock(mutex_);
-        const std::shared_ptr<Batch> batch = open_batch(wanted, demand.patience);
-        const auto call = batch->calls.insert(batch->calls.end(), std::move(wanted));
+        const std::shared_ptr<Batch> batch = open_batch(new_call, request.timeout);
+        const auto call = batch->calls.insert(batch->calls.end(), std::move(new_call));
         batch->callers++;
-        const Finally leaving([&] { leave(*batch, demand.patience, lock); });
+        const Finally leaving([&] { leave(*batch, request.timeout, lock); });
         if (batch->sender == nullptr || call->outlasts(*batch->sender))
             batch->sender = &*call;
-        if (batch->before && batch->sender == &*call)
+        if (batch->previous && batch->sender == &*call)
             gather(*batch, lock);
-        else if (batch->before && batch->is_full())
-            batch->before->is_left.notify_all(); // wakes the sender
+        else if (batch->previous && batch->is_full())
+            batch->previous->all_left.notify_all(); // wakes the sender
         if (batch->sender != &*call)
-            return follow(*batch, call, demand, lock);
+            return follow(*batch, call, request, lock);
 
-        batch->before.reset();
+        batch->previous.reset();
         batch->state = State::connecting;
         lock.unlock();
-        const Finally answered([&] {
+        const Finally wake_callers([&] {
             lock.lock();
             batch->state = State::done;
             lock.unlock(); // or each caller would wake twice
             batch->is_done.notify_all();
             lock.lock();
         });
-        send(*batch, *call, demand, alone);
-        return std::move(call->answer);
+        send(*batch, *call, request, alone);
+        return std::move(call->response);
     }
 
-    std::shared_ptr<Batch> open_batch(const Call &call, Duration patience) {
-        std::shared_ptr<Batch> &latest = latest_[patience];
-        if (!latest || !latest->has_room_for(call)) {
-            const auto before = std::exchange(latest, std::make_shared<Batch>());
-            latest->before = before;
+    std::shared_ptr<Batch> open_batch(const Call &call, Duration timeout) {
+        std::shared_ptr<Batch> &latest = latest_[timeout];
+        if (!latest || !latest->accepts(call)) {
+            const auto previous = std::exchange(latest, std::make_shared<Batch>());
+            latest->previous = previous;
         }
         return latest;
     }
@@ -2246,9 +2253,9 @@ private:
     // unless this batch is full. The last one may have lost its processor to the thread that it
     // has woken.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
-        const std::shared_ptr<Batch> before = batch.before; // a later sender resets that member
-        await(before->is_left, lock, now() + gather_timeout, nullptr,
-              [&] { return before->callers == 0 || batch.is_full(); });
+        const std::shared_ptr<Batch> previous = batch.previous; // a later sender resets that member
+        await(previous->all_left, lock, now() + gather_timeout, nullptr,
+              [&] { return previous->callers == 0 || batch.is_full(); });
         if (batch.is_full())
             return;
         lock.unlock();
@@ -2256,109 +2263,111 @@ private:
         lock.lock();
     }
 
-    void leave(Batch &batch, Duration patience, std::unique_lock<std::mutex> &lock) {
+    void leave(Batch &batch, Duration timeout, std::unique_lock<std::mutex> &lock) {
         if (--batch.callers > 0)
             return;
-        if (const auto latest = latest_.find(patience);
+        if (const auto latest = latest_.find(timeout);
             latest != latest_.end() && latest->second.get() == &batch)
             latest_.erase(latest);
         lock.unlock();
-        batch.is_left.notify_all();
+        batch.all_left.notify_all();
     }
 
-    static std::optional<Answer> follow(Batch &batch, std::list<Call>::iterator call,
-                                        const Demand &demand, std::unique_lock<std::mutex> &lock) {
+    static std::optional<Response> follow(Batch &batch, std::list<Call>::iterator call,
+                                          const Request &request,
+                                          std::unique_lock<std::mutex> &lock) {
         const auto is_done = [&] { return batch.state == State::done; };
-        await(batch.is_done, lock, demand.turn_until, demand.interrupt, is_done);
+        await(batch.is_done, lock, request.slot_until, request.interrupt, is_done);
         if (batch.state < State::sent) {
             batch.calls.erase(call);
             return std::nullopt;
         }
         if (!await(batch.is_done, lock, call->until, nullptr, is_done))
-            return no_answer("the server did not answer in time");
-        return std::move(call->answer);
+            return no_response("the server did not answer in time");
+        return std::move(call->response);
     }
 
     // If the sender gets no session, each other call asks for one itself.
-    void send(Batch &batch, Call &own, const Demand &demand, const Connections::Talk &alone) {
-        Answer failure = connections_.with(demand, [&](Session &session) {
+    void send(Batch &batch, Call &own, const Request &request,
+              const Connections::Operation &alone) {
+        Response failure = connections_.with_session(request, [&](Session &session) {
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
             if (batch.calls.size() == 1)
-                own.answer = alone(session);
+                own.response = alone(session);
             else
-                ask_for_all(session, batch, demand);
-            return Answer();
+                send_batch(session, batch, request);
+            return Response();
         });
-        if (!failure.is_result())
-            own.answer = std::move(failure);
+        if (!failure.is_ok())
+            own.response = std::move(failure);
     }
 
     // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
-    bool ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+    bool send_batch(Session &session, Batch &batch, const Request &request) {
         if (!session.server->has_batches) {
-            singly_until_ = now() + old_server_window;
+            unbatched_until_ = now() + old_server_window;
             return false;
         }
         std::vector<Call *> calls;
         Values values;
         add_calls(batch, Kind::release, calls, values);
         const bool has_releases = !calls.empty();
-        add_calls(batch, Kind::take, calls, values);
-        const bool has_tries = batch.sender->kind == Kind::take;
+        add_calls(batch, Kind::attempt, calls, values);
+        const bool has_attempts = batch.sender->kind == Kind::attempt;
         const Instant sent = now();
-        const Instant until = has_tries ? sent + demand.patience : demand.until;
+        const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
-            call->answer = no_answer("the answer was lost"); // stays after an exception
-        Answer answer =
-            session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
+            call->response = no_response("the answer was lost"); // stays after an exception
+        Response response = session.query(batch_statement(has_releases, has_attempts), values,
+                                          until, request.interrupt);
         // a cancel request would cost the releases their answers
-        if (has_tries && session.is_busy())
-            answer = session.resume(std::min(until, now() + cancel_timeout));
+        if (has_attempts && session.is_busy())
+            response = session.resume(std::min(until, now() + cancel_timeout));
         // Behind a pooler, a session can have an older library. A role can lose its rights.
-        if (answer.has_sqlstate({"42883", "42501"}))
-            singly_until_ = now() + old_server_window;
-        const std::vector<std::string> verdicts = elements(answer.value);
+        if (response.has_sqlstate({"42883", "42501"}))
+            unbatched_until_ = now() + old_server_window;
+        const std::vector<std::string> results = elements(response.value);
         for (std::size_t i = 0; i < calls.size(); i++)
-            if (answer.is_in_doubt())
-                calls[i]->answer = no_answer(answer.message);
-            else if (answer.is_result() && verdicts.at(i) != "NULL")
-                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent, session);
+            if (response.is_in_doubt())
+                calls[i]->response = no_response(response.message);
+            else if (response.is_ok() && results.at(i) != "NULL")
+                calls[i]->response = single_response(calls[i]->kind, results[i], sent, session);
             else
-                calls[i]->answer.reset();
-        return answer.is_result() || answer.is_in_doubt();
+                calls[i]->response.reset();
+        return response.is_ok() || response.is_in_doubt();
     }
 
     static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {
         std::string names;
         std::string owners;
-        std::string times;
+        std::string durations;
         for (Call &call : batch.calls)
             if (call.kind == kind) {
                 calls.push_back(&call);
                 add_element(names, call.name);
                 add_element(owners, call.owner);
-                add_element(times, call.time);
+                add_element(durations, call.duration);
             }
         if (names.empty())
             return;
-        for (const std::string *const list : {&names, &owners, &times})
+        for (const std::string *const list : {&names, &owners, &durations})
             values.emplace_back("{" + *list + "}");
     }
 
-    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent,
-                              const Session &session) {
-        Answer answer;
-        answer.server = session.server;
-        answer.sent = sent;
-        if (verdict != "0")
-            answer.value = kind == Kind::take ? verdict : "t";
-        return answer;
+    static Response single_response(Kind kind, const std::string &result, Instant sent,
+                                    const Session &session) {
+        Response response;
+        response.server = session.server;
+        response.sent = sent;
+        if (result != "0")
+            response.value = kind == Kind::attempt ? result : "t";
+        return response;
     }
 
     Connections &connections_;
-    std::atomic<Instant> singly_until_{0s};
+    std::atomic<Instant> unbatched_until_{0s};
     std::mutex mutex_;                                  // also for each batch
     std::map<Duration, std::shared_ptr<Batch>> latest_; // by the patience of its tries
 };
@@ -2383,7 +2392,7 @@ struct Release {
     Instant expiry;
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
-    std::uint64_t taken_by = 0; // the number of a thread
+    std::uint64_t acquired_by = 0; // the number of a thread
     std::optional<FailedRun> failure = std::nullopt;
     bool is_behind_caller = false;       // that transaction was open at the last try
     bool may_be_done = false;            // by a request whose answer was lost
@@ -2402,31 +2411,33 @@ class Releases : NonCopyable {
 public:
     Releases(Connections &connections, Batches &batches, Events &events)
         : connections_(connections), batches_(batches), events_(events) {}
-    ~Releases() { interrupt_.give(); }
+    ~Releases() { interrupt_.set(); }
 
     // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
     // wait for the caller's own fence. Returns the reason if the tenure had ended before.
     std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + fence_timeout);
         for (bool is_first = true;; is_first = false) {
-            const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
-            release.may_be_done = release.may_be_done || answer.is_in_doubt();
-            if (answer.is_result() && !answer.is_true() && !release.may_be_done)
+            const Response response =
+                query(release, Request(release.claim.timeouts, until), is_first);
+            release.may_be_done = release.may_be_done || response.is_in_doubt();
+            if (response.is_ok() && !response.is_true() && !release.may_be_done)
                 return "it was over before the work ended" +
-                       release.claim.about_role(answer.server->role);
-            if (answer.is_result()) {
-                emit(release, answer.sent);
+                       release.claim.role_hint(response.server->role);
+            if (response.is_ok()) {
+                emit(release, response.sent);
                 return std::nullopt;
             }
-            const bool is_fenced = answer.sqlstate == "55P03";
+            const bool is_fenced = response.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
             if (release.is_behind_caller) // which usually commits next
                 release.pause = 10ms;
-            else if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
+            else if (!response.is_permanent() &&
+                     now() + pause < (is_fenced ? fence_until : until)) {
                 std::this_thread::sleep_for(pause);
                 continue;
             }
-            leave_unfinished(std::move(release), answer);
+            leave_unfinished(std::move(release), response);
             return std::nullopt;
         }
     }
@@ -2458,7 +2469,8 @@ public:
     std::optional<std::string> kept_by_fence(std::uint64_t thread) {
         const std::lock_guard guard(mutex_);
         for (const auto &[time, release] : pending_)
-            if (release.taken_by == thread && release.fenced_transaction != 0 && release.is_awaited)
+            if (release.acquired_by == thread && release.fenced_transaction != 0 &&
+                release.is_awaited)
                 return release.claim.title;
         return std::nullopt;
     }
@@ -2467,27 +2479,28 @@ private:
     using Pending = std::multimap<Instant, Release>; // by the time of the next try
 
     // Lets the caller go on: repeats the release in the background, unless its error would recur.
-    void leave_unfinished(Release release, const Answer &answer) {
-        release.is_awaited = answer.sqlstate == "55P03" || answer.kind == Answer::Kind::no_turn;
+    void leave_unfinished(Release release, const Response &response) {
+        release.is_awaited =
+            response.sqlstate == "55P03" || response.kind == Response::Kind::no_slot;
         if (!release.is_awaited)
-            report(release.claim.log, release, answer.message);
-        if (answer.is_final())
+            report(release.claim.log, release, response.message);
+        if (response.is_permanent())
             emit(release, release.began);
         else
             postpone(std::move(release));
     }
 
-    Answer ask(Release &release, Demand demand, bool is_first) {
+    Response query(Release &release, Request request, bool is_first) {
         const Claim &claim = release.claim;
-        demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
-        const auto alone = [&](Session &session) { return ask_over(session, release, demand); };
-        return is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
-                        : connections_.with(demand, alone);
+        request.use = is_first ? Request::Use::call : Request::Use::holder;
+        const auto alone = [&](Session &session) { return ask_over(session, release, request); };
+        return is_first ? batches_.submit(Batches::Kind::release, claim, request, alone)
+                        : connections_.with_session(request, alone);
     }
 
-    Answer ask_over(Session &session, Release &release, const Demand &demand) {
+    Response ask_over(Session &session, Release &release, const Request &request) {
         if (release.failure)
-            if (Answer delay = record_failure(session, release, demand); !delay.is_result())
+            if (Response delay = record_failure(session, release, request); !delay.is_ok())
                 return delay;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
@@ -2498,28 +2511,28 @@ private:
             sql = unless_open(sql);
             values.emplace_back(std::to_string(release.fenced_transaction));
         }
-        Answer answer = session.ask(sql, values, demand.until, demand.interrupt);
-        release.is_behind_caller = answer.is_result() && answer.cells.empty();
+        Response response = session.query(sql, values, request.until, request.interrupt);
+        release.is_behind_caller = response.is_ok() && response.cells.empty();
         if (release.is_behind_caller)
             return locked("its fenced transaction is still open");
-        return answer;
+        return response;
     }
 
     // Returns a result if the release may follow. 55000 means that the run is finished already.
-    Answer record_failure(Session &session, Release &release, const Demand &demand) {
+    Response record_failure(Session &session, Release &release, const Request &request) {
         const Claim &claim = release.claim;
         const Instant last = std::min({release.failure->renewed->deadline(),
                                        release.began + record_timeout, records_until_.load()});
-        Answer answer = session.ask(without_waiting(run_statements.finish),
-                                    {claim.name, claim.token, "f", release.failure->detail},
-                                    demand.until, &interrupt_);
-        if (answer.kind == Answer::Kind::none || (answer.sqlstate == "55P03" && now() < last))
-            return answer;
+        Response response = session.query(without_waiting(run_statements.finish),
+                                          {claim.name, claim.token, "f", release.failure->detail},
+                                          request.until, &interrupt_);
+        if (response.kind == Response::Kind::none || (response.sqlstate == "55P03" && now() < last))
+            return response;
         release.failure.reset();
-        if (!answer.is_result() && answer.sqlstate != "55000")
-            events_.note(events_.default_log, "failure",
+        if (!response.is_ok() && response.sqlstate != "55000")
+            events_.warn(events_.default_log, "failure",
                          "could not record the failed run of " + claim.title + ": " +
-                             answer.message);
+                             response.message);
         return {};
     }
 
@@ -2528,14 +2541,15 @@ private:
             events_.emit("release", release.claim, since);
     }
 
-    void report(const std::shared_ptr<Log> &log, const Release &release, const std::string &why) {
-        events_.note(log, "release", "could not release " + release.claim.title + ": " + why);
+    void report(const std::shared_ptr<Log> &log, const Release &release,
+                const std::string &reason) {
+        events_.warn(log, "release", "could not release " + release.claim.title + ": " + reason);
     }
 
     // A release that is not awaited has had its line.
-    void give_up(Release &release, const std::string &why) {
+    void give_up(Release &release, const std::string &reason) {
         if (std::exchange(release.is_awaited, false))
-            report(events_.default_log, release, why);
+            report(events_.default_log, release, reason);
         emit(release, release.began);
         release.expiry = 0s;
     }
@@ -2544,7 +2558,7 @@ private:
         const std::lock_guard guard(mutex_);
         const Instant time = now() + release.pause;
         pending_.emplace(time, std::move(release));
-        timer_.plan(time);
+        timer_.schedule(time);
     }
 
     // Repeats the release that is due first, in one batch with others that are due. Only this
@@ -2557,15 +2571,15 @@ private:
         if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
             return time;
         const std::vector<Pending::iterator> due = next_batch();
-        const Demand demand(first.claim.times, std::min(now() + release_timeout, first.expiry),
-                            &interrupt_);
+        const Request request(first.claim.timeouts, std::min(now() + release_timeout, first.expiry),
+                              &interrupt_);
         lock.unlock();
-        std::vector<Answer> answers = ask_together(due);
-        if (answers.empty())
-            answers.push_back(ask(first, demand, false));
+        std::vector<Response> responses = ask_together(due);
+        if (responses.empty())
+            responses.push_back(query(first, request, false));
         lock.lock();
-        for (std::size_t i = 0; i < answers.size(); i++)
-            settle(std::move(pending_.extract(due[i]).mapped()), answers[i]);
+        for (std::size_t i = 0; i < responses.size(); i++)
+            settle(std::move(pending_.extract(due[i]).mapped()), responses[i]);
         changed_.notify_all();
         return now();
     }
@@ -2576,35 +2590,35 @@ private:
         if (!due[0]->second.fits_batch())
             return due;
         const auto end = pending_.upper_bound(now());
-        for (auto each = std::next(due[0]); each != end && due.size() < Batches::largest; ++each)
+        for (auto each = std::next(due[0]); each != end && due.size() < Batches::max_size; ++each)
             if (each->second.fits_batch())
                 due.push_back(each);
         return due;
     }
 
-    std::vector<Answer> ask_together(const std::vector<Pending::iterator> &due) {
+    std::vector<Response> ask_together(const std::vector<Pending::iterator> &due) {
         std::vector<const Claim *> claims;
         claims.reserve(due.size());
         for (const auto &each : due)
             claims.push_back(&each->second.claim);
-        Demand demand(claims[0]->times, now() + release_timeout, &interrupt_);
-        demand.use = Demand::Use::holder;
-        return batches_.release_each(claims, demand);
+        Request request(claims[0]->timeouts, now() + release_timeout, &interrupt_);
+        request.use = Request::Use::holder;
+        return batches_.release_each(claims, request);
     }
 
     // Ends a release after this answer, or plans its next try.
-    void settle(Release release, const Answer &answer) {
-        if (answer.is_result())
-            return emit(release, answer.sent);
-        if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
+    void settle(Release release, const Response &response) {
+        if (response.is_ok())
+            return emit(release, response.sent);
+        if (response.kind == Response::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
-        release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        release.may_be_done = release.may_be_done || response.is_in_doubt();
         if (release.failure && release.is_awaited)
             release.expiry = release.failure->renewed->expiry();
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
-        if (answer.is_final() || next >= release.expiry)
-            give_up(release, answer.message);
+        if (response.is_permanent() || next >= release.expiry)
+            give_up(release, response.message);
         else
             pending_.emplace(next, std::move(release));
     }
@@ -2645,8 +2659,8 @@ public:
     std::shared_ptr<Wait> watch(const Claim &claim) {
         Tenures held;
         for (const auto &tenure : clock_.tenures())
-            if (tenure->taken_by == this_thread_number() && !tenure->is_released &&
-                !tenure->is_over)
+            if (tenure->acquired_by == this_thread_number() && !tenure->is_release_called &&
+                !tenure->is_gone)
                 held.push_back(tenure);
         const bool holds_any = !held.empty() || releases_.kept_by_fence(this_thread_number());
         if (!holds_any || warns_of_own_lease(claim, held))
@@ -2654,7 +2668,7 @@ public:
         auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
         const std::lock_guard guard(mutex_);
         waits_.emplace(claim.began + deadlock_warning_delay, wait);
-        timer_.plan(waits_.begin()->first);
+        timer_.schedule(waits_.begin()->first);
         return wait;
     }
 
@@ -2666,7 +2680,7 @@ private:
                     const std::string line =
                         "this thread waits for " + title_of({name}) +
                         ", which it has taken itself: leases are not reentrant";
-                    events_.note(claim.log, line, line);
+                    events_.warn(claim.log, line, line);
                     return true;
                 }
         return false;
@@ -2688,14 +2702,14 @@ private:
                                  wait.title +
                                  ". If another holder waits in the opposite order, both wait for "
                                  "ever. Take them together, as a list of names.";
-        events_.note(wait.log, line, line);
+        events_.warn(wait.log, line, line);
     }
 
     // Another thread may have released some of the leases meanwhile. A released lease stays held
     // until the end of its fenced transaction.
     std::optional<std::string> still_held(const Wait &wait) {
         for (const auto &tenure : wait.held)
-            if (!tenure->is_released && !tenure->is_over)
+            if (!tenure->is_release_called && !tenure->is_gone)
                 return tenure->claim.title;
         const std::optional<std::string> kept = releases_.kept_by_fence(wait.thread);
         if (!kept)
@@ -2724,45 +2738,45 @@ class Renewer : NonCopyable {
 public:
     Renewer(Connections &connections, Clock &clock, Events &events)
         : connections_(connections), clock_(clock), events_(events) {}
-    ~Renewer() { interrupt_.give(); }
+    ~Renewer() { interrupt_.set(); }
 
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.
-        if (tenure.claim.times.ttl < shortest_ttl_.load())
-            interrupt_.hurry(now() +
-                             std::max(tenure.claim.times.renewal_timeout(), slowness_.load()));
-        timer_.plan(tenure.renew_at);
+        if (tenure.claim.timeouts.ttl < shortest_ttl_.load())
+            interrupt_.set_deadline(
+                now() + std::max(tenure.claim.timeouts.renewal_timeout(), slow_timeout_.load()));
+        timer_.schedule(tenure.renew_at);
     }
-    void wake() { timer_.plan(now()); }
+    void wake() { timer_.schedule(now()); }
 
 private:
     // Renews what is due. Returns when to go on.
     Instant renew() {
         shortest_ttl_ = never;
-        interrupt_.relax();
+        interrupt_.clear_deadline();
         Tenures all = clock_.tenures();
         all.erase(std::remove_if(all.begin(), all.end(),
-                                 [](const auto &each) { return each->is_over.load(); }),
+                                 [](const auto &each) { return each->is_gone.load(); }),
                   all.end());
         if (all.empty()) {
-            outage_.end();
+            backoff_.reset();
             return never;
         }
-        const Times times =
+        const Timeouts timeouts =
             (*std::min_element(all.begin(), all.end(), [](const auto &a, const auto &b) {
-                return a->claim.times.ttl < b->claim.times.ttl;
-            }))->claim.times;
-        shortest_ttl_ = times.ttl;
+                return a->claim.timeouts.ttl < b->claim.timeouts.ttl;
+            }))->claim.timeouts;
+        shortest_ttl_ = timeouts.ttl;
         for (const Tenures &batch : batches(all)) {
-            const Demand demand = demand_for(all, times);
+            const Request request = request_for(all, timeouts);
             const Instant began = now();
-            const Answer answer = connections_.with(
-                demand, [&](Session &session) { return send(session, batch, demand.patience); });
-            slowness_ = 2 * (now() - began);
-            if (!answer.is_result())
-                return report(answer, times);
-            outage_.end();
-            if (interrupt_.limit() != never)
+            const Response response = connections_.with_session(
+                request, [&](Session &session) { return send(session, batch, request.timeout); });
+            slow_timeout_ = 2 * (now() - began);
+            if (!response.is_ok())
+                return on_failure(response, timeouts);
+            backoff_.reset();
+            if (interrupt_.deadline() != never)
                 return now();
         }
         Instant next = never;
@@ -2773,29 +2787,30 @@ private:
 
     // A silent connection is given up in time for the shortest lease. But the server may only be
     // slow, and that must not cost the longer leases.
-    Demand demand_for(const Tenures &all, const Times &shortest) const {
+    Request request_for(const Tenures &all, const Timeouts &shortest) const {
         Instant last = 0s;
         for (const auto &tenure : all)
             last = std::max(last, tenure->expiry());
-        Demand demand(shortest, never, &interrupt_);
-        demand.use = Demand::Use::renewal;
-        demand.patience =
-            std::max(shortest.renewal_timeout(), std::min(slowness_.load(), last - now()));
-        demand.host_timeout = renewal_connect_timeout(demand.patience);
-        return demand;
+        Request request(shortest, never, &interrupt_);
+        request.use = Request::Use::renewal;
+        request.timeout =
+            std::max(shortest.renewal_timeout(), std::min(slow_timeout_.load(), last - now()));
+        request.host_timeout = renewal_connect_timeout(request.timeout);
+        return request;
     }
 
     // Returns when to try again.
-    Instant report(const Answer &failure, const Times &times) {
+    Instant on_failure(const Response &failure, const Timeouts &timeouts) {
         const Tenures all = clock_.tenures();
         for (const auto &tenure : all)
-            tenure->note_trouble(failure.message);
-        if (!all.empty() && outage_.is_news())
-            events_.note(all[0]->claim.log, "renewal",
+            tenure->set_renewal_error(failure.message);
+        if (!all.empty() && backoff_.should_warn())
+            events_.warn(all[0]->claim.log, "renewal",
                          "could not renew " + all[0]->claim.title +
                              (all.size() > 1 ? " and others" : "") +
                              ", retrying: " + failure.message);
-        return now() + std::min(outage_.add(), std::max<Duration>(times.ttl / 10, 200ms));
+        return now() +
+               std::min(backoff_.next_delay(), std::max<Duration>(timeouts.ttl / 10, 200ms));
     }
 
     // The earliest deadline comes first, and leases whose rows were locked come last.
@@ -2803,11 +2818,11 @@ private:
         std::multimap<std::pair<bool, Instant>, std::shared_ptr<Tenure>> due;
         const Instant time = now();
         for (const auto &tenure : all) {
-            const Times &times = tenure->claim.times;
+            const Timeouts &timeouts = tenure->claim.timeouts;
             const Instant renew_at = tenure->renew_at;
             const bool was_locked =
-                renew_at != tenure->expiry() - times.ttl + times.renewal_interval();
-            if (renew_at <= time + times.ttl / 12)
+                renew_at != tenure->expiry() - timeouts.ttl + timeouts.renewal_interval();
+            if (renew_at <= time + timeouts.ttl / 12)
                 due.insert({{was_locked, tenure->deadline()}, tenure});
         }
         std::vector<Tenures> result;
@@ -2819,9 +2834,9 @@ private:
         return result;
     }
 
-    Answer send(Session &session, const Tenures &batch, Duration patience) {
+    Response send(Session &session, const Tenures &batch, Duration timeout) {
         if (!session.server->has_nowait || now() < is_old_until_)
-            return send_singly(session, batch, patience);
+            return send_singly(session, batch, timeout);
         std::vector<std::string> names;
         std::vector<std::string> owners;
         std::vector<std::string> ttls;
@@ -2830,65 +2845,65 @@ private:
             for (const auto &[name, token] : tenure->claim.tokens()) {
                 names.push_back(name);
                 owners.push_back(tenure->claim.owner);
-                ttls.push_back(interval(tenure->claim.times.ttl));
+                ttls.push_back(interval(tenure->claim.timeouts.ttl));
                 tokens.push_back(std::to_string(token));
             }
         const Instant sent = now();
-        Answer answer =
-            session.ask(renew_each_statement,
-                        {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
-                        sent + patience, &interrupt_);
+        Response response =
+            session.query(renew_each_statement,
+                          {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
+                          sent + timeout, &interrupt_);
         // Behind a pooler, a session can still have the server's library from before an update.
-        if (answer.sqlstate == "42883")
+        if (response.sqlstate == "42883")
             is_old_until_ = now() + old_server_window;
-        if (!answer.is_result())
-            return answer;
+        if (!response.is_ok())
+            return response;
         std::size_t next = 0;
         for (const auto &tenure : batch) {
-            std::set<std::string> verdicts;
+            std::set<std::string> results;
             for (std::size_t i = 0; i < tenure->claim.names.size(); i++)
-                verdicts.insert(answer.cells.at(next++));
-            apply(*tenure, verdicts, sent, session);
+                results.insert(response.cells.at(next++));
+            apply(*tenure, results, sent, session);
         }
-        return answer;
+        return response;
     }
 
-    Answer send_singly(Session &session, const Tenures &batch, Duration patience) const {
+    Response send_singly(Session &session, const Tenures &batch, Duration timeout) const {
         for (const auto &tenure : batch) {
             const Claim &claim = tenure->claim;
             const Instant sent = now();
-            Answer answer =
-                session.ask(for_old_server(claim.statements->renew),
-                            claim.for_renewal(claim.times.ttl), sent + patience, &interrupt_);
-            if (!answer.is_result() && !answer.has_sqlstate({"55P03", "22"}))
-                return answer;
-            apply(*tenure, {answer.value}, sent, session);
+            Response response =
+                session.query(for_old_server(claim.statements->renew),
+                              claim.for_renewal(claim.timeouts.ttl), sent + timeout, &interrupt_);
+            if (!response.is_ok() && !response.has_sqlstate({"55P03", "22"}))
+                return response;
+            apply(*tenure, {response.value}, sent, session);
         }
         return {};
     }
 
     // Of several leases, the others are kept until the work ends.
-    static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent,
+    static void apply(Tenure &tenure, const std::set<std::string> &results, Instant sent,
                       const Session &session) {
-        if (verdicts.count("f") > 0)
-            tenure.note_refusal(session.server->role);
-        if (verdicts.count("") > 0) {
-            tenure.note_trouble("its row is locked, or the server refuses its ttl");
+        if (results.count("f") > 0)
+            tenure.on_refused(session.server->role);
+        if (results.count("") > 0) {
+            tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
             tenure.renew_at = now() + 200ms;
             return;
         }
-        if (verdicts.count("t") > 0)
-            tenure.note_renewal(sent);
-        tenure.renew_at = sent + tenure.claim.times.renewal_interval();
+        if (results.count("t") > 0)
+            tenure.on_renewed(sent);
+        tenure.renew_at = sent + tenure.claim.timeouts.renewal_interval();
     }
 
     Connections &connections_;
     Clock &clock_;
     Events &events_;
-    Outage outage_{200ms, 30s};
+    Backoff backoff_{200ms, 30s};
     Instant is_old_until_ = 0s;
     std::atomic<Duration> shortest_ttl_{never}; // in the last round
-    std::atomic<Duration> slowness_{0s}; // twice what the last renewal took, or waited in vain
+    std::atomic<Duration> slow_timeout_{0s}; // twice what the last renewal took, or waited in vain
     Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };
@@ -2904,56 +2919,57 @@ namespace pg_lease::detail {
 
 class Waits {
 public:
-    explicit Waits(std::optional<int> limit) : adapts_(!limit), places_(limit.value_or(least)) {}
+    explicit Waits(std::optional<int> limit)
+        : is_adaptive_(!limit), permits_(limit.value_or(min_permits)) {}
 
     // A name's claim to a connection, and so to a place in the server's queue
-    class Place : NonCopyable {
+    class Permit : NonCopyable {
     public:
-        explicit Place(Waits &waits) : waits_(waits), turn_(waits.places_) {}
-        ~Place() {
-            if (waits_.adapts_) // or many names could connect at once later
-                waits_.places_.shrink(least);
+        explicit Permit(Waits &waits) : waits_(waits), slot_(waits.permits_) {}
+        ~Permit() {
+            if (waits_.is_adaptive_) // or many names could connect at once later
+                waits_.permits_.shrink(min_permits);
         }
 
-        bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
+        bool wait(Instant until, const Signal *interrupt) { return slot_.wait(until, interrupt); }
 
         // The name that has got the last connection asks whether the next one can have one, too.
-        Answer make_room(Session &session, Instant until, const Signal *interrupt) {
-            if (!waits_.adapts_ || !turn_.has_last_place() || has_asked_)
+        Response admit_next(Session &session, Instant until, const Signal *interrupt) {
+            if (!waits_.is_adaptive_ || !slot_.is_last() || has_checked_)
                 return {};
-            Answer answer = waits_.ask_for_room(session, until, interrupt);
-            has_asked_ = answer.is_result();
-            return answer;
+            Response response = waits_.check_limit(session, until, interrupt);
+            has_checked_ = response.is_ok();
+            return response;
         }
 
     private:
         Waits &waits_;
-        Queue::Turn turn_;
-        bool has_asked_ = false;
+        Queue::Slot slot_;
+        bool has_checked_ = false;
     };
 
     // Admits one more name if the server has room.
     // Returns a failure only if the session cannot go on.
-    Answer ask_for_room(Session &session, Instant until, const Signal *interrupt) {
-        Answer answer =
-            session.ask(has_room_statement, {std::to_string(session.process())}, until, interrupt);
+    Response check_limit(Session &session, Instant until, const Signal *interrupt) {
+        Response response = session.query(spare_connections_statement,
+                                          {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
-            return answer;
+            return response;
         full_until_ = now() + limit_check_interval;
-        is_full_ = !answer.is_true();
-        places_.resize(least, answer.is_true() ? 1 : -1);
+        is_full_ = !response.is_true();
+        permits_.resize(min_permits, response.is_true() ? 1 : -1);
         return {};
     }
 
     // Returns true to one of the polled names when the last answer "no room" is old.
-    bool should_ask_again() {
+    bool should_check_limit() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
                full_until_.compare_exchange_strong(due, now() + limit_check_interval);
     }
 
     // Call it for a name that got no connection. Returns true once, if the default is the reason.
-    bool is_polling_news() { return is_full_ && !has_told_.exchange(true); }
+    bool should_warn() { return is_full_ && !has_warned_.exchange(true); }
 
     // Returns the queue for these names, which lasts as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
@@ -2968,33 +2984,33 @@ public:
     }
 
 private:
-    static constexpr int least = 4;
+    static constexpr int min_permits = 4;
 
-    struct Line {
+    struct NameQueue {
         Queue queue{1};
         int waiters = 0;
     };
 
-    const bool adapts_;
-    Queue places_;
+    const bool is_adaptive_;
+    Queue permits_;
     std::atomic<bool> is_full_{false};
     std::atomic<Instant> full_until_{0s};
-    std::atomic<bool> has_told_{false};
+    std::atomic<bool> has_warned_{false};
     std::mutex mutex_;
-    std::map<std::set<std::string>, Line> queues_;
+    std::map<std::set<std::string>, NameQueue> queues_;
 };
 
 } // namespace pg_lease::detail
 
-// src/parts.hpp
+// src/components.hpp
 // Joins the parts of a Leases object.
 // Invariant: a forked child neither uses nor ends the parts of its parent.
 
 namespace pg_lease::detail {
 
-class Parts {
+class Components {
 public:
-    Parts(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
+    Components(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
         : events(on_event), connections(source, limits.connections), waits(limits.waits),
           records(std::max(1, limits.connections - 1)) {}
 
@@ -3011,24 +3027,24 @@ public:
     Nesting nesting{clock, releases, events};
 
     void begin(const std::shared_ptr<Tenure> &tenure) {
-        const Uninterrupted or_a_part_would_miss_it;
+        const Uninterrupted no_cancel;
         connections.count_tenures(1);
         events.count_tenures(1);
         events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
-        if (closing.is_given())
+        if (closing.is_set())
             tenure->lose(closed);
     }
 
     // Ends the renewals, then the tenure. `failure` is that of a run, if it is not on record yet.
-    void end(const std::shared_ptr<Tenure> &tenure, bool keeps,
+    void end(const std::shared_ptr<Tenure> &tenure, bool applies_keep,
              const std::optional<std::string> &failure) {
-        const Uninterrupted or_the_lease_would_stay;
-        if (tenure->is_released.exchange(true))
+        const Uninterrupted no_cancel;
+        if (tenure->is_release_called.exchange(true))
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
-        const bool is_held = tenure->end_work();
+        const bool is_held = tenure->begin_release();
         const auto stop_renewing = [this, tenure](const Tenure *) {
             clock.remove(tenure);
             connections.count_tenures(-1);
@@ -3038,40 +3054,40 @@ public:
         const Instant until =
             std::min(now() + (is_held ? release_timeout : lost_release_timeout), tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
-                           tenure->taken_by};
-        if (!keeps)
+                           tenure->acquired_by};
+        if (!applies_keep)
             release.claim.keep.reset();
-        if (failure && !tenure->is_over)
+        if (failure && !tenure->is_gone)
             release.failure = {*failure, {tenure.get(), stop_renewing}};
         else
             stop_renewing(nullptr);
         if (release.failure)
             releases.release_later(std::move(release));
-        else if (!tenure->is_over && (is_held || now() < until))
+        else if (!tenure->is_gone && (is_held || now() < until))
             if (const auto loss = releases.release(std::move(release), until))
-                tenure->note_late_loss(*loss);
+                tenure->record_late_loss(*loss);
         if (tenure->has_loss())
             tenure->claim.log->write();
-        if (closing.is_given())
-            rest();
+        if (closing.is_set())
+            close_idle();
     }
 
     void close() {
-        closing.give();
+        closing.set();
         const Tenures held = clock.tenures();
         for (const auto &tenure : held)
-            tenure->note_loss(closed);
+            tenure->signal_loss(closed);
         for (const auto &tenure : held)
             tenure->claim.log->write();
         releases.drain();
-        rest();
+        close_idle();
         events.drain();
         events.default_log->write(never);
     }
 
 private:
     // Lets connections and threads end that are no longer needed.
-    void rest() {
+    void close_idle() {
         connections.close();
         clock.wake();
         renewer.wake();
@@ -3087,23 +3103,23 @@ public:
         : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
         if (limits.connections < 1 || limits.waits.value_or(0) < 0)
             throw Error("connections must be at least 1, and waits at least 0", "22023");
-        parts_ = new Parts(source_, limits_, on_event_);
+        components_ = new Components(source_, limits_, on_event_);
     }
     ~Shared() {
-        Parts *const last = parts_;
+        Components *const last = components_;
         if (last->process != this_process())
             return; // its threads do not exist in this child
-        const Uninterrupted destructor;
+        const Uninterrupted no_cancel;
         last->releases.drain();
         delete last;
     }
 
-    Parts &parts() {
-        Parts *known = parts_;
+    Components &components() {
+        Components *known = components_;
         if (known->process == this_process())
             return *known;
-        auto fresh = std::make_unique<Parts>(source_, limits_, on_event_);
-        return parts_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;
+        auto fresh = std::make_unique<Components>(source_, limits_, on_event_);
+        return components_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;
     }
 
     Signal stop;
@@ -3113,7 +3129,7 @@ private:
     const std::shared_ptr<Source> source_;
     const Limits limits_;
     const OnEvent on_event_;
-    std::atomic<Parts *> parts_{nullptr};
+    std::atomic<Components *> components_{nullptr};
 };
 
 } // namespace pg_lease::detail
@@ -3136,31 +3152,32 @@ inline bool is_in_autocommit(const PGconn *connection) {
 }
 
 // Throws the error of an answer.
-inline Answer checked(Tenure &tenure, const Answer &answer, const std::string &about_role) {
-    if (answer.sqlstate == "LEASE")
-        tenure.lose(answer.message + about_role);
-    if (!answer.is_result())
+inline Response checked(Tenure &tenure, const Response &response, const std::string &role_hint) {
+    if (response.sqlstate == "LEASE")
+        tenure.lose(response.message + role_hint);
+    if (!response.is_ok())
         tenure.check();
-    return answer.or_throw();
+    return response.or_throw();
 }
 
-inline Answer execute(Tenure &tenure, PGconn *connection, const char *sql, const Values &values) {
+inline Response execute(Tenure &tenure, PGconn *connection, const char *sql, const Values &values) {
     tenure.check();
     const std::unique_ptr<PGresult, void (*)(PGresult *)> result(
         PQexecParams(connection, qualified(sql, tenure.claim.server->schema).c_str(),
                      static_cast<int>(values.size()), nullptr, pointers(values).data(), nullptr,
                      nullptr, 0),
         PQclear);
-    return checked(tenure, read_result(result.get()), tenure.claim.about_login(PQuser(connection)));
+    return checked(tenure, read_result(result.get()), tenure.claim.user_hint(PQuser(connection)));
 }
 
 // Runs the statement of fence() or finish().
 inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
-    const Answer answer = execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
-    tenure.fenced_transaction = std::stoull(answer.value);
+    const Response response =
+        execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
+    tenure.fenced_transaction = std::stoull(response.value);
 }
 
-inline void need_transaction(const PGconn *connection, const std::string &call) {
+inline void require_transaction(const PGconn *connection, const std::string &call) {
     if (PQtransactionStatus(connection) == PQTRANS_IDLE)
         throw Error(call + " needs an open transaction", "25P01");
 }
@@ -3173,29 +3190,30 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (!is_in_autocommit(connection))
         throw Error("hand_over() needs an idle connection, outside of a transaction", "25001");
     tenure.check();
-    refuse_zero_byte(successor.value_or(""));
+    reject_zero_byte(successor.value_or(""));
     if (tenure.is_handing_over.exchange(true))
         throw Error("another hand_over() has not returned yet", "55006");
-    const Answer answer = request(connection, qualified(hand_over_statement, claim.server->schema),
-                                  {claim.name, claim.owner, successor, claim.token},
-                                  now() + claim.times.attempt_timeout(), nullptr);
+    const Response response =
+        send_query(connection, qualified(hand_over_statement, claim.server->schema),
+                   {claim.name, claim.owner, successor, claim.token},
+                   now() + claim.timeouts.attempt_timeout(), nullptr);
     // Leaves the connection as after a network failure, ready for PQreset.
     if (is_busy(connection)) {
-        cancel_apart(connection);
+        cancel_async(connection);
         shutdown(PQsocket(connection), SHUT_RDWR);
         collect(connection, now() + 1s, nullptr);
     }
-    const bool is_done = answer.is_true() && tenure.note_hand_over(answer.sent);
+    const bool is_done = response.is_true() && tenure.on_handed_over(response.sent);
     tenure.is_handing_over = false;
     if (is_done)
         return true;
-    if (answer.is_in_doubt())
-        tenure.lose("it may have been handed over: " + answer.message);
-    else if (answer.is_result() && answer.value.empty())
+    if (response.is_in_doubt())
+        tenure.lose("it may have been handed over: " + response.message);
+    else if (response.is_ok() && response.value.empty())
         tenure.lose("it has ended, or belongs to another role" +
-                    claim.about_login(PQuser(connection)));
+                    claim.user_hint(PQuser(connection)));
     tenure.check();
-    answer.or_throw();
+    response.or_throw();
     return false;
 }
 
@@ -3211,7 +3229,7 @@ namespace pg_lease::detail {
 class Run {
 public:
     // Returns whether the options ask for a run. Throws if they contradict each other.
-    static bool is_wanted(const Options &options) {
+    static bool is_requested(const Options &options) {
         if (options.once && options.once_per)
             throw Error("once and once_per exclude each other", "22023");
         if ((options.zone || options.start) && !options.once_per)
@@ -3221,8 +3239,8 @@ public:
         return options.once || options.once_per;
     }
 
-    Run(Parts &parts, const Names &names, const Options &options)
-        : key(options.once), parts_(parts), attempts_(std::to_string(options.attempts)),
+    Run(Components &components, const Names &names, const Options &options)
+        : key(options.once), components_(components), attempts_(std::to_string(options.attempts)),
           zone_(options.zone), start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
             throw Error("a run needs a single lease", "22023");
@@ -3233,10 +3251,10 @@ public:
     std::optional<std::string> key;
 
     // Fixes the key. The answer is true if the key is due.
-    Answer check(const Claim &claim, const Demand &demand) {
-        Answer answer = parts_.connections.with(demand, [&](Session &session) {
+    Response check(const Claim &claim, const Request &request) {
+        Response response = components_.connections.with_session(request, [&](Session &session) {
             const auto send = [&](const char *sql, const Values &values) {
-                return session.ask(sql, values, now() + demand.patience, demand.interrupt);
+                return session.query(sql, values, now() + request.timeout, request.interrupt);
             };
             if (session.server->has_periods)
                 return send(run_statements.check,
@@ -3246,181 +3264,184 @@ public:
                             {claim.name, every_, zone_, start_, attempts_});
             return send(run_statements.key_is_due, {claim.name, key, attempts_});
         });
-        if (answer.sqlstate == "42883")
+        if (response.sqlstate == "42883")
             throw Error("runs need version 1.2 of lease in the database", "0A000");
-        if (!answer.is_result())
-            return answer;
-        key = answer.cells.at(1);
-        if (const std::string &warning = answer.cells.at(2); !warning.empty())
-            parts_.events.say(claim.log, warning, warning);
-        overlap_ = answer.cells.at(3);
-        return answer;
+        if (!response.is_ok())
+            return response;
+        key = response.cells.at(1);
+        if (const std::string &warning = response.cells.at(2); !warning.empty())
+            components_.events.warn_now(claim.log, warning, warning);
+        overlap_ = response.cells.at(3);
+        return response;
     }
 
     // Returns the number of the attempt, or 0 if the key is no longer due. Tries for one ttl.
     int start(Tenure &tenure) {
         const Claim &claim = tenure.claim;
-        const auto talk = [&](Session &session) {
+        const auto operation = [&](Session &session) {
             if (!session.server->has_periods)
-                return ask(session, tenure, run_statements.start,
-                           {claim.name, claim.owner, key, attempts_});
-            return ask(session, tenure, run_statements.start_per,
-                       {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
+                return query(session, tenure, run_statements.start,
+                             {claim.name, claim.owner, key, attempts_});
+            return query(session, tenure, run_statements.start_per,
+                         {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
         };
-        const Instant last = after(claim.times.ttl);
+        const Instant last = after(claim.timeouts.ttl);
         const auto until = [&] {
             return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
         };
-        const Answer answer = persist(tenure, talk, until);
-        checked(tenure, answer, about_role(claim, answer));
-        if (answer.value.empty())
+        const Response response = retry(tenure, operation, until);
+        checked(tenure, response, role_hint(claim, response));
+        if (response.value.empty())
             return 0;
         if (!overlap_.empty())
-            parts_.events.note(claim.log, overlap_, overlap_);
-        return std::stoi(answer.value);
+            components_.events.warn(claim.log, overlap_, overlap_);
+        return std::stoi(response.value);
     }
 
     // Records the success as long as the lease lasts, at most for an hour, or throws. Returns false
     // after a loss. A work that was told to stop may have left out a part, so its end is no
     // success.
-    bool succeed(Tenure &tenure) {
-        const Uninterrupted or_the_work_would_run_again;
-        if (tenure.is_lost() || !tenure.end_work())
+    bool record_success(Tenure &tenure) {
+        const Uninterrupted no_cancel;
+        if (tenure.is_lost() || !tenure.begin_release())
             return false;
-        const auto talk = [&](Session &session) {
-            Answer answer = ask(session, tenure, run_statements.finish,
-                                {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
+        const auto operation = [&](Session &session) {
+            Response response = query(session, tenure, run_statements.finish,
+                                      {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
             // A statement whose answer was lost may have recorded it. But these errors have other
             // causes, too. After LEASE, the table may be locked.
-            if (answer.sqlstate == "55000" ||
-                (answer.sqlstate == "LEASE" && !session.is_for_renewals))
-                if (Answer state = ask_state(session, tenure);
-                    !state.is_result() || state.value == "succeeded")
+            if (response.sqlstate == "55000" ||
+                (response.sqlstate == "LEASE" && !session.is_for_renewals))
+                if (Response state = query_state(session, tenure);
+                    !state.is_ok() || state.value == "succeeded")
                     return state;
-            return answer;
+            return response;
         };
         const Instant last = after(record_timeout);
-        const Answer answer =
-            persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
-        if (answer.is_result())
+        const Response response =
+            retry(tenure, operation, [&] { return std::min(last, tenure.expiry()); });
+        if (response.is_ok())
             return true;
-        const std::string why = "its success could not be recorded: " + answer.message +
-                                about_role(tenure.claim, answer);
-        if (answer.sqlstate != "LEASE" && now() < tenure.expiry())
-            throw Error("the work of " + tenure.claim.title + " is done, but " + why,
-                        answer.sqlstate);
-        tenure.note_late_loss(why);
+        const std::string reason = "its success could not be recorded: " + response.message +
+                                   role_hint(tenure.claim, response);
+        if (response.sqlstate != "LEASE" && now() < tenure.expiry())
+            throw Error("the work of " + tenure.claim.title + " is done, but " + reason,
+                        response.sqlstate);
+        tenure.record_late_loss(reason);
         return false;
     }
 
     // Records the failure, or returns its detail if a lock prevents that for now. 55000 means that
     // the run is finished already. After the work's own finish(), a transaction that is still open
     // decides.
-    std::optional<std::string> fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
+    std::optional<std::string> record_failure(Tenure &tenure, std::string detail,
+                                              bool is_finished_by_job) {
         if (tenure.is_lost())
             return std::nullopt;
-        longest_statement_ = failure_record_timeout;
-        const auto talk = [&](Session &session) {
-            may_wait_ = may_wait_ && !is_finished_by_work;
-            return ask(session, tenure, run_statements.finish,
-                       {tenure.claim.name, tenure.claim.token, "f", detail});
+        max_timeout_ = failure_record_timeout;
+        const auto operation = [&](Session &session) {
+            may_wait_ = may_wait_ && !is_finished_by_job;
+            return query(session, tenure, run_statements.finish,
+                         {tenure.claim.name, tenure.claim.token, "f", detail});
         };
-        Answer answer = persist(tenure, talk, now);
-        if (answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
+        Response response = retry(tenure, operation, now);
+        if (response.has_sqlstate({"22"})) { // the text is not valid in the encoding
             std::replace_if(
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
-            answer = persist(tenure, talk, now);
+            response = retry(tenure, operation, now);
         }
-        if (answer.sqlstate == "55P03" && !is_finished_by_work) {
-            note_retry(tenure.claim, answer);
+        if (response.sqlstate == "55P03" && !is_finished_by_job) {
+            warn_of_retry(tenure.claim, response);
             return detail;
         }
-        if (!answer.is_result() && !answer.has_sqlstate({"55000", "55P03"}))
-            parts_.events.note(tenure.claim.log, "failure",
-                               "could not record the failed run of " + tenure.claim.title + ": " +
-                                   answer.message);
+        if (!response.is_ok() && !response.has_sqlstate({"55000", "55P03"}))
+            components_.events.warn(tenure.claim.log, "failure",
+                                    "could not record the failed run of " + tenure.claim.title +
+                                        ": " + response.message);
         return std::nullopt;
     }
 
     // The work may have rolled its finish() back, or handed the lease over. Call this after the
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
-        const Answer state =
-            parts_.connections.with(Demand(tenure.claim.times, after(query_timeout)),
-                                    [&](Session &session) { return ask_state(session, tenure); });
+        const Response state = components_.connections.with_session(
+            Request(tenure.claim.timeouts, after(query_timeout)),
+            [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
-            log.note("lost", "the run of " + tenure.claim.title +
-                                 " has not succeeded: the work has rolled finish() back, or handed "
-                                 "the lease over");
+            log.add("lost", "the run of " + tenure.claim.title +
+                                " has not succeeded: the work has rolled finish() back, or handed "
+                                "the lease over");
         log.write();
     }
 
 private:
-    static std::string about_role(const Claim &claim, const Answer &answer) {
-        return answer.server ? claim.about_role(answer.server->role) : "";
+    static std::string role_hint(const Claim &claim, const Response &response) {
+        return response.server ? claim.role_hint(response.server->role) : "";
     }
 
-    Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
-               const Values &values) const {
-        const Duration timeout = std::min(longest_statement_, tenure.claim.times.attempt_timeout());
-        return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
-                           values, now() + timeout);
+    Response query(Session &session, const Tenure &tenure, const std::string &sql,
+                   const Values &values) const {
+        const Duration timeout = std::min(max_timeout_, tenure.claim.timeouts.attempt_timeout());
+        return session.query(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
+                             values, now() + timeout);
     }
 
-    void note_retry(const Claim &claim, const Answer &answer) {
-        parts_.events.note(claim.log, "record",
-                           "could not record the run of " + claim.title +
-                               ", retrying: " + answer.message);
+    void warn_of_retry(const Claim &claim, const Response &response) {
+        components_.events.warn(claim.log, "record",
+                                "could not record the run of " + claim.title +
+                                    ", retrying: " + response.message);
     }
 
-    Answer ask_state(Session &session, const Tenure &tenure) const {
-        return session.ask(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
-                           now() + tenure.claim.times.attempt_timeout());
+    Response query_state(Session &session, const Tenure &tenure) const {
+        return session.query(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
+                             now() + tenure.claim.timeouts.attempt_timeout());
     }
 
     // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
     // table collects no waiting sessions.
-    Answer try_once(const Tenure &tenure, const Connections::Talk &talk, bool is_first) {
-        std::optional<Queue::Turn> turn;
-        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + slot_timeout, nullptr);
+    Response attempt(const Tenure &tenure, const Connections::Operation &operation, bool is_first) {
+        std::optional<Queue::Slot> slot;
+        may_wait_ =
+            is_first && slot.emplace(components_.records).wait(now() + slot_timeout, nullptr);
         if (!may_wait_)
-            turn.reset();
-        Demand demand(tenure.claim.times, never);
-        demand.use = Demand::Use::holder;
-        return parts_.connections.with(demand, talk);
+            slot.reset();
+        Request request(tenure.claim.timeouts, never);
+        request.use = Request::Use::holder;
+        return components_.connections.with_session(request, operation);
     }
 
     // Repeats a statement at least once, and through an outage or a lock until that time or
     // close(). Other errors of the server are accepted after one ttl.
-    Answer persist(const Tenure &tenure, const Connections::Talk &talk,
+    Response retry(const Tenure &tenure, const Connections::Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        Outage outage(200ms, claim.times.ttl / 10);
+        Backoff backoff(200ms, claim.timeouts.ttl / 10);
         Instant errors_until = never;
-        for (int tries = 1;; tries++) {
-            Answer answer = try_once(tenure, talk, tries == 1);
-            if (answer.is_result() || answer.is_final() || answer.has_sqlstate({"LEASE", "55000"}))
-                return answer;
-            const bool is_error =
-                answer.kind == Answer::Kind::refusal && !answer.has_sqlstate({"55P03", "57014"});
-            errors_until = is_error ? std::min(errors_until, after(claim.times.ttl)) : never;
+        for (int count = 1;; count++) {
+            Response response = attempt(tenure, operation, count == 1);
+            if (response.is_ok() || response.is_permanent() ||
+                response.has_sqlstate({"LEASE", "55000"}))
+                return response;
+            const bool is_error = response.kind == Response::Kind::error &&
+                                  !response.has_sqlstate({"55P03", "57014"});
+            errors_until = is_error ? std::min(errors_until, after(claim.timeouts.ttl)) : never;
             const Instant last = std::min(until(), errors_until);
-            if (tries > 1 && (now() >= last || parts_.closing.is_given()))
-                return answer;
-            if (tries == 2)
-                note_retry(claim, answer);
-            wait_for(-1, std::min(last, now() + outage.add()), &parts_.closing);
+            if (count > 1 && (now() >= last || components_.closing.is_set()))
+                return response;
+            if (count == 2)
+                warn_of_retry(claim, response);
+            wait_for(-1, std::min(last, now() + backoff.next_delay()), &components_.closing);
         }
     }
 
-    Parts &parts_;
+    Components &components_;
     const std::string attempts_;
     std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
     std::string overlap_;   // tells of a success in a period that overlaps this one
     bool may_wait_ = false; // for a lock, in this try
-    Duration longest_statement_ = never;
+    Duration max_timeout_ = never;
 };
 
 } // namespace pg_lease::detail
@@ -3434,17 +3455,17 @@ namespace pg_lease::detail {
 class Acquisition {
 public:
     Acquisition(Shared &shared, const Names &names, const Options &options, Duration wait)
-        : parts_(shared.parts()), stop_(shared.stop),
-          claim_(names, options, parts_.events.default_log), until_(after(wait)),
+        : components_(shared.components()), stop_(shared.stop),
+          claim_(names, options, components_.events.default_log), until_(after(wait)),
           may_wait_(wait > 0s) {}
 
     // Returns nothing if another owner has the lease, if the run is not due, or after
     // Leases::stop().
-    std::shared_ptr<Tenure> take(Run *run) {
+    std::shared_ptr<Tenure> acquire(Run *run) {
         std::shared_ptr<Tenure> tenure;
         const Finally unless_granted([&] {
             if (!tenure)
-                give_up();
+                clean_up();
         });
         if ((run != nullptr && !is_due(*run)) || (may_wait_ && !becomes_first()))
             return nullptr;
@@ -3452,167 +3473,170 @@ public:
             check_keep();
         if (!is_granted())
             return nullptr;
-        tenure = std::make_shared<Tenure>(std::move(claim_), sent_, parts_.events);
+        tenure = std::make_shared<Tenure>(std::move(claim_), sent_, components_.events);
         return {tenure}; // a copy, because unless_granted still reads it
     }
 
 private:
     bool is_due(Run &run) {
-        return persist([&] { return run.check(claim_, demand()); }).is_true();
+        return retry([&] { return run.check(claim_, new_request()); }).is_true();
     }
 
     bool becomes_first() {
-        queue_ = parts_.waits.queue_for(claim_.names);
-        if (!turn_.emplace(*queue_).has_come())
+        queue_ = components_.waits.queue_for(claim_.names);
+        if (!position_.emplace(*queue_).is_admitted())
             begin_to_wait();
-        return turn_->comes(until_, &stop_);
+        return position_->wait(until_, &stop_);
     }
 
     // The server would refuse a wrong `keep` only at the release. This renews nothing, because the
     // owner holds nothing yet.
     void check_keep() {
         const auto check = [this](Session &session) {
-            return session.ask(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
-                               now() + claim_.times.attempt_timeout(), &stop_);
+            return session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
+                                 now() + claim_.timeouts.attempt_timeout(), &stop_);
         };
-        persist([&] { return parts_.connections.with(demand(), check); });
+        retry([&] { return components_.connections.with_session(new_request(), check); });
     }
 
     bool is_granted() {
         for (;;) {
-            persist([this] { return confirmed(ask()); });
-            if (stop_.is_given())
+            retry([this] { return confirmed(attempt()); });
+            if (stop_.is_set())
                 return false;
             if (may_be_held_ || now() >= until_)
                 return may_be_held_;
             begin_to_wait();
-            if (!place_)
-                place_.emplace(parts_.waits);
+            if (!permit_)
+                permit_.emplace(components_.waits);
         }
     }
 
     // Repeats a step through an outage until the end of the wait. A call whose answer was lost gets
     // some more time: the same owner asks again, and gets the same token.
-    Answer persist(const std::function<Answer()> &step) {
+    Response retry(const std::function<Response()> &step) {
         Instant last = until_;
-        while (!stop_.is_given()) {
+        while (!stop_.is_set()) {
             const Instant began = now();
-            Answer answer = step();
+            Response response = step();
             // The end of a long wait is a new outage.
-            if (answer.is_result() || (answer.kind == Answer::Kind::none && now() > began + 1s))
-                outage_.end();
-            if (answer.is_result() || stop_.is_given())
-                return answer;
-            if (answer.kind == Answer::Kind::none && last == until_ && now() >= last)
-                last = now() + claim_.times.in_doubt_timeout();
-            if (answer.is_final() || now() >= last)
-                answer.or_throw();
-            if (outage_.is_news())
-                parts_.events.note(claim_.log, "acquire",
-                                   "could not acquire " + claim_.title +
-                                       ", retrying: " + answer.message);
-            wait_for(-1, std::min(last, now() + outage_.add()), &stop_);
+            if (response.is_ok() || (response.kind == Response::Kind::none && now() > began + 1s))
+                backoff_.reset();
+            if (response.is_ok() || stop_.is_set())
+                return response;
+            if (response.kind == Response::Kind::none && last == until_ && now() >= last)
+                last = now() + claim_.timeouts.in_doubt_timeout();
+            if (response.is_permanent() || now() >= last)
+                response.or_throw();
+            if (backoff_.should_warn())
+                components_.events.warn(claim_.log, "acquire",
+                                        "could not acquire " + claim_.title +
+                                            ", retrying: " + response.message);
+            wait_for(-1, std::min(last, now() + backoff_.next_delay()), &stop_);
         }
         return {};
     }
 
-    Demand demand() const {
-        Demand wanted(claim_.times, until_ > now() ? std::max(until_, now() + 1s) : never, &stop_);
+    Request new_request() const {
+        Request request(claim_.timeouts, until_ > now() ? std::max(until_, now() + 1s) : never,
+                        &stop_);
         if (!may_be_held_)
-            wanted.allow_slow_login();
-        return wanted;
+            request.allow_slow_connect();
+        return request;
     }
 
     // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
     // free for that. All such names have the same ticks, so that they share a statement.
-    Answer ask() {
+    Response attempt() {
         const Instant tick = (now() / poll_interval + 1) * poll_interval;
         const bool queues =
-            place_ && now() < until_ && place_->comes(std::min(until_, tick), &stop_);
-        if (place_ && !queues && now() < until_)
-            note_poll();
-        Demand wanted = demand();
-        wanted.use = queues ? Demand::Use::wait : Demand::Use::call;
+            permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
+        if (permit_ && !queues && now() < until_)
+            on_poll();
+        Request request = new_request();
+        request.use = queues ? Request::Use::wait : Request::Use::call;
         const auto alone = [&](Session &session) {
             // A grant after the release would keep the lease from all others until its expiry.
             const Finally if_interrupted([&] { session.abandon(); });
-            return queues && now() < until_ ? queue_over(session) : try_over(session);
+            return queues && now() < until_ ? wait_on(session) : try_on(session);
         };
         const bool was_in_doubt = std::exchange(may_be_held_, true);
-        Answer answer = queues || was_in_doubt
-                            ? parts_.connections.with(wanted, alone)
-                            : parts_.batches.ask(Batches::Kind::take, claim_, wanted, alone);
-        if (answer.is_result()) {
-            claim_.token = answer.value;
-            claim_.server = answer.server;
+        Response response =
+            queues || was_in_doubt
+                ? components_.connections.with_session(request, alone)
+                : components_.batches.submit(Batches::Kind::attempt, claim_, request, alone);
+        if (response.is_ok()) {
+            claim_.token = response.value;
+            claim_.server = response.server;
         }
         may_be_held_ =
-            answer.is_result() ? !answer.value.empty() : was_in_doubt || answer.is_in_doubt();
-        return answer;
+            response.is_ok() ? !response.value.empty() : was_in_doubt || response.is_in_doubt();
+        return response;
     }
 
     // Tells the log of the polls, and looks whether the server has room again. It ignores a
     // failure, which the next try meets, too.
-    void note_poll() {
-        if (parts_.waits.is_polling_news())
-            parts_.events.note(
+    void on_poll() {
+        if (components_.waits.should_warn())
+            components_.events.warn(
                 claim_.log, "polls",
                 claim_.title +
                     " and further names are tried every 0.1 s without a place in the server's "
                     "queue, because connections are scarce: set Limits::waits to allow more");
-        if (parts_.waits.should_ask_again())
-            parts_.connections.with(demand(), [this](Session &session) {
-                return parts_.waits.ask_for_room(session, now() + claim_.times.attempt_timeout(),
-                                                 &stop_);
+        if (components_.waits.should_check_limit())
+            components_.connections.with_session(new_request(), [this](Session &session) {
+                return components_.waits.check_limit(
+                    session, now() + claim_.timeouts.attempt_timeout(), &stop_);
             });
     }
 
-    Answer try_over(Session &session) const {
-        const Instant limit = now() + claim_.times.attempt_timeout();
-        Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl)};
-        Answer answer = session.ask(claim_.statements->take, values, limit, &stop_);
-        if (!may_wait_ || answer.sqlstate != "42501")
-            return answer;
+    Response try_on(Session &session) const {
+        const Instant deadline = now() + claim_.timeouts.attempt_timeout();
+        Values values = {claim_.name, claim_.owner, interval(claim_.timeouts.ttl)};
+        Response response = session.query(claim_.statements->attempt, values, deadline, &stop_);
+        if (!may_wait_ || response.sqlstate != "42501")
+            return response;
         values.emplace_back(interval(0s)); // a role may have the right to wait, but not to try
-        return session.ask(claim_.statements->wait, values, limit, &stop_);
+        return session.query(claim_.statements->wait, values, deadline, &stop_);
     }
 
-    Answer queue_over(Session &session) {
-        const Instant limit = now() + claim_.times.attempt_timeout();
-        if (Answer failure = place_->make_room(session, limit, &stop_); !failure.is_result())
+    Response wait_on(Session &session) {
+        const Instant deadline = now() + claim_.timeouts.attempt_timeout();
+        if (Response failure = permit_->admit_next(session, deadline, &stop_); !failure.is_ok())
             return failure;
-        Values values = {claim_.name, claim_.owner, interval(claim_.times.ttl), std::nullopt};
+        Values values = {claim_.name, claim_.owner, interval(claim_.timeouts.ttl), std::nullopt};
         if (until_ != never)
             values.back() = interval(std::max<Duration>(until_ - now(), 0s));
-        const Answer answer = session.ask_once(
+        const Response response = session.query_once(
             claim_.statements->wait, values, until_ == never ? never : until_ + wait_slack, &stop_);
         // A time limit of the server for statements or locks is no outage, nor is an old snapshot.
-        return answer.has_sqlstate({"57014", "55P03", "40001"}) ? try_over(session) : answer;
+        return response.has_sqlstate({"57014", "55P03", "40001"}) ? try_on(session) : response;
     }
 
     // The grant came at some time between the request and its answer. After a long wait only a
     // renewal tells how much time is left.
-    Answer confirmed(Answer answer) {
-        const Times &times = claim_.times;
-        if (answer.is_result() && may_be_held_ && now() - answer.sent > times.renewal_interval()) {
-            const Demand wanted(times, now() + times.renewal_interval(), &stop_);
-            answer = parts_.connections.with(wanted, [&](Session &session) {
-                return session.ask(claim_.statements->renew, claim_.for_renewal(times.ttl),
-                                   wanted.until, &stop_);
+    Response confirmed(Response response) {
+        const Timeouts &timeouts = claim_.timeouts;
+        if (response.is_ok() && may_be_held_ &&
+            now() - response.sent > timeouts.renewal_interval()) {
+            const Request request(timeouts, now() + timeouts.renewal_interval(), &stop_);
+            response = components_.connections.with_session(request, [&](Session &session) {
+                return session.query(claim_.statements->renew, claim_.for_renewal(timeouts.ttl),
+                                     request.until, &stop_);
             });
-            if (answer.value == "f")
+            if (response.value == "f")
                 release(); // of several leases, some may be left
         }
-        sent_ = answer.sent;
-        return answer;
+        sent_ = response.sent;
+        return response;
     }
 
     void begin_to_wait() {
         if (!std::exchange(has_waited_, true))
-            watched_ = parts_.nesting.watch(claim_);
+            watched_ = components_.nesting.watch(claim_);
     }
 
-    void give_up() {
+    void clean_up() {
         const Finally last([this] { claim_.log->end_call(); });
         if (may_be_held_)
             release();
@@ -3621,27 +3645,27 @@ private:
     // Changes the owner, because the release can go on in the background.
     void release() {
         claim_.token.clear(); // it may be that of an earlier tenure
-        Release release = {claim_, after(claim_.times.ttl), false};
+        Release release = {claim_, after(claim_.timeouts.ttl), false};
         release.claim.keep.reset();
-        if (now() - cancel_timeout < stop_.given_at()) {
-            parts_.releases.release(std::move(release), now() + cleanup_timeout);
+        if (now() - cancel_timeout < stop_.set_at()) {
+            components_.releases.release(std::move(release), now() + cleanup_timeout);
         } else { // the caller has waited long enough for an unresponsive server
             release.drain_time = cleanup_timeout;
-            parts_.releases.release_later(std::move(release));
+            components_.releases.release_later(std::move(release));
         }
         claim_.owner = unique_owner();
         may_be_held_ = false;
     }
 
-    Parts &parts_;
+    Components &components_;
     const Signal &stop_;
     Claim claim_;
     const Instant until_; // end of the wait
     const bool may_wait_;
     std::shared_ptr<Queue> queue_;
-    std::optional<Queue::Turn> turn_;
-    std::optional<Waits::Place> place_;
-    Outage outage_{500ms, 30s};
+    std::optional<Queue::Slot> position_;
+    std::optional<Waits::Permit> permit_;
+    Backoff backoff_{500ms, 30s};
     Instant sent_ = 0s; // the ttl counts from then
     std::shared_ptr<Nesting::Wait> watched_;
     bool has_waited_ = false;
@@ -3678,12 +3702,12 @@ struct Scope : NonCopyable {
     std::string run_key;
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
-    bool keeps = true; // false: no work was done, so `keep` does not apply
+    bool applies_keep = true; // false: no work was done, so `keep` does not apply
     std::optional<std::string> unrecorded_failure;
 
     void end() const {
-        if (tenure->is_of_this_process())
-            shared->parts().end(tenure, keeps, unrecorded_failure);
+        if (tenure->is_in_this_process())
+            shared->components().end(tenure, applies_keep, unrecorded_failure);
     }
 
     // Returns the statement by which the work finishes its run. Its transaction then decides the
@@ -3731,7 +3755,7 @@ public:
     // Begins the transaction's fence: the transaction commits before the next tenure begins, or not
     // at all. Call it first in an open transaction. Throws Lost if the tenure is over.
     void fence(PGconn *connection) const {
-        detail::need_transaction(connection, "fence()");
+        detail::require_transaction(connection, "fence()");
         detail::fence(tenure(), connection, claim().statements->fence);
     }
 
@@ -3742,7 +3766,7 @@ public:
     // Fences the open transaction, and records the success of the run in it. So its writes commit
     // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
     void finish(PGconn *connection) const {
-        detail::need_transaction(connection, "finish()");
+        detail::require_transaction(connection, "finish()");
         detail::fence(tenure(), connection, scope_->finish_statement());
     }
 
@@ -3755,7 +3779,7 @@ public:
                 .is_true())
             return;
         tenure().lose("it has ended, or belongs to another role" +
-                      claim().about_login(PQuser(connection)));
+                      claim().user_hint(PQuser(connection)));
         check();
     }
 
@@ -3778,7 +3802,7 @@ public:
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");
         scope_->end();
-        if (tenure().is_of_this_process() && !tenure().has_loss())
+        if (tenure().is_in_this_process() && !tenure().has_loss())
             return;
         const bool has_cause = std::current_exception() != nullptr;
         std::string message;
@@ -3798,7 +3822,7 @@ private:
     Lease(const std::shared_ptr<detail::Shared> &shared,
           const std::shared_ptr<detail::Tenure> &granted)
         : scope_(std::make_unique<detail::Scope>(shared, granted)) {
-        shared->parts().begin(granted);
+        shared->components().begin(granted);
     }
 
     detail::Tenure &tenure() const { return *scope_->tenure; }
@@ -3883,7 +3907,7 @@ public:
     // then goes on in the background for up to an hour, while the lease is renewed.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
-        if (detail::Run::is_wanted(options))
+        if (detail::Run::is_requested(options))
             return run_once(names, options, work);
         std::optional<Lease> lease = try_acquire(names, options);
         if (!lease)
@@ -3895,13 +3919,14 @@ public:
 
     // Returns nothing if another owner has the lease.
     [[nodiscard]] OptionalLease try_acquire(const Names &names, const Options &options = {}) const {
-        return take(names, options, options.wait.value_or(Duration::zero()));
+        return acquire_within(names, options, options.wait.value_or(Duration::zero()));
     }
 
     // Waits for the lease, also while the server restarts. Throws NotAcquired if the time to wait
     // is over, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
-        std::optional<Lease> lease = take(names, options, options.wait.value_or(Options::forever));
+        std::optional<Lease> lease =
+            acquire_within(names, options, options.wait.value_or(Options::forever));
         if (!lease)
             throw NotAcquired("not available: " + detail::title_of(names.all()));
         return std::move(*lease);
@@ -3910,12 +3935,12 @@ public:
     // Releases all leases of an owner, and returns their names. This does not stop the work of that
     // owner. Throws Error after five seconds without an answer. Also works after stop().
     std::vector<std::string> release_all(const std::string &owner) const {
-        return ask("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
+        return query("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
     }
 
     // Ends all waits for leases, now and later. Leases that are held stay. A signal handler may
     // call it.
-    void stop() const noexcept { shared_->stop.give(); }
+    void stop() const noexcept { shared_->stop.set(); }
 
     // Ends all waits, and tells each work that its lease is lost. Such a lease stays held until its
     // scope ends. Waits up to five seconds for releases in the background, and as long for
@@ -3923,15 +3948,15 @@ public:
     void close() const {
         shared_->is_closed = true;
         stop();
-        shared_->parts().close();
+        shared_->components().close();
     }
 
 private:
     friend struct detail::Access;
 
-    detail::Answer ask(const std::string &sql, const detail::Values &values) const {
-        return shared_->parts().connections.ask(sql, values, detail::Times(Options()),
-                                                detail::after(detail::query_timeout));
+    detail::Response query(const std::string &sql, const detail::Values &values) const {
+        return shared_->components().connections.query(sql, values, detail::Timeouts(Options()),
+                                                       detail::after(detail::query_timeout));
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.
@@ -3941,11 +3966,12 @@ private:
         return shared_;
     }
 
-    std::optional<Lease> take(const Names &names, const Options &options, Duration wait) const {
-        if (detail::Run::is_wanted(options))
+    std::optional<Lease> acquire_within(const Names &names, const Options &options,
+                                        Duration wait) const {
+        if (detail::Run::is_requested(options))
             throw Error("once and once_per need run()", "22023");
         const auto shared = open();
-        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).take(nullptr))
+        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(nullptr))
             return Lease(shared, tenure);
         return std::nullopt;
     }
@@ -3953,22 +3979,22 @@ private:
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
         const auto shared = open();
-        detail::Run record(shared->parts(), names, options);
+        detail::Run job(shared->components(), names, options);
         const Duration wait = options.wait.value_or(Duration::zero());
-        const auto tenure = detail::Acquisition(*shared, names, options, wait).take(&record);
+        const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(&job);
         if (!tenure)
             return false;
         Lease lease(shared, tenure);
         detail::Scope &scope = *lease.scope_;
-        scope.keeps = false;
-        scope.run_key = *record.key;
-        scope.run_attempt = record.start(*tenure);
+        scope.applies_keep = false;
+        scope.run_key = *job.key;
+        scope.run_attempt = job.start(*tenure);
         if (scope.run_attempt == 0)
             return false;
-        scope.keeps = true;
+        scope.applies_keep = true;
         const auto fail = [&](const char *detail) {
             scope.unrecorded_failure =
-                record.fail(*tenure, detail, scope.is_finished.exchange(true));
+                job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
         };
         try {
             work(lease);
@@ -3979,10 +4005,10 @@ private:
             fail("unknown exception");
             throw;
         }
-        const bool is_recorded = !scope.is_finished.exchange(true) && record.succeed(*tenure);
+        const bool is_recorded = !scope.is_finished.exchange(true) && job.record_success(*tenure);
         lease.release();
         if (!is_recorded)
-            record.warn_without_success(*tenure, detail::Log(options.log));
+            job.warn_without_success(*tenure, detail::Log(options.log));
         return true;
     }
 
@@ -3992,8 +4018,10 @@ private:
 // Opens the classes to the aids for tests, and to the functions for other drivers.
 struct detail::Access {
     static Scope &scope(const Lease &lease) { return *lease.scope_; }
-    static Parts &parts(const Leases &leases) { return leases.shared_->parts(); }
-    static Answer ask(const Leases &leases, const std::string &sql) { return leases.ask(sql, {}); }
+    static Components &components(const Leases &leases) { return leases.shared_->components(); }
+    static Response query(const Leases &leases, const std::string &sql) {
+        return leases.query(sql, {});
+    }
 };
 
 } // namespace pg_lease
@@ -4011,7 +4039,7 @@ inline void lose(const Lease &lease) {
 // The same for a lease inside the code under test. Returns false if this object does not hold it.
 inline bool lose(const Leases &leases, const std::string &name) {
     bool is_found = false;
-    for (const auto &tenure : detail::Access::parts(leases).clock.tenures())
+    for (const auto &tenure : detail::Access::components(leases).clock.tenures())
         if (tenure->claim.names.count(name) > 0 && !tenure->is_lost()) {
             tenure->lose("a test has asked for the loss");
             is_found = true;
@@ -4023,17 +4051,17 @@ inline bool lose(const Leases &leases, const std::string &name) {
 // roles whose privileges the caller lacks.
 inline void free_all(const Leases &leases) {
     using detail::Access;
-    Access::ask(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
-                        "OPERATOR(pg_catalog.=) 'held' AND owner IS NOT NULL")
+    Access::query(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
+                          "OPERATOR(pg_catalog.=) 'held' AND owner IS NOT NULL")
         .or_throw();
     for (const char *const sql :
          {"SELECT @.lease_reopen(name) FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'cooling'"
           " AND last_owner IS NOT NULL",
           "SELECT @.lease_run_forget(name, key) FROM @.lease_runs WHERE owner IS NOT NULL"
           " GROUP BY name, key"})
-        if (const detail::Answer answer = Access::ask(leases, sql);
-            !answer.has_sqlstate({"42883", "42P01"})) // an older server
-            answer.or_throw();
+        if (const detail::Response response = Access::query(leases, sql);
+            !response.has_sqlstate({"42883", "42P01"})) // an older server
+            response.or_throw();
 }
 
 } // namespace pg_lease::testing

@@ -22,7 +22,7 @@ inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char
     } catch (const pqxx::sql_error &error) {
         if (error.sqlstate() == "LEASE")
             tenure.lose(one_line(error.what()) +
-                        tenure.claim.about_login(transaction.conn().username()));
+                        tenure.claim.user_hint(transaction.conn().username()));
         tenure.check();
         throw;
     }

@@ -23,13 +23,13 @@ public:
     }
 
     // Starts a thread if a job waits and none is free. Returns false if the system has none left.
-    bool staff() {
+    bool ensure_thread() {
         std::unique_lock lock(mutex_);
         if (jobs_.empty() || free_ > 0)
             return true;
         free_++;
         lock.unlock();
-        if (run_apart([self = shared_from_this()] { self->work(); }))
+        if (run_detached([self = shared_from_this()] { self->run_jobs(); }))
             return true;
         lock.lock();
         free_--;
@@ -37,14 +37,14 @@ public:
     }
 
 private:
-    void work() {
+    void run_jobs() {
         std::unique_lock lock(mutex_);
         while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
             std::function<void()> job = std::move(jobs_.front());
             jobs_.pop_front();
             free_--;
             lock.unlock();
-            staff();
+            ensure_thread();
             std::exchange(job, nullptr)();
             lock.lock();
             free_++;
@@ -66,7 +66,7 @@ public:
     ~Timer() {
         {
             const std::lock_guard guard(mutex_);
-            is_over_ = true;
+            is_stopping_ = true;
         }
         changed_.notify_one();
         if (thread_.get_id() == std::this_thread::get_id())
@@ -76,7 +76,7 @@ public:
     }
 
     // Plans a step for that time at the latest.
-    void plan(Instant time) {
+    void schedule(Instant time) {
         if (time == never)
             return;
         const std::lock_guard guard(mutex_);
@@ -95,16 +95,16 @@ public:
 private:
     void run() {
         std::unique_lock lock(mutex_);
-        while (!is_over_ && next_ != never) {
-            const Instant planned = next_;
-            if (await(changed_, lock, planned, nullptr,
-                      [&] { return is_over_ || next_ != planned; }))
+        while (!is_stopping_ && next_ != never) {
+            const Instant scheduled = next_;
+            if (await(changed_, lock, scheduled, nullptr,
+                      [&] { return is_stopping_ || next_ != scheduled; }))
                 continue;
             next_ = never;
             lock.unlock();
-            const Instant wanted = step();
+            const Instant requested = step();
             lock.lock();
-            next_ = std::min(next_, wanted);
+            next_ = std::min(next_, requested);
         }
         is_running_ = false;
     }
@@ -121,7 +121,7 @@ private:
     std::condition_variable changed_;
     Instant next_ = never;
     bool is_running_ = false;
-    bool is_over_ = false;
+    bool is_stopping_ = false;
     std::thread thread_;
 };
 

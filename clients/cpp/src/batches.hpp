@@ -10,46 +10,46 @@ namespace pg_lease::detail {
 
 class Batches {
 public:
-    enum class Kind { take, release };
+    enum class Kind { attempt, release };
 
-    static constexpr std::size_t largest = 64; // a transaction's usual share of the lock table
+    static constexpr std::size_t max_size = 64; // a transaction's usual share of the lock table
 
     explicit Batches(Connections &connections) : connections_(connections) {}
 
     // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
     // Repeat a call that is in doubt without this class: the batch may fail again.
-    Answer ask(Kind kind, const Claim &claim, const Demand &demand,
-               const Connections::Talk &alone) {
-        if (claim.is_single && now() >= singly_until_.load()) {
-            const Uninterrupted others_need_their_answers;
-            if (auto answer = take_part(call_for(kind, claim, demand), demand, alone))
-                return std::move(*answer);
+    Response submit(Kind kind, const Claim &claim, const Request &request,
+                    const Connections::Operation &alone) {
+        if (claim.is_single && now() >= unbatched_until_.load()) {
+            const Uninterrupted no_cancel;
+            if (auto response = join(call_for(kind, claim, request), request, alone))
+                return std::move(*response);
         }
-        return connections_.with(demand, alone);
+        return connections_.with_session(request, alone);
     }
 
     // Sends releases of single leases as a batch of their own, and returns their answers in order.
     // A lease that a transaction uses gets 55P03. Returns none if each release has to ask alone.
-    std::vector<Answer> release_each(const std::vector<const Claim *> &claims,
-                                     const Demand &demand) {
-        if (claims.size() < 2 || now() < singly_until_.load())
+    std::vector<Response> release_each(const std::vector<const Claim *> &claims,
+                                       const Request &request) {
+        if (claims.size() < 2 || now() < unbatched_until_.load())
             return {};
         Batch batch;
         for (const Claim *const claim : claims)
-            batch.calls.push_back(call_for(Kind::release, *claim, demand));
+            batch.calls.push_back(call_for(Kind::release, *claim, request));
         batch.sender = &batch.calls.front();
         bool is_refused = false;
-        const Answer failure = connections_.with(demand, [&](Session &session) {
-            is_refused = !ask_for_all(session, batch, demand);
-            return Answer();
+        const Response failure = connections_.with_session(request, [&](Session &session) {
+            is_refused = !send_batch(session, batch, request);
+            return Response();
         });
         if (is_refused)
             return {};
-        const Answer unanswered = failure.is_result() ? locked("a transaction uses it") : failure;
-        std::vector<Answer> answers;
+        const Response otherwise = failure.is_ok() ? locked("a transaction uses it") : failure;
+        std::vector<Response> responses;
         for (const Call &call : batch.calls)
-            answers.push_back(call.answer.value_or(unanswered));
-        return answers;
+            responses.push_back(call.response.value_or(otherwise));
+        return responses;
     }
 
 private:
@@ -57,18 +57,18 @@ private:
         Kind kind;
         std::string name;
         std::string owner;
-        std::optional<std::string> time; // ttl or keep
+        std::optional<std::string> duration; // ttl or keep
         Instant until; // never for a try, which has the time limit and interruption of its sender
-        std::optional<Answer> answer = std::nullopt; // nothing: ask alone
+        std::optional<Response> response = std::nullopt; // nothing: ask alone
 
         // Without the margin, each release would take the batch from the one before.
         bool outlasts(const Call &other) const { return until - 100ms > other.until; }
     };
 
-    static Call call_for(Kind kind, const Claim &claim, const Demand &demand) {
-        if (kind == Kind::take)
-            return {kind, claim.name, claim.owner, interval(claim.times.ttl), never};
-        return {kind, claim.name, claim.owner, claim.keep_text(), demand.until};
+    static Call call_for(Kind kind, const Claim &claim, const Request &request) {
+        if (kind == Kind::attempt)
+            return {kind, claim.name, claim.owner, interval(claim.timeouts.ttl), never};
+        return {kind, claim.name, claim.owner, claim.keep_text(), request.until};
     }
 
     enum class State { gathering, connecting, sent, done };
@@ -76,56 +76,56 @@ private:
         State state = State::gathering;
         std::list<Call> calls;
         const Call *sender = nullptr;
-        std::shared_ptr<Batch> before;
+        std::shared_ptr<Batch> previous;
         int callers = 0; // that have not left
         std::condition_variable is_done;
-        std::condition_variable is_left;
+        std::condition_variable all_left;
 
-        bool is_full() const { return calls.size() == largest; }
+        bool is_full() const { return calls.size() == max_size; }
 
         // The sender can change only while the batch gathers.
-        bool has_room_for(const Call &call) const {
+        bool accepts(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
                 return false;
             return state < State::sent && !is_full();
         }
     };
 
-    std::optional<Answer> take_part(Call wanted, const Demand &demand,
-                                    const Connections::Talk &alone) {
+    std::optional<Response> join(Call new_call, const Request &request,
+                                 const Connections::Operation &alone) {
         std::unique_lock lock(mutex_);
-        const std::shared_ptr<Batch> batch = open_batch(wanted, demand.patience);
-        const auto call = batch->calls.insert(batch->calls.end(), std::move(wanted));
+        const std::shared_ptr<Batch> batch = open_batch(new_call, request.timeout);
+        const auto call = batch->calls.insert(batch->calls.end(), std::move(new_call));
         batch->callers++;
-        const Finally leaving([&] { leave(*batch, demand.patience, lock); });
+        const Finally leaving([&] { leave(*batch, request.timeout, lock); });
         if (batch->sender == nullptr || call->outlasts(*batch->sender))
             batch->sender = &*call;
-        if (batch->before && batch->sender == &*call)
+        if (batch->previous && batch->sender == &*call)
             gather(*batch, lock);
-        else if (batch->before && batch->is_full())
-            batch->before->is_left.notify_all(); // wakes the sender
+        else if (batch->previous && batch->is_full())
+            batch->previous->all_left.notify_all(); // wakes the sender
         if (batch->sender != &*call)
-            return follow(*batch, call, demand, lock);
+            return follow(*batch, call, request, lock);
 
-        batch->before.reset();
+        batch->previous.reset();
         batch->state = State::connecting;
         lock.unlock();
-        const Finally answered([&] {
+        const Finally wake_callers([&] {
             lock.lock();
             batch->state = State::done;
             lock.unlock(); // or each caller would wake twice
             batch->is_done.notify_all();
             lock.lock();
         });
-        send(*batch, *call, demand, alone);
-        return std::move(call->answer);
+        send(*batch, *call, request, alone);
+        return std::move(call->response);
     }
 
-    std::shared_ptr<Batch> open_batch(const Call &call, Duration patience) {
-        std::shared_ptr<Batch> &latest = latest_[patience];
-        if (!latest || !latest->has_room_for(call)) {
-            const auto before = std::exchange(latest, std::make_shared<Batch>());
-            latest->before = before;
+    std::shared_ptr<Batch> open_batch(const Call &call, Duration timeout) {
+        std::shared_ptr<Batch> &latest = latest_[timeout];
+        if (!latest || !latest->accepts(call)) {
+            const auto previous = std::exchange(latest, std::make_shared<Batch>());
+            latest->previous = previous;
         }
         return latest;
     }
@@ -134,9 +134,9 @@ private:
     // unless this batch is full. The last one may have lost its processor to the thread that it
     // has woken.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
-        const std::shared_ptr<Batch> before = batch.before; // a later sender resets that member
-        await(before->is_left, lock, now() + gather_timeout, nullptr,
-              [&] { return before->callers == 0 || batch.is_full(); });
+        const std::shared_ptr<Batch> previous = batch.previous; // a later sender resets that member
+        await(previous->all_left, lock, now() + gather_timeout, nullptr,
+              [&] { return previous->callers == 0 || batch.is_full(); });
         if (batch.is_full())
             return;
         lock.unlock();
@@ -144,109 +144,111 @@ private:
         lock.lock();
     }
 
-    void leave(Batch &batch, Duration patience, std::unique_lock<std::mutex> &lock) {
+    void leave(Batch &batch, Duration timeout, std::unique_lock<std::mutex> &lock) {
         if (--batch.callers > 0)
             return;
-        if (const auto latest = latest_.find(patience);
+        if (const auto latest = latest_.find(timeout);
             latest != latest_.end() && latest->second.get() == &batch)
             latest_.erase(latest);
         lock.unlock();
-        batch.is_left.notify_all();
+        batch.all_left.notify_all();
     }
 
-    static std::optional<Answer> follow(Batch &batch, std::list<Call>::iterator call,
-                                        const Demand &demand, std::unique_lock<std::mutex> &lock) {
+    static std::optional<Response> follow(Batch &batch, std::list<Call>::iterator call,
+                                          const Request &request,
+                                          std::unique_lock<std::mutex> &lock) {
         const auto is_done = [&] { return batch.state == State::done; };
-        await(batch.is_done, lock, demand.turn_until, demand.interrupt, is_done);
+        await(batch.is_done, lock, request.slot_until, request.interrupt, is_done);
         if (batch.state < State::sent) {
             batch.calls.erase(call);
             return std::nullopt;
         }
         if (!await(batch.is_done, lock, call->until, nullptr, is_done))
-            return no_answer("the server did not answer in time");
-        return std::move(call->answer);
+            return no_response("the server did not answer in time");
+        return std::move(call->response);
     }
 
     // If the sender gets no session, each other call asks for one itself.
-    void send(Batch &batch, Call &own, const Demand &demand, const Connections::Talk &alone) {
-        Answer failure = connections_.with(demand, [&](Session &session) {
+    void send(Batch &batch, Call &own, const Request &request,
+              const Connections::Operation &alone) {
+        Response failure = connections_.with_session(request, [&](Session &session) {
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
             if (batch.calls.size() == 1)
-                own.answer = alone(session);
+                own.response = alone(session);
             else
-                ask_for_all(session, batch, demand);
-            return Answer();
+                send_batch(session, batch, request);
+            return Response();
         });
-        if (!failure.is_result())
-            own.answer = std::move(failure);
+        if (!failure.is_ok())
+            own.response = std::move(failure);
     }
 
     // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
-    bool ask_for_all(Session &session, Batch &batch, const Demand &demand) {
+    bool send_batch(Session &session, Batch &batch, const Request &request) {
         if (!session.server->has_batches) {
-            singly_until_ = now() + old_server_window;
+            unbatched_until_ = now() + old_server_window;
             return false;
         }
         std::vector<Call *> calls;
         Values values;
         add_calls(batch, Kind::release, calls, values);
         const bool has_releases = !calls.empty();
-        add_calls(batch, Kind::take, calls, values);
-        const bool has_tries = batch.sender->kind == Kind::take;
+        add_calls(batch, Kind::attempt, calls, values);
+        const bool has_attempts = batch.sender->kind == Kind::attempt;
         const Instant sent = now();
-        const Instant until = has_tries ? sent + demand.patience : demand.until;
+        const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
-            call->answer = no_answer("the answer was lost"); // stays after an exception
-        Answer answer =
-            session.ask(batch_statement(has_releases, has_tries), values, until, demand.interrupt);
+            call->response = no_response("the answer was lost"); // stays after an exception
+        Response response = session.query(batch_statement(has_releases, has_attempts), values,
+                                          until, request.interrupt);
         // a cancel request would cost the releases their answers
-        if (has_tries && session.is_busy())
-            answer = session.resume(std::min(until, now() + cancel_timeout));
+        if (has_attempts && session.is_busy())
+            response = session.resume(std::min(until, now() + cancel_timeout));
         // Behind a pooler, a session can have an older library. A role can lose its rights.
-        if (answer.has_sqlstate({"42883", "42501"}))
-            singly_until_ = now() + old_server_window;
-        const std::vector<std::string> verdicts = elements(answer.value);
+        if (response.has_sqlstate({"42883", "42501"}))
+            unbatched_until_ = now() + old_server_window;
+        const std::vector<std::string> results = elements(response.value);
         for (std::size_t i = 0; i < calls.size(); i++)
-            if (answer.is_in_doubt())
-                calls[i]->answer = no_answer(answer.message);
-            else if (answer.is_result() && verdicts.at(i) != "NULL")
-                calls[i]->answer = as_if_alone(calls[i]->kind, verdicts[i], sent, session);
+            if (response.is_in_doubt())
+                calls[i]->response = no_response(response.message);
+            else if (response.is_ok() && results.at(i) != "NULL")
+                calls[i]->response = single_response(calls[i]->kind, results[i], sent, session);
             else
-                calls[i]->answer.reset();
-        return answer.is_result() || answer.is_in_doubt();
+                calls[i]->response.reset();
+        return response.is_ok() || response.is_in_doubt();
     }
 
     static void add_calls(Batch &batch, Kind kind, std::vector<Call *> &calls, Values &values) {
         std::string names;
         std::string owners;
-        std::string times;
+        std::string durations;
         for (Call &call : batch.calls)
             if (call.kind == kind) {
                 calls.push_back(&call);
                 add_element(names, call.name);
                 add_element(owners, call.owner);
-                add_element(times, call.time);
+                add_element(durations, call.duration);
             }
         if (names.empty())
             return;
-        for (const std::string *const list : {&names, &owners, &times})
+        for (const std::string *const list : {&names, &owners, &durations})
             values.emplace_back("{" + *list + "}");
     }
 
-    static Answer as_if_alone(Kind kind, const std::string &verdict, Instant sent,
-                              const Session &session) {
-        Answer answer;
-        answer.server = session.server;
-        answer.sent = sent;
-        if (verdict != "0")
-            answer.value = kind == Kind::take ? verdict : "t";
-        return answer;
+    static Response single_response(Kind kind, const std::string &result, Instant sent,
+                                    const Session &session) {
+        Response response;
+        response.server = session.server;
+        response.sent = sent;
+        if (result != "0")
+            response.value = kind == Kind::attempt ? result : "t";
+        return response;
     }
 
     Connections &connections_;
-    std::atomic<Instant> singly_until_{0s};
+    std::atomic<Instant> unbatched_until_{0s};
     std::mutex mutex_;                                  // also for each batch
     std::map<Duration, std::shared_ptr<Batch>> latest_; // by the patience of its tries
 };

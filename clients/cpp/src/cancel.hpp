@@ -10,11 +10,11 @@
 
 namespace pg_lease::detail {
 
-inline std::atomic<int> cancels_under_way{0};
+inline std::atomic<int> pending_cancels{0};
 inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
 
 inline void finish_canceling() {
-    for (const Instant until = now() + exit_timeout; cancels_under_way > 0 && now() < until;)
+    for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
         std::this_thread::sleep_for(1ms);
 }
 
@@ -25,20 +25,20 @@ inline void finish_canceling_at_exit() {
 }
 
 // The statement's answer comes all the same. `kept` is not closed before the request has ended.
-inline void cancel_apart(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
+inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
     const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
     if (canceling_process.exchange(getpid()) != getpid() &&
         std::atexit(finish_canceling_at_exit) != 0)
         canceling_process = 0;
-    cancels_under_way++;
-    const bool is_started = run_apart([ticket, kept = std::move(kept)]() mutable {
+    pending_cancels++;
+    const bool is_started = run_detached([ticket, kept = std::move(kept)]() mutable {
         char error[256];
         PQcancel(ticket.get(), error, sizeof error);
         kept.reset();
-        cancels_under_way--;
+        pending_cancels--;
     });
     if (!is_started)
-        cancels_under_way--;
+        pending_cancels--;
 }
 
 } // namespace pg_lease::detail

@@ -1,7 +1,7 @@
 // Describes a lease that is wanted or held, or several that belong together.
 #pragma once
 
-#include "answer.hpp"
+#include "response.hpp"
 #include "log.hpp"
 
 #include <array>
@@ -36,11 +36,11 @@ inline std::string title_of(const std::set<std::string> &names) {
 
 struct Claim {
     Claim(const Names &its_names, const Options &options, const std::shared_ptr<Log> &default_log)
-        : names(its_names.all()), times(options), keep(options.keep),
+        : names(its_names.all()), timeouts(options), keep(options.keep),
           log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
-        refuse_zero_byte(name); // which would fail a whole batch
+        reject_zero_byte(name); // which would fail a whole batch
     }
 
     Instant began = now();
@@ -51,7 +51,7 @@ struct Claim {
     std::string name = is_single ? *names.begin() : array_of(names); // for $1
     std::string owner = unique_owner();
     std::string token; // or an array of tokens; empty: not known
-    Times times;
+    Timeouts timeouts;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
     std::shared_ptr<const Server> server; // that has granted the lease
@@ -65,15 +65,15 @@ struct Claim {
     }
 
     // Returns what to add to the reason of a loss that a session with this role has found.
-    std::string about_role(const std::string &role) const {
+    std::string role_hint(const std::string &role) const {
         if (!server || role == server->role)
             return "";
         return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
                role + "\": give all logins one role with ALTER ROLE .. SET role";
     }
     // The same if only the login is known. That tells the role only if logins keep theirs.
-    std::string about_login(const char *login) const {
-        return login != nullptr && server->login == server->role ? about_role(login) : "";
+    std::string user_hint(const char *user) const {
+        return user != nullptr && server->user == server->role ? role_hint(user) : "";
     }
 
     Values for_renewal(Duration ttl) const {

@@ -13,7 +13,7 @@ public:
             const std::lock_guard guard(mutex_);
             tenures_.insert(tenure);
         }
-        timer_.plan(tenure->deadline());
+        timer_.schedule(tenure->deadline());
     }
     void remove(const std::shared_ptr<Tenure> &tenure) {
         const std::lock_guard guard(mutex_);
@@ -23,10 +23,10 @@ public:
         const std::lock_guard guard(mutex_);
         return {tenures_.begin(), tenures_.end()};
     }
-    void wake() { timer_.plan(now()); }
+    void wake() { timer_.schedule(now()); }
 
 private:
-    Instant look() {
+    Instant check_deadlines() {
         Instant next = never;
         for (const auto &tenure : tenures())
             if (!tenure->is_lost())
@@ -36,7 +36,7 @@ private:
 
     std::mutex mutex_;
     std::set<std::shared_ptr<Tenure>> tenures_;
-    Timer timer_{[this] { return look(); }};
+    Timer timer_{[this] { return check_deadlines(); }};
 };
 
 } // namespace pg_lease::detail

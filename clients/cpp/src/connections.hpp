@@ -11,41 +11,43 @@ namespace pg_lease::detail {
 
 class Connections {
 public:
-    using Talk = std::function<Answer(Session &)>;
+    using Operation = std::function<Response(Session &)>;
 
     Connections(std::shared_ptr<Source> source, int limit)
         : source_(std::move(source)), calls_(limit) {}
 
     // Lends a session to `talk`, and connects if necessary. A call first waits for its turn.
-    Answer with(const Demand &demand, const Talk &talk) {
-        std::optional<Queue::Turn> turn;
-        if (demand.use == Use::renewal) // if a holder keeps its session for longer, it connects
-            turn.emplace(renewals_).comes(now() + demand.patience / 2, demand.interrupt);
-        else if (demand.use != Use::wait &&
-                 (time_left(demand.until, demand.interrupt) <= 0s ||
-                  !turn.emplace(calls_).comes(demand.turn_until, demand.interrupt)))
-            return {Answer::Kind::no_turn, "", "no connection became free in time", ""};
-        Loan loan(*this, demand.use);
-        if (loan.session)
-            return talk(*loan.session);
-        if (demand.use == Use::holder && now() < logins_fail_until_.load())
-            if (auto answer = with_renewer(demand, talk))
-                return std::move(*answer);
+    Response with_session(const Request &request, const Operation &operation) {
+        std::optional<Queue::Slot> slot;
+        if (request.use == Use::renewal) // if a holder keeps its session for longer, it connects
+            slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
+        else if (request.use != Use::wait &&
+                 (time_left(request.until, request.interrupt) <= 0s ||
+                  !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
+            return {Response::Kind::no_slot, "", "no connection became free in time", ""};
+        Checkout checkout(*this, request.use);
+        if (checkout.session)
+            return operation(*checkout.session);
+        if (request.use == Use::holder && now() < connect_fails_until_.load())
+            if (auto response = with_renewal_session(request, operation))
+                return std::move(*response);
         auto fresh = std::make_unique<Session>();
-        if (Answer failure = fresh->open(*source_, demand); !failure.is_result()) {
-            logins_fail_until_ = now() + connect_failure_window;
-            return demand.use == Use::holder ? with_renewer(demand, talk).value_or(failure)
-                                             : failure;
+        if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
+            connect_fails_until_ = now() + connect_failure_window;
+            return request.use == Use::holder
+                       ? with_renewal_session(request, operation).value_or(failure)
+                       : failure;
         }
-        logins_fail_until_ = 0s;
-        loan.session = std::move(fresh);
-        return talk(*loan.session);
+        connect_fails_until_ = 0s;
+        checkout.session = std::move(fresh);
+        return operation(*checkout.session);
     }
 
     // Sends one statement. `until` includes the wait for a session.
-    Answer ask(const std::string &sql, const Values &values, const Times &times, Instant until) {
-        return with(Demand(times, until),
-                    [&](Session &session) { return session.ask(sql, values, until); });
+    Response query(const std::string &sql, const Values &values, const Timeouts &timeouts,
+                   Instant until) {
+        return with_session(Request(timeouts, until),
+                            [&](Session &session) { return session.query(sql, values, until); });
     }
 
     void count_tenures(int change) {
@@ -56,20 +58,20 @@ public:
     // From now on keeps only the connection for renewals, and only while a lease is held.
     void close() {
         const std::lock_guard guard(mutex_);
-        idle_time_ = 0s;
+        idle_timeout_ = 0s;
         trim();
-        timer_.plan(now());
+        timer_.schedule(now());
     }
 
 private:
-    using Use = Demand::Use;
+    using Use = Request::Use;
 
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
-    struct Loan : NonCopyable {
-        Loan(Connections &its_owner, Use its_use)
+    struct Checkout : NonCopyable {
+        Checkout(Connections &its_owner, Use its_use)
             : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
-        ~Loan() {
-            const Finally without_exceptions([this] { owner.give_back(use, std::move(session)); });
+        ~Checkout() {
+            const Finally without_exceptions([this] { owner.check_in(use, std::move(session)); });
         }
 
         Connections &owner;
@@ -78,16 +80,17 @@ private:
     };
 
     // Lends the session of the renewer. Returns nothing if that has none.
-    std::optional<Answer> with_renewer(const Demand &demand, const Talk &talk) {
-        Queue::Turn turn(renewals_);
-        if (!turn.comes(std::min(demand.until, now() + slot_timeout), demand.interrupt) ||
-            now() >= demand.until)
+    std::optional<Response> with_renewal_session(const Request &request,
+                                                 const Operation &operation) {
+        Queue::Slot slot(renewals_);
+        if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
+            now() >= request.until)
             return std::nullopt;
-        const Loan loan(*this, Use::renewal);
-        if (!loan.session)
+        const Checkout checkout(*this, Use::renewal);
+        if (!checkout.session)
             return std::nullopt;
-        loan.session->is_for_renewals = true;
-        return talk(*loan.session);
+        checkout.session->is_for_renewals = true;
+        return operation(*checkout.session);
     }
 
     std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
@@ -95,7 +98,7 @@ private:
     // Closes the connections that have been idle for long. Returns when to look again.
     Instant trim() {
         for (; idle_.size() > reserved(); idle_.pop_front())
-            if (const Instant end = idle_.front()->idle_since + idle_time_; now() < end)
+            if (const Instant end = idle_.front()->idle_since + idle_timeout_; now() < end)
                 return end;
         if (idle_.empty())
             return never;
@@ -121,7 +124,7 @@ private:
         return nullptr;
     }
 
-    void give_back(Use use, std::unique_ptr<Session> session) {
+    void check_in(Use use, std::unique_ptr<Session> session) {
         const std::lock_guard guard(mutex_);
         if (use == Use::renewal)
             renewing_--;
@@ -136,16 +139,16 @@ private:
         session->idle_since = now();
         session->is_for_renewals = false;
         idle_.push_back(std::move(session));
-        timer_.plan(trim());
+        timer_.schedule(trim());
     }
 
     const std::shared_ptr<Source> source_;
     Queue calls_;
     Queue renewals_{1}; // the renewer, and the holders that need its session
-    std::atomic<Instant> logins_fail_until_{0s};
+    std::atomic<Instant> connect_fails_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // the oldest first
-    Duration idle_time_ = idle_timeout;
+    Duration idle_timeout_ = idle_timeout;
     int tenures_ = 0;
     int renewing_ = 0;
     Timer timer_{[this] {

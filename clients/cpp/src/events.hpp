@@ -26,7 +26,7 @@ public:
         drain();
         const std::lock_guard guard(mutex_);
         for (; queue_.size() > 1; queue_.pop_back())
-            default_log->note("dropped", too_slow);
+            default_log->add("dropped", too_slow);
         default_log->write(never);
     }
 
@@ -36,22 +36,23 @@ public:
     void count_tenures(int change) {
         tenures_ += change;
         if (change > 0)
-            herald_.plan(now() + 1s);
+            starter_.schedule(now() + 1s);
     }
 
     void start(std::function<void()> listener) {
         workers->submit(std::move(listener));
-        herald_.plan(now());
+        starter_.schedule(now());
     }
 
     // Lines of one topic are counted rather than repeated.
-    void note(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
-        keep_line(log, topic, line);
-        herald_.plan(now());
+    void warn(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
+        queue_line(log, topic, line);
+        starter_.schedule(now());
     }
     // For threads of the application that hold nothing yet, and so may wait for the log.
-    void say(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
-        note(log, topic, line);
+    void warn_now(const std::shared_ptr<Log> &log, const std::string &topic,
+                  const std::string &line) {
+        warn(log, topic, line);
         log->write();
     }
 
@@ -61,7 +62,7 @@ public:
         const Duration latency = now() - since;
         for (const auto &[name, token] : claim.tokens())
             if (!enqueue({kind, name, token, latency}))
-                note(default_log, "dropped", too_slow);
+                warn(default_log, "dropped", too_slow);
     }
 
     // Waits up to five seconds for on_event.
@@ -71,33 +72,34 @@ public:
     }
 
 private:
-    static constexpr std::size_t most_events = 50'000;
+    static constexpr std::size_t max_events = 50'000;
     static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
 
-    void keep_line(const std::shared_ptr<Log> &log, const std::string &topic,
-                   const std::string &line) {
-        log->note(topic, line);
+    void queue_line(const std::shared_ptr<Log> &log, const std::string &topic,
+                    const std::string &line) {
+        log->add(topic, line);
         const std::lock_guard guard(mutex_);
         logs_.insert(log);
     }
 
     bool enqueue(Event event) {
         const std::lock_guard guard(mutex_);
-        if (queue_.size() == most_events)
+        if (queue_.size() == max_events)
             return false;
         queue_.push_back(std::move(event));
         if (queue_.size() == 1)
-            herald_.plan(now() + 10ms); // a wake-up for each event would cost more than the event
+            starter_.schedule(now() +
+                              10ms); // a wake-up for each event would cost more than the event
         return true;
     }
 
     Instant start_threads() {
-        workers->staff();
+        workers->ensure_thread();
         const std::lock_guard guard(mutex_);
         if (!logs_.empty())
-            writer_.plan(now());
+            writer_.schedule(now());
         if (!queue_.empty())
-            deliverer_.plan(now());
+            deliverer_.schedule(now());
         if (workers->has_jobs()) // the system may have no thread for them yet
             return now() + 5ms;
         return tenures_ > 0 ? now() + 1s : never;
@@ -133,15 +135,15 @@ private:
     }
 
     void call(const Event &event) {
-        std::string why = "unknown exception";
+        std::string reason = "unknown exception";
         try {
             return on_event_(event);
         } catch (const std::exception &error) {
-            why = error.what();
+            reason = error.what();
         } catch (...) {
         }
-        keep_line(default_log, "on_event", "on_event failed: " + why);
-        writer_.plan(now());
+        queue_line(default_log, "on_event", "on_event failed: " + reason);
+        writer_.schedule(now());
     }
 
     const OnEvent &on_event_;
@@ -152,7 +154,7 @@ private:
     std::deque<Event> queue_;
     Timer writer_{[this] { return write_lines(); }};
     Timer deliverer_{[this] { return deliver(); }};
-    Timer herald_{[this] { return start_threads(); }};
+    Timer starter_{[this] { return start_threads(); }};
 };
 
 } // namespace pg_lease::detail

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "fence.hpp"
-#include "parts.hpp"
+#include "components.hpp"
 
 #include <exception>
 #if __cplusplus >= 202002L && __has_include(<stop_token>)
@@ -29,12 +29,12 @@ struct Scope : NonCopyable {
     std::string run_key;
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
-    bool keeps = true; // false: no work was done, so `keep` does not apply
+    bool applies_keep = true; // false: no work was done, so `keep` does not apply
     std::optional<std::string> unrecorded_failure;
 
     void end() const {
-        if (tenure->is_of_this_process())
-            shared->parts().end(tenure, keeps, unrecorded_failure);
+        if (tenure->is_in_this_process())
+            shared->components().end(tenure, applies_keep, unrecorded_failure);
     }
 
     // Returns the statement by which the work finishes its run. Its transaction then decides the
@@ -82,7 +82,7 @@ public:
     // Begins the transaction's fence: the transaction commits before the next tenure begins, or not
     // at all. Call it first in an open transaction. Throws Lost if the tenure is over.
     void fence(PGconn *connection) const {
-        detail::need_transaction(connection, "fence()");
+        detail::require_transaction(connection, "fence()");
         detail::fence(tenure(), connection, claim().statements->fence);
     }
 
@@ -93,7 +93,7 @@ public:
     // Fences the open transaction, and records the success of the run in it. So its writes commit
     // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
     void finish(PGconn *connection) const {
-        detail::need_transaction(connection, "finish()");
+        detail::require_transaction(connection, "finish()");
         detail::fence(tenure(), connection, scope_->finish_statement());
     }
 
@@ -106,7 +106,7 @@ public:
                 .is_true())
             return;
         tenure().lose("it has ended, or belongs to another role" +
-                      claim().about_login(PQuser(connection)));
+                      claim().user_hint(PQuser(connection)));
         check();
     }
 
@@ -129,7 +129,7 @@ public:
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");
         scope_->end();
-        if (tenure().is_of_this_process() && !tenure().has_loss())
+        if (tenure().is_in_this_process() && !tenure().has_loss())
             return;
         const bool has_cause = std::current_exception() != nullptr;
         std::string message;
@@ -149,7 +149,7 @@ private:
     Lease(const std::shared_ptr<detail::Shared> &shared,
           const std::shared_ptr<detail::Tenure> &granted)
         : scope_(std::make_unique<detail::Scope>(shared, granted)) {
-        shared->parts().begin(granted);
+        shared->components().begin(granted);
     }
 
     detail::Tenure &tenure() const { return *scope_->tenure; }

@@ -38,7 +38,7 @@ public:
     // then goes on in the background for up to an hour, while the lease is renewed.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
-        if (detail::Run::is_wanted(options))
+        if (detail::Run::is_requested(options))
             return run_once(names, options, work);
         std::optional<Lease> lease = try_acquire(names, options);
         if (!lease)
@@ -50,13 +50,14 @@ public:
 
     // Returns nothing if another owner has the lease.
     [[nodiscard]] OptionalLease try_acquire(const Names &names, const Options &options = {}) const {
-        return take(names, options, options.wait.value_or(Duration::zero()));
+        return acquire_within(names, options, options.wait.value_or(Duration::zero()));
     }
 
     // Waits for the lease, also while the server restarts. Throws NotAcquired if the time to wait
     // is over, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
-        std::optional<Lease> lease = take(names, options, options.wait.value_or(Options::forever));
+        std::optional<Lease> lease =
+            acquire_within(names, options, options.wait.value_or(Options::forever));
         if (!lease)
             throw NotAcquired("not available: " + detail::title_of(names.all()));
         return std::move(*lease);
@@ -65,12 +66,12 @@ public:
     // Releases all leases of an owner, and returns their names. This does not stop the work of that
     // owner. Throws Error after five seconds without an answer. Also works after stop().
     std::vector<std::string> release_all(const std::string &owner) const {
-        return ask("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
+        return query("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
     }
 
     // Ends all waits for leases, now and later. Leases that are held stay. A signal handler may
     // call it.
-    void stop() const noexcept { shared_->stop.give(); }
+    void stop() const noexcept { shared_->stop.set(); }
 
     // Ends all waits, and tells each work that its lease is lost. Such a lease stays held until its
     // scope ends. Waits up to five seconds for releases in the background, and as long for
@@ -78,15 +79,15 @@ public:
     void close() const {
         shared_->is_closed = true;
         stop();
-        shared_->parts().close();
+        shared_->components().close();
     }
 
 private:
     friend struct detail::Access;
 
-    detail::Answer ask(const std::string &sql, const detail::Values &values) const {
-        return shared_->parts().connections.ask(sql, values, detail::Times(Options()),
-                                                detail::after(detail::query_timeout));
+    detail::Response query(const std::string &sql, const detail::Values &values) const {
+        return shared_->components().connections.query(sql, values, detail::Timeouts(Options()),
+                                                       detail::after(detail::query_timeout));
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.
@@ -96,11 +97,12 @@ private:
         return shared_;
     }
 
-    std::optional<Lease> take(const Names &names, const Options &options, Duration wait) const {
-        if (detail::Run::is_wanted(options))
+    std::optional<Lease> acquire_within(const Names &names, const Options &options,
+                                        Duration wait) const {
+        if (detail::Run::is_requested(options))
             throw Error("once and once_per need run()", "22023");
         const auto shared = open();
-        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).take(nullptr))
+        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(nullptr))
             return Lease(shared, tenure);
         return std::nullopt;
     }
@@ -108,22 +110,22 @@ private:
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
         const auto shared = open();
-        detail::Run record(shared->parts(), names, options);
+        detail::Run job(shared->components(), names, options);
         const Duration wait = options.wait.value_or(Duration::zero());
-        const auto tenure = detail::Acquisition(*shared, names, options, wait).take(&record);
+        const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(&job);
         if (!tenure)
             return false;
         Lease lease(shared, tenure);
         detail::Scope &scope = *lease.scope_;
-        scope.keeps = false;
-        scope.run_key = *record.key;
-        scope.run_attempt = record.start(*tenure);
+        scope.applies_keep = false;
+        scope.run_key = *job.key;
+        scope.run_attempt = job.start(*tenure);
         if (scope.run_attempt == 0)
             return false;
-        scope.keeps = true;
+        scope.applies_keep = true;
         const auto fail = [&](const char *detail) {
             scope.unrecorded_failure =
-                record.fail(*tenure, detail, scope.is_finished.exchange(true));
+                job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
         };
         try {
             work(lease);
@@ -134,10 +136,10 @@ private:
             fail("unknown exception");
             throw;
         }
-        const bool is_recorded = !scope.is_finished.exchange(true) && record.succeed(*tenure);
+        const bool is_recorded = !scope.is_finished.exchange(true) && job.record_success(*tenure);
         lease.release();
         if (!is_recorded)
-            record.warn_without_success(*tenure, detail::Log(options.log));
+            job.warn_without_success(*tenure, detail::Log(options.log));
         return true;
     }
 
@@ -147,8 +149,10 @@ private:
 // Opens the classes to the aids for tests, and to the functions for other drivers.
 struct detail::Access {
     static Scope &scope(const Lease &lease) { return *lease.scope_; }
-    static Parts &parts(const Leases &leases) { return leases.shared_->parts(); }
-    static Answer ask(const Leases &leases, const std::string &sql) { return leases.ask(sql, {}); }
+    static Components &components(const Leases &leases) { return leases.shared_->components(); }
+    static Response query(const Leases &leases, const std::string &sql) {
+        return leases.query(sql, {});
+    }
 };
 
 } // namespace pg_lease

@@ -12,9 +12,9 @@ namespace pg_lease::detail {
 class Log {
 public:
     explicit Log(std::function<void(const std::string &)> function)
-        : is_of_one_call_(function), function_(std::move(function)) {}
+        : is_per_call_(function), function_(std::move(function)) {}
 
-    void note(const std::string &topic, const std::string &line) {
+    void add(const std::string &topic, const std::string &line) {
         const std::lock_guard guard(mutex_);
         if (Topic &known = topics_[topic]; known.count++ == 0)
             known.line = line;
@@ -26,13 +26,13 @@ public:
         std::vector<std::string> lines;
         const Instant next = take_lines(time, lines);
         for (const std::string &line : lines)
-            put(line);
+            write_line(line);
         return next;
     }
 
     // The application's function may refer to a scope that ends with the call.
     void end_call() {
-        if (!is_of_one_call_)
+        if (!is_per_call_)
             return;
         const std::lock_guard guard(writing_);
         write(never);
@@ -43,7 +43,7 @@ private:
     struct Topic {
         std::string line; // the first that is not written yet
         long count = 0;
-        Instant quiet_until = 0s;
+        Instant muted_until = 0s;
     };
 
     Instant take_lines(Instant time, std::vector<std::string> &lines) {
@@ -51,23 +51,23 @@ private:
         Instant next = never;
         for (auto each = topics_.begin(); each != topics_.end();) {
             Topic &topic = each->second;
-            if (time >= topic.quiet_until && topic.count == 0) {
+            if (time >= topic.muted_until && topic.count == 0) {
                 each = topics_.erase(each);
                 continue;
             }
-            if (time >= topic.quiet_until) {
+            if (time >= topic.muted_until) {
                 const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
                 lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
                 topic = {"", 0, now() + log_interval};
             }
             if (topic.count > 0)
-                next = std::min(next, topic.quiet_until);
+                next = std::min(next, topic.muted_until);
             ++each;
         }
         return next;
     }
 
-    void put(const std::string &line) const {
+    void write_line(const std::string &line) const {
         try {
             if (function_)
                 return function_(line);
@@ -76,7 +76,7 @@ private:
         std::cerr << "pg_lease: " + line + "\n";
     }
 
-    const bool is_of_one_call_;
+    const bool is_per_call_;
     std::recursive_mutex writing_; // for the function, which may call the library
     std::function<void(const std::string &)> function_;
     std::mutex mutex_;

@@ -23,8 +23,8 @@ public:
     std::shared_ptr<Wait> watch(const Claim &claim) {
         Tenures held;
         for (const auto &tenure : clock_.tenures())
-            if (tenure->taken_by == this_thread_number() && !tenure->is_released &&
-                !tenure->is_over)
+            if (tenure->acquired_by == this_thread_number() && !tenure->is_release_called &&
+                !tenure->is_gone)
                 held.push_back(tenure);
         const bool holds_any = !held.empty() || releases_.kept_by_fence(this_thread_number());
         if (!holds_any || warns_of_own_lease(claim, held))
@@ -32,7 +32,7 @@ public:
         auto wait = std::make_shared<Wait>(Wait{claim.title, claim.log, std::move(held)});
         const std::lock_guard guard(mutex_);
         waits_.emplace(claim.began + deadlock_warning_delay, wait);
-        timer_.plan(waits_.begin()->first);
+        timer_.schedule(waits_.begin()->first);
         return wait;
     }
 
@@ -44,7 +44,7 @@ private:
                     const std::string line =
                         "this thread waits for " + title_of({name}) +
                         ", which it has taken itself: leases are not reentrant";
-                    events_.note(claim.log, line, line);
+                    events_.warn(claim.log, line, line);
                     return true;
                 }
         return false;
@@ -66,14 +66,14 @@ private:
                                  wait.title +
                                  ". If another holder waits in the opposite order, both wait for "
                                  "ever. Take them together, as a list of names.";
-        events_.note(wait.log, line, line);
+        events_.warn(wait.log, line, line);
     }
 
     // Another thread may have released some of the leases meanwhile. A released lease stays held
     // until the end of its fenced transaction.
     std::optional<std::string> still_held(const Wait &wait) {
         for (const auto &tenure : wait.held)
-            if (!tenure->is_released && !tenure->is_over)
+            if (!tenure->is_release_called && !tenure->is_gone)
                 return tenure->claim.title;
         const std::optional<std::string> kept = releases_.kept_by_fence(wait.thread);
         if (!kept)

@@ -13,48 +13,48 @@ public:
     explicit Queue(int size = 1) : size_(size) {}
 
     // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
-    void resize(int least, int change) {
+    void resize(int minimum, int change) {
         const std::lock_guard guard(mutex_);
-        size_ = std::max(least, admitted_ + change);
+        size_ = std::max(minimum, admitted_ + change);
         admit();
     }
     // Gives up the places that are free, but not below `least`.
-    void shrink(int least) {
+    void shrink(int minimum) {
         const std::lock_guard guard(mutex_);
-        size_ = std::max(least, std::min(size_, admitted_));
+        size_ = std::max(minimum, std::min(size_, admitted_));
     }
 
     // A place in the queue, and later the admission
-    class Turn : NonCopyable {
+    class Slot : NonCopyable {
     public:
-        explicit Turn(Queue &queue) : queue_(queue) {
+        explicit Slot(Queue &queue) : queue_(queue) {
             const std::lock_guard guard(queue_.mutex_);
-            place_ = queue_.waiting_.insert(queue_.waiting_.end(), this);
+            position_ = queue_.waiting_.insert(queue_.waiting_.end(), this);
             queue_.admit();
         }
-        ~Turn() {
+        ~Slot() {
             const std::lock_guard guard(queue_.mutex_);
-            if (has_come_)
+            if (is_admitted_)
                 queue_.admitted_--;
             else
-                queue_.waiting_.erase(place_);
+                queue_.waiting_.erase(position_);
             queue_.admit();
         }
 
-        bool has_come() const { return has_come_; }
-        bool has_last_place() const { return has_come_ && is_last_; }
-        bool comes(Instant until, const Signal *interrupt) {
+        bool is_admitted() const { return is_admitted_; }
+        bool is_last() const { return is_admitted_ && is_last_; }
+        bool wait(Instant until, const Signal *interrupt) {
             std::unique_lock lock(queue_.mutex_);
-            return await(changed_, lock, until, interrupt, [this] { return has_come(); });
+            return await(changed_, lock, until, interrupt, [this] { return is_admitted(); });
         }
 
     private:
         friend class Queue;
         Queue &queue_;
-        std::list<Turn *>::iterator place_;
+        std::list<Slot *>::iterator position_;
         std::condition_variable changed_;
         bool is_last_ = false;
-        std::atomic<bool> has_come_{false};
+        std::atomic<bool> is_admitted_{false};
     };
 
 private:
@@ -62,7 +62,7 @@ private:
         for (; admitted_ < size_ && !waiting_.empty(); waiting_.pop_front()) {
             admitted_++;
             waiting_.front()->is_last_ = admitted_ == size_;
-            waiting_.front()->has_come_ = true;
+            waiting_.front()->is_admitted_ = true;
             waiting_.front()->changed_.notify_one();
         }
     }
@@ -70,7 +70,7 @@ private:
     std::mutex mutex_;
     int size_;
     int admitted_ = 0;
-    std::list<Turn *> waiting_;
+    std::list<Slot *> waiting_;
 };
 
 } // namespace pg_lease::detail

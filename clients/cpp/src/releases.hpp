@@ -19,7 +19,7 @@ struct Release {
     Instant expiry;
     bool is_event; // the application has got the grant, and no last event
     std::uint64_t fenced_transaction = 0;
-    std::uint64_t taken_by = 0; // the number of a thread
+    std::uint64_t acquired_by = 0; // the number of a thread
     std::optional<FailedRun> failure = std::nullopt;
     bool is_behind_caller = false;       // that transaction was open at the last try
     bool may_be_done = false;            // by a request whose answer was lost
@@ -38,31 +38,33 @@ class Releases : NonCopyable {
 public:
     Releases(Connections &connections, Batches &batches, Events &events)
         : connections_(connections), batches_(batches), events_(events) {}
-    ~Releases() { interrupt_.give(); }
+    ~Releases() { interrupt_.set(); }
 
     // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
     // wait for the caller's own fence. Returns the reason if the tenure had ended before.
     std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + fence_timeout);
         for (bool is_first = true;; is_first = false) {
-            const Answer answer = ask(release, Demand(release.claim.times, until), is_first);
-            release.may_be_done = release.may_be_done || answer.is_in_doubt();
-            if (answer.is_result() && !answer.is_true() && !release.may_be_done)
+            const Response response =
+                query(release, Request(release.claim.timeouts, until), is_first);
+            release.may_be_done = release.may_be_done || response.is_in_doubt();
+            if (response.is_ok() && !response.is_true() && !release.may_be_done)
                 return "it was over before the work ended" +
-                       release.claim.about_role(answer.server->role);
-            if (answer.is_result()) {
-                emit(release, answer.sent);
+                       release.claim.role_hint(response.server->role);
+            if (response.is_ok()) {
+                emit(release, response.sent);
                 return std::nullopt;
             }
-            const bool is_fenced = answer.sqlstate == "55P03";
+            const bool is_fenced = response.sqlstate == "55P03";
             const Duration pause = is_fenced ? 30ms : 100ms;
             if (release.is_behind_caller) // which usually commits next
                 release.pause = 10ms;
-            else if (!answer.is_final() && now() + pause < (is_fenced ? fence_until : until)) {
+            else if (!response.is_permanent() &&
+                     now() + pause < (is_fenced ? fence_until : until)) {
                 std::this_thread::sleep_for(pause);
                 continue;
             }
-            leave_unfinished(std::move(release), answer);
+            leave_unfinished(std::move(release), response);
             return std::nullopt;
         }
     }
@@ -94,7 +96,8 @@ public:
     std::optional<std::string> kept_by_fence(std::uint64_t thread) {
         const std::lock_guard guard(mutex_);
         for (const auto &[time, release] : pending_)
-            if (release.taken_by == thread && release.fenced_transaction != 0 && release.is_awaited)
+            if (release.acquired_by == thread && release.fenced_transaction != 0 &&
+                release.is_awaited)
                 return release.claim.title;
         return std::nullopt;
     }
@@ -103,27 +106,28 @@ private:
     using Pending = std::multimap<Instant, Release>; // by the time of the next try
 
     // Lets the caller go on: repeats the release in the background, unless its error would recur.
-    void leave_unfinished(Release release, const Answer &answer) {
-        release.is_awaited = answer.sqlstate == "55P03" || answer.kind == Answer::Kind::no_turn;
+    void leave_unfinished(Release release, const Response &response) {
+        release.is_awaited =
+            response.sqlstate == "55P03" || response.kind == Response::Kind::no_slot;
         if (!release.is_awaited)
-            report(release.claim.log, release, answer.message);
-        if (answer.is_final())
+            report(release.claim.log, release, response.message);
+        if (response.is_permanent())
             emit(release, release.began);
         else
             postpone(std::move(release));
     }
 
-    Answer ask(Release &release, Demand demand, bool is_first) {
+    Response query(Release &release, Request request, bool is_first) {
         const Claim &claim = release.claim;
-        demand.use = is_first ? Demand::Use::call : Demand::Use::holder;
-        const auto alone = [&](Session &session) { return ask_over(session, release, demand); };
-        return is_first ? batches_.ask(Batches::Kind::release, claim, demand, alone)
-                        : connections_.with(demand, alone);
+        request.use = is_first ? Request::Use::call : Request::Use::holder;
+        const auto alone = [&](Session &session) { return ask_over(session, release, request); };
+        return is_first ? batches_.submit(Batches::Kind::release, claim, request, alone)
+                        : connections_.with_session(request, alone);
     }
 
-    Answer ask_over(Session &session, Release &release, const Demand &demand) {
+    Response ask_over(Session &session, Release &release, const Request &request) {
         if (release.failure)
-            if (Answer delay = record_failure(session, release, demand); !delay.is_result())
+            if (Response delay = record_failure(session, release, request); !delay.is_ok())
                 return delay;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
@@ -134,28 +138,28 @@ private:
             sql = unless_open(sql);
             values.emplace_back(std::to_string(release.fenced_transaction));
         }
-        Answer answer = session.ask(sql, values, demand.until, demand.interrupt);
-        release.is_behind_caller = answer.is_result() && answer.cells.empty();
+        Response response = session.query(sql, values, request.until, request.interrupt);
+        release.is_behind_caller = response.is_ok() && response.cells.empty();
         if (release.is_behind_caller)
             return locked("its fenced transaction is still open");
-        return answer;
+        return response;
     }
 
     // Returns a result if the release may follow. 55000 means that the run is finished already.
-    Answer record_failure(Session &session, Release &release, const Demand &demand) {
+    Response record_failure(Session &session, Release &release, const Request &request) {
         const Claim &claim = release.claim;
         const Instant last = std::min({release.failure->renewed->deadline(),
                                        release.began + record_timeout, records_until_.load()});
-        Answer answer = session.ask(without_waiting(run_statements.finish),
-                                    {claim.name, claim.token, "f", release.failure->detail},
-                                    demand.until, &interrupt_);
-        if (answer.kind == Answer::Kind::none || (answer.sqlstate == "55P03" && now() < last))
-            return answer;
+        Response response = session.query(without_waiting(run_statements.finish),
+                                          {claim.name, claim.token, "f", release.failure->detail},
+                                          request.until, &interrupt_);
+        if (response.kind == Response::Kind::none || (response.sqlstate == "55P03" && now() < last))
+            return response;
         release.failure.reset();
-        if (!answer.is_result() && answer.sqlstate != "55000")
-            events_.note(events_.default_log, "failure",
+        if (!response.is_ok() && response.sqlstate != "55000")
+            events_.warn(events_.default_log, "failure",
                          "could not record the failed run of " + claim.title + ": " +
-                             answer.message);
+                             response.message);
         return {};
     }
 
@@ -164,14 +168,15 @@ private:
             events_.emit("release", release.claim, since);
     }
 
-    void report(const std::shared_ptr<Log> &log, const Release &release, const std::string &why) {
-        events_.note(log, "release", "could not release " + release.claim.title + ": " + why);
+    void report(const std::shared_ptr<Log> &log, const Release &release,
+                const std::string &reason) {
+        events_.warn(log, "release", "could not release " + release.claim.title + ": " + reason);
     }
 
     // A release that is not awaited has had its line.
-    void give_up(Release &release, const std::string &why) {
+    void give_up(Release &release, const std::string &reason) {
         if (std::exchange(release.is_awaited, false))
-            report(events_.default_log, release, why);
+            report(events_.default_log, release, reason);
         emit(release, release.began);
         release.expiry = 0s;
     }
@@ -180,7 +185,7 @@ private:
         const std::lock_guard guard(mutex_);
         const Instant time = now() + release.pause;
         pending_.emplace(time, std::move(release));
-        timer_.plan(time);
+        timer_.schedule(time);
     }
 
     // Repeats the release that is due first, in one batch with others that are due. Only this
@@ -193,15 +198,15 @@ private:
         if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
             return time;
         const std::vector<Pending::iterator> due = next_batch();
-        const Demand demand(first.claim.times, std::min(now() + release_timeout, first.expiry),
-                            &interrupt_);
+        const Request request(first.claim.timeouts, std::min(now() + release_timeout, first.expiry),
+                              &interrupt_);
         lock.unlock();
-        std::vector<Answer> answers = ask_together(due);
-        if (answers.empty())
-            answers.push_back(ask(first, demand, false));
+        std::vector<Response> responses = ask_together(due);
+        if (responses.empty())
+            responses.push_back(query(first, request, false));
         lock.lock();
-        for (std::size_t i = 0; i < answers.size(); i++)
-            settle(std::move(pending_.extract(due[i]).mapped()), answers[i]);
+        for (std::size_t i = 0; i < responses.size(); i++)
+            settle(std::move(pending_.extract(due[i]).mapped()), responses[i]);
         changed_.notify_all();
         return now();
     }
@@ -212,35 +217,35 @@ private:
         if (!due[0]->second.fits_batch())
             return due;
         const auto end = pending_.upper_bound(now());
-        for (auto each = std::next(due[0]); each != end && due.size() < Batches::largest; ++each)
+        for (auto each = std::next(due[0]); each != end && due.size() < Batches::max_size; ++each)
             if (each->second.fits_batch())
                 due.push_back(each);
         return due;
     }
 
-    std::vector<Answer> ask_together(const std::vector<Pending::iterator> &due) {
+    std::vector<Response> ask_together(const std::vector<Pending::iterator> &due) {
         std::vector<const Claim *> claims;
         claims.reserve(due.size());
         for (const auto &each : due)
             claims.push_back(&each->second.claim);
-        Demand demand(claims[0]->times, now() + release_timeout, &interrupt_);
-        demand.use = Demand::Use::holder;
-        return batches_.release_each(claims, demand);
+        Request request(claims[0]->timeouts, now() + release_timeout, &interrupt_);
+        request.use = Request::Use::holder;
+        return batches_.release_each(claims, request);
     }
 
     // Ends a release after this answer, or plans its next try.
-    void settle(Release release, const Answer &answer) {
-        if (answer.is_result())
-            return emit(release, answer.sent);
-        if (answer.kind == Answer::Kind::unsent) // the others would get no connection either
+    void settle(Release release, const Response &response) {
+        if (response.is_ok())
+            return emit(release, response.sent);
+        if (response.kind == Response::Kind::unsent) // the others would get no connection either
             resume_at_ = now() + 500ms;
-        release.may_be_done = release.may_be_done || answer.is_in_doubt();
+        release.may_be_done = release.may_be_done || response.is_in_doubt();
         if (release.failure && release.is_awaited)
             release.expiry = release.failure->renewed->expiry();
         release.pause = std::min<Duration>(2 * release.pause, 500ms);
         const Instant next = now() + release.pause;
-        if (answer.is_final() || next >= release.expiry)
-            give_up(release, answer.message);
+        if (response.is_permanent() || next >= release.expiry)
+            give_up(release, response.message);
         else
             pending_.emplace(next, std::move(release));
     }

@@ -12,45 +12,45 @@ class Renewer : NonCopyable {
 public:
     Renewer(Connections &connections, Clock &clock, Events &events)
         : connections_(connections), clock_(clock), events_(events) {}
-    ~Renewer() { interrupt_.give(); }
+    ~Renewer() { interrupt_.set(); }
 
     void add(const Tenure &tenure) {
         // A request that is on its way may have the patience of a longer ttl.
-        if (tenure.claim.times.ttl < shortest_ttl_.load())
-            interrupt_.hurry(now() +
-                             std::max(tenure.claim.times.renewal_timeout(), slowness_.load()));
-        timer_.plan(tenure.renew_at);
+        if (tenure.claim.timeouts.ttl < shortest_ttl_.load())
+            interrupt_.set_deadline(
+                now() + std::max(tenure.claim.timeouts.renewal_timeout(), slow_timeout_.load()));
+        timer_.schedule(tenure.renew_at);
     }
-    void wake() { timer_.plan(now()); }
+    void wake() { timer_.schedule(now()); }
 
 private:
     // Renews what is due. Returns when to go on.
     Instant renew() {
         shortest_ttl_ = never;
-        interrupt_.relax();
+        interrupt_.clear_deadline();
         Tenures all = clock_.tenures();
         all.erase(std::remove_if(all.begin(), all.end(),
-                                 [](const auto &each) { return each->is_over.load(); }),
+                                 [](const auto &each) { return each->is_gone.load(); }),
                   all.end());
         if (all.empty()) {
-            outage_.end();
+            backoff_.reset();
             return never;
         }
-        const Times times =
+        const Timeouts timeouts =
             (*std::min_element(all.begin(), all.end(), [](const auto &a, const auto &b) {
-                return a->claim.times.ttl < b->claim.times.ttl;
-            }))->claim.times;
-        shortest_ttl_ = times.ttl;
+                return a->claim.timeouts.ttl < b->claim.timeouts.ttl;
+            }))->claim.timeouts;
+        shortest_ttl_ = timeouts.ttl;
         for (const Tenures &batch : batches(all)) {
-            const Demand demand = demand_for(all, times);
+            const Request request = request_for(all, timeouts);
             const Instant began = now();
-            const Answer answer = connections_.with(
-                demand, [&](Session &session) { return send(session, batch, demand.patience); });
-            slowness_ = 2 * (now() - began);
-            if (!answer.is_result())
-                return report(answer, times);
-            outage_.end();
-            if (interrupt_.limit() != never)
+            const Response response = connections_.with_session(
+                request, [&](Session &session) { return send(session, batch, request.timeout); });
+            slow_timeout_ = 2 * (now() - began);
+            if (!response.is_ok())
+                return on_failure(response, timeouts);
+            backoff_.reset();
+            if (interrupt_.deadline() != never)
                 return now();
         }
         Instant next = never;
@@ -61,29 +61,30 @@ private:
 
     // A silent connection is given up in time for the shortest lease. But the server may only be
     // slow, and that must not cost the longer leases.
-    Demand demand_for(const Tenures &all, const Times &shortest) const {
+    Request request_for(const Tenures &all, const Timeouts &shortest) const {
         Instant last = 0s;
         for (const auto &tenure : all)
             last = std::max(last, tenure->expiry());
-        Demand demand(shortest, never, &interrupt_);
-        demand.use = Demand::Use::renewal;
-        demand.patience =
-            std::max(shortest.renewal_timeout(), std::min(slowness_.load(), last - now()));
-        demand.host_timeout = renewal_connect_timeout(demand.patience);
-        return demand;
+        Request request(shortest, never, &interrupt_);
+        request.use = Request::Use::renewal;
+        request.timeout =
+            std::max(shortest.renewal_timeout(), std::min(slow_timeout_.load(), last - now()));
+        request.host_timeout = renewal_connect_timeout(request.timeout);
+        return request;
     }
 
     // Returns when to try again.
-    Instant report(const Answer &failure, const Times &times) {
+    Instant on_failure(const Response &failure, const Timeouts &timeouts) {
         const Tenures all = clock_.tenures();
         for (const auto &tenure : all)
-            tenure->note_trouble(failure.message);
-        if (!all.empty() && outage_.is_news())
-            events_.note(all[0]->claim.log, "renewal",
+            tenure->set_renewal_error(failure.message);
+        if (!all.empty() && backoff_.should_warn())
+            events_.warn(all[0]->claim.log, "renewal",
                          "could not renew " + all[0]->claim.title +
                              (all.size() > 1 ? " and others" : "") +
                              ", retrying: " + failure.message);
-        return now() + std::min(outage_.add(), std::max<Duration>(times.ttl / 10, 200ms));
+        return now() +
+               std::min(backoff_.next_delay(), std::max<Duration>(timeouts.ttl / 10, 200ms));
     }
 
     // The earliest deadline comes first, and leases whose rows were locked come last.
@@ -91,11 +92,11 @@ private:
         std::multimap<std::pair<bool, Instant>, std::shared_ptr<Tenure>> due;
         const Instant time = now();
         for (const auto &tenure : all) {
-            const Times &times = tenure->claim.times;
+            const Timeouts &timeouts = tenure->claim.timeouts;
             const Instant renew_at = tenure->renew_at;
             const bool was_locked =
-                renew_at != tenure->expiry() - times.ttl + times.renewal_interval();
-            if (renew_at <= time + times.ttl / 12)
+                renew_at != tenure->expiry() - timeouts.ttl + timeouts.renewal_interval();
+            if (renew_at <= time + timeouts.ttl / 12)
                 due.insert({{was_locked, tenure->deadline()}, tenure});
         }
         std::vector<Tenures> result;
@@ -107,9 +108,9 @@ private:
         return result;
     }
 
-    Answer send(Session &session, const Tenures &batch, Duration patience) {
+    Response send(Session &session, const Tenures &batch, Duration timeout) {
         if (!session.server->has_nowait || now() < is_old_until_)
-            return send_singly(session, batch, patience);
+            return send_singly(session, batch, timeout);
         std::vector<std::string> names;
         std::vector<std::string> owners;
         std::vector<std::string> ttls;
@@ -118,65 +119,65 @@ private:
             for (const auto &[name, token] : tenure->claim.tokens()) {
                 names.push_back(name);
                 owners.push_back(tenure->claim.owner);
-                ttls.push_back(interval(tenure->claim.times.ttl));
+                ttls.push_back(interval(tenure->claim.timeouts.ttl));
                 tokens.push_back(std::to_string(token));
             }
         const Instant sent = now();
-        Answer answer =
-            session.ask(renew_each_statement,
-                        {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
-                        sent + patience, &interrupt_);
+        Response response =
+            session.query(renew_each_statement,
+                          {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
+                          sent + timeout, &interrupt_);
         // Behind a pooler, a session can still have the server's library from before an update.
-        if (answer.sqlstate == "42883")
+        if (response.sqlstate == "42883")
             is_old_until_ = now() + old_server_window;
-        if (!answer.is_result())
-            return answer;
+        if (!response.is_ok())
+            return response;
         std::size_t next = 0;
         for (const auto &tenure : batch) {
-            std::set<std::string> verdicts;
+            std::set<std::string> results;
             for (std::size_t i = 0; i < tenure->claim.names.size(); i++)
-                verdicts.insert(answer.cells.at(next++));
-            apply(*tenure, verdicts, sent, session);
+                results.insert(response.cells.at(next++));
+            apply(*tenure, results, sent, session);
         }
-        return answer;
+        return response;
     }
 
-    Answer send_singly(Session &session, const Tenures &batch, Duration patience) const {
+    Response send_singly(Session &session, const Tenures &batch, Duration timeout) const {
         for (const auto &tenure : batch) {
             const Claim &claim = tenure->claim;
             const Instant sent = now();
-            Answer answer =
-                session.ask(for_old_server(claim.statements->renew),
-                            claim.for_renewal(claim.times.ttl), sent + patience, &interrupt_);
-            if (!answer.is_result() && !answer.has_sqlstate({"55P03", "22"}))
-                return answer;
-            apply(*tenure, {answer.value}, sent, session);
+            Response response =
+                session.query(for_old_server(claim.statements->renew),
+                              claim.for_renewal(claim.timeouts.ttl), sent + timeout, &interrupt_);
+            if (!response.is_ok() && !response.has_sqlstate({"55P03", "22"}))
+                return response;
+            apply(*tenure, {response.value}, sent, session);
         }
         return {};
     }
 
     // Of several leases, the others are kept until the work ends.
-    static void apply(Tenure &tenure, const std::set<std::string> &verdicts, Instant sent,
+    static void apply(Tenure &tenure, const std::set<std::string> &results, Instant sent,
                       const Session &session) {
-        if (verdicts.count("f") > 0)
-            tenure.note_refusal(session.server->role);
-        if (verdicts.count("") > 0) {
-            tenure.note_trouble("its row is locked, or the server refuses its ttl");
+        if (results.count("f") > 0)
+            tenure.on_refused(session.server->role);
+        if (results.count("") > 0) {
+            tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
             tenure.renew_at = now() + 200ms;
             return;
         }
-        if (verdicts.count("t") > 0)
-            tenure.note_renewal(sent);
-        tenure.renew_at = sent + tenure.claim.times.renewal_interval();
+        if (results.count("t") > 0)
+            tenure.on_renewed(sent);
+        tenure.renew_at = sent + tenure.claim.timeouts.renewal_interval();
     }
 
     Connections &connections_;
     Clock &clock_;
     Events &events_;
-    Outage outage_{200ms, 30s};
+    Backoff backoff_{200ms, 30s};
     Instant is_old_until_ = 0s;
     std::atomic<Duration> shortest_ttl_{never}; // in the last round
-    std::atomic<Duration> slowness_{0s}; // twice what the last renewal took, or waited in vain
+    std::atomic<Duration> slow_timeout_{0s}; // twice what the last renewal took, or waited in vain
     Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };

@@ -4,14 +4,14 @@
 #pragma once
 
 #include "fence.hpp"
-#include "parts.hpp"
+#include "components.hpp"
 
 namespace pg_lease::detail {
 
 class Run {
 public:
     // Returns whether the options ask for a run. Throws if they contradict each other.
-    static bool is_wanted(const Options &options) {
+    static bool is_requested(const Options &options) {
         if (options.once && options.once_per)
             throw Error("once and once_per exclude each other", "22023");
         if ((options.zone || options.start) && !options.once_per)
@@ -21,8 +21,8 @@ public:
         return options.once || options.once_per;
     }
 
-    Run(Parts &parts, const Names &names, const Options &options)
-        : key(options.once), parts_(parts), attempts_(std::to_string(options.attempts)),
+    Run(Components &components, const Names &names, const Options &options)
+        : key(options.once), components_(components), attempts_(std::to_string(options.attempts)),
           zone_(options.zone), start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
             throw Error("a run needs a single lease", "22023");
@@ -33,10 +33,10 @@ public:
     std::optional<std::string> key;
 
     // Fixes the key. The answer is true if the key is due.
-    Answer check(const Claim &claim, const Demand &demand) {
-        Answer answer = parts_.connections.with(demand, [&](Session &session) {
+    Response check(const Claim &claim, const Request &request) {
+        Response response = components_.connections.with_session(request, [&](Session &session) {
             const auto send = [&](const char *sql, const Values &values) {
-                return session.ask(sql, values, now() + demand.patience, demand.interrupt);
+                return session.query(sql, values, now() + request.timeout, request.interrupt);
             };
             if (session.server->has_periods)
                 return send(run_statements.check,
@@ -46,181 +46,184 @@ public:
                             {claim.name, every_, zone_, start_, attempts_});
             return send(run_statements.key_is_due, {claim.name, key, attempts_});
         });
-        if (answer.sqlstate == "42883")
+        if (response.sqlstate == "42883")
             throw Error("runs need version 1.2 of lease in the database", "0A000");
-        if (!answer.is_result())
-            return answer;
-        key = answer.cells.at(1);
-        if (const std::string &warning = answer.cells.at(2); !warning.empty())
-            parts_.events.say(claim.log, warning, warning);
-        overlap_ = answer.cells.at(3);
-        return answer;
+        if (!response.is_ok())
+            return response;
+        key = response.cells.at(1);
+        if (const std::string &warning = response.cells.at(2); !warning.empty())
+            components_.events.warn_now(claim.log, warning, warning);
+        overlap_ = response.cells.at(3);
+        return response;
     }
 
     // Returns the number of the attempt, or 0 if the key is no longer due. Tries for one ttl.
     int start(Tenure &tenure) {
         const Claim &claim = tenure.claim;
-        const auto talk = [&](Session &session) {
+        const auto operation = [&](Session &session) {
             if (!session.server->has_periods)
-                return ask(session, tenure, run_statements.start,
-                           {claim.name, claim.owner, key, attempts_});
-            return ask(session, tenure, run_statements.start_per,
-                       {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
+                return query(session, tenure, run_statements.start,
+                             {claim.name, claim.owner, key, attempts_});
+            return query(session, tenure, run_statements.start_per,
+                         {claim.name, claim.owner, every_, zone_, start_, attempts_, key});
         };
-        const Instant last = after(claim.times.ttl);
+        const Instant last = after(claim.timeouts.ttl);
         const auto until = [&] {
             return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
         };
-        const Answer answer = persist(tenure, talk, until);
-        checked(tenure, answer, about_role(claim, answer));
-        if (answer.value.empty())
+        const Response response = retry(tenure, operation, until);
+        checked(tenure, response, role_hint(claim, response));
+        if (response.value.empty())
             return 0;
         if (!overlap_.empty())
-            parts_.events.note(claim.log, overlap_, overlap_);
-        return std::stoi(answer.value);
+            components_.events.warn(claim.log, overlap_, overlap_);
+        return std::stoi(response.value);
     }
 
     // Records the success as long as the lease lasts, at most for an hour, or throws. Returns false
     // after a loss. A work that was told to stop may have left out a part, so its end is no
     // success.
-    bool succeed(Tenure &tenure) {
-        const Uninterrupted or_the_work_would_run_again;
-        if (tenure.is_lost() || !tenure.end_work())
+    bool record_success(Tenure &tenure) {
+        const Uninterrupted no_cancel;
+        if (tenure.is_lost() || !tenure.begin_release())
             return false;
-        const auto talk = [&](Session &session) {
-            Answer answer = ask(session, tenure, run_statements.finish,
-                                {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
+        const auto operation = [&](Session &session) {
+            Response response = query(session, tenure, run_statements.finish,
+                                      {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
             // A statement whose answer was lost may have recorded it. But these errors have other
             // causes, too. After LEASE, the table may be locked.
-            if (answer.sqlstate == "55000" ||
-                (answer.sqlstate == "LEASE" && !session.is_for_renewals))
-                if (Answer state = ask_state(session, tenure);
-                    !state.is_result() || state.value == "succeeded")
+            if (response.sqlstate == "55000" ||
+                (response.sqlstate == "LEASE" && !session.is_for_renewals))
+                if (Response state = query_state(session, tenure);
+                    !state.is_ok() || state.value == "succeeded")
                     return state;
-            return answer;
+            return response;
         };
         const Instant last = after(record_timeout);
-        const Answer answer =
-            persist(tenure, talk, [&] { return std::min(last, tenure.expiry()); });
-        if (answer.is_result())
+        const Response response =
+            retry(tenure, operation, [&] { return std::min(last, tenure.expiry()); });
+        if (response.is_ok())
             return true;
-        const std::string why = "its success could not be recorded: " + answer.message +
-                                about_role(tenure.claim, answer);
-        if (answer.sqlstate != "LEASE" && now() < tenure.expiry())
-            throw Error("the work of " + tenure.claim.title + " is done, but " + why,
-                        answer.sqlstate);
-        tenure.note_late_loss(why);
+        const std::string reason = "its success could not be recorded: " + response.message +
+                                   role_hint(tenure.claim, response);
+        if (response.sqlstate != "LEASE" && now() < tenure.expiry())
+            throw Error("the work of " + tenure.claim.title + " is done, but " + reason,
+                        response.sqlstate);
+        tenure.record_late_loss(reason);
         return false;
     }
 
     // Records the failure, or returns its detail if a lock prevents that for now. 55000 means that
     // the run is finished already. After the work's own finish(), a transaction that is still open
     // decides.
-    std::optional<std::string> fail(Tenure &tenure, std::string detail, bool is_finished_by_work) {
+    std::optional<std::string> record_failure(Tenure &tenure, std::string detail,
+                                              bool is_finished_by_job) {
         if (tenure.is_lost())
             return std::nullopt;
-        longest_statement_ = failure_record_timeout;
-        const auto talk = [&](Session &session) {
-            may_wait_ = may_wait_ && !is_finished_by_work;
-            return ask(session, tenure, run_statements.finish,
-                       {tenure.claim.name, tenure.claim.token, "f", detail});
+        max_timeout_ = failure_record_timeout;
+        const auto operation = [&](Session &session) {
+            may_wait_ = may_wait_ && !is_finished_by_job;
+            return query(session, tenure, run_statements.finish,
+                         {tenure.claim.name, tenure.claim.token, "f", detail});
         };
-        Answer answer = persist(tenure, talk, now);
-        if (answer.has_sqlstate({"22"})) { // the text is not valid in the encoding
+        Response response = retry(tenure, operation, now);
+        if (response.has_sqlstate({"22"})) { // the text is not valid in the encoding
             std::replace_if(
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
-            answer = persist(tenure, talk, now);
+            response = retry(tenure, operation, now);
         }
-        if (answer.sqlstate == "55P03" && !is_finished_by_work) {
-            note_retry(tenure.claim, answer);
+        if (response.sqlstate == "55P03" && !is_finished_by_job) {
+            warn_of_retry(tenure.claim, response);
             return detail;
         }
-        if (!answer.is_result() && !answer.has_sqlstate({"55000", "55P03"}))
-            parts_.events.note(tenure.claim.log, "failure",
-                               "could not record the failed run of " + tenure.claim.title + ": " +
-                                   answer.message);
+        if (!response.is_ok() && !response.has_sqlstate({"55000", "55P03"}))
+            components_.events.warn(tenure.claim.log, "failure",
+                                    "could not record the failed run of " + tenure.claim.title +
+                                        ": " + response.message);
         return std::nullopt;
     }
 
     // The work may have rolled its finish() back, or handed the lease over. Call this after the
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
-        const Answer state =
-            parts_.connections.with(Demand(tenure.claim.times, after(query_timeout)),
-                                    [&](Session &session) { return ask_state(session, tenure); });
+        const Response state = components_.connections.with_session(
+            Request(tenure.claim.timeouts, after(query_timeout)),
+            [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
-            log.note("lost", "the run of " + tenure.claim.title +
-                                 " has not succeeded: the work has rolled finish() back, or handed "
-                                 "the lease over");
+            log.add("lost", "the run of " + tenure.claim.title +
+                                " has not succeeded: the work has rolled finish() back, or handed "
+                                "the lease over");
         log.write();
     }
 
 private:
-    static std::string about_role(const Claim &claim, const Answer &answer) {
-        return answer.server ? claim.about_role(answer.server->role) : "";
+    static std::string role_hint(const Claim &claim, const Response &response) {
+        return response.server ? claim.role_hint(response.server->role) : "";
     }
 
-    Answer ask(Session &session, const Tenure &tenure, const std::string &sql,
-               const Values &values) const {
-        const Duration timeout = std::min(longest_statement_, tenure.claim.times.attempt_timeout());
-        return session.ask(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
-                           values, now() + timeout);
+    Response query(Session &session, const Tenure &tenure, const std::string &sql,
+                   const Values &values) const {
+        const Duration timeout = std::min(max_timeout_, tenure.claim.timeouts.attempt_timeout());
+        return session.query(may_wait_ && !session.is_for_renewals ? sql : without_waiting(sql),
+                             values, now() + timeout);
     }
 
-    void note_retry(const Claim &claim, const Answer &answer) {
-        parts_.events.note(claim.log, "record",
-                           "could not record the run of " + claim.title +
-                               ", retrying: " + answer.message);
+    void warn_of_retry(const Claim &claim, const Response &response) {
+        components_.events.warn(claim.log, "record",
+                                "could not record the run of " + claim.title +
+                                    ", retrying: " + response.message);
     }
 
-    Answer ask_state(Session &session, const Tenure &tenure) const {
-        return session.ask(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
-                           now() + tenure.claim.times.attempt_timeout());
+    Response query_state(Session &session, const Tenure &tenure) const {
+        return session.query(run_statements.state, {tenure.claim.name, key, tenure.claim.token},
+                             now() + tenure.claim.timeouts.attempt_timeout());
     }
 
     // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
     // table collects no waiting sessions.
-    Answer try_once(const Tenure &tenure, const Connections::Talk &talk, bool is_first) {
-        std::optional<Queue::Turn> turn;
-        may_wait_ = is_first && turn.emplace(parts_.records).comes(now() + slot_timeout, nullptr);
+    Response attempt(const Tenure &tenure, const Connections::Operation &operation, bool is_first) {
+        std::optional<Queue::Slot> slot;
+        may_wait_ =
+            is_first && slot.emplace(components_.records).wait(now() + slot_timeout, nullptr);
         if (!may_wait_)
-            turn.reset();
-        Demand demand(tenure.claim.times, never);
-        demand.use = Demand::Use::holder;
-        return parts_.connections.with(demand, talk);
+            slot.reset();
+        Request request(tenure.claim.timeouts, never);
+        request.use = Request::Use::holder;
+        return components_.connections.with_session(request, operation);
     }
 
     // Repeats a statement at least once, and through an outage or a lock until that time or
     // close(). Other errors of the server are accepted after one ttl.
-    Answer persist(const Tenure &tenure, const Connections::Talk &talk,
+    Response retry(const Tenure &tenure, const Connections::Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        Outage outage(200ms, claim.times.ttl / 10);
+        Backoff backoff(200ms, claim.timeouts.ttl / 10);
         Instant errors_until = never;
-        for (int tries = 1;; tries++) {
-            Answer answer = try_once(tenure, talk, tries == 1);
-            if (answer.is_result() || answer.is_final() || answer.has_sqlstate({"LEASE", "55000"}))
-                return answer;
-            const bool is_error =
-                answer.kind == Answer::Kind::refusal && !answer.has_sqlstate({"55P03", "57014"});
-            errors_until = is_error ? std::min(errors_until, after(claim.times.ttl)) : never;
+        for (int count = 1;; count++) {
+            Response response = attempt(tenure, operation, count == 1);
+            if (response.is_ok() || response.is_permanent() ||
+                response.has_sqlstate({"LEASE", "55000"}))
+                return response;
+            const bool is_error = response.kind == Response::Kind::error &&
+                                  !response.has_sqlstate({"55P03", "57014"});
+            errors_until = is_error ? std::min(errors_until, after(claim.timeouts.ttl)) : never;
             const Instant last = std::min(until(), errors_until);
-            if (tries > 1 && (now() >= last || parts_.closing.is_given()))
-                return answer;
-            if (tries == 2)
-                note_retry(claim, answer);
-            wait_for(-1, std::min(last, now() + outage.add()), &parts_.closing);
+            if (count > 1 && (now() >= last || components_.closing.is_set()))
+                return response;
+            if (count == 2)
+                warn_of_retry(claim, response);
+            wait_for(-1, std::min(last, now() + backoff.next_delay()), &components_.closing);
         }
     }
 
-    Parts &parts_;
+    Components &components_;
     const std::string attempts_;
     std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
     std::string overlap_;   // tells of a success in a period that overlaps this one
     bool may_wait_ = false; // for a lock, in this try
-    Duration longest_statement_ = never;
+    Duration max_timeout_ = never;
 };
 
 } // namespace pg_lease::detail

@@ -8,7 +8,7 @@
 namespace pg_lease::detail {
 
 // What a caller needs a session for, and how long it waits for one.
-struct Demand {
+struct Request {
     enum class Use {
         call,
         holder, // a call about a held lease: without another session, it gets that of the renewer
@@ -16,23 +16,23 @@ struct Demand {
         renewal,
     };
 
-    Demand(const Times &times, Instant its_until, const Signal *its_interrupt = nullptr)
-        : patience(times.attempt_timeout()),
-          host_timeout(renewal_connect_timeout(times.renewal_timeout())), until(its_until),
+    Request(const Timeouts &timeouts, Instant its_until, const Signal *its_interrupt = nullptr)
+        : timeout{timeouts.attempt_timeout()},
+          host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())), until(its_until),
           interrupt(its_interrupt) {}
 
     // For a call that holds nothing yet, and so has no ttl to keep
-    void allow_slow_login() {
-        login_time = connect_timeout;
-        turn_until = std::min(until, now() + login_time);
+    void allow_slow_connect() {
+        min_timeout = connect_timeout;
+        slot_until = std::min(until, now() + min_timeout);
     }
 
     Use use = Use::call;
-    Duration patience; // for an answer
+    Duration timeout; // for an answer
     std::chrono::seconds host_timeout;
-    std::chrono::seconds login_time = 0s; // at least, also for the first answer of a pooler
+    std::chrono::seconds min_timeout = 0s; // at least, also for the first answer of a pooler
     Instant until;
-    Instant turn_until = std::min(until, now() + patience); // behind other calls
+    Instant slot_until = std::min(until, now() + timeout); // behind other calls
     const Signal *interrupt;
 };
 
@@ -56,20 +56,20 @@ public:
         return poll(&fd, 1, 0) == 0;
     }
 
-    Answer open(Source &source, const Demand &demand) {
-        Source::Dialed dialed =
-            source.dial(demand.host_timeout, demand.login_time, demand.until, demand.interrupt);
-        connection_ = std::move(dialed.connection);
+    Response open(Source &source, const Request &request) {
+        Source::Result result = source.connect(request.host_timeout, request.min_timeout,
+                                               request.until, request.interrupt);
+        connection_ = std::move(result.connection);
         if (!is_open())
-            return dialed.failure;
+            return result.failure;
         PQsetnonblocking(connection_.get(), 1);
         // The library reads from the answers what the server's warnings say.
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
-        const Duration patience = std::max<Duration>(demand.patience, demand.login_time);
-        const Answer found =
-            ask(find_server, {}, std::min(demand.until, now() + patience), demand.interrupt);
-        if (!found.is_result())
+        const Duration timeout = std::max<Duration>(request.timeout, request.min_timeout);
+        const Response found =
+            query(find_server, {}, std::min(request.until, now() + timeout), request.interrupt);
+        if (!found.is_ok())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())
             return unsent("the database has no leases: run CREATE EXTENSION lease, or the script"
@@ -82,33 +82,33 @@ public:
     }
 
     // Sends a statement and waits for the answer. Repeats it after a serialization failure.
-    Answer ask(const std::string &sql, const Values &values, Instant until,
-               const Signal *interrupt = nullptr) {
+    Response query(const std::string &sql, const Values &values, Instant until,
+                   const Signal *interrupt = nullptr) {
         for (;;) {
-            Answer answer = ask_once(sql, values, until, interrupt);
-            if (answer.sqlstate != "40001" || time_left(until, interrupt) <= 0s)
-                return answer;
+            Response response = query_once(sql, values, until, interrupt);
+            if (response.sqlstate != "40001" || time_left(until, interrupt) <= 0s)
+                return response;
         }
     }
 
     // Closes the connection if the answer is late, or if a new connection may do better: it can
     // reach another server, find the functions elsewhere, or have a role that was not dropped. An
     // interruption leaves it busy.
-    Answer ask_once(const std::string &sql, const Values &values, Instant until,
-                    const Signal *interrupt) {
-        Answer answer = may_prepare_ && is_worth_preparing(sql)
-                            ? send_frequent(sql, values, until, interrupt)
-                            : send(sql, values, until, interrupt);
-        answer.server = server;
-        const bool is_interrupted = interrupt != nullptr && interrupt->is_given() && is_busy();
-        if ((answer.kind == Answer::Kind::none && !is_interrupted) ||
-            answer.has_sqlstate({"25006", "42883", "42704", "3F000"}))
+    Response query_once(const std::string &sql, const Values &values, Instant until,
+                        const Signal *interrupt) {
+        Response response = may_prepare_ && is_worth_preparing(sql)
+                                ? send_frequent(sql, values, until, interrupt)
+                                : send(sql, values, until, interrupt);
+        response.server = server;
+        const bool is_interrupted = interrupt != nullptr && interrupt->is_set() && is_busy();
+        if ((response.kind == Response::Kind::none && !is_interrupted) ||
+            response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
-        return answer;
+        return response;
     }
 
     // Waits on for the answer to an interrupted statement.
-    Answer resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
+    Response resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
 
     // Cancels an interrupted statement, and waits for its end. A cancel request can overtake its
     // statement, so it is repeated. It can also hit a later one, so the connection is closed.
@@ -116,7 +116,7 @@ public:
         if (!is_busy())
             return;
         for (int i = 0; i < cancel_requests && is_busy(); i++) {
-            cancel_apart(connection_.get());
+            cancel_async(connection_.get());
             resume(now() + cancel_timeout / cancel_requests);
         }
         const bool is_server_responsive = !is_busy();
@@ -134,30 +134,31 @@ private:
         std::string prepared_name; // empty: not prepared
     };
 
-    Answer send(const std::string &sql, const Values &values, Instant until,
-                const Signal *interrupt) const {
-        return request(connection_.get(), qualified(sql, server->schema), values, until, interrupt);
+    Response send(const std::string &sql, const Values &values, Instant until,
+                  const Signal *interrupt) const {
+        return send_query(connection_.get(), qualified(sql, server->schema), values, until,
+                          interrupt);
     }
 
     // Prepares the statement only after an answer, so that no trouble with that can fail a call.
-    Answer send_frequent(const std::string &sql, const Values &values, Instant until,
-                         const Signal *interrupt) {
+    Response send_frequent(const std::string &sql, const Values &values, Instant until,
+                           const Signal *interrupt) {
         auto &[uses, name] = frequent_[sql];
         if (name.empty()) {
-            Answer answer = send(sql, values, until, interrupt);
-            if (answer.is_result() && ++uses == uses_before_preparing)
+            Response response = send(sql, values, until, interrupt);
+            if (response.is_ok() && ++uses == uses_before_preparing)
                 name = prepare(qualified(sql, server->schema), until, interrupt);
-            return answer;
+            return response;
         }
-        Answer answer = send_prepared(name, values, until, interrupt);
-        if (answer.sqlstate != "26000")
-            return answer;
+        Response response = send_prepared(name, values, until, interrupt);
+        if (response.sqlstate != "26000")
+            return response;
         may_prepare_ = false; // a proxy has discarded the statement
         return send(sql, values, until, interrupt);
     }
 
-    Answer send_prepared(const std::string &name, const Values &values, Instant until,
-                         const Signal *interrupt) const {
+    Response send_prepared(const std::string &name, const Values &values, Instant until,
+                           const Signal *interrupt) const {
         return round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendQueryPrepared(connection_.get(), name.c_str(),
                                        static_cast<int>(values.size()), pointers(values).data(),
@@ -169,19 +170,19 @@ private:
     // means the same to all clients, in case a proxy lets them share a session.
     std::string prepare(const std::string &text, Instant until, const Signal *interrupt) {
         const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
-        const Answer answer = round_trip(connection_.get(), until, interrupt, [&] {
+        const Response response = round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
         });
-        if (answer.kind == Answer::Kind::none)
+        if (response.kind == Response::Kind::none)
             close();
-        may_prepare_ = answer.is_result();
-        return answer.is_result() ? name : "";
+        may_prepare_ = response.is_ok();
+        return response.is_ok() ? name : "";
     }
 
     void close() {
-        const Uninterrupted for_the_destructor;
+        const Uninterrupted no_cancel;
         if (is_busy())
-            cancel_apart(connection_.get(), connection_);
+            cancel_async(connection_.get(), connection_);
         connection_.reset();
     }
 

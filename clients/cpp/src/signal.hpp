@@ -24,34 +24,34 @@ public:
         }
     }
     ~Signal() {
-        const Uninterrupted destructor;
+        const Uninterrupted no_cancel;
         for (const int end : ends_)
             close(end);
     }
 
-    void give() noexcept {
-        if (!is_given())
-            given_at_ = now();
+    void set() noexcept {
+        if (!is_set())
+            set_at_ = now();
         wake();
     }
-    bool is_given() const noexcept { return given_at() != never; }
-    Instant given_at() const noexcept { return given_at_; }
+    bool is_set() const noexcept { return set_at() != never; }
+    Instant set_at() const noexcept { return set_at_; }
     int fd() const noexcept { return ends_[0]; } // readable when the signal is given
 
     // Lets the waits end by that time, as if it were their own limit, until relax().
-    void hurry(Instant time) noexcept {
-        if (time < limit()) {
-            limit_ = time;
+    void set_deadline(Instant time) noexcept {
+        if (time < deadline()) {
+            deadline_ = time;
             wake();
         }
     }
-    void relax() noexcept { limit_ = never; }
-    Instant limit() const noexcept { return limit_; }
+    void clear_deadline() noexcept { deadline_ = never; }
+    Instant deadline() const noexcept { return deadline_; }
 
     // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
     void drain() const {
         char byte = 0;
-        while (!is_given() && read(ends_[0], &byte, 1) > 0) {
+        while (!is_set() && read(ends_[0], &byte, 1) > 0) {
         }
     }
 
@@ -63,15 +63,15 @@ private:
     }
 
     int ends_[2] = {-1, -1};
-    std::atomic<Instant> given_at_{never};
-    std::atomic<Instant> limit_{never};
+    std::atomic<Instant> set_at_{never};
+    std::atomic<Instant> deadline_{never};
 };
 
 // Returns how long a wait may still take.
 inline Duration time_left(Instant until, const Signal *interrupt) {
     if (interrupt == nullptr)
         return until - now();
-    return interrupt->is_given() ? 0s : std::min(until, interrupt->limit()) - now();
+    return interrupt->is_set() ? 0s : std::min(until, interrupt->deadline()) - now();
 }
 
 // Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
@@ -82,9 +82,9 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
             return false;
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
         // Timers stand still while the machine is suspended. So no single wait is long.
-        const auto pause =
+        const auto timeout =
             std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
-        poll(fds, 2, static_cast<int>(pause.count()));
+        poll(fds, 2, static_cast<int>(timeout.count()));
         if (fds[0].revents != 0)
             return true;
         if (interrupt != nullptr && fds[1].revents != 0)
@@ -101,7 +101,7 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
         if (left <= 0s)
             return false;
         pthread_testcancel();
-        const Uninterrupted because_the_wait_is_noexcept;
+        const Uninterrupted no_cancel;
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }
     return true;

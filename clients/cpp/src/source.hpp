@@ -2,7 +2,7 @@
 // Invariant: a setting of the application wins over a default of the library.
 #pragma once
 
-#include "answer.hpp"
+#include "response.hpp"
 
 #include <map>
 
@@ -12,56 +12,57 @@ using Connection = std::shared_ptr<PGconn>;
 
 class Source : public std::enable_shared_from_this<Source> {
 public:
-    Source(std::string settings, std::function<PGconn *()> connect)
-        : settings_(std::move(settings)), connect_(std::move(connect)) {}
+    Source(std::string settings, std::function<PGconn *()> connect_with_settings)
+        : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
 
-    struct Dialed {
+    struct Result {
         Connection connection; // or the failure
-        Answer failure;
+        Response failure;
     };
 
     // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
     // server may be silent, too.
-    Dialed dial(std::chrono::seconds timeout, std::chrono::seconds least, Instant until,
-                const Signal *interrupt) {
+    Result connect(std::chrono::seconds timeout, std::chrono::seconds min_timeout, Instant until,
+                   const Signal *interrupt) {
         if (connect_) // it may lack a time limit, and may try several hosts
-            until = std::min(until, now() + std::max(3 * timeout, least));
-        timeout = std::max(timeout, least);
-        const auto dialing = std::make_shared<Dialing>();
-        const bool is_started = run_apart([dialing, self = shared_from_this(), timeout] {
-            Dialed dialed = self->reach(timeout);
-            const std::lock_guard guard(dialing->mutex);
-            dialing->dialed = std::move(dialed);
-            dialing->changed.notify_one();
+            until = std::min(until, now() + std::max(3 * timeout, min_timeout));
+        timeout = std::max(timeout, min_timeout);
+        const auto attempt = std::make_shared<Attempt>();
+        const bool is_started = run_detached([attempt, self = shared_from_this(), timeout] {
+            Result result = self->connect_blocking(timeout);
+            const std::lock_guard guard(attempt->mutex);
+            attempt->result = std::move(result);
+            attempt->changed.notify_one();
         });
         if (!is_started)
             return {nullptr, unsent("no thread could be started to connect")};
-        std::unique_lock lock(dialing->mutex);
-        if (!await(dialing->changed, lock, until, interrupt, [&] { return dialing->dialed; }))
+        std::unique_lock lock(attempt->mutex);
+        if (!await(attempt->changed, lock, until, interrupt, [&] { return attempt->result; }))
             return {nullptr, unsent("could not connect in time")};
-        return std::move(*dialing->dialed);
+        return std::move(*attempt->result);
     }
 
 private:
-    struct Dialing {
+    struct Attempt {
         std::mutex mutex;
         std::condition_variable changed;
-        std::optional<Dialed> dialed;
+        std::optional<Result> result;
     };
 
-    Dialed reach(std::chrono::seconds timeout) {
+    Result connect_blocking(std::chrono::seconds timeout) {
         try {
             const Instant began = now();
-            const Connection made(connect_ ? connect_() : connect(timeout), PQfinish);
-            if (PQstatus(made.get()) == CONNECTION_OK) {
-                was_reached_ = true;
-                return {made, {}};
+            const Connection connection(connect_ ? connect_() : connect_with_settings(timeout),
+                                        PQfinish);
+            if (PQstatus(connection.get()) == CONNECTION_OK) {
+                has_connected_ = true;
+                return {connection, {}};
             }
-            Answer failure = unsent(one_line(PQerrorMessage(made.get())));
+            Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!was_reached_ && now() - began < 1s) // a server that refuses answers at once
-                failure.sqlstate = wrong_login(made.get());
+            if (!has_connected_ && now() - began < 1s) // a server that refuses answers at once
+                failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {
             return {nullptr, unsent(error.what())};
@@ -69,7 +70,7 @@ private:
     }
 
     // Of two values for a keyword libpq takes the last one, so the connection string wins.
-    PGconn *connect(std::chrono::seconds timeout) const {
+    PGconn *connect_with_settings(std::chrono::seconds timeout) const {
         // The message of libpq would quote the string, which can have a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
         if (parsed == nullptr && settings_.find("://") != std::string::npos)
@@ -83,7 +84,7 @@ private:
             {"keepalives_interval", "10"},
             {"keepalives_count", "3"},
             {"tcp_user_timeout", "60000"}};
-        const std::set<std::string> given = keywords_of_user();
+        const std::set<std::string> given = given_keywords();
         std::vector<const char *> keywords;
         std::vector<const char *> values;
         for (const auto &[keyword, value] : defaults) {
@@ -97,7 +98,7 @@ private:
 
     // libpq reads the service of a connection string only when it connects. The invalid sslmode
     // ends that before it uses the network.
-    std::set<std::string> keywords_of_user() const {
+    std::set<std::string> given_keywords() const {
         const char *const keywords[] = {"dbname", "sslmode", nullptr};
         const char *const values[] = {settings_.c_str(), "invalid", nullptr};
         const Connection refused(PQconnectStartParams(keywords, values, 1), PQfinish);
@@ -111,21 +112,21 @@ private:
 
     // Returns the SQLSTATE if the role, its password or the database is wrong. Connects once more,
     // because libpq tells an SQLSTATE only in messages of this verbosity.
-    static std::string wrong_login(PGconn *connection) {
+    static std::string rejection_sqlstate(PGconn *connection) {
         PQsetErrorVerbosity(connection, PQERRORS_SQLSTATE);
         PQreset(connection);
         if (PQconnectionNeedsPassword(connection) != 0)
             return "28P01";
-        const std::string why = one_line(PQerrorMessage(connection));
+        const std::string reason = one_line(PQerrorMessage(connection));
         for (const char *const sqlstate : {"28P01", "28000", "3D000"})
-            if (why.size() >= 5 && why.compare(why.size() - 5, 5, sqlstate) == 0)
+            if (reason.size() >= 5 && reason.compare(reason.size() - 5, 5, sqlstate) == 0)
                 return sqlstate;
         return "";
     }
 
     const std::string settings_;
     const std::function<PGconn *()> connect_; // replaces the settings
-    std::atomic<bool> was_reached_{false};
+    std::atomic<bool> has_connected_{false};
 };
 
 } // namespace pg_lease::detail

@@ -64,20 +64,20 @@ inline std::vector<std::string> elements(const std::string &array) {
 // What a session has found. The database may be older, or the role may lack a right.
 struct Server {
     std::string schema; // of the functions, quoted
-    std::string login;
+    std::string user;
     std::string role;
     bool has_nowait = false;  // version 1.2
     bool has_batches = false; // version 1.3
     bool has_periods = false;
 };
 
-inline Server server_from(const std::vector<std::string> &found, const std::string &login) {
+inline Server server_from(const std::vector<std::string> &found, const std::string &user) {
     const std::vector<std::string> functions = elements(found.at(1));
     const auto has = [&](const char *function) {
         return std::count(functions.begin(), functions.end(), function) > 0;
     };
     return {found.at(0),
-            login,
+            user,
             found.at(2),
             has("lease_renew_each") && has("lease_release_nowait"),
             has("lease_try_each") && has("lease_release_each"),
@@ -104,7 +104,7 @@ inline constexpr const char *find_server =
 
 // Returns whether the server uses less than half of its connections, and has no other limit. A
 // pooler has one that the server does not know. It shows by another process ID, which is $1.
-inline constexpr const char *has_room_statement =
+inline constexpr const char *spare_connections_statement =
     "SELECT GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $1"
     " AND (SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid))"
@@ -117,7 +117,7 @@ inline constexpr const char *has_room_statement =
 // The statements about one lease, or about several. $1 is a name or an array of names. The parser
 // qualifies UNNEST itself.
 struct Statements {
-    const char *take;
+    const char *attempt;
     const char *wait;
     const char *renew;
     const char *release;
@@ -155,8 +155,8 @@ inline constexpr const char *renew_each_statement =
     "SELECT pg_catalog.unnest(@.lease_renew_each($1, $2, $3, $4))";
 
 // Returns one array, with the answers to the releases first.
-inline const char *batch_statement(bool has_releases, bool has_tries) {
-    if (!has_tries)
+inline const char *batch_statement(bool has_releases, bool has_attempts) {
+    if (!has_attempts)
         return "SELECT @.lease_release_each($1, $2, $3)";
     if (!has_releases)
         return "SELECT @.lease_try_each($1, $2, $3)";
@@ -166,7 +166,7 @@ inline const char *batch_statement(bool has_releases, bool has_tries) {
 
 // Returns whether the statement is a usual try or release, which a busy process sends all the time.
 inline bool is_worth_preparing(const std::string &sql) {
-    return sql == for_one_lease.take || sql == for_one_lease.release ||
+    return sql == for_one_lease.attempt || sql == for_one_lease.release ||
            sql == batch_statement(true, true) || sql == batch_statement(true, false) ||
            sql == batch_statement(false, true);
 }

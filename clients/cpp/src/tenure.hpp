@@ -9,39 +9,39 @@ namespace pg_lease::detail {
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
     Tenure(Claim its_claim, Instant granted, Events &events)
-        : claim(std::move(its_claim)), renew_at(granted + claim.times.renewal_interval()),
+        : claim(std::move(its_claim)), renew_at(granted + claim.timeouts.renewal_interval()),
           counted_from_(granted), events_(events) {}
 
     const Claim claim;
-    const std::uint64_t taken_by = this_thread_number();
+    const std::uint64_t acquired_by = this_thread_number();
     std::atomic<Instant> renew_at;
-    std::atomic<bool> is_over{false}; // on the server, so that nothing is left to renew or release
+    std::atomic<bool> is_gone{false}; // on the server, so that nothing is left to renew or release
     std::atomic<std::uint64_t> fenced_transaction{0}; // the last one of fence() or finish()
     std::atomic<bool> is_handing_over{false};
-    std::atomic<bool> is_released{false}; // or its release has begun
+    std::atomic<bool> is_release_called{false}; // or its release has begun
 
-    bool is_of_this_process() const { return process_ == this_process(); }
-    Instant deadline() const { return expiry() - claim.times.margin() - claim.times.grace; }
-    Instant expiry() const { return counted_from_.load() + claim.times.ttl; }
+    bool is_in_this_process() const { return process_ == this_process(); }
+    Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
+    Instant expiry() const { return counted_from_.load() + claim.timeouts.ttl; }
 
     // Reads the clock, so that the answer is right even if all threads were stopped for a while.
     bool is_lost() {
-        if (!is_of_this_process())
+        if (!is_in_this_process())
             return true;
         const std::lock_guard guard(mutex_);
         if (!has_ended_ && loss_.empty() && now() >= deadline())
-            mark_lost(trouble_.empty() ? "it could not be renewed in time" : trouble_);
+            mark_lost(renewal_error_.empty() ? "it could not be renewed in time" : renewal_error_);
         return has_ended_ || !loss_.empty();
     }
 
     void check() {
         if (!is_lost())
             return;
-        if (!is_of_this_process())
+        if (!is_in_this_process())
             throw Lost("the parent process holds " + claim.title);
         const std::lock_guard guard(mutex_);
-        const char *const why = is_handed_over_ ? ": it was handed over" : ": it was released";
-        throw Lost(loss_.empty() ? "lost " + claim.title + why : loss_);
+        const char *const reason = is_handed_over_ ? ": it was handed over" : ": it was released";
+        throw Lost(loss_.empty() ? "lost " + claim.title + reason : loss_);
     }
 
     void sleep(Instant until) {
@@ -62,22 +62,22 @@ public:
     }
 
     // Tells the work, unless that has ended. Waits for nothing.
-    void note_loss(const std::string &why) {
+    void signal_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (!has_ended_ && loss_.empty())
-            mark_lost(why);
+            mark_lost(reason);
     }
     // For threads of the application, which may wait for the log.
-    void lose(const std::string &why) {
-        note_loss(why);
-        if (is_of_this_process())
+    void lose(const std::string &reason) {
+        signal_loss(reason);
+        if (is_in_this_process())
             claim.log->write();
     }
     // Only the record of a run and the release can find a loss after the end of the work.
-    void note_late_loss(const std::string &why) {
+    void record_late_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (loss_.empty() && !is_handed_over_)
-            mark_lost(why);
+            mark_lost(reason);
     }
 
     bool has_loss() {
@@ -85,23 +85,23 @@ public:
         return !loss_.empty();
     }
 
-    void note_renewal(Instant sent) {
+    void on_renewed(Instant sent) {
         is_lost(); // a loss is final, also if no call has noticed it yet
         const std::lock_guard guard(mutex_);
         counted_from_ = sent;
-        trouble_.clear();
-        if (loss_.empty() && !is_handed_over_ && !is_released)
+        renewal_error_.clear();
+        if (loss_.empty() && !is_handed_over_ && !is_release_called)
             events_.emit("renewal", claim, sent);
     }
 
     // Ends the renewals without a loss. Returns false if the lease was lost before.
-    bool note_hand_over(Instant sent) {
+    bool on_handed_over(Instant sent) {
         const std::lock_guard guard(mutex_);
         if (!loss_.empty())
             return false;
         is_handed_over_ = true;
         has_ended_ = true;
-        is_over = true;
+        is_gone = true;
         changed_.notify_all();
         events_.emit("release", claim, sent);
         return true;
@@ -109,28 +109,28 @@ public:
 
     // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
     // that call tells whether this is a loss.
-    void note_refusal(const std::string &role) {
+    void on_refused(const std::string &role) {
         if (is_handing_over)
             return;
-        note_loss("the server says that it is over" + claim.about_role(role));
+        signal_loss("the server says that it is over" + claim.role_hint(role));
         if (claim.is_single && has_loss())
-            is_over = true;
+            is_gone = true;
     }
 
-    void note_trouble(const std::string &why) {
+    void set_renewal_error(const std::string &reason) {
         const std::lock_guard guard(mutex_);
-        trouble_ = why;
+        renewal_error_ = reason;
     }
 
     // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
-    bool end_work() {
+    bool begin_release() {
         is_lost();
         std::vector<std::function<void()>> unused;
         std::unique_lock lock(mutex_);
         has_ended_ = true;
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
-        while (listening_.size() > own || (submitted_ > 0 && events_.workers->staff()))
+        while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
             changed_.wait_for(lock, 100ms);
         unused.swap(listeners_);
         submitted_ = 0;
@@ -138,11 +138,11 @@ public:
     }
 
 private:
-    void mark_lost(const std::string &why) {
-        loss_ = "lost " + claim.title + ": " + why;
+    void mark_lost(const std::string &reason) {
+        loss_ = "lost " + claim.title + ": " + reason;
         changed_.notify_all();
         start_listeners();
-        events_.note(claim.log, "loss", loss_);
+        events_.warn(claim.log, "loss", loss_);
         events_.emit("loss", claim, counted_from_);
     }
 
@@ -158,11 +158,11 @@ private:
         std::function<void()> call = std::move(listeners_.back());
         listeners_.pop_back();
         submitted_--;
-        const auto place = listening_.insert(std::this_thread::get_id()).first;
+        const auto position = listening_.insert(std::this_thread::get_id()).first;
         lock.unlock();
         std::exchange(call, nullptr)();
         lock.lock();
-        listening_.erase(place);
+        listening_.erase(position);
         changed_.notify_all();
     }
 
@@ -172,9 +172,9 @@ private:
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
-    std::string trouble_;    // why the last renewal failed
-    std::string loss_;       // empty: not lost
-    bool has_ended_ = false; // the work has ended, or has handed the lease over
+    std::string renewal_error_; // why the last renewal failed
+    std::string loss_;          // empty: not lost
+    bool has_ended_ = false;    // the work has ended, or has handed the lease over
     bool is_handed_over_ = false;
     std::vector<std::function<void()>> listeners_;
     std::size_t submitted_ = 0;           // how many of the listeners wait for a worker

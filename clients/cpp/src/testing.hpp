@@ -13,7 +13,7 @@ inline void lose(const Lease &lease) {
 // The same for a lease inside the code under test. Returns false if this object does not hold it.
 inline bool lose(const Leases &leases, const std::string &name) {
     bool is_found = false;
-    for (const auto &tenure : detail::Access::parts(leases).clock.tenures())
+    for (const auto &tenure : detail::Access::components(leases).clock.tenures())
         if (tenure->claim.names.count(name) > 0 && !tenure->is_lost()) {
             tenure->lose("a test has asked for the loss");
             is_found = true;
@@ -25,17 +25,17 @@ inline bool lose(const Leases &leases, const std::string &name) {
 // roles whose privileges the caller lacks.
 inline void free_all(const Leases &leases) {
     using detail::Access;
-    Access::ask(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
-                        "OPERATOR(pg_catalog.=) 'held' AND owner IS NOT NULL")
+    Access::query(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
+                          "OPERATOR(pg_catalog.=) 'held' AND owner IS NOT NULL")
         .or_throw();
     for (const char *const sql :
          {"SELECT @.lease_reopen(name) FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'cooling'"
           " AND last_owner IS NOT NULL",
           "SELECT @.lease_run_forget(name, key) FROM @.lease_runs WHERE owner IS NOT NULL"
           " GROUP BY name, key"})
-        if (const detail::Answer answer = Access::ask(leases, sql);
-            !answer.has_sqlstate({"42883", "42P01"})) // an older server
-            answer.or_throw();
+        if (const detail::Response response = Access::query(leases, sql);
+            !response.has_sqlstate({"42883", "42P01"})) // an older server
+            response.or_throw();
 }
 
 } // namespace pg_lease::testing

@@ -37,7 +37,7 @@ template <class Function> class Finally : NonCopyable {
 public:
     explicit Finally(Function function) : function_(std::move(function)) {}
     ~Finally() {
-        const Uninterrupted destructor;
+        const Uninterrupted no_cancel;
         try {
             function_();
         } catch (const std::exception &) { // without memory or threads: a lease expires by itself
@@ -64,19 +64,19 @@ inline std::uint64_t this_thread_number() {
 }
 
 // Starts a thread that handles no signals, so that the application's own threads do.
-inline std::thread start_thread(std::function<void()> work) {
+inline std::thread start_thread(std::function<void()> function) {
     sigset_t all;
     sigset_t before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     const Finally unblock([&] { pthread_sigmask(SIG_SETMASK, &before, nullptr); });
-    return std::thread(std::move(work));
+    return std::thread(std::move(function));
 }
 
 // Runs work that may block, in a detached thread. Returns false if the system has no thread left.
-inline bool run_apart(std::function<void()> work) {
+inline bool run_detached(std::function<void()> function) {
     try {
-        start_thread(std::move(work)).detach();
+        start_thread(std::move(function)).detach();
         return true;
     } catch (const std::system_error &) {
         return false;

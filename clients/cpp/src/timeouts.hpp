@@ -66,8 +66,8 @@ constexpr Duration log_interval = 5s;
 constexpr Duration outage_log_interval = 5min;
 
 // The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
-struct Times {
-    explicit Times(const Options &options)
+struct Timeouts {
+    explicit Timeouts(const Options &options)
         : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
         if (ttl < 1s)
             throw Error("the ttl of a lease must be at least one second", "22023");
@@ -90,36 +90,36 @@ inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
 }
 
 // Failures that follow each other.
-class Outage {
+class Backoff {
 public:
-    Outage(Duration shortest_pause, Duration longest_pause)
-        : shortest_(shortest_pause), longest_(std::max(shortest_pause, longest_pause)) {}
+    Backoff(Duration min_delay, Duration max_delay)
+        : min_delay_(min_delay), max_delay_(std::max(min_delay, max_delay)) {}
 
     // Returns the pause before the next try. The first failure has none. Later ones have a quarter
     // of the time that the outage has lasted.
-    Duration add() {
+    Duration next_delay() {
         if (since_ == never) {
             since_ = now();
             return 0s;
         }
-        return std::clamp((now() - since_) / 4, shortest_, longest_);
+        return std::clamp((now() - since_) / 4, min_delay_, max_delay_);
     }
-    void end() { since_ = never; }
+    void reset() { since_ = never; }
 
     // Returns whether a failure is worth a line: one in five minutes, so that no log fills up.
-    bool is_news() {
+    bool should_warn() {
         const Instant time = now();
-        if (time < tell_at_)
+        if (time < warn_at_)
             return false;
-        tell_at_ = time + outage_log_interval;
+        warn_at_ = time + outage_log_interval;
         return true;
     }
 
 private:
-    Duration shortest_;
-    Duration longest_;
+    Duration min_delay_;
+    Duration max_delay_;
     Instant since_ = never;
-    Instant tell_at_ = 0s;
+    Instant warn_at_ = 0s;
 };
 
 } // namespace pg_lease::detail

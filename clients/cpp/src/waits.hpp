@@ -9,56 +9,57 @@ namespace pg_lease::detail {
 
 class Waits {
 public:
-    explicit Waits(std::optional<int> limit) : adapts_(!limit), places_(limit.value_or(least)) {}
+    explicit Waits(std::optional<int> limit)
+        : is_adaptive_(!limit), permits_(limit.value_or(min_permits)) {}
 
     // A name's claim to a connection, and so to a place in the server's queue
-    class Place : NonCopyable {
+    class Permit : NonCopyable {
     public:
-        explicit Place(Waits &waits) : waits_(waits), turn_(waits.places_) {}
-        ~Place() {
-            if (waits_.adapts_) // or many names could connect at once later
-                waits_.places_.shrink(least);
+        explicit Permit(Waits &waits) : waits_(waits), slot_(waits.permits_) {}
+        ~Permit() {
+            if (waits_.is_adaptive_) // or many names could connect at once later
+                waits_.permits_.shrink(min_permits);
         }
 
-        bool comes(Instant until, const Signal *interrupt) { return turn_.comes(until, interrupt); }
+        bool wait(Instant until, const Signal *interrupt) { return slot_.wait(until, interrupt); }
 
         // The name that has got the last connection asks whether the next one can have one, too.
-        Answer make_room(Session &session, Instant until, const Signal *interrupt) {
-            if (!waits_.adapts_ || !turn_.has_last_place() || has_asked_)
+        Response admit_next(Session &session, Instant until, const Signal *interrupt) {
+            if (!waits_.is_adaptive_ || !slot_.is_last() || has_checked_)
                 return {};
-            Answer answer = waits_.ask_for_room(session, until, interrupt);
-            has_asked_ = answer.is_result();
-            return answer;
+            Response response = waits_.check_limit(session, until, interrupt);
+            has_checked_ = response.is_ok();
+            return response;
         }
 
     private:
         Waits &waits_;
-        Queue::Turn turn_;
-        bool has_asked_ = false;
+        Queue::Slot slot_;
+        bool has_checked_ = false;
     };
 
     // Admits one more name if the server has room.
     // Returns a failure only if the session cannot go on.
-    Answer ask_for_room(Session &session, Instant until, const Signal *interrupt) {
-        Answer answer =
-            session.ask(has_room_statement, {std::to_string(session.process())}, until, interrupt);
+    Response check_limit(Session &session, Instant until, const Signal *interrupt) {
+        Response response = session.query(spare_connections_statement,
+                                          {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
-            return answer;
+            return response;
         full_until_ = now() + limit_check_interval;
-        is_full_ = !answer.is_true();
-        places_.resize(least, answer.is_true() ? 1 : -1);
+        is_full_ = !response.is_true();
+        permits_.resize(min_permits, response.is_true() ? 1 : -1);
         return {};
     }
 
     // Returns true to one of the polled names when the last answer "no room" is old.
-    bool should_ask_again() {
+    bool should_check_limit() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
                full_until_.compare_exchange_strong(due, now() + limit_check_interval);
     }
 
     // Call it for a name that got no connection. Returns true once, if the default is the reason.
-    bool is_polling_news() { return is_full_ && !has_told_.exchange(true); }
+    bool should_warn() { return is_full_ && !has_warned_.exchange(true); }
 
     // Returns the queue for these names, which lasts as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
@@ -73,20 +74,20 @@ public:
     }
 
 private:
-    static constexpr int least = 4;
+    static constexpr int min_permits = 4;
 
-    struct Line {
+    struct NameQueue {
         Queue queue{1};
         int waiters = 0;
     };
 
-    const bool adapts_;
-    Queue places_;
+    const bool is_adaptive_;
+    Queue permits_;
     std::atomic<bool> is_full_{false};
     std::atomic<Instant> full_until_{0s};
-    std::atomic<bool> has_told_{false};
+    std::atomic<bool> has_warned_{false};
     std::mutex mutex_;
-    std::map<std::set<std::string>, Line> queues_;
+    std::map<std::set<std::string>, NameQueue> queues_;
 };
 
 } // namespace pg_lease::detail

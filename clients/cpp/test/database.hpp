@@ -14,14 +14,14 @@ class Database {
 public:
     PGconn *get() const { return connection_.get(); }
 
-    // Returns the first value of the answer.
+    // Returns the first value of the result.
     std::string sql(const std::string &statement) const {
         PGresult *const result = PQexec(get(), statement.c_str());
-        const pg_lease::detail::Answer answer = pg_lease::detail::read_result(result);
+        const pg_lease::detail::Response response = pg_lease::detail::read_result(result);
         PQclear(result);
-        if (!answer.is_result())
-            throw std::runtime_error(answer.message);
-        return answer.value;
+        if (!response.is_ok())
+            throw std::runtime_error(response.message);
+        return response.value;
     }
 
 private:

@@ -291,7 +291,7 @@ void run_often(const Leases &leases) {
 }
 
 std::string count_prepared(const Leases &leases) {
-    return pg_lease::detail::Access::ask(leases, "SELECT count(*) FROM pg_prepared_statements")
+    return pg_lease::detail::Access::query(leases, "SELECT count(*) FROM pg_prepared_statements")
         .value;
 }
 
@@ -306,7 +306,7 @@ BOOST_AUTO_TEST_CASE(prepared_statements_outlast_a_new_extension_and_discard_all
         db.sql("ALTER EXTENSION lease UPDATE");
         run_often(leases);
     }
-    pg_lease::detail::Access::ask(leases, "DISCARD ALL").or_throw();
+    pg_lease::detail::Access::query(leases, "DISCARD ALL").or_throw();
     run_often(leases);
     BOOST_CHECK_EQUAL(count_prepared(leases), "0");
 }

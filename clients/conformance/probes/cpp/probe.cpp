@@ -8,11 +8,13 @@ using namespace probe;
 namespace {
 
 void print_numbers(const pg_lease::Options &options) {
-    const pg_lease::detail::Times times(options);
+    const pg_lease::detail::Timeouts timeouts(options);
     std::string line = "numbers";
     for (const pg_lease::Duration each :
-         {times.grace, times.margin(), times.renewal_interval(), times.renewal_timeout(),
-          pg_lease::Duration(pg_lease::detail::renewal_connect_timeout(times.renewal_timeout()))})
+         {timeouts.grace, timeouts.margin(), timeouts.renewal_interval(),
+          timeouts.renewal_timeout(),
+          pg_lease::Duration(
+              pg_lease::detail::renewal_connect_timeout(timeouts.renewal_timeout()))})
         line += " " + std::to_string(each.count());
     print(line);
 }

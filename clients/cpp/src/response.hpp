@@ -17,15 +17,15 @@ inline std::string one_line(const char *message) {
     return line;
 }
 
-struct Answer {
+struct Response {
     enum class Kind {
-        result,
-        refusal,
+        ok,
+        error,
         none,    // the connection is lost, or the wait was interrupted
         unsent,  // no connection could be made
-        no_turn, // other calls have occupied all connections
+        no_slot, // other calls have occupied all connections
     };
-    Kind kind = Kind::result;
+    Kind kind = Kind::ok;
     std::string value; // empty: NULL or no row
     std::string message;
     std::string sqlstate;
@@ -33,20 +33,20 @@ struct Answer {
     Instant sent = 0s;
     std::shared_ptr<const Server> server = nullptr; // as the session has found it
 
-    bool is_result() const { return kind == Kind::result; }
-    bool is_true() const { return is_result() && value == "t"; }
+    bool is_ok() const { return kind == Kind::ok; }
+    bool is_true() const { return is_ok() && value == "t"; }
     // Returns whether the same request would fail again, for example without a privilege. Only the
     // first connection can be refused with 28 or 3D.
-    bool is_final() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
+    bool is_permanent() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
     // Returns whether the statement has failed, but may have changed something. Most errors can
     // follow a commit.
     bool is_in_doubt() const {
         return kind == Kind::none ||
-               (kind == Kind::refusal &&
+               (kind == Kind::error &&
                 !has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"}));
     }
-    const Answer &or_throw() const {
-        if (!is_result())
+    const Response &or_throw() const {
+        if (!is_ok())
             throw Error(message, sqlstate);
         return *this;
     }
@@ -56,27 +56,27 @@ struct Answer {
     }
 };
 
-inline Answer no_answer(const std::string &why) {
-    return {Answer::Kind::none, "", why, ""};
+inline Response no_response(const std::string &reason) {
+    return {Response::Kind::none, "", reason, ""};
 }
 
-inline Answer unsent(const std::string &why, const std::string &sqlstate = "") {
-    return {Answer::Kind::unsent, "", why, sqlstate};
+inline Response unsent(const std::string &reason, const std::string &sqlstate = "") {
+    return {Response::Kind::unsent, "", reason, sqlstate};
 }
 
-inline Answer locked(const std::string &why) {
-    return {Answer::Kind::refusal, "", why, "55P03"};
+inline Response locked(const std::string &reason) {
+    return {Response::Kind::error, "", reason, "55P03"};
 }
 
-inline Answer read_result(const PGresult *result) {
+inline Response read_result(const PGresult *result) {
     const ExecStatusType status = PQresultStatus(result);
     if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
-        Answer answer;
+        Response response;
         for (int row = 0; row < PQntuples(result); row++)
             for (int column = 0; column < PQnfields(result); column++)
-                answer.cells.emplace_back(PQgetvalue(result, row, column));
-        answer.value = answer.cells.empty() ? "" : answer.cells[0];
-        return answer;
+                response.cells.emplace_back(PQgetvalue(result, row, column));
+        response.value = response.cells.empty() ? "" : response.cells[0];
+        return response;
     }
     const char *const sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
     const char *const primary = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
@@ -86,10 +86,10 @@ inline Answer read_result(const PGresult *result) {
         message += ": " + one_line(detail);
     if (const char *const hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT))
         message += (detail != nullptr ? " " : ": ") + one_line(hint);
-    return {Answer::Kind::refusal, "", message, sqlstate != nullptr ? sqlstate : ""};
+    return {Response::Kind::error, "", message, sqlstate != nullptr ? sqlstate : ""};
 }
 
-inline void refuse_zero_byte(const std::string &text) {
+inline void reject_zero_byte(const std::string &text) {
     if (text.find('\0') != std::string::npos)
         throw Error("a text for the database must not contain a zero byte", "22021");
 }
@@ -99,7 +99,7 @@ inline std::vector<const char *> pointers(const Values &values) {
     texts.reserve(values.size());
     for (const auto &value : values) {
         if (value)
-            refuse_zero_byte(*value);
+            reject_zero_byte(*value);
         texts.push_back(value ? value->c_str() : nullptr);
     }
     return texts;
@@ -121,38 +121,38 @@ inline bool flush(PGconn *connection, Instant until) {
 }
 
 // Waits for the answer to a statement. If the wait ends first, the connection is still busy.
-inline Answer collect(PGconn *connection, Instant until, const Signal *interrupt) {
-    for (Answer answer;;) {
+inline Response collect(PGconn *connection, Instant until, const Signal *interrupt) {
+    for (Response response;;) {
         while (PQisBusy(connection) != 0) {
             if (!flush(connection, until) || !wait_for(PQsocket(connection), until, interrupt))
-                return no_answer("the server did not answer in time");
+                return no_response("the server did not answer in time");
             if (PQconsumeInput(connection) == 0)
-                return no_answer(one_line(PQerrorMessage(connection)));
+                return no_response(one_line(PQerrorMessage(connection)));
         }
         PGresult *const result = PQgetResult(connection);
         if (result == nullptr) // 57P: the server shuts down, or has ended the session
-            return PQstatus(connection) != CONNECTION_OK || answer.has_sqlstate({"57P"})
-                       ? no_answer(answer.message)
-                       : answer;
-        if (answer.is_result())
-            answer = read_result(result);
+            return PQstatus(connection) != CONNECTION_OK || response.has_sqlstate({"57P"})
+                       ? no_response(response.message)
+                       : response;
+        if (response.is_ok())
+            response = read_result(result);
         PQclear(result);
     }
 }
 
 // Calls `send`, which is one of libpq's PQsend functions, and waits for the answer.
 template <class Send>
-Answer round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
+Response round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
     const Instant sent = now();
     if (send() == 0)
-        return no_answer(one_line(PQerrorMessage(connection)));
-    Answer answer = collect(connection, until, interrupt);
-    answer.sent = sent;
-    return answer;
+        return no_response(one_line(PQerrorMessage(connection)));
+    Response response = collect(connection, until, interrupt);
+    response.sent = sent;
+    return response;
 }
 
-inline Answer request(PGconn *connection, const std::string &sql, const Values &values,
-                      Instant until, const Signal *interrupt) {
+inline Response send_query(PGconn *connection, const std::string &sql, const Values &values,
+                           Instant until, const Signal *interrupt) {
     return round_trip(connection, until, interrupt, [&] {
         return PQsendQueryParams(connection, sql.c_str(), static_cast<int>(values.size()), nullptr,
                                  pointers(values).data(), nullptr, nullptr, 0);

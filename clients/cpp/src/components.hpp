@@ -8,9 +8,9 @@
 
 namespace pg_lease::detail {
 
-class Parts {
+class Components {
 public:
-    Parts(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
+    Components(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
         : events(on_event), connections(source, limits.connections), waits(limits.waits),
           records(std::max(1, limits.connections - 1)) {}
 
@@ -27,24 +27,24 @@ public:
     Nesting nesting{clock, releases, events};
 
     void begin(const std::shared_ptr<Tenure> &tenure) {
-        const Uninterrupted or_a_part_would_miss_it;
+        const Uninterrupted no_cancel;
         connections.count_tenures(1);
         events.count_tenures(1);
         events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
-        if (closing.is_given())
+        if (closing.is_set())
             tenure->lose(closed);
     }
 
     // Ends the renewals, then the tenure. `failure` is that of a run, if it is not on record yet.
-    void end(const std::shared_ptr<Tenure> &tenure, bool keeps,
+    void end(const std::shared_ptr<Tenure> &tenure, bool applies_keep,
              const std::optional<std::string> &failure) {
-        const Uninterrupted or_the_lease_would_stay;
-        if (tenure->is_released.exchange(true))
+        const Uninterrupted no_cancel;
+        if (tenure->is_release_called.exchange(true))
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
-        const bool is_held = tenure->end_work();
+        const bool is_held = tenure->begin_release();
         const auto stop_renewing = [this, tenure](const Tenure *) {
             clock.remove(tenure);
             connections.count_tenures(-1);
@@ -54,40 +54,40 @@ public:
         const Instant until =
             std::min(now() + (is_held ? release_timeout : lost_release_timeout), tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
-                           tenure->taken_by};
-        if (!keeps)
+                           tenure->acquired_by};
+        if (!applies_keep)
             release.claim.keep.reset();
-        if (failure && !tenure->is_over)
+        if (failure && !tenure->is_gone)
             release.failure = {*failure, {tenure.get(), stop_renewing}};
         else
             stop_renewing(nullptr);
         if (release.failure)
             releases.release_later(std::move(release));
-        else if (!tenure->is_over && (is_held || now() < until))
+        else if (!tenure->is_gone && (is_held || now() < until))
             if (const auto loss = releases.release(std::move(release), until))
-                tenure->note_late_loss(*loss);
+                tenure->record_late_loss(*loss);
         if (tenure->has_loss())
             tenure->claim.log->write();
-        if (closing.is_given())
-            rest();
+        if (closing.is_set())
+            close_idle();
     }
 
     void close() {
-        closing.give();
+        closing.set();
         const Tenures held = clock.tenures();
         for (const auto &tenure : held)
-            tenure->note_loss(closed);
+            tenure->signal_loss(closed);
         for (const auto &tenure : held)
             tenure->claim.log->write();
         releases.drain();
-        rest();
+        close_idle();
         events.drain();
         events.default_log->write(never);
     }
 
 private:
     // Lets connections and threads end that are no longer needed.
-    void rest() {
+    void close_idle() {
         connections.close();
         clock.wake();
         renewer.wake();
@@ -103,23 +103,23 @@ public:
         : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
         if (limits.connections < 1 || limits.waits.value_or(0) < 0)
             throw Error("connections must be at least 1, and waits at least 0", "22023");
-        parts_ = new Parts(source_, limits_, on_event_);
+        components_ = new Components(source_, limits_, on_event_);
     }
     ~Shared() {
-        Parts *const last = parts_;
+        Components *const last = components_;
         if (last->process != this_process())
             return; // its threads do not exist in this child
-        const Uninterrupted destructor;
+        const Uninterrupted no_cancel;
         last->releases.drain();
         delete last;
     }
 
-    Parts &parts() {
-        Parts *known = parts_;
+    Components &components() {
+        Components *known = components_;
         if (known->process == this_process())
             return *known;
-        auto fresh = std::make_unique<Parts>(source_, limits_, on_event_);
-        return parts_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;
+        auto fresh = std::make_unique<Components>(source_, limits_, on_event_);
+        return components_.compare_exchange_strong(known, fresh.get()) ? *fresh.release() : *known;
     }
 
     Signal stop;
@@ -129,7 +129,7 @@ private:
     const std::shared_ptr<Source> source_;
     const Limits limits_;
     const OnEvent on_event_;
-    std::atomic<Parts *> parts_{nullptr};
+    std::atomic<Components *> components_{nullptr};
 };
 
 } // namespace pg_lease::detail
