@@ -196,8 +196,10 @@ constexpr Duration connect_failure_window = 5s;
 constexpr Duration limit_check_interval = 3s;
 // The caller of a failed job waits this long for the record, which then moves to the background.
 constexpr Duration failure_record_timeout = 5s;
-// A caller or close() waits this long for the release of a lease that the application never got.
+// A release gets this long if the application never got the lease, or after a record in close().
 constexpr Duration cleanup_timeout = 1s;
+// The delay between the attempts of a background release doubles up to this value.
+constexpr Duration max_release_delay = 500ms;
 // This applies to statements that have no TTL to go by, such as that of release_all().
 constexpr Duration query_timeout = 5s;
 // A holder waits this long for the renewer's connection, or for permission to wait for a lock.
@@ -352,6 +354,49 @@ inline bool run_detached(std::function<void()> function) {
     } catch (const std::system_error &) {
         return false;
     }
+}
+
+} // namespace pg_lease::detail
+
+// src/cancel.hpp
+// Asks the server to cancel a statement.
+// Invariant: a request stays open until the server closes it, and exit() waits a second for that.
+// pgbouncer 1.18 crashes if the sender disconnects while it forwards the request.
+
+#include <cstdlib>
+#include <libpq-fe.h>
+
+namespace pg_lease::detail {
+
+inline std::atomic<int> pending_cancels{0};
+inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
+
+inline void finish_canceling() {
+    for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
+        std::this_thread::sleep_for(1ms);
+}
+
+// The destructor of a static object can cancel after this handler, and then registers it again.
+inline void finish_canceling_at_exit() {
+    if (canceling_process.exchange(0) == getpid())
+        finish_canceling();
+}
+
+// The statement's answer comes all the same. `kept` is not closed before the request has ended.
+inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
+    const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
+    if (canceling_process.exchange(getpid()) != getpid() &&
+        std::atexit(finish_canceling_at_exit) != 0)
+        canceling_process = 0;
+    pending_cancels++;
+    const bool is_started = run_detached([ticket, kept = std::move(kept)]() mutable {
+        char error[256];
+        PQcancel(ticket.get(), error, sizeof error);
+        kept.reset();
+        pending_cancels--;
+    });
+    if (!is_started)
+        pending_cancels--;
 }
 
 } // namespace pg_lease::detail
@@ -822,7 +867,7 @@ struct Response {
     enum class Kind {
         ok,
         error,
-        none,    // the connection is lost, or the wait was interrupted
+        missing, // the connection is lost, or the wait was interrupted
         unsent,  // no connection could be made
         no_slot, // other calls have occupied all connections
     };
@@ -835,6 +880,7 @@ struct Response {
     std::shared_ptr<const Server> server = nullptr; // as the session has found it
 
     bool is_ok() const { return kind == Kind::ok; }
+    bool is_missing() const { return kind == Kind::missing; }
     bool is_true() const { return is_ok() && value == "t"; }
     // Returns whether the same request would fail again, for example without a privilege. Only the
     // first connection can be refused with 28 or 3D.
@@ -842,9 +888,8 @@ struct Response {
     // Returns whether the statement has failed, but may have changed something. Most errors can
     // follow a commit.
     bool is_in_doubt() const {
-        return kind == Kind::none ||
-               (kind == Kind::error &&
-                !has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"}));
+        return is_missing() || (kind == Kind::error && !has_sqlstate({"22", "42", "0A", "25006",
+                                                                      "40001", "40P01", "55P03"}));
     }
     const Response &or_throw() const {
         if (!is_ok())
@@ -858,7 +903,7 @@ struct Response {
 };
 
 inline Response no_response(const std::string &reason) {
-    return {Response::Kind::none, "", reason, ""};
+    return {Response::Kind::missing, "", reason, ""};
 }
 
 inline Response unsent(const std::string &reason, const std::string &sqlstate = "") {
@@ -1117,6 +1162,9 @@ struct Claim {
         return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
                role + "\": give all logins one role with ALTER ROLE .. SET role";
     }
+    std::string role_hint(const Response &response) const {
+        return response.server ? role_hint(response.server->role) : "";
+    }
     // The same if only the login is known. That tells the role only if logins keep theirs.
     std::string user_hint(const char *user) const {
         return user != nullptr && server->user == server->role ? role_hint(user) : "";
@@ -1135,6 +1183,10 @@ struct Claim {
         return token.empty() ? std::nullopt : std::make_optional(token);
     }
 };
+
+inline std::string unrecorded_failure(const Claim &claim, const Response &error) {
+    return "could not record the failed run of " + claim.title + ": " + error.message;
+}
 
 } // namespace pg_lease::detail
 
@@ -1320,47 +1372,51 @@ public:
     Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
     Instant expiry() const { return counted_from_.load() + claim.timeouts.ttl; }
 
-    // Reads the clock, so that the answer is right even if all threads were stopped for a while.
+    // Returns true in every state but held. It reads the clock itself, so that the result is right
+    // even if the whole process was paused and the Clock has not run yet.
     bool is_lost() {
         if (!is_in_this_process())
             return true;
         const std::lock_guard guard(mutex_);
-        if (!has_ended_ && loss_.empty() && now() >= deadline())
+        if (state_ == State::held && now() >= deadline())
             mark_lost(renewal_error_.empty() ? "it could not be renewed in time" : renewal_error_);
-        return has_ended_ || !loss_.empty();
+        return state_ != State::held;
+    }
+
+    // Returns the text of Lost, for a lease that is no longer held.
+    std::string loss_message() {
+        if (!is_in_this_process())
+            return "the parent process holds " + claim.title;
+        const std::lock_guard guard(mutex_);
+        const char *const how = state_ == State::ended ? "handed over" : "released";
+        return loss_.empty() ? "lost " + claim.title + ": it was " + how : loss_;
     }
 
     void check() {
-        if (!is_lost())
-            return;
-        if (!is_in_this_process())
-            throw Lost("the parent process holds " + claim.title);
-        const std::lock_guard guard(mutex_);
-        const char *const reason = is_handed_over_ ? ": it was handed over" : ": it was released";
-        throw Lost(loss_.empty() ? "lost " + claim.title + reason : loss_);
+        if (is_lost())
+            throw Lost(loss_message());
     }
 
     void sleep(Instant until) {
         for (check(); now() < until; check()) {
             std::unique_lock lock(mutex_);
             await(changed_, lock, std::min(until, deadline()), nullptr,
-                  [this] { return has_ended_ || !loss_.empty(); });
+                  [this] { return state_ != State::held; });
         }
     }
 
     void on_lost(const std::function<void()> &call) {
         const std::lock_guard guard(mutex_);
-        if (has_ended_)
-            return;
-        listeners_.push_back(call);
-        if (!loss_.empty())
+        if (state_ == State::held || state_ == State::lost)
+            listeners_.push_back(call);
+        if (state_ == State::lost)
             start_listeners();
     }
 
     // Tells the work, unless that has ended. Waits for nothing.
     void signal_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
-        if (!has_ended_ && loss_.empty())
+        if (state_ == State::held)
             mark_lost(reason);
     }
     // For threads of the application, which may wait for the log.
@@ -1372,7 +1428,7 @@ public:
     // Only the record of a run and the release can find a loss after the end of the work.
     void record_late_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
-        if (loss_.empty() && !is_handed_over_)
+        if (loss_.empty() && state_ != State::ended)
             mark_lost(reason);
     }
 
@@ -1386,7 +1442,7 @@ public:
         const std::lock_guard guard(mutex_);
         counted_from_ = sent;
         renewal_error_.clear();
-        if (loss_.empty() && !is_handed_over_ && !is_release_called)
+        if (loss_.empty() && state_ != State::ended && !is_release_called)
             events_.emit("renewal", claim, sent);
     }
 
@@ -1395,8 +1451,7 @@ public:
         const std::lock_guard guard(mutex_);
         if (!loss_.empty())
             return false;
-        is_handed_over_ = true;
-        has_ended_ = true;
+        state_ = State::ended;
         is_gone = true;
         changed_.notify_all();
         events_.emit("release", claim, sent);
@@ -1423,7 +1478,7 @@ public:
         is_lost();
         std::vector<std::function<void()>> unused;
         std::unique_lock lock(mutex_);
-        has_ended_ = true;
+        state_ = std::max(state_, State::releasing);
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
         while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
@@ -1434,7 +1489,16 @@ public:
     }
 
 private:
+    // The state only moves down this list. While a lease is acquiring, it has no Tenure yet.
+    enum class State {
+        held,
+        lost,      // The application has been told to stop.
+        releasing, // The application has stopped, and a Release takes the lease to its end.
+        ended,     // The lease was handed over, so there is nothing to release.
+    };
+
     void mark_lost(const std::string &reason) {
+        state_ = std::max(state_, State::lost);
         loss_ = "lost " + claim.title + ": " + reason;
         changed_.notify_all();
         start_listeners();
@@ -1468,16 +1532,100 @@ private:
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
-    std::string renewal_error_; // why the last renewal failed
-    std::string loss_;          // empty: not lost
-    bool has_ended_ = false;    // the work has ended, or has handed the lease over
-    bool is_handed_over_ = false;
+    State state_ = State::held;
+    std::string renewal_error_; // It is empty if the last renewal succeeded.
+    std::string loss_;          // This message is empty unless the lease was lost.
     std::vector<std::function<void()>> listeners_;
     std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
     std::set<std::thread::id> listening_; // the workers that run a listener
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;
+
+} // namespace pg_lease::detail
+
+// src/fence.hpp
+// Sends the statements of a lease over a connection of the application.
+// Invariant: an answer that shows the end of the tenure, or leaves it open, is a loss.
+
+#include <sys/socket.h>
+
+namespace pg_lease::detail {
+
+// Returns whether the next statement would be a transaction by itself.
+inline bool is_in_autocommit(const PGconn *connection) {
+#ifdef LIBPQ_HAS_PIPELINING
+    if (PQpipelineStatus(connection) != PQ_PIPELINE_OFF)
+        return false;
+#endif
+    return PQtransactionStatus(connection) == PQTRANS_IDLE;
+}
+
+// Throws the error of an answer.
+inline Response checked(Tenure &tenure, const Response &response, const std::string &role_hint) {
+    if (response.sqlstate == "LEASE")
+        tenure.lose(response.message + role_hint);
+    if (!response.is_ok())
+        tenure.check();
+    return response.or_throw();
+}
+
+inline Response execute(Tenure &tenure, PGconn *connection, const char *sql, const Values &values) {
+    tenure.check();
+    const std::unique_ptr<PGresult, void (*)(PGresult *)> result(
+        PQexecParams(connection, qualified(sql, tenure.claim.server->schema).c_str(),
+                     static_cast<int>(values.size()), nullptr, pointers(values).data(), nullptr,
+                     nullptr, 0),
+        PQclear);
+    return checked(tenure, read_result(result.get()), tenure.claim.user_hint(PQuser(connection)));
+}
+
+// Runs the statement of fence() or finish().
+inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
+    const Response response =
+        execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
+    tenure.fenced_transaction = std::stoull(response.value);
+}
+
+inline void require_transaction(const PGconn *connection, const std::string &call) {
+    if (PQtransactionStatus(connection) == PQTRANS_IDLE)
+        throw Error(call + " needs an open transaction", "25P01");
+}
+
+inline bool hand_over(Tenure &tenure, PGconn *connection,
+                      const std::optional<std::string> &successor) {
+    const Claim &claim = tenure.claim;
+    if (!claim.is_single)
+        throw Error("hand_over() needs a single lease", "0A000");
+    if (!is_in_autocommit(connection))
+        throw Error("hand_over() needs an idle connection, outside of a transaction", "25001");
+    tenure.check();
+    reject_zero_byte(successor.value_or(""));
+    if (tenure.is_handing_over.exchange(true))
+        throw Error("another hand_over() has not returned yet", "55006");
+    const Response response =
+        send_query(connection, qualified(hand_over_statement, claim.server->schema),
+                   {claim.name, claim.owner, successor, claim.token},
+                   now() + claim.timeouts.attempt_timeout(), nullptr);
+    // Leaves the connection as after a network failure, ready for PQreset.
+    if (is_busy(connection)) {
+        cancel_async(connection);
+        shutdown(PQsocket(connection), SHUT_RDWR);
+        collect(connection, now() + 1s, nullptr);
+    }
+    const bool is_done = response.is_true() && tenure.on_handed_over(response.sent);
+    tenure.is_handing_over = false;
+    if (is_done)
+        return true;
+    if (response.is_in_doubt())
+        tenure.lose("it may have been handed over: " + response.message);
+    else if (response.is_ok() && response.value.empty())
+        tenure.lose("it has ended, or belongs to another role" +
+                    claim.user_hint(PQuser(connection)));
+    tenure.check();
+    response.or_throw();
+    return false;
+}
 
 } // namespace pg_lease::detail
 
@@ -1597,49 +1745,6 @@ private:
 
 } // namespace pg_lease::detail
 
-// src/cancel.hpp
-// Asks the server to cancel a statement.
-// Invariant: a request stays open until the server closes it, and exit() waits a second for that.
-// pgbouncer 1.18 crashes if the sender disconnects while it forwards the request.
-
-#include <cstdlib>
-#include <libpq-fe.h>
-
-namespace pg_lease::detail {
-
-inline std::atomic<int> pending_cancels{0};
-inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
-
-inline void finish_canceling() {
-    for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
-        std::this_thread::sleep_for(1ms);
-}
-
-// The destructor of a static object can cancel after this handler, and then registers it again.
-inline void finish_canceling_at_exit() {
-    if (canceling_process.exchange(0) == getpid())
-        finish_canceling();
-}
-
-// The statement's answer comes all the same. `kept` is not closed before the request has ended.
-inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
-    const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
-    if (canceling_process.exchange(getpid()) != getpid() &&
-        std::atexit(finish_canceling_at_exit) != 0)
-        canceling_process = 0;
-    pending_cancels++;
-    const bool is_started = run_detached([ticket, kept = std::move(kept)]() mutable {
-        char error[256];
-        PQcancel(ticket.get(), error, sizeof error);
-        kept.reset();
-        pending_cancels--;
-    });
-    if (!is_started)
-        pending_cancels--;
-}
-
-} // namespace pg_lease::detail
-
 // src/source.hpp
 // Connects with what the application has passed: settings, or a function.
 // Invariant: a setting of the application wins over a default of the library.
@@ -1648,11 +1753,12 @@ inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = null
 
 namespace pg_lease::detail {
 
+using Connect = std::function<PGconn *()>;
 using Connection = std::shared_ptr<PGconn>;
 
 class Source : public std::enable_shared_from_this<Source> {
 public:
-    Source(std::string settings, std::function<PGconn *()> connect_with_settings)
+    Source(std::string settings, Connect connect_with_settings)
         : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
 
     struct Result {
@@ -1765,7 +1871,7 @@ private:
     }
 
     const std::string settings_;
-    const std::function<PGconn *()> connect_; // replaces the settings
+    const Connect connect_; // replaces the settings
     std::atomic<bool> has_connected_{false};
 };
 
@@ -1777,19 +1883,19 @@ private:
 
 namespace pg_lease::detail {
 
-// What a caller needs a session for, and how long it waits for one.
-struct Request {
-    enum class Use {
-        call,
-        holder, // a call about a held lease: without another session, it gets that of the renewer
-        wait,
-        renewal,
-    };
+// What a caller needs a session for
+enum class Use {
+    call,    // A call needs one of the slots that Limits::connections allows.
+    holder,  // This call concerns a held lease, so it may fall back on the renewer's session.
+    wait,    // A blocking acquire needs no slot, because Waits limits those.
+    renewal, // The renewer may take the reserved session.
+};
 
-    Request(const Timeouts &timeouts, Instant its_until, const Signal *its_interrupt = nullptr)
-        : timeout{timeouts.attempt_timeout()},
-          host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())), until(its_until),
-          interrupt(its_interrupt) {}
+// A caller's request for a session, with the timeouts that apply to it
+struct Request {
+    Request(Use its_use, const Timeouts &timeouts, Instant its_until, const Signal *stop = nullptr)
+        : use(its_use), timeout{timeouts.attempt_timeout()}, until(its_until), interrupt(stop),
+          host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())) {}
 
     // For a call that holds nothing yet, and so has no ttl to keep
     void allow_slow_connect() {
@@ -1797,18 +1903,17 @@ struct Request {
         slot_until = std::min(until, now() + min_timeout);
     }
 
-    Use use = Use::call;
-    Duration timeout; // for an answer
-    std::chrono::seconds host_timeout;
-    std::chrono::seconds min_timeout = 0s; // at least, also for the first answer of a pooler
-    Instant until;
-    Instant slot_until = std::min(until, now() + timeout); // behind other calls
+    Use use;
+    Duration timeout; // Each statement waits this long for its response.
+    Instant until;    // The request fails if it has no session by this time.
     const Signal *interrupt;
+    std::chrono::seconds host_timeout;     // libpq tries the next host after this time.
+    std::chrono::seconds min_timeout = 0s; // Connecting and the first response get at least this.
+    Instant slot_until = std::min(until, now() + timeout); // The wait for a slot ends then.
 };
 
 class Session : NonCopyable {
 public:
-    Session() = default;
     ~Session() { close(); }
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
@@ -1871,7 +1976,7 @@ public:
                                 : send(sql, values, until, interrupt);
         response.server = server;
         const bool is_interrupted = interrupt != nullptr && interrupt->is_set() && is_busy();
-        if ((response.kind == Response::Kind::none && !is_interrupted) ||
+        if ((response.is_missing() && !is_interrupted) ||
             response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
         return response;
@@ -1913,27 +2018,23 @@ private:
     // Prepares the statement only after an answer, so that no trouble with that can fail a call.
     Response send_frequent(const std::string &sql, const Values &values, Instant until,
                            const Signal *interrupt) {
-        auto &[uses, name] = frequent_[sql];
+        Frequent &frequent = frequent_[sql];
+        std::string &name = frequent.prepared_name;
         if (name.empty()) {
             Response response = send(sql, values, until, interrupt);
-            if (response.is_ok() && ++uses == uses_before_preparing)
+            if (response.is_ok() && ++frequent.uses == uses_before_preparing)
                 name = prepare(qualified(sql, server->schema), until, interrupt);
             return response;
         }
-        Response response = send_prepared(name, values, until, interrupt);
-        if (response.sqlstate != "26000")
-            return response;
-        may_prepare_ = false; // a proxy has discarded the statement
-        return send(sql, values, until, interrupt);
-    }
-
-    Response send_prepared(const std::string &name, const Values &values, Instant until,
-                           const Signal *interrupt) const {
-        return round_trip(connection_.get(), until, interrupt, [&] {
+        Response response = round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendQueryPrepared(connection_.get(), name.c_str(),
                                        static_cast<int>(values.size()), pointers(values).data(),
                                        nullptr, nullptr, 0);
         });
+        if (response.sqlstate != "26000")
+            return response;
+        may_prepare_ = false; // a proxy has discarded the statement
+        return send(sql, values, until, interrupt);
     }
 
     // Returns the name of the statement, or an empty string. The name follows from the text, so it
@@ -1943,7 +2044,7 @@ private:
         const Response response = round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
         });
-        if (response.kind == Response::Kind::none)
+        if (response.is_missing())
             close();
         may_prepare_ = response.is_ok();
         return response.is_ok() ? name : "";
@@ -1970,10 +2071,10 @@ private:
 
 namespace pg_lease::detail {
 
+using Operation = std::function<Response(Session &)>;
+
 class Connections {
 public:
-    using Operation = std::function<Response(Session &)>;
-
     Connections(std::shared_ptr<Source> source, int limit)
         : source_(std::move(source)), calls_(limit) {}
 
@@ -1989,26 +2090,18 @@ public:
         Checkout checkout(*this, request.use);
         if (checkout.session)
             return operation(*checkout.session);
-        if (request.use == Use::holder && now() < connect_fails_until_.load())
-            if (auto response = with_renewal_session(request, operation))
+        const bool is_holder = request.use == Use::holder;
+        if (is_holder && now() < connect_fails_until_.load())
+            if (auto response = with_reserved(request, operation))
                 return std::move(*response);
         auto fresh = std::make_unique<Session>();
         if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
             connect_fails_until_ = now() + connect_failure_window;
-            return request.use == Use::holder
-                       ? with_renewal_session(request, operation).value_or(failure)
-                       : failure;
+            return is_holder ? with_reserved(request, operation).value_or(failure) : failure;
         }
         connect_fails_until_ = 0s;
         checkout.session = std::move(fresh);
         return operation(*checkout.session);
-    }
-
-    // Sends one statement. `until` includes the wait for a session.
-    Response query(const std::string &sql, const Values &values, const Timeouts &timeouts,
-                   Instant until) {
-        return with_session(Request(timeouts, until),
-                            [&](Session &session) { return session.query(sql, values, until); });
     }
 
     void count_tenures(int change) {
@@ -2025,8 +2118,6 @@ public:
     }
 
 private:
-    using Use = Request::Use;
-
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
     struct Checkout : NonCopyable {
         Checkout(Connections &its_owner, Use its_use)
@@ -2041,8 +2132,7 @@ private:
     };
 
     // Lends the session of the renewer. Returns nothing if that has none.
-    std::optional<Response> with_renewal_session(const Request &request,
-                                                 const Operation &operation) {
+    std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
         if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
             now() >= request.until)
@@ -2137,8 +2227,7 @@ public:
 
     // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
     // Repeat a call that is in doubt without this class: the batch may fail again.
-    Response submit(Kind kind, const Claim &claim, const Request &request,
-                    const Connections::Operation &alone) {
+    Response submit(Kind kind, const Claim &claim, const Request &request, const Operation &alone) {
         if (claim.is_single && now() >= unbatched_until_.load()) {
             const Uninterrupted no_cancel;
             if (auto response = join(call_for(kind, claim, request), request, alone))
@@ -2210,8 +2299,7 @@ private:
         }
     };
 
-    std::optional<Response> join(Call new_call, const Request &request,
-                                 const Connections::Operation &alone) {
+    std::optional<Response> join(Call new_call, const Request &request, const Operation &alone) {
         std::unique_lock lock(mutex_);
         const std::shared_ptr<Batch> batch = open_batch(new_call, request.timeout);
         const auto call = batch->calls.insert(batch->calls.end(), std::move(new_call));
@@ -2288,8 +2376,7 @@ private:
     }
 
     // If the sender gets no session, each other call asks for one itself.
-    void send(Batch &batch, Call &own, const Request &request,
-              const Connections::Operation &alone) {
+    void send(Batch &batch, Call &own, const Request &request, const Operation &alone) {
         Response failure = connections_.with_session(request, [&](Session &session) {
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
@@ -2329,11 +2416,12 @@ private:
         if (response.has_sqlstate({"42883", "42501"}))
             unbatched_until_ = now() + old_server_window;
         const std::vector<std::string> results = elements(response.value);
+        const Response empty = {Response::Kind::ok, "", "", "", {}, sent, session.server};
         for (std::size_t i = 0; i < calls.size(); i++)
             if (response.is_in_doubt())
                 calls[i]->response = no_response(response.message);
             else if (response.is_ok() && results.at(i) != "NULL")
-                calls[i]->response = single_response(calls[i]->kind, results[i], sent, session);
+                calls[i]->response = single_response(calls[i]->kind, results[i], empty);
             else
                 calls[i]->response.reset();
         return response.is_ok() || response.is_in_doubt();
@@ -2356,11 +2444,8 @@ private:
             values.emplace_back("{" + *list + "}");
     }
 
-    static Response single_response(Kind kind, const std::string &result, Instant sent,
-                                    const Session &session) {
-        Response response;
-        response.server = session.server;
-        response.sent = sent;
+    // Translates one result of a batch into the response that the call would have got alone.
+    static Response single_response(Kind kind, const std::string &result, Response response) {
         if (result != "0")
             response.value = kind == Kind::attempt ? result : "t";
         return response;
@@ -2375,133 +2460,215 @@ private:
 } // namespace pg_lease::detail
 
 // src/releases.hpp
-// Releases leases, in the background if a fence, other calls or an outage delay that.
-// Invariant: a release that waits occupies no connection. It has one event, also if the server
-// never confirms it, unless the caller learns of a loss.
+// Releases leases, and continues in the background if a fence or an outage delays that.
+// Invariant: a release holds no connection between attempts. It emits exactly one event, even if
+// the server never confirms it, unless the caller is told of a loss instead.
 
 namespace pg_lease::detail {
 
-// A failed run that a lock has kept from being recorded. Only the holder can record it.
+// A failed run that a lock has kept from being recorded. Only the holder can record it, so the
+// lease is renewed until then.
 struct FailedRun {
     std::string detail;
     std::shared_ptr<Tenure> renewed; // The renewals stop when this pointer is destroyed.
 };
 
+// One release. It belongs to the caller's thread while it is immediate, and then to Releases.
 struct Release {
+    enum class State {
+        immediate, // The caller waits for the response.
+        deferred,  // A fence or other calls are in the way, so close() waits for the release.
+        retrying,  // The server is unresponsive or failing, so close() does not wait.
+        done,
+    };
+    enum class Result { released, not_held, unknown };
+
     Claim claim;
     Instant expiry;
-    bool is_event; // the application has got the grant, and no last event
+    bool owes_event; // The application has seen the grant, but no release or loss event yet.
     std::uint64_t fenced_transaction = 0;
-    std::uint64_t acquired_by = 0; // the number of a thread
+    std::uint64_t acquired_by = 0; // This is the number of a thread.
     std::optional<FailedRun> failure = std::nullopt;
-    bool is_behind_caller = false;       // that transaction was open at the last try
-    bool may_be_done = false;            // by a request whose answer was lost
-    bool is_awaited = false;             // by drain(), because the server is there
-    Duration drain_time = close_timeout; // how long drain() awaits it
-    Duration pause = 60ms;               // in the background
+    State state = State::immediate;
+    bool is_fence_open = false; // The last attempt found fenced_transaction in progress.
+    bool is_in_doubt = false;   // An attempt got no response, but may have freed the lease.
+    Duration drain_timeout = close_timeout;
+    Duration delay = 60ms; // The next attempt in the background comes after this delay.
     Instant began = now();
 
-    // A batch that has lost its answer may lose it again.
+    // "Not held" proves nothing after an attempt in doubt, which may be what freed the lease.
+    Result result_of(const Response &response) const {
+        if (response.is_true())
+            return Result::released;
+        return response.is_ok() && !is_in_doubt ? Result::not_held : Result::unknown;
+    }
+
+    // A release in doubt is sent alone, because another batch could lose its response, too.
     bool fits_batch() const {
-        return claim.is_single && !failure && !may_be_done && now() < expiry;
+        return claim.is_single && !failure && !is_in_doubt && now() < expiry;
     }
 };
 
+// Takes each release through its states. Any thread may call the public functions, and the timer's
+// thread sends the deferred and retrying releases. mutex_ protects pending_ and resume_at_. Only
+// the timer's thread removes a release from pending_, so it can send one without holding the lock.
 class Releases : NonCopyable {
 public:
     Releases(Connections &connections, Batches &batches, Events &events)
         : connections_(connections), batches_(batches), events_(events) {}
     ~Releases() { interrupt_.set(); }
 
-    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
-    // wait for the caller's own fence. Returns the reason if the tenure had ended before.
+    // Runs the immediate state, until `until` at the latest, or for the fence timeout behind a
+    // fence. If the lease was not held, returns the reason to report with the loss.
     std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + fence_timeout);
-        for (bool is_first = true;; is_first = false) {
-            const Response response =
-                query(release, Request(release.claim.timeouts, until), is_first);
-            release.may_be_done = release.may_be_done || response.is_in_doubt();
-            if (response.is_ok() && !response.is_true() && !release.may_be_done)
-                return "it was over before the work ended" +
-                       release.claim.role_hint(response.server->role);
-            if (response.is_ok()) {
-                emit(release, response.sent);
-                return std::nullopt;
-            }
+        for (Use use = Use::call;; use = Use::holder) {
+            const Response response = attempt(release, {use, release.claim.timeouts, until});
+            release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
+            if (release.result_of(response) == Release::Result::not_held)
+                return "it was over before the work ended" + release.claim.role_hint(response);
             const bool is_fenced = response.sqlstate == "55P03";
-            const Duration pause = is_fenced ? 30ms : 100ms;
-            if (release.is_behind_caller) // which usually commits next
-                release.pause = 10ms;
-            else if (!response.is_permanent() &&
-                     now() + pause < (is_fenced ? fence_until : until)) {
-                std::this_thread::sleep_for(pause);
+            const Duration delay = is_fenced ? 30ms : 100ms;
+            if (response.is_ok()) {
+                finish(release, response.sent);
+            } else if (release.is_fence_open || response.is_permanent() ||
+                       now() + delay >= (is_fenced ? fence_until : until)) {
+                leave_immediate(std::move(release), response);
+            } else {
+                std::this_thread::sleep_for(delay);
                 continue;
             }
-            leave_unfinished(std::move(release), response);
             return std::nullopt;
         }
     }
 
-    // Releases in the background, without a first try by the caller.
-    void release_later(Release release) {
-        release.is_awaited = true;
-        postpone(std::move(release));
+    // Continues a release in the background, as deferred or retrying.
+    void postpone(Release release, Release::State state) {
+        release.state = state;
+        const std::lock_guard guard(mutex_);
+        const Instant time = now() + release.delay;
+        pending_.emplace(time, std::move(release));
+        timer_.schedule(time);
     }
 
-    // Waits up to five seconds for the releases in the background, and then gives them up.
+    // Waits for the deferred releases, up to the close timeout, and then abandons all that remain.
     void drain() {
-        records_until_ = now() + close_timeout - 1s; // leaves a second for the release itself
+        records_until_ = now() + close_timeout - cleanup_timeout; // The release needs time, too.
         std::unique_lock lock(mutex_);
-        Duration longest = 0s;
-        for (const auto &[time, release] : pending_)
-            if (release.is_awaited)
-                longest = std::max(longest, release.drain_time);
-        await(changed_, lock, now() + longest, nullptr, [this] {
-            return std::none_of(pending_.begin(), pending_.end(),
-                                [](const auto &each) { return each.second.is_awaited; });
-        });
+        Duration timeout = 0s;
+        for (const auto &entry : pending_)
+            if (is_deferred(entry))
+                timeout = std::max(timeout, entry.second.drain_timeout);
+        await(changed_, lock, now() + timeout, nullptr,
+              [this] { return std::none_of(pending_.begin(), pending_.end(), is_deferred); });
         for (auto &[time, release] : pending_)
-            give_up(release, "its Leases object was closed");
+            abandon(release, "its Leases object was closed");
     }
 
-    // Returns the title of a lease that the thread has taken, and whose release waits for its
-    // fence.
+    // Returns the title of a lease that the thread has acquired, and that a fence still keeps held.
     std::optional<std::string> kept_by_fence(std::uint64_t thread) {
         const std::lock_guard guard(mutex_);
         for (const auto &[time, release] : pending_)
-            if (release.acquired_by == thread && release.fenced_transaction != 0 &&
-                release.is_awaited)
+            if (release.state == State::deferred && release.acquired_by == thread &&
+                release.fenced_transaction != 0)
                 return release.claim.title;
         return std::nullopt;
     }
 
 private:
-    using Pending = std::multimap<Instant, Release>; // by the time of the next try
+    using State = Release::State;
+    using Pending = std::multimap<Instant, Release>; // The key is the time of the next attempt.
 
-    // Lets the caller go on: repeats the release in the background, unless its error would recur.
-    void leave_unfinished(Release release, const Response &response) {
-        release.is_awaited =
-            response.sqlstate == "55P03" || response.kind == Response::Kind::no_slot;
-        if (!release.is_awaited)
-            report(release.claim.log, release, response.message);
-        if (response.is_permanent())
-            emit(release, release.began);
-        else
-            postpone(std::move(release));
+    static bool is_deferred(const Pending::value_type &entry) {
+        return entry.second.state == State::deferred;
     }
 
-    Response query(Release &release, Request request, bool is_first) {
-        const Claim &claim = release.claim;
-        request.use = is_first ? Request::Use::call : Request::Use::holder;
-        const auto alone = [&](Session &session) { return ask_over(session, release, request); };
-        return is_first ? batches_.submit(Batches::Kind::release, claim, request, alone)
-                        : connections_.with_session(request, alone);
+    // Chooses the next state of a release whose caller stops waiting after this failure.
+    void leave_immediate(Release release, const Response &failure) {
+        if (release.is_fence_open) // The caller usually commits next.
+            release.delay = 10ms;
+        if (failure.sqlstate == "55P03" || failure.kind == Response::Kind::no_slot)
+            return postpone(std::move(release), State::deferred);
+        warn(release.claim.log, release, failure.message);
+        if (failure.is_permanent())
+            return finish(release, release.began);
+        postpone(std::move(release), State::retrying);
     }
 
-    Response ask_over(Session &session, Release &release, const Request &request) {
+    // Sends the background release that is due first, in one batch with others that are due.
+    // Returns when the timer should call again.
+    Instant retry() {
+        std::unique_lock lock(mutex_);
+        if (pending_.empty())
+            return never;
+        Release &first = pending_.begin()->second;
+        if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
+            return time;
+        std::vector<Pending::iterator> due = {pending_.begin()};
+        std::vector<const Claim *> claims = {&first.claim};
+        const auto end = first.fits_batch() ? pending_.upper_bound(now()) : std::next(due[0]);
+        for (auto each = std::next(due[0]); each != end && due.size() < Batches::max_size; ++each)
+            if (each->second.fits_batch())
+                claims.push_back(&due.emplace_back(each)->second.claim);
+        const Instant until = now() + release_timeout;
+        const Timeouts &timeouts = first.claim.timeouts;
+        const Request alone(Use::holder, timeouts, std::min(until, first.expiry), &interrupt_);
+        lock.unlock();
+        auto responses = batches_.release_each(claims, {Use::holder, timeouts, until, &interrupt_});
+        if (responses.empty())
+            responses.push_back(attempt(first, alone));
+        lock.lock();
+        for (std::size_t i = 0; i < responses.size(); i++)
+            handle(std::move(pending_.extract(due[i]).mapped()), responses[i]);
+        changed_.notify_all();
+        return now();
+    }
+
+    // Finishes a background release after this response, or schedules its next attempt.
+    void handle(Release release, const Response &response) {
+        if (response.is_ok())
+            return finish(release, response.sent);
+        if (response.kind == Response::Kind::unsent) // The others would get no connection either.
+            resume_at_ = now() + max_release_delay;
+        release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
+        if (release.failure && release.state == State::deferred)
+            release.expiry = release.failure->renewed->expiry();
+        release.delay = std::min(2 * release.delay, max_release_delay);
+        const Instant next = now() + release.delay;
+        if (response.is_permanent() || next >= release.expiry)
+            return abandon(release, response.message);
+        pending_.emplace(next, std::move(release));
+    }
+
+    // Leaves the lease to expire. A retrying release has logged its error already.
+    void abandon(Release &release, const std::string &reason) {
+        if (release.state == State::deferred)
+            warn(events_.default_log, release, reason);
+        finish(release, release.began);
+        release.expiry = 0s;
+    }
+
+    void finish(Release &release, Instant since) {
+        if (std::exchange(release.state, State::done) != State::done && release.owes_event)
+            events_.emit("release", release.claim, since);
+    }
+
+    void warn(const std::shared_ptr<Log> &log, const Release &release, const std::string &reason) {
+        events_.warn(log, "release", "could not release " + release.claim.title + ": " + reason);
+    }
+
+    // Only the caller's first attempt, which is a Use::call, joins a batch of other callers.
+    Response attempt(Release &release, const Request &request) {
+        const auto alone = [&](Session &session) { return send(session, release, request); };
+        if (request.use == Use::call)
+            return batches_.submit(Batches::Kind::release, release.claim, request, alone);
+        return connections_.with_session(request, alone);
+    }
+
+    Response send(Session &session, Release &release, const Request &request) {
         if (release.failure)
-            if (Response delay = record_failure(session, release, request); !delay.is_ok())
-                return delay;
+            if (Response error = record_failure(session, release, request); !error.is_ok())
+                return error;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
         Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
@@ -2512,115 +2679,26 @@ private:
             values.emplace_back(std::to_string(release.fenced_transaction));
         }
         Response response = session.query(sql, values, request.until, request.interrupt);
-        release.is_behind_caller = response.is_ok() && response.cells.empty();
-        if (release.is_behind_caller)
+        release.is_fence_open = response.is_ok() && response.cells.empty();
+        if (release.is_fence_open)
             return locked("its fenced transaction is still open");
         return response;
     }
 
-    // Returns a result if the release may follow. 55000 means that the run is finished already.
+    // Returns an error if the record needs another attempt before the lease can be released.
     Response record_failure(Session &session, Release &release, const Request &request) {
         const Claim &claim = release.claim;
         const Instant last = std::min({release.failure->renewed->deadline(),
                                        release.began + record_timeout, records_until_.load()});
-        Response response = session.query(without_waiting(run_statements.finish),
-                                          {claim.name, claim.token, "f", release.failure->detail},
-                                          request.until, &interrupt_);
-        if (response.kind == Response::Kind::none || (response.sqlstate == "55P03" && now() < last))
+        const Values values = {claim.name, claim.token, "f", release.failure->detail};
+        const std::string sql = without_waiting(run_statements.finish);
+        Response response = session.query(sql, values, request.until, &interrupt_);
+        if (response.is_missing() || (response.sqlstate == "55P03" && now() < last))
             return response;
         release.failure.reset();
-        if (!response.is_ok() && response.sqlstate != "55000")
-            events_.warn(events_.default_log, "failure",
-                         "could not record the failed run of " + claim.title + ": " +
-                             response.message);
+        if (!response.is_ok() && response.sqlstate != "55000") // 55000: The run is finished.
+            events_.warn(events_.default_log, "failure", unrecorded_failure(claim, response));
         return {};
-    }
-
-    void emit(Release &release, Instant since) {
-        if (std::exchange(release.is_event, false))
-            events_.emit("release", release.claim, since);
-    }
-
-    void report(const std::shared_ptr<Log> &log, const Release &release,
-                const std::string &reason) {
-        events_.warn(log, "release", "could not release " + release.claim.title + ": " + reason);
-    }
-
-    // A release that is not awaited has had its line.
-    void give_up(Release &release, const std::string &reason) {
-        if (std::exchange(release.is_awaited, false))
-            report(events_.default_log, release, reason);
-        emit(release, release.began);
-        release.expiry = 0s;
-    }
-
-    void postpone(Release release) {
-        const std::lock_guard guard(mutex_);
-        const Instant time = now() + release.pause;
-        pending_.emplace(time, std::move(release));
-        timer_.schedule(time);
-    }
-
-    // Repeats the release that is due first, in one batch with others that are due. Only this
-    // thread removes a release.
-    Instant repeat() {
-        std::unique_lock lock(mutex_);
-        if (pending_.empty())
-            return never;
-        Release &first = pending_.begin()->second;
-        if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
-            return time;
-        const std::vector<Pending::iterator> due = next_batch();
-        const Request request(first.claim.timeouts, std::min(now() + release_timeout, first.expiry),
-                              &interrupt_);
-        lock.unlock();
-        std::vector<Response> responses = ask_together(due);
-        if (responses.empty())
-            responses.push_back(query(first, request, false));
-        lock.lock();
-        for (std::size_t i = 0; i < responses.size(); i++)
-            settle(std::move(pending_.extract(due[i]).mapped()), responses[i]);
-        changed_.notify_all();
-        return now();
-    }
-
-    // Returns the first release, and those that can share its statement.
-    std::vector<Pending::iterator> next_batch() {
-        std::vector<Pending::iterator> due = {pending_.begin()};
-        if (!due[0]->second.fits_batch())
-            return due;
-        const auto end = pending_.upper_bound(now());
-        for (auto each = std::next(due[0]); each != end && due.size() < Batches::max_size; ++each)
-            if (each->second.fits_batch())
-                due.push_back(each);
-        return due;
-    }
-
-    std::vector<Response> ask_together(const std::vector<Pending::iterator> &due) {
-        std::vector<const Claim *> claims;
-        claims.reserve(due.size());
-        for (const auto &each : due)
-            claims.push_back(&each->second.claim);
-        Request request(claims[0]->timeouts, now() + release_timeout, &interrupt_);
-        request.use = Request::Use::holder;
-        return batches_.release_each(claims, request);
-    }
-
-    // Ends a release after this answer, or plans its next try.
-    void settle(Release release, const Response &response) {
-        if (response.is_ok())
-            return emit(release, response.sent);
-        if (response.kind == Response::Kind::unsent) // the others would get no connection either
-            resume_at_ = now() + 500ms;
-        release.may_be_done = release.may_be_done || response.is_in_doubt();
-        if (release.failure && release.is_awaited)
-            release.expiry = release.failure->renewed->expiry();
-        release.pause = std::min<Duration>(2 * release.pause, 500ms);
-        const Instant next = now() + release.pause;
-        if (response.is_permanent() || next >= release.expiry)
-            give_up(release, response.message);
-        else
-            pending_.emplace(next, std::move(release));
     }
 
     Connections &connections_;
@@ -2629,10 +2707,10 @@ private:
     std::mutex mutex_;
     std::condition_variable changed_;
     Pending pending_;
-    Instant resume_at_ = 0s;
-    std::atomic<Instant> records_until_{never};
+    Instant resume_at_ = 0s; // After connecting has failed, all releases pause until this time.
+    std::atomic<Instant> records_until_{never}; // drain() sets this deadline for failed runs.
     Signal interrupt_;
-    Timer timer_{[this] { return repeat(); }};
+    Timer timer_{[this] { return retry(); }};
 };
 
 } // namespace pg_lease::detail
@@ -2791,8 +2869,7 @@ private:
         Instant last = 0s;
         for (const auto &tenure : all)
             last = std::max(last, tenure->expiry());
-        Request request(shortest, never, &interrupt_);
-        request.use = Request::Use::renewal;
+        Request request(Use::renewal, shortest, never, &interrupt_);
         request.timeout =
             std::max(shortest.renewal_timeout(), std::min(slow_timeout_.load(), last - now()));
         request.host_timeout = renewal_connect_timeout(request.timeout);
@@ -3045,27 +3122,24 @@ public:
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
         const bool is_held = tenure->begin_release();
-        const auto stop_renewing = [this, tenure](const Tenure *) {
-            clock.remove(tenure);
-            connections.count_tenures(-1);
-            events.count_tenures(-1);
-        };
-        // After a loss the caller should hear of it soon.
-        const Instant until =
-            std::min(now() + (is_held ? release_timeout : lost_release_timeout), tenure->expiry());
+        std::shared_ptr<Tenure> renewed;
+        if (failure && !tenure->is_gone)
+            renewed.reset(tenure.get(), [this, tenure](Tenure *) { stop_renewing(tenure); });
+        else
+            stop_renewing(tenure);
+        const Duration timeout = is_held ? release_timeout : lost_release_timeout;
+        const Instant until = std::min(now() + timeout, tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
                            tenure->acquired_by};
         if (!applies_keep)
             release.claim.keep.reset();
-        if (failure && !tenure->is_gone)
-            release.failure = {*failure, {tenure.get(), stop_renewing}};
-        else
-            stop_renewing(nullptr);
-        if (release.failure)
-            releases.release_later(std::move(release));
-        else if (!tenure->is_gone && (is_held || now() < until))
+        if (renewed) {
+            release.failure = {*failure, std::move(renewed)};
+            releases.postpone(std::move(release), Release::State::deferred);
+        } else if (!tenure->is_gone && (is_held || now() < until)) {
             if (const auto loss = releases.release(std::move(release), until))
                 tenure->record_late_loss(*loss);
+        }
         if (tenure->has_loss())
             tenure->claim.log->write();
         if (closing.is_set())
@@ -3086,6 +3160,12 @@ public:
     }
 
 private:
+    void stop_renewing(const std::shared_ptr<Tenure> &tenure) {
+        clock.remove(tenure);
+        connections.count_tenures(-1);
+        events.count_tenures(-1);
+    }
+
     // Lets connections and threads end that are no longer needed.
     void close_idle() {
         connections.close();
@@ -3099,8 +3179,9 @@ private:
 // What the copies of a Leases object and their leases share. It ends with the last of them.
 class Shared : NonCopyable {
 public:
-    Shared(std::shared_ptr<Source> source, const Limits &limits, OnEvent on_event)
-        : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
+    Shared(std::string settings, Connect connect, const Limits &limits, OnEvent on_event)
+        : source_(std::make_shared<Source>(std::move(settings), std::move(connect))),
+          limits_(limits), on_event_(std::move(on_event)) {
         if (limits.connections < 1 || limits.waits.value_or(0) < 0)
             throw Error("connections must be at least 1, and waits at least 0", "22023");
         components_ = new Components(source_, limits_, on_event_);
@@ -3131,91 +3212,6 @@ private:
     const OnEvent on_event_;
     std::atomic<Components *> components_{nullptr};
 };
-
-} // namespace pg_lease::detail
-
-// src/fence.hpp
-// Sends the statements of a lease over a connection of the application.
-// Invariant: an answer that shows the end of the tenure, or leaves it open, is a loss.
-
-#include <sys/socket.h>
-
-namespace pg_lease::detail {
-
-// Returns whether the next statement would be a transaction by itself.
-inline bool is_in_autocommit(const PGconn *connection) {
-#ifdef LIBPQ_HAS_PIPELINING
-    if (PQpipelineStatus(connection) != PQ_PIPELINE_OFF)
-        return false;
-#endif
-    return PQtransactionStatus(connection) == PQTRANS_IDLE;
-}
-
-// Throws the error of an answer.
-inline Response checked(Tenure &tenure, const Response &response, const std::string &role_hint) {
-    if (response.sqlstate == "LEASE")
-        tenure.lose(response.message + role_hint);
-    if (!response.is_ok())
-        tenure.check();
-    return response.or_throw();
-}
-
-inline Response execute(Tenure &tenure, PGconn *connection, const char *sql, const Values &values) {
-    tenure.check();
-    const std::unique_ptr<PGresult, void (*)(PGresult *)> result(
-        PQexecParams(connection, qualified(sql, tenure.claim.server->schema).c_str(),
-                     static_cast<int>(values.size()), nullptr, pointers(values).data(), nullptr,
-                     nullptr, 0),
-        PQclear);
-    return checked(tenure, read_result(result.get()), tenure.claim.user_hint(PQuser(connection)));
-}
-
-// Runs the statement of fence() or finish().
-inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
-    const Response response =
-        execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
-    tenure.fenced_transaction = std::stoull(response.value);
-}
-
-inline void require_transaction(const PGconn *connection, const std::string &call) {
-    if (PQtransactionStatus(connection) == PQTRANS_IDLE)
-        throw Error(call + " needs an open transaction", "25P01");
-}
-
-inline bool hand_over(Tenure &tenure, PGconn *connection,
-                      const std::optional<std::string> &successor) {
-    const Claim &claim = tenure.claim;
-    if (!claim.is_single)
-        throw Error("hand_over() needs a single lease", "0A000");
-    if (!is_in_autocommit(connection))
-        throw Error("hand_over() needs an idle connection, outside of a transaction", "25001");
-    tenure.check();
-    reject_zero_byte(successor.value_or(""));
-    if (tenure.is_handing_over.exchange(true))
-        throw Error("another hand_over() has not returned yet", "55006");
-    const Response response =
-        send_query(connection, qualified(hand_over_statement, claim.server->schema),
-                   {claim.name, claim.owner, successor, claim.token},
-                   now() + claim.timeouts.attempt_timeout(), nullptr);
-    // Leaves the connection as after a network failure, ready for PQreset.
-    if (is_busy(connection)) {
-        cancel_async(connection);
-        shutdown(PQsocket(connection), SHUT_RDWR);
-        collect(connection, now() + 1s, nullptr);
-    }
-    const bool is_done = response.is_true() && tenure.on_handed_over(response.sent);
-    tenure.is_handing_over = false;
-    if (is_done)
-        return true;
-    if (response.is_in_doubt())
-        tenure.lose("it may have been handed over: " + response.message);
-    else if (response.is_ok() && response.value.empty())
-        tenure.lose("it has ended, or belongs to another role" +
-                    claim.user_hint(PQuser(connection)));
-    tenure.check();
-    response.or_throw();
-    return false;
-}
 
 } // namespace pg_lease::detail
 
@@ -3290,7 +3286,7 @@ public:
             return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
         };
         const Response response = retry(tenure, operation, until);
-        checked(tenure, response, role_hint(claim, response));
+        checked(tenure, response, claim.role_hint(response));
         if (response.value.empty())
             return 0;
         if (!overlap_.empty())
@@ -3323,7 +3319,7 @@ public:
         if (response.is_ok())
             return true;
         const std::string reason = "its success could not be recorded: " + response.message +
-                                   role_hint(tenure.claim, response);
+                                   tenure.claim.role_hint(response);
         if (response.sqlstate != "LEASE" && now() < tenure.expiry())
             throw Error("the work of " + tenure.claim.title + " is done, but " + reason,
                         response.sqlstate);
@@ -3356,8 +3352,7 @@ public:
         }
         if (!response.is_ok() && !response.has_sqlstate({"55000", "55P03"}))
             components_.events.warn(tenure.claim.log, "failure",
-                                    "could not record the failed run of " + tenure.claim.title +
-                                        ": " + response.message);
+                                    unrecorded_failure(tenure.claim, response));
         return std::nullopt;
     }
 
@@ -3365,7 +3360,7 @@ public:
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Response state = components_.connections.with_session(
-            Request(tenure.claim.timeouts, after(query_timeout)),
+            Request(Use::call, tenure.claim.timeouts, after(query_timeout)),
             [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
@@ -3375,10 +3370,6 @@ public:
     }
 
 private:
-    static std::string role_hint(const Claim &claim, const Response &response) {
-        return response.server ? claim.role_hint(response.server->role) : "";
-    }
-
     Response query(Session &session, const Tenure &tenure, const std::string &sql,
                    const Values &values) const {
         const Duration timeout = std::min(max_timeout_, tenure.claim.timeouts.attempt_timeout());
@@ -3399,20 +3390,19 @@ private:
 
     // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
     // table collects no waiting sessions.
-    Response attempt(const Tenure &tenure, const Connections::Operation &operation, bool is_first) {
+    Response attempt(const Tenure &tenure, const Operation &operation, bool is_first) {
         std::optional<Queue::Slot> slot;
         may_wait_ =
             is_first && slot.emplace(components_.records).wait(now() + slot_timeout, nullptr);
         if (!may_wait_)
             slot.reset();
-        Request request(tenure.claim.timeouts, never);
-        request.use = Request::Use::holder;
-        return components_.connections.with_session(request, operation);
+        return components_.connections.with_session({Use::holder, tenure.claim.timeouts, never},
+                                                    operation);
     }
 
     // Repeats a statement at least once, and through an outage or a lock until that time or
     // close(). Other errors of the server are accepted after one ttl.
-    Response retry(const Tenure &tenure, const Connections::Operation &operation,
+    Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
         Backoff backoff(200ms, claim.timeouts.ttl / 10);
@@ -3494,7 +3484,7 @@ private:
     void check_keep() {
         const auto check = [this](Session &session) {
             return session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
-                                 now() + claim_.timeouts.attempt_timeout(), &stop_);
+                                 attempt_deadline(), &stop_);
         };
         retry([&] { return components_.connections.with_session(new_request(), check); });
     }
@@ -3520,11 +3510,11 @@ private:
             const Instant began = now();
             Response response = step();
             // The end of a long wait is a new outage.
-            if (response.is_ok() || (response.kind == Response::Kind::none && now() > began + 1s))
+            if (response.is_ok() || (response.is_missing() && now() > began + 1s))
                 backoff_.reset();
             if (response.is_ok() || stop_.is_set())
                 return response;
-            if (response.kind == Response::Kind::none && last == until_ && now() >= last)
+            if (response.is_missing() && last == until_ && now() >= last)
                 last = now() + claim_.timeouts.in_doubt_timeout();
             if (response.is_permanent() || now() >= last)
                 response.or_throw();
@@ -3537,9 +3527,11 @@ private:
         return {};
     }
 
-    Request new_request() const {
-        Request request(claim_.timeouts, until_ > now() ? std::max(until_, now() + 1s) : never,
-                        &stop_);
+    Instant attempt_deadline() const { return now() + claim_.timeouts.attempt_timeout(); }
+
+    Request new_request(Use use = Use::call) const {
+        const Instant until = until_ > now() ? std::max(until_, now() + slot_timeout) : never;
+        Request request(use, claim_.timeouts, until, &stop_);
         if (!may_be_held_)
             request.allow_slow_connect();
         return request;
@@ -3553,8 +3545,7 @@ private:
             permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
         if (permit_ && !queues && now() < until_)
             on_poll();
-        Request request = new_request();
-        request.use = queues ? Request::Use::wait : Request::Use::call;
+        const Request request = new_request(queues ? Use::wait : Use::call);
         const auto alone = [&](Session &session) {
             // A grant after the release would keep the lease from all others until its expiry.
             const Finally if_interrupted([&] { session.abandon(); });
@@ -3585,13 +3576,12 @@ private:
                     "queue, because connections are scarce: set Limits::waits to allow more");
         if (components_.waits.should_check_limit())
             components_.connections.with_session(new_request(), [this](Session &session) {
-                return components_.waits.check_limit(
-                    session, now() + claim_.timeouts.attempt_timeout(), &stop_);
+                return components_.waits.check_limit(session, attempt_deadline(), &stop_);
             });
     }
 
     Response try_on(Session &session) const {
-        const Instant deadline = now() + claim_.timeouts.attempt_timeout();
+        const Instant deadline = attempt_deadline();
         Values values = {claim_.name, claim_.owner, interval(claim_.timeouts.ttl)};
         Response response = session.query(claim_.statements->attempt, values, deadline, &stop_);
         if (!may_wait_ || response.sqlstate != "42501")
@@ -3601,8 +3591,8 @@ private:
     }
 
     Response wait_on(Session &session) {
-        const Instant deadline = now() + claim_.timeouts.attempt_timeout();
-        if (Response failure = permit_->admit_next(session, deadline, &stop_); !failure.is_ok())
+        if (Response failure = permit_->admit_next(session, attempt_deadline(), &stop_);
+            !failure.is_ok())
             return failure;
         Values values = {claim_.name, claim_.owner, interval(claim_.timeouts.ttl), std::nullopt};
         if (until_ != never)
@@ -3619,7 +3609,7 @@ private:
         const Timeouts &timeouts = claim_.timeouts;
         if (response.is_ok() && may_be_held_ &&
             now() - response.sent > timeouts.renewal_interval()) {
-            const Request request(timeouts, now() + timeouts.renewal_interval(), &stop_);
+            const Request request(Use::call, timeouts, now() + timeouts.renewal_interval(), &stop_);
             response = components_.connections.with_session(request, [&](Session &session) {
                 return session.query(claim_.statements->renew, claim_.for_renewal(timeouts.ttl),
                                      request.until, &stop_);
@@ -3650,8 +3640,8 @@ private:
         if (now() - cancel_timeout < stop_.set_at()) {
             components_.releases.release(std::move(release), now() + cleanup_timeout);
         } else { // the caller has waited long enough for an unresponsive server
-            release.drain_time = cleanup_timeout;
-            components_.releases.release_later(std::move(release));
+            release.drain_timeout = cleanup_timeout;
+            components_.releases.postpone(std::move(release), Release::State::deferred);
         }
         claim_.owner = unique_owner();
         may_be_held_ = false;
@@ -3703,11 +3693,11 @@ struct Scope : NonCopyable {
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
     bool applies_keep = true; // false: no work was done, so `keep` does not apply
-    std::optional<std::string> unrecorded_failure;
+    std::optional<std::string> failure;
 
     void end() const {
         if (tenure->is_in_this_process())
-            shared->components().end(tenure, applies_keep, unrecorded_failure);
+            shared->components().end(tenure, applies_keep, failure);
     }
 
     // Returns the statement by which the work finishes its run. Its transaction then decides the
@@ -3804,14 +3794,8 @@ public:
         scope_->end();
         if (tenure().is_in_this_process() && !tenure().has_loss())
             return;
-        const bool has_cause = std::current_exception() != nullptr;
-        std::string message;
-        try {
-            check();
-        } catch (const Lost &loss) {
-            message = loss.what();
-        }
-        if (has_cause)
+        const std::string message = tenure().loss_message();
+        if (std::current_exception())
             std::throw_with_nested(Lost(message));
         throw Lost(message);
     }
@@ -3887,17 +3871,15 @@ public:
 
     // A connection string or URI, as for PQconnectdb. Empty: PGHOST, PGDATABASE and so on.
     explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
-        : shared_(std::make_shared<detail::Shared>(
-              std::make_shared<detail::Source>(std::move(connection), nullptr), limits,
-              std::move(on_event))) {}
+        : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits,
+                                                   std::move(on_event))) {}
 
     // Calls the function for each new connection, so that a password may change. The library owns
     // the result. Other threads call it, and a slow call can outlast this object.
     template <class Connect, class = std::enable_if_t<std::is_invocable_r_v<PGconn *, Connect>>>
     explicit Leases(Connect connect, const Limits &limits = {}, OnEvent on_event = {})
-        : shared_(std::make_shared<detail::Shared>(
-              std::make_shared<detail::Source>("", std::move(connect)), limits,
-              std::move(on_event))) {}
+        : shared_(std::make_shared<detail::Shared>("", std::move(connect), limits,
+                                                   std::move(on_event))) {}
 
     // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
@@ -3955,8 +3937,10 @@ private:
     friend struct detail::Access;
 
     detail::Response query(const std::string &sql, const detail::Values &values) const {
-        return shared_->components().connections.query(sql, values, detail::Timeouts(Options()),
-                                                       detail::after(detail::query_timeout));
+        using namespace detail;
+        const Request request(Use::call, Timeouts(Options()), after(query_timeout));
+        return shared_->components().connections.with_session(
+            request, [&](Session &session) { return session.query(sql, values, request.until); });
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.
@@ -3993,8 +3977,7 @@ private:
             return false;
         scope.applies_keep = true;
         const auto fail = [&](const char *detail) {
-            scope.unrecorded_failure =
-                job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
+            scope.failure = job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
         };
         try {
             work(lease);

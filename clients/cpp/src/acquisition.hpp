@@ -2,7 +2,6 @@
 // Invariant: a grant that the caller does not get is released, also if its thread is cancelled.
 #pragma once
 
-#include "components.hpp"
 #include "runs.hpp"
 
 namespace pg_lease::detail {
@@ -49,7 +48,7 @@ private:
     void check_keep() {
         const auto check = [this](Session &session) {
             return session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
-                                 now() + claim_.timeouts.attempt_timeout(), &stop_);
+                                 attempt_deadline(), &stop_);
         };
         retry([&] { return components_.connections.with_session(new_request(), check); });
     }
@@ -75,11 +74,11 @@ private:
             const Instant began = now();
             Response response = step();
             // The end of a long wait is a new outage.
-            if (response.is_ok() || (response.kind == Response::Kind::none && now() > began + 1s))
+            if (response.is_ok() || (response.is_missing() && now() > began + 1s))
                 backoff_.reset();
             if (response.is_ok() || stop_.is_set())
                 return response;
-            if (response.kind == Response::Kind::none && last == until_ && now() >= last)
+            if (response.is_missing() && last == until_ && now() >= last)
                 last = now() + claim_.timeouts.in_doubt_timeout();
             if (response.is_permanent() || now() >= last)
                 response.or_throw();
@@ -92,9 +91,11 @@ private:
         return {};
     }
 
-    Request new_request() const {
-        Request request(claim_.timeouts, until_ > now() ? std::max(until_, now() + 1s) : never,
-                        &stop_);
+    Instant attempt_deadline() const { return now() + claim_.timeouts.attempt_timeout(); }
+
+    Request new_request(Use use = Use::call) const {
+        const Instant until = until_ > now() ? std::max(until_, now() + slot_timeout) : never;
+        Request request(use, claim_.timeouts, until, &stop_);
         if (!may_be_held_)
             request.allow_slow_connect();
         return request;
@@ -108,8 +109,7 @@ private:
             permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
         if (permit_ && !queues && now() < until_)
             on_poll();
-        Request request = new_request();
-        request.use = queues ? Request::Use::wait : Request::Use::call;
+        const Request request = new_request(queues ? Use::wait : Use::call);
         const auto alone = [&](Session &session) {
             // A grant after the release would keep the lease from all others until its expiry.
             const Finally if_interrupted([&] { session.abandon(); });
@@ -140,13 +140,12 @@ private:
                     "queue, because connections are scarce: set Limits::waits to allow more");
         if (components_.waits.should_check_limit())
             components_.connections.with_session(new_request(), [this](Session &session) {
-                return components_.waits.check_limit(
-                    session, now() + claim_.timeouts.attempt_timeout(), &stop_);
+                return components_.waits.check_limit(session, attempt_deadline(), &stop_);
             });
     }
 
     Response try_on(Session &session) const {
-        const Instant deadline = now() + claim_.timeouts.attempt_timeout();
+        const Instant deadline = attempt_deadline();
         Values values = {claim_.name, claim_.owner, interval(claim_.timeouts.ttl)};
         Response response = session.query(claim_.statements->attempt, values, deadline, &stop_);
         if (!may_wait_ || response.sqlstate != "42501")
@@ -156,8 +155,8 @@ private:
     }
 
     Response wait_on(Session &session) {
-        const Instant deadline = now() + claim_.timeouts.attempt_timeout();
-        if (Response failure = permit_->admit_next(session, deadline, &stop_); !failure.is_ok())
+        if (Response failure = permit_->admit_next(session, attempt_deadline(), &stop_);
+            !failure.is_ok())
             return failure;
         Values values = {claim_.name, claim_.owner, interval(claim_.timeouts.ttl), std::nullopt};
         if (until_ != never)
@@ -174,7 +173,7 @@ private:
         const Timeouts &timeouts = claim_.timeouts;
         if (response.is_ok() && may_be_held_ &&
             now() - response.sent > timeouts.renewal_interval()) {
-            const Request request(timeouts, now() + timeouts.renewal_interval(), &stop_);
+            const Request request(Use::call, timeouts, now() + timeouts.renewal_interval(), &stop_);
             response = components_.connections.with_session(request, [&](Session &session) {
                 return session.query(claim_.statements->renew, claim_.for_renewal(timeouts.ttl),
                                      request.until, &stop_);
@@ -205,8 +204,8 @@ private:
         if (now() - cancel_timeout < stop_.set_at()) {
             components_.releases.release(std::move(release), now() + cleanup_timeout);
         } else { // the caller has waited long enough for an unresponsive server
-            release.drain_time = cleanup_timeout;
-            components_.releases.release_later(std::move(release));
+            release.drain_timeout = cleanup_timeout;
+            components_.releases.postpone(std::move(release), Release::State::deferred);
         }
         claim_.owner = unique_owner();
         may_be_held_ = false;

@@ -18,8 +18,7 @@ public:
 
     // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
     // Repeat a call that is in doubt without this class: the batch may fail again.
-    Response submit(Kind kind, const Claim &claim, const Request &request,
-                    const Connections::Operation &alone) {
+    Response submit(Kind kind, const Claim &claim, const Request &request, const Operation &alone) {
         if (claim.is_single && now() >= unbatched_until_.load()) {
             const Uninterrupted no_cancel;
             if (auto response = join(call_for(kind, claim, request), request, alone))
@@ -91,8 +90,7 @@ private:
         }
     };
 
-    std::optional<Response> join(Call new_call, const Request &request,
-                                 const Connections::Operation &alone) {
+    std::optional<Response> join(Call new_call, const Request &request, const Operation &alone) {
         std::unique_lock lock(mutex_);
         const std::shared_ptr<Batch> batch = open_batch(new_call, request.timeout);
         const auto call = batch->calls.insert(batch->calls.end(), std::move(new_call));
@@ -169,8 +167,7 @@ private:
     }
 
     // If the sender gets no session, each other call asks for one itself.
-    void send(Batch &batch, Call &own, const Request &request,
-              const Connections::Operation &alone) {
+    void send(Batch &batch, Call &own, const Request &request, const Operation &alone) {
         Response failure = connections_.with_session(request, [&](Session &session) {
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
@@ -210,11 +207,12 @@ private:
         if (response.has_sqlstate({"42883", "42501"}))
             unbatched_until_ = now() + old_server_window;
         const std::vector<std::string> results = elements(response.value);
+        const Response empty = {Response::Kind::ok, "", "", "", {}, sent, session.server};
         for (std::size_t i = 0; i < calls.size(); i++)
             if (response.is_in_doubt())
                 calls[i]->response = no_response(response.message);
             else if (response.is_ok() && results.at(i) != "NULL")
-                calls[i]->response = single_response(calls[i]->kind, results[i], sent, session);
+                calls[i]->response = single_response(calls[i]->kind, results[i], empty);
             else
                 calls[i]->response.reset();
         return response.is_ok() || response.is_in_doubt();
@@ -237,11 +235,8 @@ private:
             values.emplace_back("{" + *list + "}");
     }
 
-    static Response single_response(Kind kind, const std::string &result, Instant sent,
-                                    const Session &session) {
-        Response response;
-        response.server = session.server;
-        response.sent = sent;
+    // Translates one result of a batch into the response that the call would have got alone.
+    static Response single_response(Kind kind, const std::string &result, Response response) {
         if (result != "0")
             response.value = kind == Kind::attempt ? result : "t";
         return response;

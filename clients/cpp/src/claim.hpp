@@ -71,6 +71,9 @@ struct Claim {
         return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
                role + "\": give all logins one role with ALTER ROLE .. SET role";
     }
+    std::string role_hint(const Response &response) const {
+        return response.server ? role_hint(response.server->role) : "";
+    }
     // The same if only the login is known. That tells the role only if logins keep theirs.
     std::string user_hint(const char *user) const {
         return user != nullptr && server->user == server->role ? role_hint(user) : "";
@@ -89,5 +92,9 @@ struct Claim {
         return token.empty() ? std::nullopt : std::make_optional(token);
     }
 };
+
+inline std::string unrecorded_failure(const Claim &claim, const Response &error) {
+    return "could not record the failed run of " + claim.title + ": " + error.message;
+}
 
 } // namespace pg_lease::detail

@@ -45,27 +45,24 @@ public:
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
         const bool is_held = tenure->begin_release();
-        const auto stop_renewing = [this, tenure](const Tenure *) {
-            clock.remove(tenure);
-            connections.count_tenures(-1);
-            events.count_tenures(-1);
-        };
-        // After a loss the caller should hear of it soon.
-        const Instant until =
-            std::min(now() + (is_held ? release_timeout : lost_release_timeout), tenure->expiry());
+        std::shared_ptr<Tenure> renewed;
+        if (failure && !tenure->is_gone)
+            renewed.reset(tenure.get(), [this, tenure](Tenure *) { stop_renewing(tenure); });
+        else
+            stop_renewing(tenure);
+        const Duration timeout = is_held ? release_timeout : lost_release_timeout;
+        const Instant until = std::min(now() + timeout, tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
                            tenure->acquired_by};
         if (!applies_keep)
             release.claim.keep.reset();
-        if (failure && !tenure->is_gone)
-            release.failure = {*failure, {tenure.get(), stop_renewing}};
-        else
-            stop_renewing(nullptr);
-        if (release.failure)
-            releases.release_later(std::move(release));
-        else if (!tenure->is_gone && (is_held || now() < until))
+        if (renewed) {
+            release.failure = {*failure, std::move(renewed)};
+            releases.postpone(std::move(release), Release::State::deferred);
+        } else if (!tenure->is_gone && (is_held || now() < until)) {
             if (const auto loss = releases.release(std::move(release), until))
                 tenure->record_late_loss(*loss);
+        }
         if (tenure->has_loss())
             tenure->claim.log->write();
         if (closing.is_set())
@@ -86,6 +83,12 @@ public:
     }
 
 private:
+    void stop_renewing(const std::shared_ptr<Tenure> &tenure) {
+        clock.remove(tenure);
+        connections.count_tenures(-1);
+        events.count_tenures(-1);
+    }
+
     // Lets connections and threads end that are no longer needed.
     void close_idle() {
         connections.close();
@@ -99,8 +102,9 @@ private:
 // What the copies of a Leases object and their leases share. It ends with the last of them.
 class Shared : NonCopyable {
 public:
-    Shared(std::shared_ptr<Source> source, const Limits &limits, OnEvent on_event)
-        : source_(std::move(source)), limits_(limits), on_event_(std::move(on_event)) {
+    Shared(std::string settings, Connect connect, const Limits &limits, OnEvent on_event)
+        : source_(std::make_shared<Source>(std::move(settings), std::move(connect))),
+          limits_(limits), on_event_(std::move(on_event)) {
         if (limits.connections < 1 || limits.waits.value_or(0) < 0)
             throw Error("connections must be at least 1, and waits at least 0", "22023");
         components_ = new Components(source_, limits_, on_event_);

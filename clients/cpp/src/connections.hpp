@@ -9,10 +9,10 @@
 
 namespace pg_lease::detail {
 
+using Operation = std::function<Response(Session &)>;
+
 class Connections {
 public:
-    using Operation = std::function<Response(Session &)>;
-
     Connections(std::shared_ptr<Source> source, int limit)
         : source_(std::move(source)), calls_(limit) {}
 
@@ -28,26 +28,18 @@ public:
         Checkout checkout(*this, request.use);
         if (checkout.session)
             return operation(*checkout.session);
-        if (request.use == Use::holder && now() < connect_fails_until_.load())
-            if (auto response = with_renewal_session(request, operation))
+        const bool is_holder = request.use == Use::holder;
+        if (is_holder && now() < connect_fails_until_.load())
+            if (auto response = with_reserved(request, operation))
                 return std::move(*response);
         auto fresh = std::make_unique<Session>();
         if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
             connect_fails_until_ = now() + connect_failure_window;
-            return request.use == Use::holder
-                       ? with_renewal_session(request, operation).value_or(failure)
-                       : failure;
+            return is_holder ? with_reserved(request, operation).value_or(failure) : failure;
         }
         connect_fails_until_ = 0s;
         checkout.session = std::move(fresh);
         return operation(*checkout.session);
-    }
-
-    // Sends one statement. `until` includes the wait for a session.
-    Response query(const std::string &sql, const Values &values, const Timeouts &timeouts,
-                   Instant until) {
-        return with_session(Request(timeouts, until),
-                            [&](Session &session) { return session.query(sql, values, until); });
     }
 
     void count_tenures(int change) {
@@ -64,8 +56,6 @@ public:
     }
 
 private:
-    using Use = Request::Use;
-
     // An idle session, if there is one. The end of the scope gives it back, or the one put there.
     struct Checkout : NonCopyable {
         Checkout(Connections &its_owner, Use its_use)
@@ -80,8 +70,7 @@ private:
     };
 
     // Lends the session of the renewer. Returns nothing if that has none.
-    std::optional<Response> with_renewal_session(const Request &request,
-                                                 const Operation &operation) {
+    std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
         if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
             now() >= request.until)

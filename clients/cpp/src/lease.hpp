@@ -30,11 +30,11 @@ struct Scope : NonCopyable {
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
     bool applies_keep = true; // false: no work was done, so `keep` does not apply
-    std::optional<std::string> unrecorded_failure;
+    std::optional<std::string> failure;
 
     void end() const {
         if (tenure->is_in_this_process())
-            shared->components().end(tenure, applies_keep, unrecorded_failure);
+            shared->components().end(tenure, applies_keep, failure);
     }
 
     // Returns the statement by which the work finishes its run. Its transaction then decides the
@@ -131,14 +131,8 @@ public:
         scope_->end();
         if (tenure().is_in_this_process() && !tenure().has_loss())
             return;
-        const bool has_cause = std::current_exception() != nullptr;
-        std::string message;
-        try {
-            check();
-        } catch (const Lost &loss) {
-            message = loss.what();
-        }
-        if (has_cause)
+        const std::string message = tenure().loss_message();
+        if (std::current_exception())
             std::throw_with_nested(Lost(message));
         throw Lost(message);
     }

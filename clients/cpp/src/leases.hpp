@@ -18,17 +18,15 @@ public:
 
     // A connection string or URI, as for PQconnectdb. Empty: PGHOST, PGDATABASE and so on.
     explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
-        : shared_(std::make_shared<detail::Shared>(
-              std::make_shared<detail::Source>(std::move(connection), nullptr), limits,
-              std::move(on_event))) {}
+        : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits,
+                                                   std::move(on_event))) {}
 
     // Calls the function for each new connection, so that a password may change. The library owns
     // the result. Other threads call it, and a slow call can outlast this object.
     template <class Connect, class = std::enable_if_t<std::is_invocable_r_v<PGconn *, Connect>>>
     explicit Leases(Connect connect, const Limits &limits = {}, OnEvent on_event = {})
-        : shared_(std::make_shared<detail::Shared>(
-              std::make_shared<detail::Source>("", std::move(connect)), limits,
-              std::move(on_event))) {}
+        : shared_(std::make_shared<detail::Shared>("", std::move(connect), limits,
+                                                   std::move(on_event))) {}
 
     // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
     // false if another owner has it. Throws Lost if the lease was lost before the work ended.
@@ -86,8 +84,10 @@ private:
     friend struct detail::Access;
 
     detail::Response query(const std::string &sql, const detail::Values &values) const {
-        return shared_->components().connections.query(sql, values, detail::Timeouts(Options()),
-                                                       detail::after(detail::query_timeout));
+        using namespace detail;
+        const Request request(Use::call, Timeouts(Options()), after(query_timeout));
+        return shared_->components().connections.with_session(
+            request, [&](Session &session) { return session.query(sql, values, request.until); });
     }
 
     // Returns a copy, because exit() can destroy this object while another thread waits.
@@ -124,8 +124,7 @@ private:
             return false;
         scope.applies_keep = true;
         const auto fail = [&](const char *detail) {
-            scope.unrecorded_failure =
-                job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
+            scope.failure = job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
         };
         try {
             work(lease);

@@ -1,6 +1,6 @@
-// Releases leases, in the background if a fence, other calls or an outage delay that.
-// Invariant: a release that waits occupies no connection. It has one event, also if the server
-// never confirms it, unless the caller learns of a loss.
+// Releases leases, and continues in the background if a fence or an outage delays that.
+// Invariant: a release holds no connection between attempts. It emits exactly one event, even if
+// the server never confirms it, unless the caller is told of a loss instead.
 #pragma once
 
 #include "batches.hpp"
@@ -8,127 +8,209 @@
 
 namespace pg_lease::detail {
 
-// A failed run that a lock has kept from being recorded. Only the holder can record it.
+// A failed run that a lock has kept from being recorded. Only the holder can record it, so the
+// lease is renewed until then.
 struct FailedRun {
     std::string detail;
     std::shared_ptr<Tenure> renewed; // The renewals stop when this pointer is destroyed.
 };
 
+// One release. It belongs to the caller's thread while it is immediate, and then to Releases.
 struct Release {
+    enum class State {
+        immediate, // The caller waits for the response.
+        deferred,  // A fence or other calls are in the way, so close() waits for the release.
+        retrying,  // The server is unresponsive or failing, so close() does not wait.
+        done,
+    };
+    enum class Result { released, not_held, unknown };
+
     Claim claim;
     Instant expiry;
-    bool is_event; // the application has got the grant, and no last event
+    bool owes_event; // The application has seen the grant, but no release or loss event yet.
     std::uint64_t fenced_transaction = 0;
-    std::uint64_t acquired_by = 0; // the number of a thread
+    std::uint64_t acquired_by = 0; // This is the number of a thread.
     std::optional<FailedRun> failure = std::nullopt;
-    bool is_behind_caller = false;       // that transaction was open at the last try
-    bool may_be_done = false;            // by a request whose answer was lost
-    bool is_awaited = false;             // by drain(), because the server is there
-    Duration drain_time = close_timeout; // how long drain() awaits it
-    Duration pause = 60ms;               // in the background
+    State state = State::immediate;
+    bool is_fence_open = false; // The last attempt found fenced_transaction in progress.
+    bool is_in_doubt = false;   // An attempt got no response, but may have freed the lease.
+    Duration drain_timeout = close_timeout;
+    Duration delay = 60ms; // The next attempt in the background comes after this delay.
     Instant began = now();
 
-    // A batch that has lost its answer may lose it again.
+    // "Not held" proves nothing after an attempt in doubt, which may be what freed the lease.
+    Result result_of(const Response &response) const {
+        if (response.is_true())
+            return Result::released;
+        return response.is_ok() && !is_in_doubt ? Result::not_held : Result::unknown;
+    }
+
+    // A release in doubt is sent alone, because another batch could lose its response, too.
     bool fits_batch() const {
-        return claim.is_single && !failure && !may_be_done && now() < expiry;
+        return claim.is_single && !failure && !is_in_doubt && now() < expiry;
     }
 };
 
+// Takes each release through its states. Any thread may call the public functions, and the timer's
+// thread sends the deferred and retrying releases. mutex_ protects pending_ and resume_at_. Only
+// the timer's thread removes a release from pending_, so it can send one without holding the lock.
 class Releases : NonCopyable {
 public:
     Releases(Connections &connections, Batches &batches, Events &events)
         : connections_(connections), batches_(batches), events_(events) {}
     ~Releases() { interrupt_.set(); }
 
-    // Waits until `until`, or 0.2 s behind a fence, and then goes on in the background. Does not
-    // wait for the caller's own fence. Returns the reason if the tenure had ended before.
+    // Runs the immediate state, until `until` at the latest, or for the fence timeout behind a
+    // fence. If the lease was not held, returns the reason to report with the loss.
     std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + fence_timeout);
-        for (bool is_first = true;; is_first = false) {
-            const Response response =
-                query(release, Request(release.claim.timeouts, until), is_first);
-            release.may_be_done = release.may_be_done || response.is_in_doubt();
-            if (response.is_ok() && !response.is_true() && !release.may_be_done)
-                return "it was over before the work ended" +
-                       release.claim.role_hint(response.server->role);
-            if (response.is_ok()) {
-                emit(release, response.sent);
-                return std::nullopt;
-            }
+        for (Use use = Use::call;; use = Use::holder) {
+            const Response response = attempt(release, {use, release.claim.timeouts, until});
+            release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
+            if (release.result_of(response) == Release::Result::not_held)
+                return "it was over before the work ended" + release.claim.role_hint(response);
             const bool is_fenced = response.sqlstate == "55P03";
-            const Duration pause = is_fenced ? 30ms : 100ms;
-            if (release.is_behind_caller) // which usually commits next
-                release.pause = 10ms;
-            else if (!response.is_permanent() &&
-                     now() + pause < (is_fenced ? fence_until : until)) {
-                std::this_thread::sleep_for(pause);
+            const Duration delay = is_fenced ? 30ms : 100ms;
+            if (response.is_ok()) {
+                finish(release, response.sent);
+            } else if (release.is_fence_open || response.is_permanent() ||
+                       now() + delay >= (is_fenced ? fence_until : until)) {
+                leave_immediate(std::move(release), response);
+            } else {
+                std::this_thread::sleep_for(delay);
                 continue;
             }
-            leave_unfinished(std::move(release), response);
             return std::nullopt;
         }
     }
 
-    // Releases in the background, without a first try by the caller.
-    void release_later(Release release) {
-        release.is_awaited = true;
-        postpone(std::move(release));
+    // Continues a release in the background, as deferred or retrying.
+    void postpone(Release release, Release::State state) {
+        release.state = state;
+        const std::lock_guard guard(mutex_);
+        const Instant time = now() + release.delay;
+        pending_.emplace(time, std::move(release));
+        timer_.schedule(time);
     }
 
-    // Waits up to five seconds for the releases in the background, and then gives them up.
+    // Waits for the deferred releases, up to the close timeout, and then abandons all that remain.
     void drain() {
-        records_until_ = now() + close_timeout - 1s; // leaves a second for the release itself
+        records_until_ = now() + close_timeout - cleanup_timeout; // The release needs time, too.
         std::unique_lock lock(mutex_);
-        Duration longest = 0s;
-        for (const auto &[time, release] : pending_)
-            if (release.is_awaited)
-                longest = std::max(longest, release.drain_time);
-        await(changed_, lock, now() + longest, nullptr, [this] {
-            return std::none_of(pending_.begin(), pending_.end(),
-                                [](const auto &each) { return each.second.is_awaited; });
-        });
+        Duration timeout = 0s;
+        for (const auto &entry : pending_)
+            if (is_deferred(entry))
+                timeout = std::max(timeout, entry.second.drain_timeout);
+        await(changed_, lock, now() + timeout, nullptr,
+              [this] { return std::none_of(pending_.begin(), pending_.end(), is_deferred); });
         for (auto &[time, release] : pending_)
-            give_up(release, "its Leases object was closed");
+            abandon(release, "its Leases object was closed");
     }
 
-    // Returns the title of a lease that the thread has taken, and whose release waits for its
-    // fence.
+    // Returns the title of a lease that the thread has acquired, and that a fence still keeps held.
     std::optional<std::string> kept_by_fence(std::uint64_t thread) {
         const std::lock_guard guard(mutex_);
         for (const auto &[time, release] : pending_)
-            if (release.acquired_by == thread && release.fenced_transaction != 0 &&
-                release.is_awaited)
+            if (release.state == State::deferred && release.acquired_by == thread &&
+                release.fenced_transaction != 0)
                 return release.claim.title;
         return std::nullopt;
     }
 
 private:
-    using Pending = std::multimap<Instant, Release>; // by the time of the next try
+    using State = Release::State;
+    using Pending = std::multimap<Instant, Release>; // The key is the time of the next attempt.
 
-    // Lets the caller go on: repeats the release in the background, unless its error would recur.
-    void leave_unfinished(Release release, const Response &response) {
-        release.is_awaited =
-            response.sqlstate == "55P03" || response.kind == Response::Kind::no_slot;
-        if (!release.is_awaited)
-            report(release.claim.log, release, response.message);
-        if (response.is_permanent())
-            emit(release, release.began);
-        else
-            postpone(std::move(release));
+    static bool is_deferred(const Pending::value_type &entry) {
+        return entry.second.state == State::deferred;
     }
 
-    Response query(Release &release, Request request, bool is_first) {
-        const Claim &claim = release.claim;
-        request.use = is_first ? Request::Use::call : Request::Use::holder;
-        const auto alone = [&](Session &session) { return ask_over(session, release, request); };
-        return is_first ? batches_.submit(Batches::Kind::release, claim, request, alone)
-                        : connections_.with_session(request, alone);
+    // Chooses the next state of a release whose caller stops waiting after this failure.
+    void leave_immediate(Release release, const Response &failure) {
+        if (release.is_fence_open) // The caller usually commits next.
+            release.delay = 10ms;
+        if (failure.sqlstate == "55P03" || failure.kind == Response::Kind::no_slot)
+            return postpone(std::move(release), State::deferred);
+        warn(release.claim.log, release, failure.message);
+        if (failure.is_permanent())
+            return finish(release, release.began);
+        postpone(std::move(release), State::retrying);
     }
 
-    Response ask_over(Session &session, Release &release, const Request &request) {
+    // Sends the background release that is due first, in one batch with others that are due.
+    // Returns when the timer should call again.
+    Instant retry() {
+        std::unique_lock lock(mutex_);
+        if (pending_.empty())
+            return never;
+        Release &first = pending_.begin()->second;
+        if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
+            return time;
+        std::vector<Pending::iterator> due = {pending_.begin()};
+        std::vector<const Claim *> claims = {&first.claim};
+        const auto end = first.fits_batch() ? pending_.upper_bound(now()) : std::next(due[0]);
+        for (auto each = std::next(due[0]); each != end && due.size() < Batches::max_size; ++each)
+            if (each->second.fits_batch())
+                claims.push_back(&due.emplace_back(each)->second.claim);
+        const Instant until = now() + release_timeout;
+        const Timeouts &timeouts = first.claim.timeouts;
+        const Request alone(Use::holder, timeouts, std::min(until, first.expiry), &interrupt_);
+        lock.unlock();
+        auto responses = batches_.release_each(claims, {Use::holder, timeouts, until, &interrupt_});
+        if (responses.empty())
+            responses.push_back(attempt(first, alone));
+        lock.lock();
+        for (std::size_t i = 0; i < responses.size(); i++)
+            handle(std::move(pending_.extract(due[i]).mapped()), responses[i]);
+        changed_.notify_all();
+        return now();
+    }
+
+    // Finishes a background release after this response, or schedules its next attempt.
+    void handle(Release release, const Response &response) {
+        if (response.is_ok())
+            return finish(release, response.sent);
+        if (response.kind == Response::Kind::unsent) // The others would get no connection either.
+            resume_at_ = now() + max_release_delay;
+        release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
+        if (release.failure && release.state == State::deferred)
+            release.expiry = release.failure->renewed->expiry();
+        release.delay = std::min(2 * release.delay, max_release_delay);
+        const Instant next = now() + release.delay;
+        if (response.is_permanent() || next >= release.expiry)
+            return abandon(release, response.message);
+        pending_.emplace(next, std::move(release));
+    }
+
+    // Leaves the lease to expire. A retrying release has logged its error already.
+    void abandon(Release &release, const std::string &reason) {
+        if (release.state == State::deferred)
+            warn(events_.default_log, release, reason);
+        finish(release, release.began);
+        release.expiry = 0s;
+    }
+
+    void finish(Release &release, Instant since) {
+        if (std::exchange(release.state, State::done) != State::done && release.owes_event)
+            events_.emit("release", release.claim, since);
+    }
+
+    void warn(const std::shared_ptr<Log> &log, const Release &release, const std::string &reason) {
+        events_.warn(log, "release", "could not release " + release.claim.title + ": " + reason);
+    }
+
+    // Only the caller's first attempt, which is a Use::call, joins a batch of other callers.
+    Response attempt(Release &release, const Request &request) {
+        const auto alone = [&](Session &session) { return send(session, release, request); };
+        if (request.use == Use::call)
+            return batches_.submit(Batches::Kind::release, release.claim, request, alone);
+        return connections_.with_session(request, alone);
+    }
+
+    Response send(Session &session, Release &release, const Request &request) {
         if (release.failure)
-            if (Response delay = record_failure(session, release, request); !delay.is_ok())
-                return delay;
+            if (Response error = record_failure(session, release, request); !error.is_ok())
+                return error;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
         Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
@@ -139,115 +221,26 @@ private:
             values.emplace_back(std::to_string(release.fenced_transaction));
         }
         Response response = session.query(sql, values, request.until, request.interrupt);
-        release.is_behind_caller = response.is_ok() && response.cells.empty();
-        if (release.is_behind_caller)
+        release.is_fence_open = response.is_ok() && response.cells.empty();
+        if (release.is_fence_open)
             return locked("its fenced transaction is still open");
         return response;
     }
 
-    // Returns a result if the release may follow. 55000 means that the run is finished already.
+    // Returns an error if the record needs another attempt before the lease can be released.
     Response record_failure(Session &session, Release &release, const Request &request) {
         const Claim &claim = release.claim;
         const Instant last = std::min({release.failure->renewed->deadline(),
                                        release.began + record_timeout, records_until_.load()});
-        Response response = session.query(without_waiting(run_statements.finish),
-                                          {claim.name, claim.token, "f", release.failure->detail},
-                                          request.until, &interrupt_);
-        if (response.kind == Response::Kind::none || (response.sqlstate == "55P03" && now() < last))
+        const Values values = {claim.name, claim.token, "f", release.failure->detail};
+        const std::string sql = without_waiting(run_statements.finish);
+        Response response = session.query(sql, values, request.until, &interrupt_);
+        if (response.is_missing() || (response.sqlstate == "55P03" && now() < last))
             return response;
         release.failure.reset();
-        if (!response.is_ok() && response.sqlstate != "55000")
-            events_.warn(events_.default_log, "failure",
-                         "could not record the failed run of " + claim.title + ": " +
-                             response.message);
+        if (!response.is_ok() && response.sqlstate != "55000") // 55000: The run is finished.
+            events_.warn(events_.default_log, "failure", unrecorded_failure(claim, response));
         return {};
-    }
-
-    void emit(Release &release, Instant since) {
-        if (std::exchange(release.is_event, false))
-            events_.emit("release", release.claim, since);
-    }
-
-    void report(const std::shared_ptr<Log> &log, const Release &release,
-                const std::string &reason) {
-        events_.warn(log, "release", "could not release " + release.claim.title + ": " + reason);
-    }
-
-    // A release that is not awaited has had its line.
-    void give_up(Release &release, const std::string &reason) {
-        if (std::exchange(release.is_awaited, false))
-            report(events_.default_log, release, reason);
-        emit(release, release.began);
-        release.expiry = 0s;
-    }
-
-    void postpone(Release release) {
-        const std::lock_guard guard(mutex_);
-        const Instant time = now() + release.pause;
-        pending_.emplace(time, std::move(release));
-        timer_.schedule(time);
-    }
-
-    // Repeats the release that is due first, in one batch with others that are due. Only this
-    // thread removes a release.
-    Instant repeat() {
-        std::unique_lock lock(mutex_);
-        if (pending_.empty())
-            return never;
-        Release &first = pending_.begin()->second;
-        if (const Instant time = std::max(pending_.begin()->first, resume_at_); time > now())
-            return time;
-        const std::vector<Pending::iterator> due = next_batch();
-        const Request request(first.claim.timeouts, std::min(now() + release_timeout, first.expiry),
-                              &interrupt_);
-        lock.unlock();
-        std::vector<Response> responses = ask_together(due);
-        if (responses.empty())
-            responses.push_back(query(first, request, false));
-        lock.lock();
-        for (std::size_t i = 0; i < responses.size(); i++)
-            settle(std::move(pending_.extract(due[i]).mapped()), responses[i]);
-        changed_.notify_all();
-        return now();
-    }
-
-    // Returns the first release, and those that can share its statement.
-    std::vector<Pending::iterator> next_batch() {
-        std::vector<Pending::iterator> due = {pending_.begin()};
-        if (!due[0]->second.fits_batch())
-            return due;
-        const auto end = pending_.upper_bound(now());
-        for (auto each = std::next(due[0]); each != end && due.size() < Batches::max_size; ++each)
-            if (each->second.fits_batch())
-                due.push_back(each);
-        return due;
-    }
-
-    std::vector<Response> ask_together(const std::vector<Pending::iterator> &due) {
-        std::vector<const Claim *> claims;
-        claims.reserve(due.size());
-        for (const auto &each : due)
-            claims.push_back(&each->second.claim);
-        Request request(claims[0]->timeouts, now() + release_timeout, &interrupt_);
-        request.use = Request::Use::holder;
-        return batches_.release_each(claims, request);
-    }
-
-    // Ends a release after this answer, or plans its next try.
-    void settle(Release release, const Response &response) {
-        if (response.is_ok())
-            return emit(release, response.sent);
-        if (response.kind == Response::Kind::unsent) // the others would get no connection either
-            resume_at_ = now() + 500ms;
-        release.may_be_done = release.may_be_done || response.is_in_doubt();
-        if (release.failure && release.is_awaited)
-            release.expiry = release.failure->renewed->expiry();
-        release.pause = std::min<Duration>(2 * release.pause, 500ms);
-        const Instant next = now() + release.pause;
-        if (response.is_permanent() || next >= release.expiry)
-            give_up(release, response.message);
-        else
-            pending_.emplace(next, std::move(release));
     }
 
     Connections &connections_;
@@ -256,10 +249,10 @@ private:
     std::mutex mutex_;
     std::condition_variable changed_;
     Pending pending_;
-    Instant resume_at_ = 0s;
-    std::atomic<Instant> records_until_{never};
+    Instant resume_at_ = 0s; // After connecting has failed, all releases pause until this time.
+    std::atomic<Instant> records_until_{never}; // drain() sets this deadline for failed runs.
     Signal interrupt_;
-    Timer timer_{[this] { return repeat(); }};
+    Timer timer_{[this] { return retry(); }};
 };
 
 } // namespace pg_lease::detail

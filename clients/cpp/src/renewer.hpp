@@ -65,8 +65,7 @@ private:
         Instant last = 0s;
         for (const auto &tenure : all)
             last = std::max(last, tenure->expiry());
-        Request request(shortest, never, &interrupt_);
-        request.use = Request::Use::renewal;
+        Request request(Use::renewal, shortest, never, &interrupt_);
         request.timeout =
             std::max(shortest.renewal_timeout(), std::min(slow_timeout_.load(), last - now()));
         request.host_timeout = renewal_connect_timeout(request.timeout);

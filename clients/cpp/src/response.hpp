@@ -21,7 +21,7 @@ struct Response {
     enum class Kind {
         ok,
         error,
-        none,    // the connection is lost, or the wait was interrupted
+        missing, // the connection is lost, or the wait was interrupted
         unsent,  // no connection could be made
         no_slot, // other calls have occupied all connections
     };
@@ -34,6 +34,7 @@ struct Response {
     std::shared_ptr<const Server> server = nullptr; // as the session has found it
 
     bool is_ok() const { return kind == Kind::ok; }
+    bool is_missing() const { return kind == Kind::missing; }
     bool is_true() const { return is_ok() && value == "t"; }
     // Returns whether the same request would fail again, for example without a privilege. Only the
     // first connection can be refused with 28 or 3D.
@@ -41,9 +42,8 @@ struct Response {
     // Returns whether the statement has failed, but may have changed something. Most errors can
     // follow a commit.
     bool is_in_doubt() const {
-        return kind == Kind::none ||
-               (kind == Kind::error &&
-                !has_sqlstate({"22", "42", "0A", "25006", "40001", "40P01", "55P03"}));
+        return is_missing() || (kind == Kind::error && !has_sqlstate({"22", "42", "0A", "25006",
+                                                                      "40001", "40P01", "55P03"}));
     }
     const Response &or_throw() const {
         if (!is_ok())
@@ -57,7 +57,7 @@ struct Response {
 };
 
 inline Response no_response(const std::string &reason) {
-    return {Response::Kind::none, "", reason, ""};
+    return {Response::Kind::missing, "", reason, ""};
 }
 
 inline Response unsent(const std::string &reason, const std::string &sqlstate = "") {

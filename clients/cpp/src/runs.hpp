@@ -72,7 +72,7 @@ public:
             return tenure.is_lost() ? now() : std::min(last, tenure.deadline());
         };
         const Response response = retry(tenure, operation, until);
-        checked(tenure, response, role_hint(claim, response));
+        checked(tenure, response, claim.role_hint(response));
         if (response.value.empty())
             return 0;
         if (!overlap_.empty())
@@ -105,7 +105,7 @@ public:
         if (response.is_ok())
             return true;
         const std::string reason = "its success could not be recorded: " + response.message +
-                                   role_hint(tenure.claim, response);
+                                   tenure.claim.role_hint(response);
         if (response.sqlstate != "LEASE" && now() < tenure.expiry())
             throw Error("the work of " + tenure.claim.title + " is done, but " + reason,
                         response.sqlstate);
@@ -138,8 +138,7 @@ public:
         }
         if (!response.is_ok() && !response.has_sqlstate({"55000", "55P03"}))
             components_.events.warn(tenure.claim.log, "failure",
-                                    "could not record the failed run of " + tenure.claim.title +
-                                        ": " + response.message);
+                                    unrecorded_failure(tenure.claim, response));
         return std::nullopt;
     }
 
@@ -147,7 +146,7 @@ public:
     // release, which shows that the work's transaction has ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Response state = components_.connections.with_session(
-            Request(tenure.claim.timeouts, after(query_timeout)),
+            Request(Use::call, tenure.claim.timeouts, after(query_timeout)),
             [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
@@ -157,10 +156,6 @@ public:
     }
 
 private:
-    static std::string role_hint(const Claim &claim, const Response &response) {
-        return response.server ? claim.role_hint(response.server->role) : "";
-    }
-
     Response query(Session &session, const Tenure &tenure, const std::string &sql,
                    const Values &values) const {
         const Duration timeout = std::min(max_timeout_, tenure.claim.timeouts.attempt_timeout());
@@ -181,20 +176,19 @@ private:
 
     // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
     // table collects no waiting sessions.
-    Response attempt(const Tenure &tenure, const Connections::Operation &operation, bool is_first) {
+    Response attempt(const Tenure &tenure, const Operation &operation, bool is_first) {
         std::optional<Queue::Slot> slot;
         may_wait_ =
             is_first && slot.emplace(components_.records).wait(now() + slot_timeout, nullptr);
         if (!may_wait_)
             slot.reset();
-        Request request(tenure.claim.timeouts, never);
-        request.use = Request::Use::holder;
-        return components_.connections.with_session(request, operation);
+        return components_.connections.with_session({Use::holder, tenure.claim.timeouts, never},
+                                                    operation);
     }
 
     // Repeats a statement at least once, and through an outage or a lock until that time or
     // close(). Other errors of the server are accepted after one ttl.
-    Response retry(const Tenure &tenure, const Connections::Operation &operation,
+    Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
         Backoff backoff(200ms, claim.timeouts.ttl / 10);

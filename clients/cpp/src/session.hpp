@@ -7,19 +7,19 @@
 
 namespace pg_lease::detail {
 
-// What a caller needs a session for, and how long it waits for one.
-struct Request {
-    enum class Use {
-        call,
-        holder, // a call about a held lease: without another session, it gets that of the renewer
-        wait,
-        renewal,
-    };
+// What a caller needs a session for
+enum class Use {
+    call,    // A call needs one of the slots that Limits::connections allows.
+    holder,  // This call concerns a held lease, so it may fall back on the renewer's session.
+    wait,    // A blocking acquire needs no slot, because Waits limits those.
+    renewal, // The renewer may take the reserved session.
+};
 
-    Request(const Timeouts &timeouts, Instant its_until, const Signal *its_interrupt = nullptr)
-        : timeout{timeouts.attempt_timeout()},
-          host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())), until(its_until),
-          interrupt(its_interrupt) {}
+// A caller's request for a session, with the timeouts that apply to it
+struct Request {
+    Request(Use its_use, const Timeouts &timeouts, Instant its_until, const Signal *stop = nullptr)
+        : use(its_use), timeout{timeouts.attempt_timeout()}, until(its_until), interrupt(stop),
+          host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())) {}
 
     // For a call that holds nothing yet, and so has no ttl to keep
     void allow_slow_connect() {
@@ -27,18 +27,17 @@ struct Request {
         slot_until = std::min(until, now() + min_timeout);
     }
 
-    Use use = Use::call;
-    Duration timeout; // for an answer
-    std::chrono::seconds host_timeout;
-    std::chrono::seconds min_timeout = 0s; // at least, also for the first answer of a pooler
-    Instant until;
-    Instant slot_until = std::min(until, now() + timeout); // behind other calls
+    Use use;
+    Duration timeout; // Each statement waits this long for its response.
+    Instant until;    // The request fails if it has no session by this time.
     const Signal *interrupt;
+    std::chrono::seconds host_timeout;     // libpq tries the next host after this time.
+    std::chrono::seconds min_timeout = 0s; // Connecting and the first response get at least this.
+    Instant slot_until = std::min(until, now() + timeout); // The wait for a slot ends then.
 };
 
 class Session : NonCopyable {
 public:
-    Session() = default;
     ~Session() { close(); }
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
@@ -101,7 +100,7 @@ public:
                                 : send(sql, values, until, interrupt);
         response.server = server;
         const bool is_interrupted = interrupt != nullptr && interrupt->is_set() && is_busy();
-        if ((response.kind == Response::Kind::none && !is_interrupted) ||
+        if ((response.is_missing() && !is_interrupted) ||
             response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
         return response;
@@ -143,27 +142,23 @@ private:
     // Prepares the statement only after an answer, so that no trouble with that can fail a call.
     Response send_frequent(const std::string &sql, const Values &values, Instant until,
                            const Signal *interrupt) {
-        auto &[uses, name] = frequent_[sql];
+        Frequent &frequent = frequent_[sql];
+        std::string &name = frequent.prepared_name;
         if (name.empty()) {
             Response response = send(sql, values, until, interrupt);
-            if (response.is_ok() && ++uses == uses_before_preparing)
+            if (response.is_ok() && ++frequent.uses == uses_before_preparing)
                 name = prepare(qualified(sql, server->schema), until, interrupt);
             return response;
         }
-        Response response = send_prepared(name, values, until, interrupt);
-        if (response.sqlstate != "26000")
-            return response;
-        may_prepare_ = false; // a proxy has discarded the statement
-        return send(sql, values, until, interrupt);
-    }
-
-    Response send_prepared(const std::string &name, const Values &values, Instant until,
-                           const Signal *interrupt) const {
-        return round_trip(connection_.get(), until, interrupt, [&] {
+        Response response = round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendQueryPrepared(connection_.get(), name.c_str(),
                                        static_cast<int>(values.size()), pointers(values).data(),
                                        nullptr, nullptr, 0);
         });
+        if (response.sqlstate != "26000")
+            return response;
+        may_prepare_ = false; // a proxy has discarded the statement
+        return send(sql, values, until, interrupt);
     }
 
     // Returns the name of the statement, or an empty string. The name follows from the text, so it
@@ -173,7 +168,7 @@ private:
         const Response response = round_trip(connection_.get(), until, interrupt, [&] {
             return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
         });
-        if (response.kind == Response::Kind::none)
+        if (response.is_missing())
             close();
         may_prepare_ = response.is_ok();
         return response.is_ok() ? name : "";

@@ -8,11 +8,12 @@
 
 namespace pg_lease::detail {
 
+using Connect = std::function<PGconn *()>;
 using Connection = std::shared_ptr<PGconn>;
 
 class Source : public std::enable_shared_from_this<Source> {
 public:
-    Source(std::string settings, std::function<PGconn *()> connect_with_settings)
+    Source(std::string settings, Connect connect_with_settings)
         : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
 
     struct Result {
@@ -125,7 +126,7 @@ private:
     }
 
     const std::string settings_;
-    const std::function<PGconn *()> connect_; // replaces the settings
+    const Connect connect_; // replaces the settings
     std::atomic<bool> has_connected_{false};
 };
 

@@ -24,47 +24,51 @@ public:
     Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
     Instant expiry() const { return counted_from_.load() + claim.timeouts.ttl; }
 
-    // Reads the clock, so that the answer is right even if all threads were stopped for a while.
+    // Returns true in every state but held. It reads the clock itself, so that the result is right
+    // even if the whole process was paused and the Clock has not run yet.
     bool is_lost() {
         if (!is_in_this_process())
             return true;
         const std::lock_guard guard(mutex_);
-        if (!has_ended_ && loss_.empty() && now() >= deadline())
+        if (state_ == State::held && now() >= deadline())
             mark_lost(renewal_error_.empty() ? "it could not be renewed in time" : renewal_error_);
-        return has_ended_ || !loss_.empty();
+        return state_ != State::held;
+    }
+
+    // Returns the text of Lost, for a lease that is no longer held.
+    std::string loss_message() {
+        if (!is_in_this_process())
+            return "the parent process holds " + claim.title;
+        const std::lock_guard guard(mutex_);
+        const char *const how = state_ == State::ended ? "handed over" : "released";
+        return loss_.empty() ? "lost " + claim.title + ": it was " + how : loss_;
     }
 
     void check() {
-        if (!is_lost())
-            return;
-        if (!is_in_this_process())
-            throw Lost("the parent process holds " + claim.title);
-        const std::lock_guard guard(mutex_);
-        const char *const reason = is_handed_over_ ? ": it was handed over" : ": it was released";
-        throw Lost(loss_.empty() ? "lost " + claim.title + reason : loss_);
+        if (is_lost())
+            throw Lost(loss_message());
     }
 
     void sleep(Instant until) {
         for (check(); now() < until; check()) {
             std::unique_lock lock(mutex_);
             await(changed_, lock, std::min(until, deadline()), nullptr,
-                  [this] { return has_ended_ || !loss_.empty(); });
+                  [this] { return state_ != State::held; });
         }
     }
 
     void on_lost(const std::function<void()> &call) {
         const std::lock_guard guard(mutex_);
-        if (has_ended_)
-            return;
-        listeners_.push_back(call);
-        if (!loss_.empty())
+        if (state_ == State::held || state_ == State::lost)
+            listeners_.push_back(call);
+        if (state_ == State::lost)
             start_listeners();
     }
 
     // Tells the work, unless that has ended. Waits for nothing.
     void signal_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
-        if (!has_ended_ && loss_.empty())
+        if (state_ == State::held)
             mark_lost(reason);
     }
     // For threads of the application, which may wait for the log.
@@ -76,7 +80,7 @@ public:
     // Only the record of a run and the release can find a loss after the end of the work.
     void record_late_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
-        if (loss_.empty() && !is_handed_over_)
+        if (loss_.empty() && state_ != State::ended)
             mark_lost(reason);
     }
 
@@ -90,7 +94,7 @@ public:
         const std::lock_guard guard(mutex_);
         counted_from_ = sent;
         renewal_error_.clear();
-        if (loss_.empty() && !is_handed_over_ && !is_release_called)
+        if (loss_.empty() && state_ != State::ended && !is_release_called)
             events_.emit("renewal", claim, sent);
     }
 
@@ -99,8 +103,7 @@ public:
         const std::lock_guard guard(mutex_);
         if (!loss_.empty())
             return false;
-        is_handed_over_ = true;
-        has_ended_ = true;
+        state_ = State::ended;
         is_gone = true;
         changed_.notify_all();
         events_.emit("release", claim, sent);
@@ -127,7 +130,7 @@ public:
         is_lost();
         std::vector<std::function<void()>> unused;
         std::unique_lock lock(mutex_);
-        has_ended_ = true;
+        state_ = std::max(state_, State::releasing);
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
         while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
@@ -138,7 +141,16 @@ public:
     }
 
 private:
+    // The state only moves down this list. While a lease is acquiring, it has no Tenure yet.
+    enum class State {
+        held,
+        lost,      // The application has been told to stop.
+        releasing, // The application has stopped, and a Release takes the lease to its end.
+        ended,     // The lease was handed over, so there is nothing to release.
+    };
+
     void mark_lost(const std::string &reason) {
+        state_ = std::max(state_, State::lost);
         loss_ = "lost " + claim.title + ": " + reason;
         changed_.notify_all();
         start_listeners();
@@ -172,10 +184,9 @@ private:
 
     std::mutex mutex_; // for all below
     std::condition_variable changed_;
-    std::string renewal_error_; // why the last renewal failed
-    std::string loss_;          // empty: not lost
-    bool has_ended_ = false;    // the work has ended, or has handed the lease over
-    bool is_handed_over_ = false;
+    State state_ = State::held;
+    std::string renewal_error_; // It is empty if the last renewal succeeded.
+    std::string loss_;          // This message is empty unless the lease was lost.
     std::vector<std::function<void()>> listeners_;
     std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
     std::set<std::thread::id> listening_; // the workers that run a listener

@@ -49,8 +49,10 @@ constexpr Duration connect_failure_window = 5s;
 constexpr Duration limit_check_interval = 3s;
 // The caller of a failed job waits this long for the record, which then moves to the background.
 constexpr Duration failure_record_timeout = 5s;
-// A caller or close() waits this long for the release of a lease that the application never got.
+// A release gets this long if the application never got the lease, or after a record in close().
 constexpr Duration cleanup_timeout = 1s;
+// The delay between the attempts of a background release doubles up to this value.
+constexpr Duration max_release_delay = 500ms;
 // This applies to statements that have no TTL to go by, such as that of release_all().
 constexpr Duration query_timeout = 5s;
 // A holder waits this long for the renewer's connection, or for permission to wait for a lock.
