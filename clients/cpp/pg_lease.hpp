@@ -3,7 +3,7 @@
 #pragma once
 
 // src/options.hpp
-// The errors and options that an application sees.
+// The errors and options of the public API.
 
 #include <chrono>
 #include <cstdint>
@@ -20,7 +20,8 @@ namespace pg_lease {
 
 using Duration = std::chrono::microseconds;
 
-// An error of the server or of this library. Without an answer of the server, sqlstate() is empty.
+// An error from the server or from this library. sqlstate() is empty if no SQLSTATE applies, for
+// example after a network failure.
 class Error : public std::runtime_error {
 public:
     explicit Error(const std::string &message, const std::string &sqlstate = "")
@@ -33,19 +34,21 @@ private:
     char sqlstate_[6] = {};
 };
 
-// The lease was lost. Stop the work.
+// Thrown when a lease has been lost. Stop what it protected, because another process may hold it
+// now.
 class Lost : public Error {
 public:
     explicit Lost(const std::string &message) : Error(message, "LEASE") {}
 };
 
-// The time to wait was over, or Leases::stop() ended the wait.
+// Thrown by acquire() when the wait times out, or when Leases::stop() cancels it.
 class NotAcquired : public Error {
 public:
     explicit NotAcquired(const std::string &message) : Error(message, "55P03") {}
 };
 
-// The name of a lease, or of several that are taken together: "a" or {"a", "b"}
+// The name of a lease, such as "a", or the names of several to acquire together, such as {"a",
+// "b"}.
 class Names {
 public:
     template <class Text,
@@ -60,8 +63,8 @@ private:
     std::set<std::string> all_;
 };
 
-// An optional duration. A value that is too long for microseconds, such as seconds::max(), becomes
-// the longest one.
+// An optional duration in any unit. A value that would overflow, such as seconds::max(), is
+// clamped.
 struct OptionalDuration : std::optional<Duration> {
     OptionalDuration() = default;
     OptionalDuration(std::nullopt_t) {}
@@ -102,17 +105,17 @@ template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
     return a.plain() >= b.plain();
 }
 
-// How many connections a Leases object may use, besides the one for renewals
+// How many connections a Leases object may open, in addition to the one for renewals.
 struct Limits {
-    // For tries and releases. At least 1.
+    // The number of connections for attempts and releases. It must be at least 1.
     int connections = 4;
-    // For waits. Further names are tried every 0.1 s, and have no place in the server's queue.
-    // Default: four, and more while the server uses less than half of max_connections, but not
-    // behind a pooler or with a CONNECTION LIMIT.
+    // The number of connections for waiters. Waiters beyond this limit poll every 100 ms instead of
+    // joining the server's queue. The default is four, and grows while the server uses less than
+    // half of max_connections, except behind a pooler or under a CONNECTION LIMIT.
     std::optional<int> waits = std::nullopt;
 };
 
-// How to take a lease. A duration alone is the ttl: leases.run("job", 30s, work)
+// The options of an acquisition. To set only the TTL, pass a duration: leases.run("job", 30s, job).
 struct Options {
     static constexpr Duration forever = Duration::max();
 
@@ -120,35 +123,38 @@ struct Options {
     template <class Count, class Unit>
     Options(std::chrono::duration<Count, Unit> its_ttl) : ttl(*OptionalDuration(its_ttl)) {}
 
-    // At least one second.
+    // The time to live, at least one second. The library keeps renewing the lease, so the TTL does
+    // not have to cover the job. It is how long others wait after a crash.
     Duration ttl = std::chrono::seconds(30);
-    // How long to wait for the lease. Default: forever for acquire(), not at all for the other
-    // calls.
+    // How long to wait for the lease. By default, acquire() waits forever, and the other calls do
+    // not wait.
     OptionalDuration wait;
-    // No other owner gets the lease until that time after the grant, also after the release.
+    // Keeps other owners out for this long after the acquisition, even if you release earlier.
     OptionalDuration keep;
-    // Time for the last step of the work, at most half of the ttl. Default: ttl / 4, at most 2 s.
+    // How long your code needs to stop. If renewals fail, the lease counts as lost this long before
+    // it expires. The default is a quarter of the TTL, up to 2 s, and the maximum is half of the
+    // TTL.
     OptionalDuration grace;
-    // Gets lines about the troubles of this call, from several threads. Default: std::cerr, where
-    // the same trouble of many calls shares a line.
+    // Receives the warnings about this call, possibly from other threads. By default they go to
+    // std::cerr, where similar warnings of many calls share one line.
     std::function<void(const std::string &)> log;
 
-    // For run(): does the work once in each period of this length, by the clock of the database.
+    // Makes run() run the job once per period of this length, by the database's clock.
     OptionalDuration once_per;
-    // The time zone of the periods, such as Europe/Berlin. Periods over an hour need one.
+    // The time zone of the periods, such as Europe/Berlin. Periods longer than an hour require it.
     std::optional<std::string> zone;
-    // Moves the beginning of each period, for example by 3h.
+    // Shifts the start of each period. For example, 3h makes a daily period start at 03:00.
     OptionalDuration start;
-    // For run(): does the work once for this key.
+    // Makes run() run the job once for this key.
     std::optional<std::string> once;
-    // How often the work of a period or key may begin.
+    // How many times the job may start for one period or key, until it succeeds.
     int attempts = 1;
 };
 
 } // namespace pg_lease
 
 // src/timeouts.hpp
-// The clock of the machine, and the times that follow from a ttl.
+// The library's timeouts, the clock that measures them, and the backoff between retries.
 
 #include <algorithm>
 #include <ctime>
@@ -157,8 +163,8 @@ namespace pg_lease::detail {
 
 using namespace std::chrono_literals;
 
-// Time since the start of the machine. Its clock cannot be set, and also runs while the machine is
-// suspended.
+// The time since the machine booted. This clock cannot be set, and on Linux it keeps counting while
+// the machine is suspended.
 using Instant = Duration;
 constexpr Instant never = Instant::max();
 
@@ -238,24 +244,24 @@ inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
     return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
 }
 
-// Failures that follow each other.
+// Paces the retries and warnings of one thread during a series of failures.
 class Backoff {
 public:
     Backoff(Duration min_delay, Duration max_delay)
         : min_delay_(min_delay), max_delay_(std::max(min_delay, max_delay)) {}
 
-    // Returns the pause before the next try. The first failure has none. Later ones have a quarter
-    // of the time that the outage has lasted.
+    // Counts a failure, and returns the delay before the next attempt. The first retry is
+    // immediate, and later ones wait for a quarter of the time that the outage has lasted.
     Duration next_delay() {
-        if (since_ == never) {
-            since_ = now();
+        if (failing_since_ == never) {
+            failing_since_ = now();
             return 0s;
         }
-        return std::clamp((now() - since_) / 4, min_delay_, max_delay_);
+        return std::clamp((now() - failing_since_) / 4, min_delay_, max_delay_);
     }
-    void reset() { since_ = never; }
+    void reset() { failing_since_ = never; }
 
-    // Returns whether a failure is worth a line: one in five minutes, so that no log fills up.
+    // Returns true once per outage_log_interval, so that a long outage does not flood the log.
     bool should_warn() {
         const Instant time = now();
         if (time < warn_at_)
@@ -267,15 +273,14 @@ public:
 private:
     Duration min_delay_;
     Duration max_delay_;
-    Instant since_ = never;
+    Instant failing_since_ = never;
     Instant warn_at_ = 0s;
 };
 
 } // namespace pg_lease::detail
 
 // src/threads.hpp
-// What the parts need to wait and to work in the background.
-// Invariant: only a Signal needs file descriptors, and only when it is made.
+// Scope guards, and helpers to identify and start threads.
 
 #include <atomic>
 #include <csignal>
@@ -295,7 +300,8 @@ struct NonCopyable {
     NonCopyable &operator=(const NonCopyable &) = delete;
 };
 
-// Puts off a pthread_cancel() of this thread until the end of the scope.
+// Defers a pthread_cancel() of this thread until the end of the scope. Cancellation unwinds the
+// stack, which would abort the process in a destructor, or leave shared state half updated.
 class Uninterrupted : NonCopyable {
 public:
     Uninterrupted() { pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &before_); }
@@ -305,7 +311,7 @@ private:
     int before_ = 0;
 };
 
-// Calls a function at the end of the scope.
+// Calls a function at the end of the scope, and ignores its exceptions.
 template <class Function> class Finally : NonCopyable {
 public:
     explicit Finally(Function function) : function_(std::move(function)) {}
@@ -313,7 +319,7 @@ public:
         const Uninterrupted no_cancel;
         try {
             function_();
-        } catch (const std::exception &) { // without memory or threads: a lease expires by itself
+        } catch (const std::exception &) { // Memory or threads ran out, so the lease must expire.
         }
     }
 
@@ -321,7 +327,7 @@ private:
     Function function_;
 };
 
-// Answers as getpid(), which would be ten system calls for each lease.
+// Returns a cached getpid(), which saves about ten system calls per lease.
 inline pid_t this_process() {
     static std::atomic<pid_t> known{getpid()};
     static const bool follows_forks =
@@ -329,14 +335,14 @@ inline pid_t this_process() {
     return follows_forks ? known.load() : getpid();
 }
 
-// Unlike its ID, the number of a thread that has ended goes to no other.
+// Returns a number that identifies this thread. Unlike a thread ID, it is never reused.
 inline std::uint64_t this_thread_number() {
     static std::atomic<std::uint64_t> count{0};
     thread_local const std::uint64_t number = count++;
     return number;
 }
 
-// Starts a thread that handles no signals, so that the application's own threads do.
+// Starts a thread with all signals blocked, so that they reach the application's threads.
 inline std::thread start_thread(std::function<void()> function) {
     sigset_t all;
     sigset_t before;
@@ -346,7 +352,7 @@ inline std::thread start_thread(std::function<void()> function) {
     return std::thread(std::move(function));
 }
 
-// Runs work that may block, in a detached thread. Returns false if the system has no thread left.
+// Runs a function that may block in a detached thread. Returns false if no thread can be started.
 inline bool run_detached(std::function<void()> function) {
     try {
         start_thread(std::move(function)).detach();
@@ -359,9 +365,9 @@ inline bool run_detached(std::function<void()> function) {
 } // namespace pg_lease::detail
 
 // src/cancel.hpp
-// Asks the server to cancel a statement.
-// Invariant: a request stays open until the server closes it, and exit() waits a second for that.
-// pgbouncer 1.18 crashes if the sender disconnects while it forwards the request.
+// Sends cancel requests to the server.
+// Invariant: a request stays open until the server closes it, and exit() waits briefly for that,
+// because PgBouncer 1.18 crashes if the sender disconnects while it forwards the request.
 
 #include <cstdlib>
 #include <libpq-fe.h>
@@ -369,20 +375,22 @@ inline bool run_detached(std::function<void()> function) {
 namespace pg_lease::detail {
 
 inline std::atomic<int> pending_cancels{0};
-inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
+inline std::atomic<pid_t> canceling_process{0}; // This process has registered the exit handler.
 
 inline void finish_canceling() {
     for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
         std::this_thread::sleep_for(1ms);
 }
 
-// The destructor of a static object can cancel after this handler, and then registers it again.
+// This is the exit handler. If a static object's destructor cancels a statement afterwards, it
+// registers the handler again.
 inline void finish_canceling_at_exit() {
     if (canceling_process.exchange(0) == getpid())
         finish_canceling();
 }
 
-// The statement's answer comes all the same. `kept` is not closed before the request has ended.
+// Cancels the running statement from a detached thread. The statement still gets a response. `kept`
+// stays open until the cancel request has finished.
 inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
     const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
     if (canceling_process.exchange(getpid()) != getpid() &&
@@ -413,7 +421,8 @@ inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = null
 
 namespace pg_lease::detail {
 
-// Ends the waits of other threads. A signal handler may call give().
+// Interrupts the waits of other threads, either for good or by giving them an earlier deadline. It
+// uses only atomics and a pipe, so any thread may use it, and a signal handler may call set().
 class Signal : NonCopyable {
 public:
     Signal() {
@@ -437,9 +446,9 @@ public:
     }
     bool is_set() const noexcept { return set_at() != never; }
     Instant set_at() const noexcept { return set_at_; }
-    int fd() const noexcept { return ends_[0]; } // readable when the signal is given
+    int fd() const noexcept { return ends_[0]; } // It becomes readable when the signal is set.
 
-    // Lets the waits end by that time, as if it were their own limit, until relax().
+    // Makes all waits time out by that time, until clear_deadline() is called.
     void set_deadline(Instant time) noexcept {
         if (time < deadline()) {
             deadline_ = time;
@@ -449,7 +458,7 @@ public:
     void clear_deadline() noexcept { deadline_ = never; }
     Instant deadline() const noexcept { return deadline_; }
 
-    // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
+    // Empties the pipe after set_deadline(), or after a forked child, which shares it, wrote to it.
     void drain() const {
         char byte = 0;
         while (!is_set() && read(ends_[0], &byte, 1) > 0) {
@@ -459,7 +468,7 @@ public:
 private:
     void wake() const noexcept {
         const int error = errno;
-        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
+        if (write(ends_[1], "", 1) < 0) // A full pipe is readable already.
             errno = error;
     }
 
@@ -468,21 +477,22 @@ private:
     std::atomic<Instant> deadline_{never};
 };
 
-// Returns how long a wait may still take.
+// Returns the time that remains for a wait, which is zero after an interrupt.
 inline Duration time_left(Instant until, const Signal *interrupt) {
     if (interrupt == nullptr)
         return until - now();
     return interrupt->is_set() ? 0s : std::min(until, interrupt->deadline()) - now();
 }
 
-// Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
+// Waits until the descriptor is readable, and returns false after a timeout or interrupt. With a
+// descriptor of -1, this is an interruptible sleep.
 inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     for (;;) {
         const Duration left = time_left(until, interrupt);
         if (left <= 0s)
             return false;
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
-        // Timers stand still while the machine is suspended. So no single wait is long.
+        // The timeout of poll() pauses while the machine is suspended, so each call is short.
         const auto timeout =
             std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
         poll(fds, 2, static_cast<int>(timeout.count()));
@@ -493,7 +503,8 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
-// Waits until the condition is true. Returns false at `until`, or soon after the signal.
+// Waits until the condition is true. Returns false after a timeout, or within 100 ms of an
+// interrupt.
 template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
@@ -502,7 +513,7 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
         if (left <= 0s)
             return false;
         pthread_testcancel();
-        const Uninterrupted no_cancel;
+        const Uninterrupted no_cancel; // The wait is noexcept, so cancelling it would abort.
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }
     return true;
@@ -517,10 +528,11 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
 
 namespace pg_lease::detail {
 
-// Runs jobs that may block. No job waits for another one, but many short ones share a few threads.
+// Runs the application's on_lost listeners, which may block. No job waits for another, but short
+// jobs share threads. Any thread may call it, and mutex_ protects all fields.
 class Workers : public std::enable_shared_from_this<Workers> {
 public:
-    // Call staff() afterwards.
+    // Queues a job without starting a thread. Call ensure_thread() afterwards.
     void submit(std::function<void()> job) {
         const std::lock_guard guard(mutex_);
         jobs_.push_back(std::move(job));
@@ -532,7 +544,7 @@ public:
         return !jobs_.empty();
     }
 
-    // Starts a thread if a job waits and none is free. Returns false if the system has none left.
+    // Starts a thread if a job is queued and no thread is free. Returns false if that fails.
     bool ensure_thread() {
         std::unique_lock lock(mutex_);
         if (jobs_.empty() || free_ > 0)
@@ -565,11 +577,12 @@ private:
     std::mutex mutex_;
     std::condition_variable changed_;
     std::deque<std::function<void()>> jobs_;
-    int free_ = 0; // threads that start, or wait for a job
+    int free_ = 0; // This many threads are starting or waiting for a job.
 };
 
-// Calls a step, which returns the time of the next one. Has a thread only while a step is planned.
-// No error ends it.
+// Calls a step function in a background thread. The step returns when it wants to run again, and is
+// retried if it throws. The thread exists only while a step is scheduled. Any thread may call
+// schedule(). mutex_ protects the fields below it, and is not held during a step.
 class Timer : NonCopyable {
 public:
     explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
@@ -580,12 +593,12 @@ public:
         }
         changed_.notify_one();
         if (thread_.get_id() == std::this_thread::get_id())
-            thread_.detach(); // the step has called exit()
+            thread_.detach(); // The step has called exit().
         if (thread_.joinable())
             thread_.join();
     }
 
-    // Plans a step for that time at the latest.
+    // Makes sure that a step runs no later than that time.
     void schedule(Instant time) {
         if (time == never)
             return;
@@ -621,7 +634,7 @@ private:
     Instant step() const {
         try {
             return step_();
-        } catch (const std::exception &) { // for example without memory
+        } catch (const std::exception &) { // Memory may have run out, for example.
             return now() + 100ms;
         }
     }
@@ -638,15 +651,15 @@ private:
 } // namespace pg_lease::detail
 
 // src/statements.hpp
-// The SQL of the library. "@." stands for the schema of the functions.
-// Invariant: no statement depends on search_path, or changes the state of its session.
+// The library's SQL, in which "@." stands for the schema of the lease functions.
+// Invariant: no statement depends on search_path or changes the state of its session.
 
 #include <algorithm>
-#include <iomanip> // programs for version 1.2 may rely on it
+#include <iomanip> // Programs written for version 1.2 may rely on this include.
 
 namespace pg_lease::detail {
 
-// Values of parameters. Nothing is NULL.
+// The parameters of a statement, with std::nullopt for NULL.
 using Values = std::vector<std::optional<std::string>>;
 
 inline std::string interval(Duration duration) {
@@ -660,7 +673,7 @@ inline std::string qualified(std::string sql, const std::string &schema) {
     return sql;
 }
 
-// Appends to a list such as "a", "b", which is quoted as in an array of PostgreSQL.
+// Appends an element to a list such as "a", "b", quoted as in a PostgreSQL array.
 inline void add_element(std::string &list, const std::string &text) {
     list += list.empty() ? "\"" : ", \"";
     if (text.find('"') == std::string::npos && text.find('\\') == std::string::npos)
@@ -698,13 +711,14 @@ inline std::vector<std::string> elements(const std::string &array) {
     return all;
 }
 
-// What a session has found. The database may be older, or the role may lack a right.
+// What a session has learned about its server. A feature is missing if the extension is older, or
+// if the role lacks the privilege.
 struct Server {
-    std::string schema; // of the functions, quoted
+    std::string schema; // This is the quoted schema of the lease functions.
     std::string user;
     std::string role;
-    bool has_nowait = false;  // version 1.2
-    bool has_batches = false; // version 1.3
+    bool has_nowait = false;  // These functions came with version 1.2.
+    bool has_batches = false; // These functions came with version 1.3.
     bool has_periods = false;
 };
 
@@ -721,8 +735,8 @@ inline Server server_from(const std::vector<std::string> &found, const std::stri
             has("lease_run_check") && has("lease_run_start_per")};
 }
 
-// Returns the schema of either form, those of these functions that the role may execute, the role,
-// and the ID of the server process.
+// Returns the schema of the extension or hosted script, the optional functions that the role may
+// execute, the role, and the backend's process ID.
 inline constexpr const char *find_server =
     "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
     "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
@@ -739,8 +753,8 @@ inline constexpr const char *find_server =
     "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)'))"
     ")";
 
-// Returns whether the server uses less than half of its connections, and has no other limit. A
-// pooler has one that the server does not know. It shows by another process ID, which is $1.
+// Returns whether the server uses less than half of its connections and no other limit applies. A
+// pooler has a limit of its own, and is detected by comparing the client's process ID in $1.
 inline constexpr const char *spare_connections_statement =
     "SELECT GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $1"
@@ -751,14 +765,14 @@ inline constexpr const char *spare_connections_statement =
     " WHERE r.rolname OPERATOR(pg_catalog.=) SESSION_USER"
     " AND d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database()";
 
-// The statements about one lease, or about several. $1 is a name or an array of names. The parser
-// qualifies UNNEST itself.
+// The statements for one lease or for several, where $1 is a name or an array of names. UNNEST
+// needs no schema, because the parser qualifies it.
 struct Statements {
     const char *attempt;
     const char *wait;
     const char *renew;
     const char *release;
-    const char *fence; // returns the ID of its transaction
+    const char *fence; // It returns the ID of its transaction.
     const char *set_note;
 };
 
@@ -791,7 +805,7 @@ inline constexpr const char *hand_over_statement =
 inline constexpr const char *renew_each_statement =
     "SELECT pg_catalog.unnest(@.lease_renew_each($1, $2, $3, $4))";
 
-// Returns one array, with the answers to the releases first.
+// The statement returns one array, in which the results of the releases come first.
 inline const char *batch_statement(bool has_releases, bool has_attempts) {
     if (!has_attempts)
         return "SELECT @.lease_release_each($1, $2, $3)";
@@ -801,14 +815,14 @@ inline const char *batch_statement(bool has_releases, bool has_attempts) {
            " @.lease_try_each($4, $5, $6))";
 }
 
-// Returns whether the statement is a usual try or release, which a busy process sends all the time.
+// Returns whether the statement is a plain attempt or release, which busy processes send most.
 inline bool is_worth_preparing(const std::string &sql) {
     return sql == for_one_lease.attempt || sql == for_one_lease.release ||
            sql == batch_statement(true, true) || sql == batch_statement(true, false) ||
            sql == batch_statement(false, true);
 }
 
-// The first three return the same columns. Version 1.2 lacks `check` and `start_per`.
+// The first three statements return the same columns. Version 1.2 lacks `check` and `start_per`.
 inline constexpr struct RunStatements {
     const char *check =
         "SELECT due, key, warning, overlap FROM @.lease_run_check($1, $2, $3, $4, $5, $6)";
@@ -822,13 +836,15 @@ inline constexpr struct RunStatements {
                         " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3";
 } run_statements;
 
-// Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
+// Makes a statement fail instead of waiting for a lock. Its set_config may make a proxy pin the
+// connection.
 inline std::string without_waiting(const std::string &sql) {
     return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
 }
 
-// Makes a release return no row while the transaction $5 is open. libpq could tell that only as
-// long as the application keeps its connection. After a crash, the ID can lie in the future.
+// Makes a release return no row while transaction $5 is open. Asking libpq instead would need the
+// application's connection, which may be closed by now. The age is checked first because the ID can
+// be in the future after a crash.
 inline std::string unless_open(const std::string &release) {
     return "SELECT (" + release +
            ") WHERE CASE"
@@ -837,7 +853,8 @@ inline std::string unless_open(const std::string &release) {
            "TRUE";
 }
 
-// Makes a renewal or release give up at a lock on a server before version 1.2.
+// Adapts a renewal or release to a server before version 1.2, which has no functions that skip
+// locks.
 inline std::string for_old_server(std::string sql) {
     const std::string suffix = "_nowait";
     if (const std::size_t at = sql.find(suffix); at != std::string::npos)
@@ -848,7 +865,7 @@ inline std::string for_old_server(std::string sql) {
 } // namespace pg_lease::detail
 
 // src/response.hpp
-// Sends statements with libpq, and reads their answers within a time limit.
+// Sends statements with libpq, and reads their responses within a deadline.
 
 #include <libpq-fe.h>
 #include <sstream>
@@ -863,30 +880,32 @@ inline std::string one_line(const char *message) {
     return line;
 }
 
+// The outcome of a statement. The library passes failures around as values, and throws only when
+// one reaches the application.
 struct Response {
     enum class Kind {
         ok,
         error,
-        missing, // the connection is lost, or the wait was interrupted
-        unsent,  // no connection could be made
-        no_slot, // other calls have occupied all connections
+        missing, // The connection broke, or the wait timed out or was interrupted.
+        unsent,  // Connecting failed.
+        no_slot, // Other calls were using all connections.
     };
     Kind kind = Kind::ok;
-    std::string value; // empty: NULL or no row
+    std::string value; // This is the first cell, or empty for NULL or no row.
     std::string message;
     std::string sqlstate;
-    std::vector<std::string> cells = {}; // all values, row by row
+    std::vector<std::string> cells = {}; // These are all values, row by row.
     Instant sent = 0s;
-    std::shared_ptr<const Server> server = nullptr; // as the session has found it
+    std::shared_ptr<const Server> server = nullptr; // This describes the server that responded.
 
     bool is_ok() const { return kind == Kind::ok; }
     bool is_missing() const { return kind == Kind::missing; }
     bool is_true() const { return is_ok() && value == "t"; }
-    // Returns whether the same request would fail again, for example without a privilege. Only the
-    // first connection can be refused with 28 or 3D.
+    // Returns whether a retry would fail in the same way, for example for lack of a privilege.
+    // Classes 28 and 3D occur only before the first successful connection.
     bool is_permanent() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
-    // Returns whether the statement has failed, but may have changed something. Most errors can
-    // follow a commit.
+    // Returns whether the statement failed but may have taken effect. Most errors can be raised
+    // after the commit, so only the listed ones rule that out.
     bool is_in_doubt() const {
         return is_missing() || (kind == Kind::error && !has_sqlstate({"22", "42", "0A", "25006",
                                                                       "40001", "40P01", "55P03"}));
@@ -966,7 +985,8 @@ inline bool flush(PGconn *connection, Instant until) {
     return true;
 }
 
-// Waits for the answer to a statement. If the wait ends first, the connection is still busy.
+// Waits for the response to a statement. After a timeout or interrupt, the connection is still
+// busy.
 inline Response collect(PGconn *connection, Instant until, const Signal *interrupt) {
     for (Response response;;) {
         while (PQisBusy(connection) != 0) {
@@ -976,7 +996,7 @@ inline Response collect(PGconn *connection, Instant until, const Signal *interru
                 return no_response(one_line(PQerrorMessage(connection)));
         }
         PGresult *const result = PQgetResult(connection);
-        if (result == nullptr) // 57P: the server shuts down, or has ended the session
+        if (result == nullptr) // Class 57P means that the server has terminated the session.
             return PQstatus(connection) != CONNECTION_OK || response.has_sqlstate({"57P"})
                        ? no_response(response.message)
                        : response;
@@ -986,7 +1006,7 @@ inline Response collect(PGconn *connection, Instant until, const Signal *interru
     }
 }
 
-// Calls `send`, which is one of libpq's PQsend functions, and waits for the answer.
+// Calls `send`, which wraps one of libpq's PQsend functions, and waits for the response.
 template <class Send>
 Response round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
     const Instant sent = now();
@@ -1008,14 +1028,18 @@ inline Response send_query(PGconn *connection, const std::string &sql, const Val
 } // namespace pg_lease::detail
 
 // src/log.hpp
-// Collects lines about troubles, and writes them to a function of the application or to std::cerr.
-// Invariant: note() never waits for the function. A topic gets one line in five seconds.
+// Collects warnings, and writes them to the application's log function or to std::cerr.
+// Invariant: add() never waits for the log function, and each topic gets at most one line per
+// log_interval.
 
 #include <iostream>
 #include <map>
 
 namespace pg_lease::detail {
 
+// Any thread may call add(). The writer thread of Events calls write(), and so do threads of the
+// application, which can afford to block. mutex_ protects topics_, and writing_ protects function_
+// and is held while it runs.
 class Log {
 public:
     explicit Log(std::function<void(const std::string &)> function)
@@ -1027,7 +1051,7 @@ public:
             known.line = line;
     }
 
-    // Writes the lines that are due at that time. Returns when to go on.
+    // Writes the lines that are due at that time. Returns when the next one is due.
     Instant write(Instant time = now()) {
         const std::lock_guard guard(writing_);
         std::vector<std::string> lines;
@@ -1037,7 +1061,8 @@ public:
         return next;
     }
 
-    // The application's function may refer to a scope that ends with the call.
+    // Flushes and drops the log function of a call, which may refer to the caller's stack. Later
+    // lines go to std::cerr.
     void end_call() {
         if (!is_per_call_)
             return;
@@ -1048,7 +1073,7 @@ public:
 
 private:
     struct Topic {
-        std::string line; // the first that is not written yet
+        std::string line; // This is the first unwritten line. Later ones are only counted.
         long count = 0;
         Instant muted_until = 0s;
     };
@@ -1078,13 +1103,13 @@ private:
         try {
             if (function_)
                 return function_(line);
-        } catch (const std::exception &) { // the line goes to std::cerr
+        } catch (const std::exception &) { // The line goes to std::cerr instead.
         }
         std::cerr << "pg_lease: " + line + "\n";
     }
 
     const bool is_per_call_;
-    std::recursive_mutex writing_; // for the function, which may call the library
+    std::recursive_mutex writing_; // It is recursive because the function may call the library.
     std::function<void(const std::string &)> function_;
     std::mutex mutex_;
     std::map<std::string, Topic> topics_;
@@ -1093,14 +1118,14 @@ private:
 } // namespace pg_lease::detail
 
 // src/claim.hpp
-// Describes a lease that is wanted or held, or several that belong together.
+// Describes what a caller wants to acquire or holds: one lease, or several that belong together.
 
 #include <array>
 #include <random>
 
 namespace pg_lease::detail {
 
-// An owner for each tenure, so that two calls of one process exclude each other.
+// Returns a new owner for each tenure, so that two calls in one process exclude each other.
 inline std::string unique_owner() {
     static const auto host = [] {
         std::array<char, 65> name = {};
@@ -1111,7 +1136,7 @@ inline std::string unique_owner() {
         std::random_device random;
         return (std::uint64_t{random()} << 32U) | random();
     }();
-    // A forked child inherits the count, and can get the process ID of an earlier child.
+    // The time is mixed in because a forked child inherits the count, and can reuse a process ID.
     const std::uint64_t number = count++ + (static_cast<std::uint64_t>(now().count()) << 20U);
     std::string owner;
     owner.reserve(100);
@@ -1120,7 +1145,7 @@ inline std::string unique_owner() {
     return owner;
 }
 
-// Names the leases in messages.
+// Returns how messages refer to the leases, such as: lease "a".
 inline std::string title_of(const std::set<std::string> &names) {
     return (names.size() == 1 ? "lease " : "leases ") + list_of(names);
 }
@@ -1131,7 +1156,7 @@ struct Claim {
           log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
-        reject_zero_byte(name); // which would fail a whole batch
+        reject_zero_byte(name); // A zero byte would otherwise fail a whole batch.
     }
 
     Instant began = now();
@@ -1139,13 +1164,13 @@ struct Claim {
     bool is_single = names.size() == 1;
     std::string title = title_of(names);
     const Statements *statements = is_single ? &for_one_lease : &for_several_leases;
-    std::string name = is_single ? *names.begin() : array_of(names); // for $1
+    std::string name = is_single ? *names.begin() : array_of(names); // This is $1.
     std::string owner = unique_owner();
-    std::string token; // or an array of tokens; empty: not known
+    std::string token; // It is an array for several leases, and empty while it is unknown.
     Timeouts timeouts;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
-    std::shared_ptr<const Server> server; // that has granted the lease
+    std::shared_ptr<const Server> server; // This server granted the lease.
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;
@@ -1155,7 +1180,8 @@ struct Claim {
         return all;
     }
 
-    // Returns what to add to the reason of a loss that a session with this role has found.
+    // Returns a hint to append to the reason for a loss, if the connection that found the loss has
+    // another role than the one that acquired the lease.
     std::string role_hint(const std::string &role) const {
         if (!server || role == server->role)
             return "";
@@ -1165,7 +1191,8 @@ struct Claim {
     std::string role_hint(const Response &response) const {
         return response.server ? role_hint(response.server->role) : "";
     }
-    // The same if only the login is known. That tells the role only if logins keep theirs.
+    // Returns the same hint if only the connection's user is known, which implies the role only if
+    // users do not switch roles.
     std::string user_hint(const char *user) const {
         return user != nullptr && server->user == server->role ? role_hint(user) : "";
     }
@@ -1191,23 +1218,26 @@ inline std::string unrecorded_failure(const Claim &claim, const Response &error)
 } // namespace pg_lease::detail
 
 // src/events.hpp
-// Passes on to the application what happens: losses to listeners, lines to logs, events to
-// on_event. Invariant: while a lease is held, start(), note() and emit() only queue. The herald
-// starts threads.
+// Delivers losses to on_lost listeners, warnings to logs, and events to on_event.
+// Invariant: while a lease is held, start(), warn() and emit() only queue, so they cannot delay the
+// clock or the renewer. Even the threads that deliver are started by another thread, starter_.
 
 namespace pg_lease::detail {
 
-// Applications know it as Leases::Event.
+// Something that happened to a lease. The public name of this type is Leases::Event.
 struct Event {
-    std::string kind; // "grant" and each "renewal", then "release" or "loss"
+    // A lease has one "grant", any number of "renewal" events, and then one "release" or "loss".
+    std::string kind;
     std::string name;
     std::int64_t token = 0;
-    // Of a grant: since the call, with the wait. Of a loss: since the last renewal or the grant.
-    // Otherwise: of the statement.
+    // For a grant, the time since the call, including the wait. For a loss, the time since the last
+    // renewal or the grant. Otherwise, the duration of the statement.
     Duration latency = 0s;
 };
 using OnEvent = std::function<void(const Event &)>;
 
+// Any thread may queue. Listeners run in workers, log functions in writer_, and on_event in
+// deliverer_. mutex_ protects logs_ and queue_, and is not held while the application's code runs.
 class Events : NonCopyable {
 public:
     explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
@@ -1222,6 +1252,7 @@ public:
     const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
 
+    // Keeps the thread of starter_ running while a lease is held.
     void count_tenures(int change) {
         tenures_ += change;
         if (change > 0)
@@ -1233,16 +1264,10 @@ public:
         starter_.schedule(now());
     }
 
-    // Lines of one topic are counted rather than repeated.
+    // Queues a warning. Further warnings on the same topic are counted rather than repeated.
     void warn(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
         queue_line(log, topic, line);
         starter_.schedule(now());
-    }
-    // For threads of the application that hold nothing yet, and so may wait for the log.
-    void warn_now(const std::shared_ptr<Log> &log, const std::string &topic,
-                  const std::string &line) {
-        warn(log, topic, line);
-        log->write();
     }
 
     void emit(const char *kind, const Claim &claim, Instant since) {
@@ -1254,7 +1279,7 @@ public:
                 warn(default_log, "dropped", too_slow);
     }
 
-    // Waits up to five seconds for on_event.
+    // Waits until on_event has received all events, up to the close timeout.
     void drain() {
         std::unique_lock lock(mutex_);
         await(changed_, lock, now() + close_timeout, nullptr, [this] { return queue_.empty(); });
@@ -1277,8 +1302,7 @@ private:
             return false;
         queue_.push_back(std::move(event));
         if (queue_.size() == 1)
-            starter_.schedule(now() +
-                              10ms); // a wake-up for each event would cost more than the event
+            starter_.schedule(now() + 10ms); // Waking for each event would cost too much.
         return true;
     }
 
@@ -1289,7 +1313,7 @@ private:
             writer_.schedule(now());
         if (!queue_.empty())
             deliverer_.schedule(now());
-        if (workers->has_jobs()) // the system may have no thread for them yet
+        if (workers->has_jobs()) // Starting a worker may have failed, so check again soon.
             return now() + 5ms;
         return tenures_ > 0 ? now() + 1s : never;
     }
@@ -1308,7 +1332,7 @@ private:
         return next;
     }
 
-    // An event stays in the queue until its call has returned.
+    // An event stays in the queue until on_event has returned, so that drain() waits for it.
     Instant deliver() {
         std::unique_lock lock(mutex_);
         if (queue_.empty())
@@ -1320,7 +1344,7 @@ private:
             lock.lock();
         }
         changed_.notify_all();
-        return now() + 1s; // keeps the thread for the next events
+        return now() + 1s; // This keeps the thread alive for the next events.
     }
 
     void call(const Event &event) {
@@ -1339,7 +1363,7 @@ private:
     std::atomic<int> tenures_{0};
     std::mutex mutex_;
     std::condition_variable changed_;
-    std::set<std::shared_ptr<Log>> logs_; // that have lines
+    std::set<std::shared_ptr<Log>> logs_; // These logs have unwritten lines.
     std::deque<Event> queue_;
     Timer writer_{[this] { return write_lines(); }};
     Timer deliverer_{[this] { return deliver(); }};
@@ -1349,11 +1373,13 @@ private:
 } // namespace pg_lease::detail
 
 // src/tenure.hpp
-// What the work, the clock and the renewer know about a lease that is held.
-// Invariant: a loss is final. The time counts from when the last successful request was sent.
+// The state and deadline of a lease from its acquisition until its release.
+// Invariant: a loss is final, and the TTL counts from when the last successful request was sent.
 
 namespace pg_lease::detail {
 
+// The application's threads, the clock and the renewer share a Tenure. mutex_ protects the fields
+// below it, and is never held while the application's code runs. The others are constant or atomic.
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
     Tenure(Claim its_claim, Instant granted, Events &events)
@@ -1363,10 +1389,10 @@ public:
     const Claim claim;
     const std::uint64_t acquired_by = this_thread_number();
     std::atomic<Instant> renew_at;
-    std::atomic<bool> is_gone{false}; // on the server, so that nothing is left to renew or release
-    std::atomic<std::uint64_t> fenced_transaction{0}; // the last one of fence() or finish()
+    std::atomic<bool> is_gone{false}; // The server has nothing left to renew or release.
+    std::atomic<std::uint64_t> fenced_transaction{0}; // fence() and finish() set this.
     std::atomic<bool> is_handing_over{false};
-    std::atomic<bool> is_release_called{false}; // or its release has begun
+    std::atomic<bool> is_release_called{false}; // Only the first release has any effect.
 
     bool is_in_this_process() const { return process_ == this_process(); }
     Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
@@ -1413,19 +1439,20 @@ public:
             start_listeners();
     }
 
-    // Tells the work, unless that has ended. Waits for nothing.
+    // Signals the loss to the application if the lease is still held. It never blocks.
     void signal_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (state_ == State::held)
             mark_lost(reason);
     }
-    // For threads of the application, which may wait for the log.
+    // Signals the loss and writes the log, which only the application's threads may wait for.
     void lose(const std::string &reason) {
         signal_loss(reason);
         if (is_in_this_process())
             claim.log->write();
     }
-    // Only the record of a run and the release can find a loss after the end of the work.
+    // Records a loss that the release, or the record of a run, finds after the application has
+    // stopped.
     void record_late_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (loss_.empty() && state_ != State::ended)
@@ -1438,7 +1465,7 @@ public:
     }
 
     void on_renewed(Instant sent) {
-        is_lost(); // a loss is final, also if no call has noticed it yet
+        is_lost(); // A deadline that has passed counts, even if nobody has noticed it yet.
         const std::lock_guard guard(mutex_);
         counted_from_ = sent;
         renewal_error_.clear();
@@ -1458,8 +1485,8 @@ public:
         return true;
     }
 
-    // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
-    // that call tells whether this is a loss.
+    // Handles a renewal that the server has refused. During a hand-over or release that is
+    // expected, and only the response to that call decides whether the lease was lost.
     void on_refused(const std::string &role) {
         if (is_handing_over)
             return;
@@ -1473,7 +1500,8 @@ public:
         renewal_error_ = reason;
     }
 
-    // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
+    // Enters the releasing state, and waits for the on_lost listeners while renewals continue.
+    // Returns false if the lease was lost.
     bool begin_release() {
         is_lost();
         std::vector<std::function<void()>> unused;
@@ -1514,7 +1542,7 @@ private:
     void call_listener() {
         std::unique_lock lock(mutex_);
         if (submitted_ == 0)
-            return; // the work has ended while no thread could be had
+            return; // The release began before a thread could be started.
         std::function<void()> call = std::move(listeners_.back());
         listeners_.pop_back();
         submitted_--;
@@ -1530,14 +1558,14 @@ private:
     std::atomic<Instant> counted_from_;
     Events &events_;
 
-    std::mutex mutex_; // for all below
+    std::mutex mutex_;
     std::condition_variable changed_;
     State state_ = State::held;
     std::string renewal_error_; // It is empty if the last renewal succeeded.
     std::string loss_;          // This message is empty unless the lease was lost.
     std::vector<std::function<void()>> listeners_;
-    std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
-    std::set<std::thread::id> listening_; // the workers that run a listener
+    std::size_t submitted_ = 0;           // This many listeners are waiting for a worker.
+    std::set<std::thread::id> listening_; // These workers are running a listener.
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;
@@ -1545,8 +1573,9 @@ using Tenures = std::vector<std::shared_ptr<Tenure>>;
 } // namespace pg_lease::detail
 
 // src/fence.hpp
-// Sends the statements of a lease over a connection of the application.
-// Invariant: an answer that shows the end of the tenure, or leaves it open, is a loss.
+// Runs a lease's statements on the application's own connection, in the caller's thread.
+// Invariant: the lease is lost if a response shows that the tenure is over, or leaves that in
+// doubt.
 
 #include <sys/socket.h>
 
@@ -1561,7 +1590,7 @@ inline bool is_in_autocommit(const PGconn *connection) {
     return PQtransactionStatus(connection) == PQTRANS_IDLE;
 }
 
-// Throws the error of an answer.
+// Returns a successful response. Otherwise throws Lost if the lease is lost, or else the error.
 inline Response checked(Tenure &tenure, const Response &response, const std::string &role_hint) {
     if (response.sqlstate == "LEASE")
         tenure.lose(response.message + role_hint);
@@ -1607,7 +1636,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
         send_query(connection, qualified(hand_over_statement, claim.server->schema),
                    {claim.name, claim.owner, successor, claim.token},
                    now() + claim.timeouts.attempt_timeout(), nullptr);
-    // Leaves the connection as after a network failure, ready for PQreset.
+    // After a timeout, break the connection as a network failure would, so that PQreset works.
     if (is_busy(connection)) {
         cancel_async(connection);
         shutdown(PQsocket(connection), SHUT_RDWR);
@@ -1630,11 +1659,14 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
 } // namespace pg_lease::detail
 
 // src/clock.hpp
-// Knows the leases that are held, and notes the loss of each at its deadline.
-// Invariant: it calls neither libpq nor the application, and starts no thread.
+// Tracks the held leases, and signals the loss of each at its deadline.
+// Invariant: the check calls neither libpq nor the application, and starts no thread, so nothing
+// can delay it.
 
 namespace pg_lease::detail {
 
+// Any thread may add, remove and list tenures, which mutex_ protects. The timer's thread checks
+// their deadlines.
 class Clock {
 public:
     void add(const std::shared_ptr<Tenure> &tenure) {
@@ -1655,6 +1687,7 @@ public:
     void wake() { timer_.schedule(now()); }
 
 private:
+    // Returns the next deadline. Calling is_lost() is what signals the loss of an overdue lease.
     Instant check_deadlines() {
         Instant next = never;
         for (const auto &tenure : tenures())
@@ -1677,24 +1710,25 @@ private:
 
 namespace pg_lease::detail {
 
-// Admits a limited number of threads, in the order of their arrival.
+// Admits a limited number of threads in the order of their arrival. Any thread may call it, and
+// mutex_ protects the queue and its slots.
 class Queue {
 public:
     explicit Queue(int size = 1) : size_(size) {}
 
-    // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
+    // Sets the limit to the number of admitted threads plus `change`, but at least to `minimum`.
     void resize(int minimum, int change) {
         const std::lock_guard guard(mutex_);
         size_ = std::max(minimum, admitted_ + change);
         admit();
     }
-    // Gives up the places that are free, but not below `least`.
+    // Lowers the limit to the number of admitted threads, but not below `minimum`.
     void shrink(int minimum) {
         const std::lock_guard guard(mutex_);
         size_ = std::max(minimum, std::min(size_, admitted_));
     }
 
-    // A place in the queue, and later the admission
+    // A position in the queue that turns into a slot on admission. The destructor gives up either.
     class Slot : NonCopyable {
     public:
         explicit Slot(Queue &queue) : queue_(queue) {
@@ -1712,6 +1746,7 @@ public:
         }
 
         bool is_admitted() const { return is_admitted_; }
+        // Returns whether this thread took the last free slot.
         bool is_last() const { return is_admitted_ && is_last_; }
         bool wait(Instant until, const Signal *interrupt) {
             std::unique_lock lock(queue_.mutex_);
@@ -1746,8 +1781,8 @@ private:
 } // namespace pg_lease::detail
 
 // src/source.hpp
-// Connects with what the application has passed: settings, or a function.
-// Invariant: a setting of the application wins over a default of the library.
+// Opens connections with the application's connection string or connect function.
+// Invariant: the application's settings override the library's defaults.
 
 #include <map>
 
@@ -1756,21 +1791,23 @@ namespace pg_lease::detail {
 using Connect = std::function<PGconn *()>;
 using Connection = std::shared_ptr<PGconn>;
 
+// Any thread may call connect(). Source needs no lock, because its only mutable field is atomic.
 class Source : public std::enable_shared_from_this<Source> {
 public:
     Source(std::string settings, Connect connect_with_settings)
         : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
 
     struct Result {
-        Connection connection; // or the failure
+        Connection connection; // It is null if connecting failed.
         Response failure;
     };
 
-    // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
-    // server may be silent, too.
+    // Connects in a separate thread, so that the caller can time out. libpq's non-blocking API
+    // would not do, because it can hang in DNS and does not move on to the next host after a
+    // timeout.
     Result connect(std::chrono::seconds timeout, std::chrono::seconds min_timeout, Instant until,
                    const Signal *interrupt) {
-        if (connect_) // it may lack a time limit, and may try several hosts
+        if (connect_) // The function may have no timeout, and may try several hosts.
             until = std::min(until, now() + std::max(3 * timeout, min_timeout));
         timeout = std::max(timeout, min_timeout);
         const auto attempt = std::make_shared<Attempt>();
@@ -1789,6 +1826,7 @@ public:
     }
 
 private:
+    // Passes the result from the connecting thread to the caller, which may have left by then.
     struct Attempt {
         std::mutex mutex;
         std::condition_variable changed;
@@ -1807,7 +1845,7 @@ private:
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!has_connected_ && now() - began < 1s) // a server that refuses answers at once
+            if (!has_connected_ && now() - began < 1s) // A rejection comes quickly.
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {
@@ -1815,9 +1853,9 @@ private:
         }
     }
 
-    // Of two values for a keyword libpq takes the last one, so the connection string wins.
+    // libpq uses the last value of a keyword, so the connection string overrides the defaults.
     PGconn *connect_with_settings(std::chrono::seconds timeout) const {
-        // The message of libpq would quote the string, which can have a password.
+        // libpq's own message would quote the URI, which can contain a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
         if (parsed == nullptr && settings_.find("://") != std::string::npos)
             throw Error("invalid connection URI");
@@ -1842,8 +1880,8 @@ private:
         return PQconnectdbParams(keywords.data(), values.data(), 1);
     }
 
-    // libpq reads the service of a connection string only when it connects. The invalid sslmode
-    // ends that before it uses the network.
+    // Returns the keywords that the application has set. libpq reads a service file only when it
+    // connects, so this starts a connection whose invalid sslmode fails before any network access.
     std::set<std::string> given_keywords() const {
         const char *const keywords[] = {"dbname", "sslmode", nullptr};
         const char *const values[] = {settings_.c_str(), "invalid", nullptr};
@@ -1856,8 +1894,8 @@ private:
         return given;
     }
 
-    // Returns the SQLSTATE if the role, its password or the database is wrong. Connects once more,
-    // because libpq tells an SQLSTATE only in messages of this verbosity.
+    // Returns the SQLSTATE if the role, password or database is wrong. It has to connect again,
+    // because libpq reveals the SQLSTATE only in messages of this verbosity.
     static std::string rejection_sqlstate(PGconn *connection) {
         PQsetErrorVerbosity(connection, PQERRORS_SQLSTATE);
         PQreset(connection);
@@ -1871,19 +1909,19 @@ private:
     }
 
     const std::string settings_;
-    const Connect connect_; // replaces the settings
+    const Connect connect_; // If it is set, settings_ is not used.
     std::atomic<bool> has_connected_{false};
 };
 
 } // namespace pg_lease::detail
 
 // src/session.hpp
-// One connection of the library.
-// Invariant: each call ends in time, also if the network is silent.
+// One of the library's connections.
+// Invariant: every call returns by its deadline, even if the server is unresponsive.
 
 namespace pg_lease::detail {
 
-// What a caller needs a session for
+// What a caller needs a session for.
 enum class Use {
     call,    // A call needs one of the slots that Limits::connections allows.
     holder,  // This call concerns a held lease, so it may fall back on the renewer's session.
@@ -1891,13 +1929,13 @@ enum class Use {
     renewal, // The renewer may take the reserved session.
 };
 
-// A caller's request for a session, with the timeouts that apply to it
+// A caller's request for a session, with the timeouts that apply to it.
 struct Request {
     Request(Use its_use, const Timeouts &timeouts, Instant its_until, const Signal *stop = nullptr)
         : use(its_use), timeout{timeouts.attempt_timeout()}, until(its_until), interrupt(stop),
           host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())) {}
 
-    // For a call that holds nothing yet, and so has no ttl to keep
+    // Allows the full connect timeout, for a caller that holds nothing that could expire.
     void allow_slow_connect() {
         min_timeout = connect_timeout;
         slot_until = std::min(until, now() + min_timeout);
@@ -1912,20 +1950,22 @@ struct Request {
     Instant slot_until = std::min(until, now() + timeout); // The wait for a slot ends then.
 };
 
+// A session has no lock, because Connections hands it to one thread at a time.
 class Session : NonCopyable {
 public:
     ~Session() { close(); }
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;
-    bool is_for_renewals = false; // then no statement may wait for a lock
+    // A holder has the renewer's session, and must not wait for locks.
+    bool is_for_renewals = false;
 
     bool is_open() const { return connection_ != nullptr; }
     int process() const { return PQbackendPID(connection_.get()); }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
 
-    // Returns whether the session can take a statement. If the server has sent something, it has
-    // probably ended the session.
+    // Returns whether the session is ready for a statement. Unsolicited input usually means that
+    // the server has terminated it.
     bool is_idle() const {
         pollfd fd = {PQsocket(connection_.get()), POLLIN, 0};
         return poll(&fd, 1, 0) == 0;
@@ -1938,7 +1978,7 @@ public:
         if (!is_open())
             return result.failure;
         PQsetnonblocking(connection_.get(), 1);
-        // The library reads from the answers what the server's warnings say.
+        // The server's warnings are dropped, because the results carry the same information.
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
         const Duration timeout = std::max<Duration>(request.timeout, request.min_timeout);
@@ -1951,12 +1991,12 @@ public:
                           " lease-hosted.sql",
                           "42704");
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
-        // A pooler that shares its server connections has to invent the ID of the process.
+        // A pooler that shares server connections reports a made-up process ID to its clients.
         may_prepare_ = found.cells.at(3) == std::to_string(process());
         return {};
     }
 
-    // Sends a statement and waits for the answer. Repeats it after a serialization failure.
+    // Sends a statement and waits for the response, retrying after a serialization failure.
     Response query(const std::string &sql, const Values &values, Instant until,
                    const Signal *interrupt = nullptr) {
         for (;;) {
@@ -1966,9 +2006,9 @@ public:
         }
     }
 
-    // Closes the connection if the answer is late, or if a new connection may do better: it can
-    // reach another server, find the functions elsewhere, or have a role that was not dropped. An
-    // interruption leaves it busy.
+    // Sends a statement once. It closes the connection after a timeout, and after errors that a new
+    // connection may avoid by reaching another server, schema or role. After an interrupt, the
+    // session stays busy.
     Response query_once(const std::string &sql, const Values &values, Instant until,
                         const Signal *interrupt) {
         Response response = may_prepare_ && is_worth_preparing(sql)
@@ -1982,11 +2022,12 @@ public:
         return response;
     }
 
-    // Waits on for the answer to an interrupted statement.
+    // Continues to wait for the response to an interrupted statement.
     Response resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
 
-    // Cancels an interrupted statement, and waits for its end. A cancel request can overtake its
-    // statement, so it is repeated. It can also hit a later one, so the connection is closed.
+    // Cancels an interrupted statement, and waits up to the cancel timeout for it to stop. The
+    // cancel request is repeated because it can overtake the statement, and the connection is
+    // closed because a request can also hit a later one.
     void abandon() {
         if (!is_busy())
             return;
@@ -1997,16 +2038,17 @@ public:
         const bool is_server_responsive = !is_busy();
         close();
         if (is_server_responsive)
-            finish_canceling(); // the process may be about to end by a signal
+            finish_canceling(); // The process may be about to exit on a signal.
     }
 
 private:
     static constexpr int cancel_requests = 8;
-    static constexpr int uses_before_preparing = 10; // a short program would gain nothing
+    // Preparing would not pay off in a short program.
+    static constexpr int uses_before_preparing = 10;
 
     struct Frequent {
         int uses = 0;
-        std::string prepared_name; // empty: not prepared
+        std::string prepared_name; // It is empty until the statement is prepared.
     };
 
     Response send(const std::string &sql, const Values &values, Instant until,
@@ -2015,7 +2057,8 @@ private:
                           interrupt);
     }
 
-    // Prepares the statement only after an answer, so that no trouble with that can fail a call.
+    // Sends a statement that is worth preparing. It prepares only after a successful response, so
+    // that a failure to prepare cannot fail the call.
     Response send_frequent(const std::string &sql, const Values &values, Instant until,
                            const Signal *interrupt) {
         Frequent &frequent = frequent_[sql];
@@ -2033,12 +2076,12 @@ private:
         });
         if (response.sqlstate != "26000")
             return response;
-        may_prepare_ = false; // a proxy has discarded the statement
+        may_prepare_ = false; // A proxy has discarded the prepared statement.
         return send(sql, values, until, interrupt);
     }
 
-    // Returns the name of the statement, or an empty string. The name follows from the text, so it
-    // means the same to all clients, in case a proxy lets them share a session.
+    // Returns the name of the prepared statement, or an empty string after a failure. The name is
+    // derived from the SQL, so that clients agree on it if a proxy makes them share a session.
     std::string prepare(const std::string &text, Instant until, const Signal *interrupt) {
         const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
         const Response response = round_trip(connection_.get(), until, interrupt, [&] {
@@ -2059,29 +2102,34 @@ private:
 
     Connection connection_;
     bool may_prepare_ = false;
-    std::map<std::string, Frequent> frequent_; // by the text of the statement
+    std::map<std::string, Frequent> frequent_; // The key is the SQL.
 };
 
 } // namespace pg_lease::detail
 
 // src/connections.hpp
-// Shares the connections of a Leases object.
-// Invariant: while a lease is held, no call or wait takes the connection that renewals need. Only
-// a holder borrows it, if no login succeeds.
+// Hands out the connections of a Leases object, and keeps the idle ones. This library has no
+// application pool to borrow from, so all connections are its own.
+// Invariant: while a lease is held, one connection is reserved for renewals. Only a holder may use
+// it for anything else, and only if connecting fails.
 
 namespace pg_lease::detail {
 
 using Operation = std::function<Response(Session &)>;
 
+// Any thread may call this class, and the timer's thread closes idle connections. mutex_ protects
+// the fields below it, and is never held while connecting or running a statement.
 class Connections {
 public:
     Connections(std::shared_ptr<Source> source, int limit)
         : source_(std::move(source)), calls_(limit) {}
 
-    // Lends a session to `talk`, and connects if necessary. A call first waits for its turn.
+    // Runs the operation on a session. After waiting for a slot, it uses the first of these that is
+    // available: an idle session, a new one, or, for a holder, the renewer's. If connecting has
+    // just failed, a holder tries the renewer's session before a new one.
     Response with_session(const Request &request, const Operation &operation) {
         std::optional<Queue::Slot> slot;
-        if (request.use == Use::renewal) // if a holder keeps its session for longer, it connects
+        if (request.use == Use::renewal) // If a holder is slow to return it, the renewer connects.
             slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
         else if (request.use != Use::wait &&
                  (time_left(request.until, request.interrupt) <= 0s ||
@@ -2109,7 +2157,7 @@ public:
         tenures_ += change;
     }
 
-    // From now on keeps only the connection for renewals, and only while a lease is held.
+    // From now on, keeps no idle connection except the one reserved for renewals.
     void close() {
         const std::lock_guard guard(mutex_);
         idle_timeout_ = 0s;
@@ -2118,7 +2166,8 @@ public:
     }
 
 private:
-    // An idle session, if there is one. The end of the scope gives it back, or the one put there.
+    // Checks out an idle session, if there is one. The destructor checks in whichever session it
+    // holds by then.
     struct Checkout : NonCopyable {
         Checkout(Connections &its_owner, Use its_use)
             : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
@@ -2131,7 +2180,7 @@ private:
         std::unique_ptr<Session> session;
     };
 
-    // Lends the session of the renewer. Returns nothing if that has none.
+    // Runs the operation on the renewer's session. Returns nothing if that is not available.
     std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
         if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
@@ -2144,16 +2193,17 @@ private:
         return operation(*checkout.session);
     }
 
+    // Returns how many idle sessions must be left for the renewer.
     std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
 
-    // Closes the connections that have been idle for long. Returns when to look again.
+    // Closes the connections that have reached the idle timeout. Returns when to check again.
     Instant trim() {
         for (; idle_.size() > reserved(); idle_.pop_front())
             if (const Instant end = idle_.front()->idle_since + idle_timeout_; now() < end)
                 return end;
         if (idle_.empty())
             return never;
-        idle_.front()->idle_since = now(); // it does not age while it is kept for renewals
+        idle_.front()->idle_since = now(); // The reserved connection does not time out.
         return now() + 1s;
     }
 
@@ -2161,13 +2211,13 @@ private:
         std::unique_lock lock(mutex_);
         if (use == Use::renewal)
             renewing_++;
-        if (use == Use::holder) // a session that has ended must not pass for that of the renewer
+        if (use == Use::holder) // A dead session must not count as the reserved one.
             idle_.remove_if([](const auto &session) { return !session->is_idle(); });
         for (; idle_.size() > reserved(); lock.lock()) {
             std::unique_ptr<Session> session = std::move(idle_.back());
             idle_.pop_back();
             lock.unlock();
-            // trim() is late if the process was frozen.
+            // trim() may not have run yet if the process was paused.
             const bool is_old = now() > session->idle_since + idle_timeout;
             if ((use == Use::renewal || !is_old) && session->is_idle())
                 return session;
@@ -2182,7 +2232,8 @@ private:
         if (!session || session->is_busy())
             return;
         if (!session->is_open()) {
-            // The others probably have the same trouble. But a holder may only have met a lock.
+            // After a failure the idle sessions are suspect, too. A holder leaves the reserved one
+            // alone, because its statement may only have timed out behind a lock.
             while (idle_.size() > (use == Use::holder ? reserved() : 0))
                 idle_.pop_front();
             return;
@@ -2195,12 +2246,13 @@ private:
 
     const std::shared_ptr<Source> source_;
     Queue calls_;
-    Queue renewals_{1}; // the renewer, and the holders that need its session
+    Queue renewals_{1}; // The renewer and holders take turns on the reserved session.
     std::atomic<Instant> connect_fails_until_{0s};
     std::mutex mutex_;
-    std::list<std::unique_ptr<Session>> idle_; // the oldest first
+    std::list<std::unique_ptr<Session>> idle_; // The oldest comes first.
     Duration idle_timeout_ = idle_timeout;
     int tenures_ = 0;
+    // This many threads have checked out a session for Use::renewal.
     int renewing_ = 0;
     Timer timer_{[this] {
         const std::lock_guard guard(mutex_);
@@ -2211,22 +2263,27 @@ private:
 } // namespace pg_lease::detail
 
 // src/batches.hpp
-// Sends the tries and releases that arrive during a statement as the next one, with one commit.
-// Invariant: a call gets the answer that it would have got alone, or it then asks alone. The caller
-// with the longest time limit sends the batch, and only a release leaves it before its answer.
+// Combines the attempts and releases that arrive during one statement into the next, so that they
+// share a commit.
+// Invariant: a call either gets the response that it would have got alone, or is sent again alone.
+// The caller with the latest deadline sends the batch, and only a release may stop waiting for a
+// batch that has been sent.
 
 namespace pg_lease::detail {
 
+// Batches has no thread of its own: one caller sends each batch while the others wait. mutex_
+// protects latest_ and every Batch, except that the sender fills in the responses of a sent batch
+// without it.
 class Batches {
 public:
     enum class Kind { attempt, release };
 
-    static constexpr std::size_t max_size = 64; // a transaction's usual share of the lock table
+    static constexpr std::size_t max_size = 64; // This is the default max_locks_per_transaction.
 
     explicit Batches(Connections &connections) : connections_(connections) {}
 
-    // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
-    // Repeat a call that is in doubt without this class: the batch may fail again.
+    // Returns the response that `alone` would. An attempt waits for request.timeout, and a release
+    // until request.until. Do not submit a call that is in doubt, because its batch may fail again.
     Response submit(Kind kind, const Claim &claim, const Request &request, const Operation &alone) {
         if (claim.is_single && now() >= unbatched_until_.load()) {
             const Uninterrupted no_cancel;
@@ -2236,8 +2293,9 @@ public:
         return connections_.with_session(request, alone);
     }
 
-    // Sends releases of single leases as a batch of their own, and returns their answers in order.
-    // A lease that a transaction uses gets 55P03. Returns none if each release has to ask alone.
+    // Sends releases of single leases as a separate batch, and returns their responses in order,
+    // with 55P03 for a lease that a transaction is using. Returns an empty vector if the releases
+    // have to be sent one by one.
     std::vector<Response> release_each(const std::vector<const Claim *> &claims,
                                        const Request &request) {
         if (claims.size() < 2 || now() < unbatched_until_.load())
@@ -2265,11 +2323,12 @@ private:
         Kind kind;
         std::string name;
         std::string owner;
-        std::optional<std::string> duration; // ttl or keep
-        Instant until; // never for a try, which has the time limit and interruption of its sender
-        std::optional<Response> response = std::nullopt; // nothing: ask alone
+        std::optional<std::string> duration; // This is the TTL of an attempt, or `keep`.
+        // It is `never` for an attempt, which shares the sender's timeout and interrupt.
+        Instant until;
+        std::optional<Response> response = std::nullopt; // Without one, the call is sent alone.
 
-        // Without the margin, each release would take the batch from the one before.
+        // The 100 ms keep each new release from taking over as the sender.
         bool outlasts(const Call &other) const { return until - 100ms > other.until; }
     };
 
@@ -2285,13 +2344,13 @@ private:
         std::list<Call> calls;
         const Call *sender = nullptr;
         std::shared_ptr<Batch> previous;
-        int callers = 0; // that have not left
-        std::condition_variable is_done;
+        int callers = 0; // This many callers have not returned yet.
+        std::condition_variable finished;
         std::condition_variable all_left;
 
         bool is_full() const { return calls.size() == max_size; }
 
-        // The sender can change only while the batch gathers.
+        // A call that would have to become the sender can join only while the batch is gathering.
         bool accepts(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
                 return false;
@@ -2310,7 +2369,7 @@ private:
         if (batch->previous && batch->sender == &*call)
             gather(*batch, lock);
         else if (batch->previous && batch->is_full())
-            batch->previous->all_left.notify_all(); // wakes the sender
+            batch->previous->all_left.notify_all(); // This wakes the sender in gather().
         if (batch->sender != &*call)
             return follow(*batch, call, request, lock);
 
@@ -2320,8 +2379,8 @@ private:
         const Finally wake_callers([&] {
             lock.lock();
             batch->state = State::done;
-            lock.unlock(); // or each caller would wake twice
-            batch->is_done.notify_all();
+            lock.unlock(); // Notifying under the lock would wake each caller twice.
+            batch->finished.notify_all();
             lock.lock();
         });
         send(*batch, *call, request, alone);
@@ -2337,11 +2396,11 @@ private:
         return latest;
     }
 
-    // Waits for the callers of the batch before, because many of them are about to ask again,
-    // unless this batch is full. The last one may have lost its processor to the thread that it
-    // has woken.
+    // Unless this batch is full, waits for the callers of the previous one, because many of them
+    // are about to call again. It then yields, because waking this thread may have preempted the
+    // last of them.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
-        const std::shared_ptr<Batch> previous = batch.previous; // a later sender resets that member
+        const std::shared_ptr<Batch> previous = batch.previous; // A later sender resets the field.
         await(previous->all_left, lock, now() + gather_timeout, nullptr,
               [&] { return previous->callers == 0 || batch.is_full(); });
         if (batch.is_full())
@@ -2361,21 +2420,22 @@ private:
         batch.all_left.notify_all();
     }
 
+    // Waits for the sender. A caller whose batch is not sent in time withdraws its call.
     static std::optional<Response> follow(Batch &batch, std::list<Call>::iterator call,
                                           const Request &request,
                                           std::unique_lock<std::mutex> &lock) {
         const auto is_done = [&] { return batch.state == State::done; };
-        await(batch.is_done, lock, request.slot_until, request.interrupt, is_done);
+        await(batch.finished, lock, request.slot_until, request.interrupt, is_done);
         if (batch.state < State::sent) {
             batch.calls.erase(call);
             return std::nullopt;
         }
-        if (!await(batch.is_done, lock, call->until, nullptr, is_done))
+        if (!await(batch.finished, lock, call->until, nullptr, is_done))
             return no_response("the server did not answer in time");
         return std::move(call->response);
     }
 
-    // If the sender gets no session, each other call asks for one itself.
+    // Sends the batch. If the sender gets no session, each of the other callers tries for itself.
     void send(Batch &batch, Call &own, const Request &request, const Operation &alone) {
         Response failure = connections_.with_session(request, [&](Session &session) {
             std::unique_lock lock(mutex_);
@@ -2391,7 +2451,7 @@ private:
             own.response = std::move(failure);
     }
 
-    // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
+    // Fills in the responses of the calls. Returns false if the server rejects the whole batch.
     bool send_batch(Session &session, Batch &batch, const Request &request) {
         if (!session.server->has_batches) {
             unbatched_until_ = now() + old_server_window;
@@ -2406,13 +2466,14 @@ private:
         const Instant sent = now();
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
-            call->response = no_response("the answer was lost"); // stays after an exception
+            call->response = no_response("the answer was lost"); // This stays if query() throws.
         Response response = session.query(batch_statement(has_releases, has_attempts), values,
                                           until, request.interrupt);
-        // a cancel request would cost the releases their answers
+        // After an interrupt, keep waiting, because cancelling would also hit the other calls.
         if (has_attempts && session.is_busy())
             response = session.resume(std::min(until, now() + cancel_timeout));
-        // Behind a pooler, a session can have an older library. A role can lose its rights.
+        // Behind a pooler, a backend may still run an older extension. A role can also lose its
+        // privileges.
         if (response.has_sqlstate({"42883", "42501"}))
             unbatched_until_ = now() + old_server_window;
         const std::vector<std::string> results = elements(response.value);
@@ -2453,8 +2514,8 @@ private:
 
     Connections &connections_;
     std::atomic<Instant> unbatched_until_{0s};
-    std::mutex mutex_;                                  // also for each batch
-    std::map<Duration, std::shared_ptr<Batch>> latest_; // by the patience of its tries
+    std::mutex mutex_;
+    std::map<Duration, std::shared_ptr<Batch>> latest_; // The key is the attempt timeout.
 };
 
 } // namespace pg_lease::detail
@@ -2716,11 +2777,12 @@ private:
 } // namespace pg_lease::detail
 
 // src/nesting.hpp
-// Warns of a thread that holds a lease and waits for a lease, which can last for ever.
+// Warns when a thread that holds a lease waits for another one, which can deadlock.
 // Invariant: a call that does not wait costs nothing here.
 
 namespace pg_lease::detail {
 
+// Waiting threads call watch(), and the timer's thread warns. mutex_ protects waits_.
 class Nesting {
 public:
     Nesting(Clock &clock, Releases &releases, Events &events)
@@ -2733,7 +2795,7 @@ public:
         std::uint64_t thread = this_thread_number();
     };
 
-    // Call it when this thread begins to wait, and keep the result until the wait ends.
+    // Watches a wait of this thread for as long as the caller keeps the result.
     std::shared_ptr<Wait> watch(const Claim &claim) {
         Tenures held;
         for (const auto &tenure : clock_.tenures())
@@ -2799,7 +2861,7 @@ private:
     Releases &releases_;
     Events &events_;
     std::mutex mutex_;
-    std::multimap<Instant, std::weak_ptr<Wait>> waits_; // by the time of the warning
+    std::multimap<Instant, std::weak_ptr<Wait>> waits_; // The key is the time to warn.
     Timer timer_{[this] { return warn_of_long_waits(); }};
 };
 
@@ -2807,11 +2869,13 @@ private:
 
 // src/renewer.hpp
 // Renews all leases of a Leases object in batches, over one connection.
-// Invariant: renewals go on after a loss by the clock. So a work that is slow to stop keeps other
-// owners out.
+// Invariant: renewals continue after a missed deadline, so that no other owner starts while the
+// application is still stopping.
 
 namespace pg_lease::detail {
 
+// The application's threads call add() and wake(), and everything else runs in the timer's thread.
+// They share only atomics, so there is no lock.
 class Renewer : NonCopyable {
 public:
     Renewer(Connections &connections, Clock &clock, Events &events)
@@ -2819,7 +2883,8 @@ public:
     ~Renewer() { interrupt_.set(); }
 
     void add(const Tenure &tenure) {
-        // A request that is on its way may have the patience of a longer ttl.
+        // A renewal in flight may have the timeout of a longer TTL, which is too long for this
+        // lease.
         if (tenure.claim.timeouts.ttl < shortest_ttl_.load())
             interrupt_.set_deadline(
                 now() + std::max(tenure.claim.timeouts.renewal_timeout(), slow_timeout_.load()));
@@ -2828,7 +2893,7 @@ public:
     void wake() { timer_.schedule(now()); }
 
 private:
-    // Renews what is due. Returns when to go on.
+    // Renews the leases that are due. Returns when the timer should call again.
     Instant renew() {
         shortest_ttl_ = never;
         interrupt_.clear_deadline();
@@ -2863,8 +2928,9 @@ private:
         return next;
     }
 
-    // A silent connection is given up in time for the shortest lease. But the server may only be
-    // slow, and that must not cost the longer leases.
+    // Chooses a timeout that leaves the shortest lease time to retry on another connection. The
+    // timeout doubles after each retry, so that a server that is only slow does not cost the longer
+    // leases.
     Request request_for(const Tenures &all, const Timeouts &shortest) const {
         Instant last = 0s;
         for (const auto &tenure : all)
@@ -2876,7 +2942,7 @@ private:
         return request;
     }
 
-    // Returns when to try again.
+    // Reports a failed renewal, and returns when to retry.
     Instant on_failure(const Response &failure, const Timeouts &timeouts) {
         const Tenures all = clock_.tenures();
         for (const auto &tenure : all)
@@ -2890,7 +2956,8 @@ private:
                std::min(backoff_.next_delay(), std::max<Duration>(timeouts.ttl / 10, 200ms));
     }
 
-    // The earliest deadline comes first, and leases whose rows were locked come last.
+    // Groups the leases that are due or almost due. The earliest deadline comes first, and leases
+    // whose rows were locked come last.
     static std::vector<Tenures> batches(const Tenures &all) {
         std::multimap<std::pair<bool, Instant>, std::shared_ptr<Tenure>> due;
         const Instant time = now();
@@ -2912,7 +2979,7 @@ private:
     }
 
     Response send(Session &session, const Tenures &batch, Duration timeout) {
-        if (!session.server->has_nowait || now() < is_old_until_)
+        if (!session.server->has_nowait || now() < unbatched_until_)
             return send_singly(session, batch, timeout);
         std::vector<std::string> names;
         std::vector<std::string> owners;
@@ -2930,9 +2997,9 @@ private:
             session.query(renew_each_statement,
                           {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
                           sent + timeout, &interrupt_);
-        // Behind a pooler, a session can still have the server's library from before an update.
+        // Behind a pooler, a backend may still run the extension from before an update.
         if (response.sqlstate == "42883")
-            is_old_until_ = now() + old_server_window;
+            unbatched_until_ = now() + old_server_window;
         if (!response.is_ok())
             return response;
         std::size_t next = 0;
@@ -2959,7 +3026,8 @@ private:
         return {};
     }
 
-    // Of several leases, the others are kept until the work ends.
+    // Applies the results for one tenure, where NULL means that a row was skipped. If one of
+    // several leases is refused, the others are renewed until the application stops.
     static void apply(Tenure &tenure, const std::set<std::string> &results, Instant sent,
                       const Session &session) {
         if (results.count("f") > 0)
@@ -2978,9 +3046,9 @@ private:
     Clock &clock_;
     Events &events_;
     Backoff backoff_{200ms, 30s};
-    Instant is_old_until_ = 0s;
-    std::atomic<Duration> shortest_ttl_{never}; // in the last round
-    std::atomic<Duration> slow_timeout_{0s}; // twice what the last renewal took, or waited in vain
+    Instant unbatched_until_ = 0s;
+    std::atomic<Duration> shortest_ttl_{never}; // This is the shortest TTL in the latest round.
+    std::atomic<Duration> slow_timeout_{0s};    // This is twice the duration of the last renewal.
     Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };
@@ -2988,29 +3056,32 @@ private:
 } // namespace pg_lease::detail
 
 // src/waits.hpp
-// Orders the waiters of a process, and limits the connections on which they wait.
-// Invariant: of the waiters for one name, only the first one talks to the server. By default, four
-// names get a connection, and further ones one at a time while the server has room.
+// Queues the waiters of a process, and limits how many of them wait on a connection.
+// Invariant: only the first waiter for each name talks to the server. By default, four waiters get
+// a connection, and more are admitted one at a time while the server has spare connections.
 
 namespace pg_lease::detail {
 
+// The waiting threads call this class. mutex_ protects queues_, and the other fields synchronize
+// themselves.
 class Waits {
 public:
     explicit Waits(std::optional<int> limit)
         : is_adaptive_(!limit), permits_(limit.value_or(min_permits)) {}
 
-    // A name's claim to a connection, and so to a place in the server's queue
+    // A waiter's permission to use a connection, and thus to join the server's queue.
     class Permit : NonCopyable {
     public:
         explicit Permit(Waits &waits) : waits_(waits), slot_(waits.permits_) {}
         ~Permit() {
-            if (waits_.is_adaptive_) // or many names could connect at once later
+            // Unused permits would let many waiters connect at the same time later.
+            if (waits_.is_adaptive_)
                 waits_.permits_.shrink(min_permits);
         }
 
         bool wait(Instant until, const Signal *interrupt) { return slot_.wait(until, interrupt); }
 
-        // The name that has got the last connection asks whether the next one can have one, too.
+        // If this waiter got the last permit, checks whether the server can take another waiter.
         Response admit_next(Session &session, Instant until, const Signal *interrupt) {
             if (!waits_.is_adaptive_ || !slot_.is_last() || has_checked_)
                 return {};
@@ -3025,8 +3096,8 @@ public:
         bool has_checked_ = false;
     };
 
-    // Admits one more name if the server has room.
-    // Returns a failure only if the session cannot go on.
+    // Admits one more waiter if the server has spare connections. Returns an error only if the
+    // session has become unusable.
     Response check_limit(Session &session, Instant until, const Signal *interrupt) {
         Response response = session.query(spare_connections_statement,
                                           {std::to_string(session.process())}, until, interrupt);
@@ -3038,17 +3109,17 @@ public:
         return {};
     }
 
-    // Returns true to one of the polled names when the last answer "no room" is old.
+    // Returns true to one polling waiter per limit check interval while the server is full.
     bool should_check_limit() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
                full_until_.compare_exchange_strong(due, now() + limit_check_interval);
     }
 
-    // Call it for a name that got no connection. Returns true once, if the default is the reason.
+    // Returns true to the first waiter that has to poll because the server is full.
     bool should_warn() { return is_full_ && !has_warned_.exchange(true); }
 
-    // Returns the queue for these names, which lasts as long as it has a waiter.
+    // Returns the queue for these names, which exists as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
         const std::lock_guard guard(mutex_);
         const auto entry = queues_.try_emplace(names).first;
@@ -3080,11 +3151,13 @@ private:
 } // namespace pg_lease::detail
 
 // src/components.hpp
-// Joins the parts of a Leases object.
-// Invariant: a forked child neither uses nor ends the parts of its parent.
+// Creates the components of a Leases object, and shuts them down.
+// Invariant: a forked child neither uses nor destroys the components of its parent.
 
 namespace pg_lease::detail {
 
+// The components of one process. Any thread may call this class, which needs no lock because each
+// component has its own. A component may use only those declared before it, which outlive it.
 class Components {
 public:
     Components(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
@@ -3096,13 +3169,14 @@ public:
     Connections connections;
     Batches batches{connections};
     Waits waits;
-    Queue records; // admits the statements of runs that may wait for a lock
+    Queue records; // This limits how many statements of runs may wait for a lock.
     Signal closing;
     Clock clock;
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
     Nesting nesting{clock, releases, events};
 
+    // Starts to watch and renew a lease that has just been acquired.
     void begin(const std::shared_ptr<Tenure> &tenure) {
         const Uninterrupted no_cancel;
         connections.count_tenures(1);
@@ -3114,7 +3188,9 @@ public:
             tenure->lose(closed);
     }
 
-    // Ends the renewals, then the tenure. `failure` is that of a run, if it is not on record yet.
+    // Stops the renewals and releases the lease. `failure` is the detail of a failed run that is
+    // not recorded yet. In that case the renewals continue, and the record and the release follow
+    // in the background.
     void end(const std::shared_ptr<Tenure> &tenure, bool applies_keep,
              const std::optional<std::string> &failure) {
         const Uninterrupted no_cancel;
@@ -3146,6 +3222,8 @@ public:
             close_idle();
     }
 
+    // Signals the loss of all leases, but leaves their release to their holders. It blocks for up
+    // to one close timeout for deferred releases, and another for on_event.
     void close() {
         closing.set();
         const Tenures held = clock.tenures();
@@ -3166,7 +3244,7 @@ private:
         events.count_tenures(-1);
     }
 
-    // Lets connections and threads end that are no longer needed.
+    // Closes idle connections, and lets the threads exit that have nothing left to do.
     void close_idle() {
         connections.close();
         clock.wake();
@@ -3176,7 +3254,8 @@ private:
     static constexpr const char *closed = "its Leases object was closed";
 };
 
-// What the copies of a Leases object and their leases share. It ends with the last of them.
+// The state that the copies of a Leases object and their leases share, from any thread. The last of
+// them destroys it, which waits for deferred releases and events as close() does.
 class Shared : NonCopyable {
 public:
     Shared(std::string settings, Connect connect, const Limits &limits, OnEvent on_event)
@@ -3189,12 +3268,13 @@ public:
     ~Shared() {
         Components *const last = components_;
         if (last->process != this_process())
-            return; // its threads do not exist in this child
+            return; // Their threads do not exist in this child.
         const Uninterrupted no_cancel;
         last->releases.drain();
         delete last;
     }
 
+    // Returns the components of this process, which a forked child creates on first use.
     Components &components() {
         Components *known = components_;
         if (known->process == this_process())
@@ -3216,12 +3296,13 @@ private:
 } // namespace pg_lease::detail
 
 // src/runs.hpp
-// Records a work that is done once for a key or period.
-// Invariant: each statement can be repeated after a lost answer. While the table of runs is locked,
-// a connection stays free for other calls, and the renewer's session waits for no lock.
+// Starts a job that runs once per key or period, and records its outcome.
+// Invariant: every statement can be retried after a lost response. While the table of runs is
+// locked, one connection stays free for other calls, and the renewer's session waits for no lock.
 
 namespace pg_lease::detail {
 
+// One call of run() with once or once_per. Only the caller's thread uses it.
 class Run {
 public:
     // Returns whether the options ask for a run. Throws if they contradict each other.
@@ -3246,7 +3327,7 @@ public:
 
     std::optional<std::string> key;
 
-    // Fixes the key. The answer is true if the key is due.
+    // Determines the key. The response is true if the job is due for that key.
     Response check(const Claim &claim, const Request &request) {
         Response response = components_.connections.with_session(request, [&](Session &session) {
             const auto send = [&](const char *sql, const Values &values) {
@@ -3265,13 +3346,16 @@ public:
         if (!response.is_ok())
             return response;
         key = response.cells.at(1);
-        if (const std::string &warning = response.cells.at(2); !warning.empty())
-            components_.events.warn_now(claim.log, warning, warning);
+        if (const std::string &warning = response.cells.at(2); !warning.empty()) {
+            components_.events.warn(claim.log, warning, warning);
+            claim.log->write(); // This thread holds nothing yet, so it may wait for the log.
+        }
         overlap_ = response.cells.at(3);
         return response;
     }
 
-    // Returns the number of the attempt, or 0 if the key is no longer due. Tries for one ttl.
+    // Starts the run, retrying for one TTL. Returns the number of the attempt, or 0 if the job is
+    // no longer due.
     int start(Tenure &tenure) {
         const Claim &claim = tenure.claim;
         const auto operation = [&](Session &session) {
@@ -3294,9 +3378,9 @@ public:
         return std::stoi(response.value);
     }
 
-    // Records the success as long as the lease lasts, at most for an hour, or throws. Returns false
-    // after a loss. A work that was told to stop may have left out a part, so its end is no
-    // success.
+    // Records the success, retrying while the lease lasts, up to the record timeout, and throws if
+    // that fails. Returns false after a loss, because a job that was told to stop may be
+    // incomplete.
     bool record_success(Tenure &tenure) {
         const Uninterrupted no_cancel;
         if (tenure.is_lost() || !tenure.begin_release())
@@ -3304,8 +3388,9 @@ public:
         const auto operation = [&](Session &session) {
             Response response = query(session, tenure, run_statements.finish,
                                       {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
-            // A statement whose answer was lost may have recorded it. But these errors have other
-            // causes, too. After LEASE, the table may be locked.
+            // These errors can mean that an attempt in doubt has recorded the success, so check the
+            // state. After LEASE the table may be locked, which the renewer's session must not wait
+            // for.
             if (response.sqlstate == "55000" ||
                 (response.sqlstate == "LEASE" && !session.is_for_renewals))
                 if (Response state = query_state(session, tenure);
@@ -3327,9 +3412,9 @@ public:
         return false;
     }
 
-    // Records the failure, or returns its detail if a lock prevents that for now. 55000 means that
-    // the run is finished already. After the work's own finish(), a transaction that is still open
-    // decides.
+    // Records the failure. If a lock prevents that, returns the detail for the release to record in
+    // the background. If the job has called finish(), its own transaction decides the outcome, so
+    // neither its lock nor 55000 (already finished) is an error.
     std::optional<std::string> record_failure(Tenure &tenure, std::string detail,
                                               bool is_finished_by_job) {
         if (tenure.is_lost())
@@ -3341,7 +3426,7 @@ public:
                          {tenure.claim.name, tenure.claim.token, "f", detail});
         };
         Response response = retry(tenure, operation, now);
-        if (response.has_sqlstate({"22"})) { // the text is not valid in the encoding
+        if (response.has_sqlstate({"22"})) { // The detail is invalid in the server's encoding.
             std::replace_if(
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
             response = retry(tenure, operation, now);
@@ -3356,8 +3441,8 @@ public:
         return std::nullopt;
     }
 
-    // The work may have rolled its finish() back, or handed the lease over. Call this after the
-    // release, which shows that the work's transaction has ended.
+    // Warns if the job has rolled back its finish(), or handed the lease over. Call it after the
+    // release, by which time the job's transaction has normally ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Response state = components_.connections.with_session(
             Request(Use::call, tenure.claim.timeouts, after(query_timeout)),
@@ -3388,8 +3473,8 @@ private:
                              now() + tenure.claim.timeouts.attempt_timeout());
     }
 
-    // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
-    // table collects no waiting sessions.
+    // Only the first attempt may wait for a lock. That way a normal run needs no set_config, and
+    // sessions do not pile up behind a locked table.
     Response attempt(const Tenure &tenure, const Operation &operation, bool is_first) {
         std::optional<Queue::Slot> slot;
         may_wait_ =
@@ -3400,8 +3485,8 @@ private:
                                                     operation);
     }
 
-    // Repeats a statement at least once, and through an outage or a lock until that time or
-    // close(). Other errors of the server are accepted after one ttl.
+    // Retries a failed statement at least once. Through an outage or a lock it continues until
+    // `until` or close(), and after other errors for at most one TTL.
     Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
@@ -3429,19 +3514,21 @@ private:
     std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
-    std::string overlap_;   // tells of a success in a period that overlaps this one
-    bool may_wait_ = false; // for a lock, in this try
+    std::string overlap_;   // This warns of a success in a period that overlaps this one.
+    bool may_wait_ = false; // The current attempt may wait for a lock.
     Duration max_timeout_ = never;
 };
 
 } // namespace pg_lease::detail
 
 // src/acquisition.hpp
-// Takes a lease: tries, waits, and asks again after a lost answer.
-// Invariant: a grant that the caller does not get is released, also if its thread is cancelled.
+// Acquires a lease: attempts, waits, and retries while an attempt is in doubt.
+// Invariant: a lease that is granted but does not reach the caller is released, even if the
+// caller's thread is cancelled.
 
 namespace pg_lease::detail {
 
+// The acquiring state of one lease. Only the caller's thread uses it.
 class Acquisition {
 public:
     Acquisition(Shared &shared, const Names &names, const Options &options, Duration wait)
@@ -3457,14 +3544,14 @@ public:
             if (!tenure)
                 clean_up();
         });
-        if ((run != nullptr && !is_due(*run)) || (may_wait_ && !becomes_first()))
+        if ((run != nullptr && !is_due(*run)) || (may_wait_ && !wait_until_first()))
             return nullptr;
         if (claim_.keep)
             check_keep();
-        if (!is_granted())
+        if (!attempt_until_granted())
             return nullptr;
         tenure = std::make_shared<Tenure>(std::move(claim_), sent_, components_.events);
-        return {tenure}; // a copy, because unless_granted still reads it
+        return {tenure}; // This must be a copy, because unless_granted still reads it.
     }
 
 private:
@@ -3472,15 +3559,15 @@ private:
         return retry([&] { return run.check(claim_, new_request()); }).is_true();
     }
 
-    bool becomes_first() {
+    bool wait_until_first() {
         queue_ = components_.waits.queue_for(claim_.names);
         if (!position_.emplace(*queue_).is_admitted())
-            begin_to_wait();
+            watch_for_deadlock();
         return position_->wait(until_, &stop_);
     }
 
-    // The server would refuse a wrong `keep` only at the release. This renews nothing, because the
-    // owner holds nothing yet.
+    // Validates `keep` now, because the server would otherwise reject it only at the release. The
+    // renewal has no effect, because the owner holds nothing yet.
     void check_keep() {
         const auto check = [this](Session &session) {
             return session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
@@ -3489,27 +3576,27 @@ private:
         retry([&] { return components_.connections.with_session(new_request(), check); });
     }
 
-    bool is_granted() {
+    bool attempt_until_granted() {
         for (;;) {
             retry([this] { return confirmed(attempt()); });
             if (stop_.is_set())
                 return false;
             if (may_be_held_ || now() >= until_)
                 return may_be_held_;
-            begin_to_wait();
+            watch_for_deadlock();
             if (!permit_)
                 permit_.emplace(components_.waits);
         }
     }
 
-    // Repeats a step through an outage until the end of the wait. A call whose answer was lost gets
-    // some more time: the same owner asks again, and gets the same token.
+    // Retries a step through an outage until the wait ends. After a lost response it continues for
+    // the in-doubt timeout, because the same owner gets the same token if it was granted the lease.
     Response retry(const std::function<Response()> &step) {
         Instant last = until_;
         while (!stop_.is_set()) {
             const Instant began = now();
             Response response = step();
-            // The end of a long wait is a new outage.
+            // If the connection broke after a long wait, that is a new outage.
             if (response.is_ok() || (response.is_missing() && now() > began + 1s))
                 backoff_.reset();
             if (response.is_ok() || stop_.is_set())
@@ -3537,23 +3624,25 @@ private:
         return request;
     }
 
-    // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
-    // free for that. All such names have the same ticks, so that they share a statement.
+    // The first attempt is a lease_try. Later ones wait in the server's queue, or poll while no
+    // connection is available for that. All polling waiters use the same ticks, so that they share
+    // a batch.
     Response attempt() {
         const Instant tick = (now() / poll_interval + 1) * poll_interval;
-        const bool queues =
+        const bool may_block =
             permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
-        if (permit_ && !queues && now() < until_)
+        if (permit_ && !may_block && now() < until_)
             on_poll();
-        const Request request = new_request(queues ? Use::wait : Use::call);
+        const Request request = new_request(may_block ? Use::wait : Use::call);
         const auto alone = [&](Session &session) {
-            // A grant after the release would keep the lease from all others until its expiry.
+            // Cancel an interrupted statement, because a grant after the cleanup would block others
+            // until the lease expires.
             const Finally if_interrupted([&] { session.abandon(); });
-            return queues && now() < until_ ? wait_on(session) : try_on(session);
+            return may_block && now() < until_ ? wait_on(session) : try_on(session);
         };
         const bool was_in_doubt = std::exchange(may_be_held_, true);
         Response response =
-            queues || was_in_doubt
+            may_block || was_in_doubt
                 ? components_.connections.with_session(request, alone)
                 : components_.batches.submit(Batches::Kind::attempt, claim_, request, alone);
         if (response.is_ok()) {
@@ -3565,8 +3654,8 @@ private:
         return response;
     }
 
-    // Tells the log of the polls, and looks whether the server has room again. It ignores a
-    // failure, which the next try meets, too.
+    // Warns about polling, and checks whether the server has spare connections again. An error is
+    // ignored, because the next attempt will meet it, too.
     void on_poll() {
         if (components_.waits.should_warn())
             components_.events.warn(
@@ -3586,7 +3675,7 @@ private:
         Response response = session.query(claim_.statements->attempt, values, deadline, &stop_);
         if (!may_wait_ || response.sqlstate != "42501")
             return response;
-        values.emplace_back(interval(0s)); // a role may have the right to wait, but not to try
+        values.emplace_back(interval(0s)); // The role may be allowed to wait, but not to try.
         return session.query(claim_.statements->wait, values, deadline, &stop_);
     }
 
@@ -3599,12 +3688,12 @@ private:
             values.back() = interval(std::max<Duration>(until_ - now(), 0s));
         const Response response = session.query_once(
             claim_.statements->wait, values, until_ == never ? never : until_ + wait_slack, &stop_);
-        // A time limit of the server for statements or locks is no outage, nor is an old snapshot.
+        // The server's statement or lock timeout is not an outage, and neither is an old snapshot.
         return response.has_sqlstate({"57014", "55P03", "40001"}) ? try_on(session) : response;
     }
 
-    // The grant came at some time between the request and its answer. After a long wait only a
-    // renewal tells how much time is left.
+    // Renews a lease whose grant took long. It was granted at some point between the request and
+    // the response, so only a renewal shows how much of the TTL is left.
     Response confirmed(Response response) {
         const Timeouts &timeouts = claim_.timeouts;
         if (response.is_ok() && may_be_held_ &&
@@ -3615,15 +3704,15 @@ private:
                                      request.until, &stop_);
             });
             if (response.value == "f")
-                release(); // of several leases, some may be left
+                release(); // Of several leases, some may still be held.
         }
         sent_ = response.sent;
         return response;
     }
 
-    void begin_to_wait() {
+    void watch_for_deadlock() {
         if (!std::exchange(has_waited_, true))
-            watched_ = components_.nesting.watch(claim_);
+            deadlock_watch_ = components_.nesting.watch(claim_);
     }
 
     void clean_up() {
@@ -3632,14 +3721,15 @@ private:
             release();
     }
 
-    // Changes the owner, because the release can go on in the background.
+    // Releases whatever this owner may hold, and switches to a new owner, because the release can
+    // continue in the background.
     void release() {
-        claim_.token.clear(); // it may be that of an earlier tenure
+        claim_.token.clear(); // The token may belong to an earlier tenure.
         Release release = {claim_, after(claim_.timeouts.ttl), false};
         release.claim.keep.reset();
         if (now() - cancel_timeout < stop_.set_at()) {
             components_.releases.release(std::move(release), now() + cleanup_timeout);
-        } else { // the caller has waited long enough for an unresponsive server
+        } else { // The caller has already waited for the whole cancel timeout.
             release.drain_timeout = cleanup_timeout;
             components_.releases.postpone(std::move(release), Release::State::deferred);
         }
@@ -3650,23 +3740,24 @@ private:
     Components &components_;
     const Signal &stop_;
     Claim claim_;
-    const Instant until_; // end of the wait
+    const Instant until_; // The wait ends at this time.
     const bool may_wait_;
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Slot> position_;
     std::optional<Waits::Permit> permit_;
     Backoff backoff_{500ms, 30s};
-    Instant sent_ = 0s; // the ttl counts from then
-    std::shared_ptr<Nesting::Wait> watched_;
+    Instant sent_ = 0s; // The TTL counts from this time.
+    std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;
+    // The lease has been granted, or an attempt is in doubt.
     bool may_be_held_ = false;
 };
 
 } // namespace pg_lease::detail
 
 // src/lease.hpp
-// The lease that a work holds.
-// Invariant: it is released only by the end of its scope, or by release().
+// Lease, the application's handle on a lease that it holds.
+// Invariant: a lease is released only by its destructor or by release().
 
 #include <exception>
 #if __cplusplus >= 202002L && __has_include(<stop_token>)
@@ -3679,7 +3770,7 @@ namespace detail {
 
 struct Access;
 
-// Keeps a tenure renewed as long as it exists.
+// The state behind a Lease. Its destructor releases the lease.
 struct Scope : NonCopyable {
     Scope(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
         : shared(std::move(its_shared)), tenure(std::move(its_tenure)) {}
@@ -3692,7 +3783,8 @@ struct Scope : NonCopyable {
     std::string run_key;
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
-    bool applies_keep = true; // false: no work was done, so `keep` does not apply
+    bool applies_keep = true; // It is false if the job never started.
+    // This is the detail of a failed run that still has to be recorded.
     std::optional<std::string> failure;
 
     void end() const {
@@ -3700,8 +3792,7 @@ struct Scope : NonCopyable {
             shared->components().end(tenure, applies_keep, failure);
     }
 
-    // Returns the statement by which the work finishes its run. Its transaction then decides the
-    // outcome.
+    // Returns the statement of finish(). From now on, the job's transaction decides the outcome.
     const char *finish_statement() {
         if (run_attempt == 0)
             throw Error("finish() needs the option once or once_per", "55000");
@@ -3712,10 +3803,12 @@ struct Scope : NonCopyable {
 
 } // namespace detail
 
-// A lease that is held, or several that were taken together. They are lost as soon as one of them
-// is lost. The end of the scope releases them. All functions may be called by any thread.
+// A lease that you hold. The library renews it in the background, and releases it when this object
+// is destroyed. If you acquired several names together, losing one of them loses all. All member
+// functions are thread-safe.
 class Lease {
 public:
+    // The name, owner and fencing token. For several leases, name() and token() throw Error.
     const std::string &name() const {
         if (!claim().is_single)
             throw Error("several leases have no single name and token: use tokens()");
@@ -3724,45 +3817,50 @@ public:
     const std::string &owner() const { return claim().owner; }
     std::int64_t token() const { return tokens().at(name()); }
 
-    // The token of each lease, by its name.
+    // Returns the fencing token of each lease, by name.
     std::map<std::string, std::int64_t> tokens() const { return claim().tokens(); }
 
-    // Call check() before each step that cannot be undone. It throws Lost if the lease is lost.
+    // Call check() before each step that cannot be undone. It throws Lost if lost() is true, which
+    // is also the case after a release or hand-over. Neither function contacts the server.
     bool lost() const { return tenure().is_lost(); }
     void check() const { tenure().check(); }
 
-    // Sleeps for that time. Throws Lost as soon as the lease is lost.
+    // Sleeps for the given time, but throws Lost as soon as the lease is lost.
     void sleep(Duration duration) const { tenure().sleep(detail::after(duration)); }
     template <class Count, class Unit>
     void sleep(std::chrono::duration<Count, Unit> duration) const {
         sleep(*OptionalDuration(duration));
     }
 
-    // Runs the function once in a separate thread as soon as the lease is lost, for example to
-    // cancel a long statement. The function must not throw. The release waits for its end.
+    // Calls the function once, in another thread, when the lease is lost. Use it to interrupt
+    // blocking code, such as a long statement. It must not throw, and the release waits for it to
+    // return.
     void on_lost(const std::function<void()> &call) const { tenure().on_lost(call); }
 
-    // Begins the transaction's fence: the transaction commits before the next tenure begins, or not
-    // at all. Call it first in an open transaction. Throws Lost if the tenure is over.
+    // Fences the open transaction, so that it either commits before anyone else acquires the lease,
+    // or does not commit at all. Call it first in each transaction that writes. Throws Lost if the
+    // lease is no longer held.
     void fence(PGconn *connection) const {
         detail::require_transaction(connection, "fence()");
         detail::fence(tenure(), connection, claim().statements->fence);
     }
 
-    // The key of the run and the number of this attempt, from 1. Empty and 0 without a run.
+    // The key of the run, and the number of this attempt, starting at 1. Without once or once_per,
+    // they are empty and 0.
     const std::string &run_key() const { return scope_->run_key; }
     int run_attempt() const { return scope_->run_attempt; }
 
-    // Fences the open transaction, and records the success of the run in it. So its writes commit
-    // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
+    // Fences the open transaction and records the run's success in it, so that its writes commit at
+    // most once per key. If the transaction rolls back, the run counts as lost, and a warning is
+    // logged.
     void finish(PGconn *connection) const {
         detail::require_transaction(connection, "finish()");
         detail::fence(tenure(), connection, scope_->finish_statement());
     }
 
-    // Sets a text of at most 1000 bytes, which all roles can read in the view `leases` until the
-    // lease ends. Nothing removes it. The connection needs the role that has taken the lease.
-    // Throws Lost if the tenure is over.
+    // Sets a note of up to 1000 bytes, which every role can read in the `leases` view until the
+    // lease ends. Pass std::nullopt to remove it. The connection must have the role that acquired
+    // the lease. Throws Lost if the lease is no longer held.
     void set_note(PGconn *connection, const std::optional<std::string> &note) const {
         if (detail::execute(tenure(), connection, claim().statements->set_note,
                             {claim().name, claim().owner, note, claim().token})
@@ -3773,21 +3871,26 @@ public:
         check();
     }
 
-    // Gives the lease to the successor, or to the first in the queue. Call it between two steps of
-    // the work, outside of a transaction. Returns true if the tenure is over, which is no loss.
-    // Returns false if the lease is still held. Throws Lost if the tenure had ended, or if the
-    // outcome is unknown. The connection needs the role that has taken the lease.
-    // After one ttl without an answer, at most 10 s, it breaks the connection.
+    // Hands the lease over to the successor, or by default to the first waiter. Call it between two
+    // steps of your job, outside a transaction, on a connection with the role that acquired the
+    // lease.
+    //
+    // Returns true if the lease was handed over, which does not count as a loss, and false if you
+    // still hold it. Throws Lost if the lease was no longer held, or if the outcome is unknown. If
+    // the server does not respond within the TTL, or 10 s at most, the connection is broken and
+    // needs PQreset.
     bool hand_over(PGconn *connection,
                    const std::optional<std::string> &successor = std::nullopt) const {
         return detail::hand_over(tenure(), connection, successor);
     }
 
-    // Releases the lease now. Throws Lost if it was lost before.
-    // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
-    // after 0.2 s, or at once if that is the last one of fence() or finish(), and goes on in the
-    // background. In a run it throws Error before finish(), because only the holder can record the
-    // outcome.
+    // Releases the lease now. Unlike the destructor, it throws Lost if the lease had been lost.
+    // Inside a catch block, the caught exception is nested in Lost.
+    //
+    // If a fenced transaction is still open, the release continues in the background. The call then
+    // returns immediately for the transaction of the latest fence() or finish(), and after 200 ms
+    // for any other. In a run, it throws Error before finish(), because only the holder can record
+    // the outcome.
     void release() const {
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");
@@ -3815,7 +3918,8 @@ private:
     std::unique_ptr<detail::Scope> scope_;
 };
 
-// The result of a try. The compiler warns if it is tested without being kept in a variable.
+// The result of try_acquire(). The compiler warns if you test it without keeping it in a variable,
+// because that would release the lease immediately.
 struct OptionalLease : std::optional<Lease> {
     using std::optional<Lease>::optional;
     OptionalLease(std::optional<Lease> &&lease) : std::optional<Lease>(std::move(lease)) {}
@@ -3833,7 +3937,7 @@ struct OptionalLease : std::optional<Lease> {
 };
 
 #ifdef __cpp_lib_jthread
-// Returns a token that is told to stop when the lease is lost.
+// Returns a stop token that is triggered when the lease is lost.
 inline std::stop_token stop_token(const Lease &lease) {
     std::stop_source source;
     lease.on_lost([source]() mutable { source.request_stop(); });
@@ -3844,11 +3948,11 @@ inline std::stop_token stop_token(const Lease &lease) {
 } // namespace pg_lease
 
 // src/libstdcxx.hpp
-// Uses a private name of libstdc++, as no other file does.
+// Works around a bug in libstdc++. No other file uses a private name of the standard library.
 // Invariant: only <, >, <=, >= and <=> between an OptionalDuration and another optional need this.
 
-// In C++20, these versions take a class that derives from std::optional for a plain value. The
-// constraint of their operator<=> then depends on itself (LWG 3746), and no overload prevents that.
+// In C++20, these versions treat a class derived from std::optional as a plain value. The
+// constraint of their operator<=> then depends on itself (LWG 3746), which no overload can prevent.
 #if __cplusplus >= 202002L && defined(_GLIBCXX_RELEASE)
 #if _GLIBCXX_RELEASE >= 12 && _GLIBCXX_RELEASE <= 14
 template <> inline constexpr bool std::__is_optional_v<pg_lease::OptionalDuration> = true;
@@ -3856,37 +3960,42 @@ template <> inline constexpr bool std::__is_optional_v<pg_lease::OptionalDuratio
 #endif
 
 // src/leases.hpp
-// The object with which an application takes leases.
+// Leases, the entry point of the library.
 
 namespace pg_lease {
 
-// Takes leases. One object serves all threads of a process.
+// Acquires, renews and releases leases. Create one per process and share it between threads. Copies
+// share the same connections.
 class Leases {
 public:
-    // `on_event` gets each Event, one after the other, in a thread of its own. Beyond 50,000 that
-    // wait, events are dropped, and std::cerr says so. It must not destroy the last Leases or
-    // Lease.
+    // `on_event` receives events one at a time in a background thread, for example to update
+    // metrics. If it falls 50,000 events behind, new ones are dropped with a warning on std::cerr.
+    // It must not destroy the last Leases or Lease.
     using Event = detail::Event;
     using OnEvent = detail::OnEvent;
 
-    // A connection string or URI, as for PQconnectdb. Empty: PGHOST, PGDATABASE and so on.
+    // Takes a connection string or URI, as PQconnectdb does. If it is empty, the PG* environment
+    // variables apply. Connections are opened when they are needed.
     explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
         : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits,
                                                    std::move(on_event))) {}
 
-    // Calls the function for each new connection, so that a password may change. The library owns
-    // the result. Other threads call it, and a slow call can outlast this object.
+    // Calls `connect` for each new connection, for example to use a password that rotates. The
+    // library closes the connections. The function runs in background threads, and a slow call can
+    // outlive this object.
     template <class Connect, class = std::enable_if_t<std::is_invocable_r_v<PGconn *, Connect>>>
     explicit Leases(Connect connect, const Limits &limits = {}, OnEvent on_event = {})
         : shared_(std::make_shared<detail::Shared>("", std::move(connect), limits,
                                                    std::move(on_event))) {}
 
-    // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
-    // false if another owner has it. Throws Lost if the lease was lost before the work ended.
-    // With once or once_per, it also returns false if the key is done or its attempts are used up.
-    // It repeats the record of a success as long as the lease lasts, at most for an hour and until
-    // close(), and throws if that fails. The record of a failure waits five seconds for a lock, and
-    // then goes on in the background for up to an hour, while the lease is renewed.
+    // Acquires the lease, calls `work` while renewing it, and releases it. Returns false without
+    // calling `work` if another owner holds the lease. Throws Lost if the lease was lost before
+    // `work` returned.
+    //
+    // With once or once_per, it also returns false if the job has succeeded already or has no
+    // attempts left. Recording a success is retried while the lease lasts, for up to an hour or
+    // until close(), and throws if it fails. Recording a failure waits up to 5 s for a lock, and
+    // then continues in the background for up to an hour, during which the lease stays held.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_requested(options))
@@ -3899,34 +4008,34 @@ public:
         return true;
     }
 
-    // Returns nothing if another owner has the lease.
+    // Acquires the lease, or returns an empty result if another owner holds it.
     [[nodiscard]] OptionalLease try_acquire(const Names &names, const Options &options = {}) const {
-        return acquire_within(names, options, options.wait.value_or(Duration::zero()));
+        return obtain(names, options, options.wait.value_or(Duration::zero()));
     }
 
-    // Waits for the lease, also while the server restarts. Throws NotAcquired if the time to wait
-    // is over, or after stop().
+    // Waits for the lease, even across a server restart. Throws NotAcquired when options.wait runs
+    // out, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
         std::optional<Lease> lease =
-            acquire_within(names, options, options.wait.value_or(Options::forever));
+            obtain(names, options, options.wait.value_or(Options::forever));
         if (!lease)
             throw NotAcquired("not available: " + detail::title_of(names.all()));
         return std::move(*lease);
     }
 
-    // Releases all leases of an owner, and returns their names. This does not stop the work of that
-    // owner. Throws Error after five seconds without an answer. Also works after stop().
+    // Releases all leases of an owner, and returns their names. It does not stop that owner's code.
+    // Throws Error if the server does not respond within 5 s. It still works after stop().
     std::vector<std::string> release_all(const std::string &owner) const {
         return query("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
     }
 
-    // Ends all waits for leases, now and later. Leases that are held stay. A signal handler may
-    // call it.
+    // Cancels all current and future waiters, without affecting held leases. It is safe to call
+    // from a signal handler.
     void stop() const noexcept { shared_->stop.set(); }
 
-    // Ends all waits, and tells each work that its lease is lost. Such a lease stays held until its
-    // scope ends. Waits up to five seconds for releases in the background, and as long for
-    // on_event. Later calls for a lease throw Error.
+    // Cancels all waiters, and signals the loss of every held lease. Each lease stays held on the
+    // server until its Lease is released or destroyed. Blocks for up to 5 s for background
+    // releases, and up to 5 s more for on_event. Later attempts to acquire a lease throw Error.
     void close() const {
         shared_->is_closed = true;
         stop();
@@ -3950,8 +4059,7 @@ private:
         return shared_;
     }
 
-    std::optional<Lease> acquire_within(const Names &names, const Options &options,
-                                        Duration wait) const {
+    std::optional<Lease> obtain(const Names &names, const Options &options, Duration wait) const {
         if (detail::Run::is_requested(options))
             throw Error("once and once_per need run()", "22023");
         const auto shared = open();
@@ -3998,28 +4106,27 @@ private:
     std::shared_ptr<detail::Shared> shared_;
 };
 
-// Opens the classes to the aids for tests, and to the functions for other drivers.
+// Gives the test helpers and the libpqxx adapter access to private members.
 struct detail::Access {
     static Scope &scope(const Lease &lease) { return *lease.scope_; }
     static Components &components(const Leases &leases) { return leases.shared_->components(); }
-    static Response query(const Leases &leases, const std::string &sql) {
-        return leases.query(sql, {});
-    }
+    static Response query(const Leases &leases, const char *sql) { return leases.query(sql, {}); }
 };
 
 } // namespace pg_lease
 
 // src/testing.hpp
-// Aids for the tests of an application. Do not use them on a database that is in production.
+// Helpers for testing your application. Do not use them on a production database.
 
 namespace pg_lease::testing {
 
-// Tells the work that its lease is lost, as a failure of the network would.
+// Simulates the loss of a lease, as a network failure would cause it.
 inline void lose(const Lease &lease) {
     detail::Access::scope(lease).tenure->lose("a test has asked for the loss");
 }
 
-// The same for a lease inside the code under test. Returns false if this object does not hold it.
+// Simulates the loss of a lease that the code under test holds. Returns false if `leases` does not
+// hold it.
 inline bool lose(const Leases &leases, const std::string &name) {
     bool is_found = false;
     for (const auto &tenure : detail::Access::components(leases).clock.tenures())
@@ -4030,8 +4137,8 @@ inline bool lose(const Leases &leases, const std::string &name) {
     return is_found;
 }
 
-// Frees the leases of all processes, ends their cooling times, and forgets their runs. Leaves out
-// roles whose privileges the caller lacks.
+// Resets the database between tests: releases the leases of all processes, ends their cooling, and
+// forgets their runs. It skips roles whose privileges the caller lacks.
 inline void free_all(const Leases &leases) {
     using detail::Access;
     Access::query(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
@@ -4043,7 +4150,7 @@ inline void free_all(const Leases &leases) {
           "SELECT @.lease_run_forget(name, key) FROM @.lease_runs WHERE owner IS NOT NULL"
           " GROUP BY name, key"})
         if (const detail::Response response = Access::query(leases, sql);
-            !response.has_sqlstate({"42883", "42P01"})) // an older server
+            !response.has_sqlstate({"42883", "42P01"})) // An older server lacks these objects.
             response.or_throw();
 }
 

@@ -1,5 +1,5 @@
-// Fences transactions of libpqxx.
-// Invariant: a pqxx::nontransaction, which would fence nothing, does not compile.
+// fence() and finish() for libpqxx transactions.
+// Invariant: passing a pqxx::nontransaction, which would fence nothing, does not compile.
 #pragma once
 
 #include "pg_lease.hpp"
@@ -9,8 +9,8 @@
 namespace pg_lease {
 namespace detail {
 
-// Runs the statement of a fence or finish. Name and token are literals, because each version of
-// libpqxx has other calls for parameters.
+// Runs the statement of fence() or finish(). The name and token are quoted as literals, because the
+// API for parameters differs between versions of libpqxx.
 inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char *statement) {
     tenure.check();
     std::string sql = qualified(statement, tenure.claim.server->schema);
@@ -30,13 +30,13 @@ inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char
 
 } // namespace detail
 
-// As Lease::fence(). Errors other than a loss are those of libpqxx.
+// Works like Lease::fence(). Errors other than a loss are thrown as libpqxx exceptions.
 inline void fence(const Lease &lease, pqxx::dbtransaction &transaction) {
     detail::Tenure &tenure = *detail::Access::scope(lease).tenure;
     detail::execute(tenure, transaction, tenure.claim.statements->fence);
 }
 
-// As Lease::finish()
+// Works like Lease::finish().
 inline void finish(const Lease &lease, pqxx::dbtransaction &transaction) {
     detail::Scope &scope = detail::Access::scope(lease);
     detail::execute(*scope.tenure, transaction, scope.finish_statement());

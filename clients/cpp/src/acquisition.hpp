@@ -1,11 +1,13 @@
-// Takes a lease: tries, waits, and asks again after a lost answer.
-// Invariant: a grant that the caller does not get is released, also if its thread is cancelled.
+// Acquires a lease: attempts, waits, and retries while an attempt is in doubt.
+// Invariant: a lease that is granted but does not reach the caller is released, even if the
+// caller's thread is cancelled.
 #pragma once
 
 #include "runs.hpp"
 
 namespace pg_lease::detail {
 
+// The acquiring state of one lease. Only the caller's thread uses it.
 class Acquisition {
 public:
     Acquisition(Shared &shared, const Names &names, const Options &options, Duration wait)
@@ -21,14 +23,14 @@ public:
             if (!tenure)
                 clean_up();
         });
-        if ((run != nullptr && !is_due(*run)) || (may_wait_ && !becomes_first()))
+        if ((run != nullptr && !is_due(*run)) || (may_wait_ && !wait_until_first()))
             return nullptr;
         if (claim_.keep)
             check_keep();
-        if (!is_granted())
+        if (!attempt_until_granted())
             return nullptr;
         tenure = std::make_shared<Tenure>(std::move(claim_), sent_, components_.events);
-        return {tenure}; // a copy, because unless_granted still reads it
+        return {tenure}; // This must be a copy, because unless_granted still reads it.
     }
 
 private:
@@ -36,15 +38,15 @@ private:
         return retry([&] { return run.check(claim_, new_request()); }).is_true();
     }
 
-    bool becomes_first() {
+    bool wait_until_first() {
         queue_ = components_.waits.queue_for(claim_.names);
         if (!position_.emplace(*queue_).is_admitted())
-            begin_to_wait();
+            watch_for_deadlock();
         return position_->wait(until_, &stop_);
     }
 
-    // The server would refuse a wrong `keep` only at the release. This renews nothing, because the
-    // owner holds nothing yet.
+    // Validates `keep` now, because the server would otherwise reject it only at the release. The
+    // renewal has no effect, because the owner holds nothing yet.
     void check_keep() {
         const auto check = [this](Session &session) {
             return session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
@@ -53,27 +55,27 @@ private:
         retry([&] { return components_.connections.with_session(new_request(), check); });
     }
 
-    bool is_granted() {
+    bool attempt_until_granted() {
         for (;;) {
             retry([this] { return confirmed(attempt()); });
             if (stop_.is_set())
                 return false;
             if (may_be_held_ || now() >= until_)
                 return may_be_held_;
-            begin_to_wait();
+            watch_for_deadlock();
             if (!permit_)
                 permit_.emplace(components_.waits);
         }
     }
 
-    // Repeats a step through an outage until the end of the wait. A call whose answer was lost gets
-    // some more time: the same owner asks again, and gets the same token.
+    // Retries a step through an outage until the wait ends. After a lost response it continues for
+    // the in-doubt timeout, because the same owner gets the same token if it was granted the lease.
     Response retry(const std::function<Response()> &step) {
         Instant last = until_;
         while (!stop_.is_set()) {
             const Instant began = now();
             Response response = step();
-            // The end of a long wait is a new outage.
+            // If the connection broke after a long wait, that is a new outage.
             if (response.is_ok() || (response.is_missing() && now() > began + 1s))
                 backoff_.reset();
             if (response.is_ok() || stop_.is_set())
@@ -101,23 +103,25 @@ private:
         return request;
     }
 
-    // Tries first. Then waits in the server's queue, or tries at each tick while no connection is
-    // free for that. All such names have the same ticks, so that they share a statement.
+    // The first attempt is a lease_try. Later ones wait in the server's queue, or poll while no
+    // connection is available for that. All polling waiters use the same ticks, so that they share
+    // a batch.
     Response attempt() {
         const Instant tick = (now() / poll_interval + 1) * poll_interval;
-        const bool queues =
+        const bool may_block =
             permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
-        if (permit_ && !queues && now() < until_)
+        if (permit_ && !may_block && now() < until_)
             on_poll();
-        const Request request = new_request(queues ? Use::wait : Use::call);
+        const Request request = new_request(may_block ? Use::wait : Use::call);
         const auto alone = [&](Session &session) {
-            // A grant after the release would keep the lease from all others until its expiry.
+            // Cancel an interrupted statement, because a grant after the cleanup would block others
+            // until the lease expires.
             const Finally if_interrupted([&] { session.abandon(); });
-            return queues && now() < until_ ? wait_on(session) : try_on(session);
+            return may_block && now() < until_ ? wait_on(session) : try_on(session);
         };
         const bool was_in_doubt = std::exchange(may_be_held_, true);
         Response response =
-            queues || was_in_doubt
+            may_block || was_in_doubt
                 ? components_.connections.with_session(request, alone)
                 : components_.batches.submit(Batches::Kind::attempt, claim_, request, alone);
         if (response.is_ok()) {
@@ -129,8 +133,8 @@ private:
         return response;
     }
 
-    // Tells the log of the polls, and looks whether the server has room again. It ignores a
-    // failure, which the next try meets, too.
+    // Warns about polling, and checks whether the server has spare connections again. An error is
+    // ignored, because the next attempt will meet it, too.
     void on_poll() {
         if (components_.waits.should_warn())
             components_.events.warn(
@@ -150,7 +154,7 @@ private:
         Response response = session.query(claim_.statements->attempt, values, deadline, &stop_);
         if (!may_wait_ || response.sqlstate != "42501")
             return response;
-        values.emplace_back(interval(0s)); // a role may have the right to wait, but not to try
+        values.emplace_back(interval(0s)); // The role may be allowed to wait, but not to try.
         return session.query(claim_.statements->wait, values, deadline, &stop_);
     }
 
@@ -163,12 +167,12 @@ private:
             values.back() = interval(std::max<Duration>(until_ - now(), 0s));
         const Response response = session.query_once(
             claim_.statements->wait, values, until_ == never ? never : until_ + wait_slack, &stop_);
-        // A time limit of the server for statements or locks is no outage, nor is an old snapshot.
+        // The server's statement or lock timeout is not an outage, and neither is an old snapshot.
         return response.has_sqlstate({"57014", "55P03", "40001"}) ? try_on(session) : response;
     }
 
-    // The grant came at some time between the request and its answer. After a long wait only a
-    // renewal tells how much time is left.
+    // Renews a lease whose grant took long. It was granted at some point between the request and
+    // the response, so only a renewal shows how much of the TTL is left.
     Response confirmed(Response response) {
         const Timeouts &timeouts = claim_.timeouts;
         if (response.is_ok() && may_be_held_ &&
@@ -179,15 +183,15 @@ private:
                                      request.until, &stop_);
             });
             if (response.value == "f")
-                release(); // of several leases, some may be left
+                release(); // Of several leases, some may still be held.
         }
         sent_ = response.sent;
         return response;
     }
 
-    void begin_to_wait() {
+    void watch_for_deadlock() {
         if (!std::exchange(has_waited_, true))
-            watched_ = components_.nesting.watch(claim_);
+            deadlock_watch_ = components_.nesting.watch(claim_);
     }
 
     void clean_up() {
@@ -196,14 +200,15 @@ private:
             release();
     }
 
-    // Changes the owner, because the release can go on in the background.
+    // Releases whatever this owner may hold, and switches to a new owner, because the release can
+    // continue in the background.
     void release() {
-        claim_.token.clear(); // it may be that of an earlier tenure
+        claim_.token.clear(); // The token may belong to an earlier tenure.
         Release release = {claim_, after(claim_.timeouts.ttl), false};
         release.claim.keep.reset();
         if (now() - cancel_timeout < stop_.set_at()) {
             components_.releases.release(std::move(release), now() + cleanup_timeout);
-        } else { // the caller has waited long enough for an unresponsive server
+        } else { // The caller has already waited for the whole cancel timeout.
             release.drain_timeout = cleanup_timeout;
             components_.releases.postpone(std::move(release), Release::State::deferred);
         }
@@ -214,15 +219,16 @@ private:
     Components &components_;
     const Signal &stop_;
     Claim claim_;
-    const Instant until_; // end of the wait
+    const Instant until_; // The wait ends at this time.
     const bool may_wait_;
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Slot> position_;
     std::optional<Waits::Permit> permit_;
     Backoff backoff_{500ms, 30s};
-    Instant sent_ = 0s; // the ttl counts from then
-    std::shared_ptr<Nesting::Wait> watched_;
+    Instant sent_ = 0s; // The TTL counts from this time.
+    std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;
+    // The lease has been granted, or an attempt is in doubt.
     bool may_be_held_ = false;
 };
 

@@ -7,10 +7,11 @@
 
 namespace pg_lease::detail {
 
-// Runs jobs that may block. No job waits for another one, but many short ones share a few threads.
+// Runs the application's on_lost listeners, which may block. No job waits for another, but short
+// jobs share threads. Any thread may call it, and mutex_ protects all fields.
 class Workers : public std::enable_shared_from_this<Workers> {
 public:
-    // Call staff() afterwards.
+    // Queues a job without starting a thread. Call ensure_thread() afterwards.
     void submit(std::function<void()> job) {
         const std::lock_guard guard(mutex_);
         jobs_.push_back(std::move(job));
@@ -22,7 +23,7 @@ public:
         return !jobs_.empty();
     }
 
-    // Starts a thread if a job waits and none is free. Returns false if the system has none left.
+    // Starts a thread if a job is queued and no thread is free. Returns false if that fails.
     bool ensure_thread() {
         std::unique_lock lock(mutex_);
         if (jobs_.empty() || free_ > 0)
@@ -55,11 +56,12 @@ private:
     std::mutex mutex_;
     std::condition_variable changed_;
     std::deque<std::function<void()>> jobs_;
-    int free_ = 0; // threads that start, or wait for a job
+    int free_ = 0; // This many threads are starting or waiting for a job.
 };
 
-// Calls a step, which returns the time of the next one. Has a thread only while a step is planned.
-// No error ends it.
+// Calls a step function in a background thread. The step returns when it wants to run again, and is
+// retried if it throws. The thread exists only while a step is scheduled. Any thread may call
+// schedule(). mutex_ protects the fields below it, and is not held during a step.
 class Timer : NonCopyable {
 public:
     explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
@@ -70,12 +72,12 @@ public:
         }
         changed_.notify_one();
         if (thread_.get_id() == std::this_thread::get_id())
-            thread_.detach(); // the step has called exit()
+            thread_.detach(); // The step has called exit().
         if (thread_.joinable())
             thread_.join();
     }
 
-    // Plans a step for that time at the latest.
+    // Makes sure that a step runs no later than that time.
     void schedule(Instant time) {
         if (time == never)
             return;
@@ -111,7 +113,7 @@ private:
     Instant step() const {
         try {
             return step_();
-        } catch (const std::exception &) { // for example without memory
+        } catch (const std::exception &) { // Memory may have run out, for example.
             return now() + 100ms;
         }
     }

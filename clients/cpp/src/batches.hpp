@@ -1,6 +1,8 @@
-// Sends the tries and releases that arrive during a statement as the next one, with one commit.
-// Invariant: a call gets the answer that it would have got alone, or it then asks alone. The caller
-// with the longest time limit sends the batch, and only a release leaves it before its answer.
+// Combines the attempts and releases that arrive during one statement into the next, so that they
+// share a commit.
+// Invariant: a call either gets the response that it would have got alone, or is sent again alone.
+// The caller with the latest deadline sends the batch, and only a release may stop waiting for a
+// batch that has been sent.
 #pragma once
 
 #include "claim.hpp"
@@ -8,16 +10,19 @@
 
 namespace pg_lease::detail {
 
+// Batches has no thread of its own: one caller sends each batch while the others wait. mutex_
+// protects latest_ and every Batch, except that the sender fills in the responses of a sent batch
+// without it.
 class Batches {
 public:
     enum class Kind { attempt, release };
 
-    static constexpr std::size_t max_size = 64; // a transaction's usual share of the lock table
+    static constexpr std::size_t max_size = 64; // This is the default max_locks_per_transaction.
 
     explicit Batches(Connections &connections) : connections_(connections) {}
 
-    // Answers as `alone` does. A try waits for the demand's patience, and a release until its end.
-    // Repeat a call that is in doubt without this class: the batch may fail again.
+    // Returns the response that `alone` would. An attempt waits for request.timeout, and a release
+    // until request.until. Do not submit a call that is in doubt, because its batch may fail again.
     Response submit(Kind kind, const Claim &claim, const Request &request, const Operation &alone) {
         if (claim.is_single && now() >= unbatched_until_.load()) {
             const Uninterrupted no_cancel;
@@ -27,8 +32,9 @@ public:
         return connections_.with_session(request, alone);
     }
 
-    // Sends releases of single leases as a batch of their own, and returns their answers in order.
-    // A lease that a transaction uses gets 55P03. Returns none if each release has to ask alone.
+    // Sends releases of single leases as a separate batch, and returns their responses in order,
+    // with 55P03 for a lease that a transaction is using. Returns an empty vector if the releases
+    // have to be sent one by one.
     std::vector<Response> release_each(const std::vector<const Claim *> &claims,
                                        const Request &request) {
         if (claims.size() < 2 || now() < unbatched_until_.load())
@@ -56,11 +62,12 @@ private:
         Kind kind;
         std::string name;
         std::string owner;
-        std::optional<std::string> duration; // ttl or keep
-        Instant until; // never for a try, which has the time limit and interruption of its sender
-        std::optional<Response> response = std::nullopt; // nothing: ask alone
+        std::optional<std::string> duration; // This is the TTL of an attempt, or `keep`.
+        // It is `never` for an attempt, which shares the sender's timeout and interrupt.
+        Instant until;
+        std::optional<Response> response = std::nullopt; // Without one, the call is sent alone.
 
-        // Without the margin, each release would take the batch from the one before.
+        // The 100 ms keep each new release from taking over as the sender.
         bool outlasts(const Call &other) const { return until - 100ms > other.until; }
     };
 
@@ -76,13 +83,13 @@ private:
         std::list<Call> calls;
         const Call *sender = nullptr;
         std::shared_ptr<Batch> previous;
-        int callers = 0; // that have not left
-        std::condition_variable is_done;
+        int callers = 0; // This many callers have not returned yet.
+        std::condition_variable finished;
         std::condition_variable all_left;
 
         bool is_full() const { return calls.size() == max_size; }
 
-        // The sender can change only while the batch gathers.
+        // A call that would have to become the sender can join only while the batch is gathering.
         bool accepts(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
                 return false;
@@ -101,7 +108,7 @@ private:
         if (batch->previous && batch->sender == &*call)
             gather(*batch, lock);
         else if (batch->previous && batch->is_full())
-            batch->previous->all_left.notify_all(); // wakes the sender
+            batch->previous->all_left.notify_all(); // This wakes the sender in gather().
         if (batch->sender != &*call)
             return follow(*batch, call, request, lock);
 
@@ -111,8 +118,8 @@ private:
         const Finally wake_callers([&] {
             lock.lock();
             batch->state = State::done;
-            lock.unlock(); // or each caller would wake twice
-            batch->is_done.notify_all();
+            lock.unlock(); // Notifying under the lock would wake each caller twice.
+            batch->finished.notify_all();
             lock.lock();
         });
         send(*batch, *call, request, alone);
@@ -128,11 +135,11 @@ private:
         return latest;
     }
 
-    // Waits for the callers of the batch before, because many of them are about to ask again,
-    // unless this batch is full. The last one may have lost its processor to the thread that it
-    // has woken.
+    // Unless this batch is full, waits for the callers of the previous one, because many of them
+    // are about to call again. It then yields, because waking this thread may have preempted the
+    // last of them.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
-        const std::shared_ptr<Batch> previous = batch.previous; // a later sender resets that member
+        const std::shared_ptr<Batch> previous = batch.previous; // A later sender resets the field.
         await(previous->all_left, lock, now() + gather_timeout, nullptr,
               [&] { return previous->callers == 0 || batch.is_full(); });
         if (batch.is_full())
@@ -152,21 +159,22 @@ private:
         batch.all_left.notify_all();
     }
 
+    // Waits for the sender. A caller whose batch is not sent in time withdraws its call.
     static std::optional<Response> follow(Batch &batch, std::list<Call>::iterator call,
                                           const Request &request,
                                           std::unique_lock<std::mutex> &lock) {
         const auto is_done = [&] { return batch.state == State::done; };
-        await(batch.is_done, lock, request.slot_until, request.interrupt, is_done);
+        await(batch.finished, lock, request.slot_until, request.interrupt, is_done);
         if (batch.state < State::sent) {
             batch.calls.erase(call);
             return std::nullopt;
         }
-        if (!await(batch.is_done, lock, call->until, nullptr, is_done))
+        if (!await(batch.finished, lock, call->until, nullptr, is_done))
             return no_response("the server did not answer in time");
         return std::move(call->response);
     }
 
-    // If the sender gets no session, each other call asks for one itself.
+    // Sends the batch. If the sender gets no session, each of the other callers tries for itself.
     void send(Batch &batch, Call &own, const Request &request, const Operation &alone) {
         Response failure = connections_.with_session(request, [&](Session &session) {
             std::unique_lock lock(mutex_);
@@ -182,7 +190,7 @@ private:
             own.response = std::move(failure);
     }
 
-    // Gives the calls their answers. Returns false if the server refuses the batch as a whole.
+    // Fills in the responses of the calls. Returns false if the server rejects the whole batch.
     bool send_batch(Session &session, Batch &batch, const Request &request) {
         if (!session.server->has_batches) {
             unbatched_until_ = now() + old_server_window;
@@ -197,13 +205,14 @@ private:
         const Instant sent = now();
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
-            call->response = no_response("the answer was lost"); // stays after an exception
+            call->response = no_response("the answer was lost"); // This stays if query() throws.
         Response response = session.query(batch_statement(has_releases, has_attempts), values,
                                           until, request.interrupt);
-        // a cancel request would cost the releases their answers
+        // After an interrupt, keep waiting, because cancelling would also hit the other calls.
         if (has_attempts && session.is_busy())
             response = session.resume(std::min(until, now() + cancel_timeout));
-        // Behind a pooler, a session can have an older library. A role can lose its rights.
+        // Behind a pooler, a backend may still run an older extension. A role can also lose its
+        // privileges.
         if (response.has_sqlstate({"42883", "42501"}))
             unbatched_until_ = now() + old_server_window;
         const std::vector<std::string> results = elements(response.value);
@@ -244,8 +253,8 @@ private:
 
     Connections &connections_;
     std::atomic<Instant> unbatched_until_{0s};
-    std::mutex mutex_;                                  // also for each batch
-    std::map<Duration, std::shared_ptr<Batch>> latest_; // by the patience of its tries
+    std::mutex mutex_;
+    std::map<Duration, std::shared_ptr<Batch>> latest_; // The key is the attempt timeout.
 };
 
 } // namespace pg_lease::detail

@@ -1,6 +1,6 @@
-// Asks the server to cancel a statement.
-// Invariant: a request stays open until the server closes it, and exit() waits a second for that.
-// pgbouncer 1.18 crashes if the sender disconnects while it forwards the request.
+// Sends cancel requests to the server.
+// Invariant: a request stays open until the server closes it, and exit() waits briefly for that,
+// because PgBouncer 1.18 crashes if the sender disconnects while it forwards the request.
 #pragma once
 
 #include "threads.hpp"
@@ -11,20 +11,22 @@
 namespace pg_lease::detail {
 
 inline std::atomic<int> pending_cancels{0};
-inline std::atomic<pid_t> canceling_process{0}; // has a handler for its exit
+inline std::atomic<pid_t> canceling_process{0}; // This process has registered the exit handler.
 
 inline void finish_canceling() {
     for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
         std::this_thread::sleep_for(1ms);
 }
 
-// The destructor of a static object can cancel after this handler, and then registers it again.
+// This is the exit handler. If a static object's destructor cancels a statement afterwards, it
+// registers the handler again.
 inline void finish_canceling_at_exit() {
     if (canceling_process.exchange(0) == getpid())
         finish_canceling();
 }
 
-// The statement's answer comes all the same. `kept` is not closed before the request has ended.
+// Cancels the running statement from a detached thread. The statement still gets a response. `kept`
+// stays open until the cancel request has finished.
 inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
     const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
     if (canceling_process.exchange(getpid()) != getpid() &&

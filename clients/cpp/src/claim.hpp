@@ -1,4 +1,4 @@
-// Describes a lease that is wanted or held, or several that belong together.
+// Describes what a caller wants to acquire or holds: one lease, or several that belong together.
 #pragma once
 
 #include "response.hpp"
@@ -9,7 +9,7 @@
 
 namespace pg_lease::detail {
 
-// An owner for each tenure, so that two calls of one process exclude each other.
+// Returns a new owner for each tenure, so that two calls in one process exclude each other.
 inline std::string unique_owner() {
     static const auto host = [] {
         std::array<char, 65> name = {};
@@ -20,7 +20,7 @@ inline std::string unique_owner() {
         std::random_device random;
         return (std::uint64_t{random()} << 32U) | random();
     }();
-    // A forked child inherits the count, and can get the process ID of an earlier child.
+    // The time is mixed in because a forked child inherits the count, and can reuse a process ID.
     const std::uint64_t number = count++ + (static_cast<std::uint64_t>(now().count()) << 20U);
     std::string owner;
     owner.reserve(100);
@@ -29,7 +29,7 @@ inline std::string unique_owner() {
     return owner;
 }
 
-// Names the leases in messages.
+// Returns how messages refer to the leases, such as: lease "a".
 inline std::string title_of(const std::set<std::string> &names) {
     return (names.size() == 1 ? "lease " : "leases ") + list_of(names);
 }
@@ -40,7 +40,7 @@ struct Claim {
           log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
-        reject_zero_byte(name); // which would fail a whole batch
+        reject_zero_byte(name); // A zero byte would otherwise fail a whole batch.
     }
 
     Instant began = now();
@@ -48,13 +48,13 @@ struct Claim {
     bool is_single = names.size() == 1;
     std::string title = title_of(names);
     const Statements *statements = is_single ? &for_one_lease : &for_several_leases;
-    std::string name = is_single ? *names.begin() : array_of(names); // for $1
+    std::string name = is_single ? *names.begin() : array_of(names); // This is $1.
     std::string owner = unique_owner();
-    std::string token; // or an array of tokens; empty: not known
+    std::string token; // It is an array for several leases, and empty while it is unknown.
     Timeouts timeouts;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
-    std::shared_ptr<const Server> server; // that has granted the lease
+    std::shared_ptr<const Server> server; // This server granted the lease.
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;
@@ -64,7 +64,8 @@ struct Claim {
         return all;
     }
 
-    // Returns what to add to the reason of a loss that a session with this role has found.
+    // Returns a hint to append to the reason for a loss, if the connection that found the loss has
+    // another role than the one that acquired the lease.
     std::string role_hint(const std::string &role) const {
         if (!server || role == server->role)
             return "";
@@ -74,7 +75,8 @@ struct Claim {
     std::string role_hint(const Response &response) const {
         return response.server ? role_hint(response.server->role) : "";
     }
-    // The same if only the login is known. That tells the role only if logins keep theirs.
+    // Returns the same hint if only the connection's user is known, which implies the role only if
+    // users do not switch roles.
     std::string user_hint(const char *user) const {
         return user != nullptr && server->user == server->role ? role_hint(user) : "";
     }

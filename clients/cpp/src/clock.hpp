@@ -1,11 +1,14 @@
-// Knows the leases that are held, and notes the loss of each at its deadline.
-// Invariant: it calls neither libpq nor the application, and starts no thread.
+// Tracks the held leases, and signals the loss of each at its deadline.
+// Invariant: the check calls neither libpq nor the application, and starts no thread, so nothing
+// can delay it.
 #pragma once
 
 #include "tenure.hpp"
 
 namespace pg_lease::detail {
 
+// Any thread may add, remove and list tenures, which mutex_ protects. The timer's thread checks
+// their deadlines.
 class Clock {
 public:
     void add(const std::shared_ptr<Tenure> &tenure) {
@@ -26,6 +29,7 @@ public:
     void wake() { timer_.schedule(now()); }
 
 private:
+    // Returns the next deadline. Calling is_lost() is what signals the loss of an overdue lease.
     Instant check_deadlines() {
         Instant next = never;
         for (const auto &tenure : tenures())

@@ -1,5 +1,5 @@
-// Joins the parts of a Leases object.
-// Invariant: a forked child neither uses nor ends the parts of its parent.
+// Creates the components of a Leases object, and shuts them down.
+// Invariant: a forked child neither uses nor destroys the components of its parent.
 #pragma once
 
 #include "nesting.hpp"
@@ -8,6 +8,8 @@
 
 namespace pg_lease::detail {
 
+// The components of one process. Any thread may call this class, which needs no lock because each
+// component has its own. A component may use only those declared before it, which outlive it.
 class Components {
 public:
     Components(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
@@ -19,13 +21,14 @@ public:
     Connections connections;
     Batches batches{connections};
     Waits waits;
-    Queue records; // admits the statements of runs that may wait for a lock
+    Queue records; // This limits how many statements of runs may wait for a lock.
     Signal closing;
     Clock clock;
     Renewer renewer{connections, clock, events};
     Releases releases{connections, batches, events};
     Nesting nesting{clock, releases, events};
 
+    // Starts to watch and renew a lease that has just been acquired.
     void begin(const std::shared_ptr<Tenure> &tenure) {
         const Uninterrupted no_cancel;
         connections.count_tenures(1);
@@ -37,7 +40,9 @@ public:
             tenure->lose(closed);
     }
 
-    // Ends the renewals, then the tenure. `failure` is that of a run, if it is not on record yet.
+    // Stops the renewals and releases the lease. `failure` is the detail of a failed run that is
+    // not recorded yet. In that case the renewals continue, and the record and the release follow
+    // in the background.
     void end(const std::shared_ptr<Tenure> &tenure, bool applies_keep,
              const std::optional<std::string> &failure) {
         const Uninterrupted no_cancel;
@@ -69,6 +74,8 @@ public:
             close_idle();
     }
 
+    // Signals the loss of all leases, but leaves their release to their holders. It blocks for up
+    // to one close timeout for deferred releases, and another for on_event.
     void close() {
         closing.set();
         const Tenures held = clock.tenures();
@@ -89,7 +96,7 @@ private:
         events.count_tenures(-1);
     }
 
-    // Lets connections and threads end that are no longer needed.
+    // Closes idle connections, and lets the threads exit that have nothing left to do.
     void close_idle() {
         connections.close();
         clock.wake();
@@ -99,7 +106,8 @@ private:
     static constexpr const char *closed = "its Leases object was closed";
 };
 
-// What the copies of a Leases object and their leases share. It ends with the last of them.
+// The state that the copies of a Leases object and their leases share, from any thread. The last of
+// them destroys it, which waits for deferred releases and events as close() does.
 class Shared : NonCopyable {
 public:
     Shared(std::string settings, Connect connect, const Limits &limits, OnEvent on_event)
@@ -112,12 +120,13 @@ public:
     ~Shared() {
         Components *const last = components_;
         if (last->process != this_process())
-            return; // its threads do not exist in this child
+            return; // Their threads do not exist in this child.
         const Uninterrupted no_cancel;
         last->releases.drain();
         delete last;
     }
 
+    // Returns the components of this process, which a forked child creates on first use.
     Components &components() {
         Components *known = components_;
         if (known->process == this_process())

@@ -1,6 +1,7 @@
-// Shares the connections of a Leases object.
-// Invariant: while a lease is held, no call or wait takes the connection that renewals need. Only
-// a holder borrows it, if no login succeeds.
+// Hands out the connections of a Leases object, and keeps the idle ones. This library has no
+// application pool to borrow from, so all connections are its own.
+// Invariant: while a lease is held, one connection is reserved for renewals. Only a holder may use
+// it for anything else, and only if connecting fails.
 #pragma once
 
 #include "background.hpp"
@@ -11,15 +12,19 @@ namespace pg_lease::detail {
 
 using Operation = std::function<Response(Session &)>;
 
+// Any thread may call this class, and the timer's thread closes idle connections. mutex_ protects
+// the fields below it, and is never held while connecting or running a statement.
 class Connections {
 public:
     Connections(std::shared_ptr<Source> source, int limit)
         : source_(std::move(source)), calls_(limit) {}
 
-    // Lends a session to `talk`, and connects if necessary. A call first waits for its turn.
+    // Runs the operation on a session. After waiting for a slot, it uses the first of these that is
+    // available: an idle session, a new one, or, for a holder, the renewer's. If connecting has
+    // just failed, a holder tries the renewer's session before a new one.
     Response with_session(const Request &request, const Operation &operation) {
         std::optional<Queue::Slot> slot;
-        if (request.use == Use::renewal) // if a holder keeps its session for longer, it connects
+        if (request.use == Use::renewal) // If a holder is slow to return it, the renewer connects.
             slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
         else if (request.use != Use::wait &&
                  (time_left(request.until, request.interrupt) <= 0s ||
@@ -47,7 +52,7 @@ public:
         tenures_ += change;
     }
 
-    // From now on keeps only the connection for renewals, and only while a lease is held.
+    // From now on, keeps no idle connection except the one reserved for renewals.
     void close() {
         const std::lock_guard guard(mutex_);
         idle_timeout_ = 0s;
@@ -56,7 +61,8 @@ public:
     }
 
 private:
-    // An idle session, if there is one. The end of the scope gives it back, or the one put there.
+    // Checks out an idle session, if there is one. The destructor checks in whichever session it
+    // holds by then.
     struct Checkout : NonCopyable {
         Checkout(Connections &its_owner, Use its_use)
             : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
@@ -69,7 +75,7 @@ private:
         std::unique_ptr<Session> session;
     };
 
-    // Lends the session of the renewer. Returns nothing if that has none.
+    // Runs the operation on the renewer's session. Returns nothing if that is not available.
     std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
         if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
@@ -82,16 +88,17 @@ private:
         return operation(*checkout.session);
     }
 
+    // Returns how many idle sessions must be left for the renewer.
     std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
 
-    // Closes the connections that have been idle for long. Returns when to look again.
+    // Closes the connections that have reached the idle timeout. Returns when to check again.
     Instant trim() {
         for (; idle_.size() > reserved(); idle_.pop_front())
             if (const Instant end = idle_.front()->idle_since + idle_timeout_; now() < end)
                 return end;
         if (idle_.empty())
             return never;
-        idle_.front()->idle_since = now(); // it does not age while it is kept for renewals
+        idle_.front()->idle_since = now(); // The reserved connection does not time out.
         return now() + 1s;
     }
 
@@ -99,13 +106,13 @@ private:
         std::unique_lock lock(mutex_);
         if (use == Use::renewal)
             renewing_++;
-        if (use == Use::holder) // a session that has ended must not pass for that of the renewer
+        if (use == Use::holder) // A dead session must not count as the reserved one.
             idle_.remove_if([](const auto &session) { return !session->is_idle(); });
         for (; idle_.size() > reserved(); lock.lock()) {
             std::unique_ptr<Session> session = std::move(idle_.back());
             idle_.pop_back();
             lock.unlock();
-            // trim() is late if the process was frozen.
+            // trim() may not have run yet if the process was paused.
             const bool is_old = now() > session->idle_since + idle_timeout;
             if ((use == Use::renewal || !is_old) && session->is_idle())
                 return session;
@@ -120,7 +127,8 @@ private:
         if (!session || session->is_busy())
             return;
         if (!session->is_open()) {
-            // The others probably have the same trouble. But a holder may only have met a lock.
+            // After a failure the idle sessions are suspect, too. A holder leaves the reserved one
+            // alone, because its statement may only have timed out behind a lock.
             while (idle_.size() > (use == Use::holder ? reserved() : 0))
                 idle_.pop_front();
             return;
@@ -133,12 +141,13 @@ private:
 
     const std::shared_ptr<Source> source_;
     Queue calls_;
-    Queue renewals_{1}; // the renewer, and the holders that need its session
+    Queue renewals_{1}; // The renewer and holders take turns on the reserved session.
     std::atomic<Instant> connect_fails_until_{0s};
     std::mutex mutex_;
-    std::list<std::unique_ptr<Session>> idle_; // the oldest first
+    std::list<std::unique_ptr<Session>> idle_; // The oldest comes first.
     Duration idle_timeout_ = idle_timeout;
     int tenures_ = 0;
+    // This many threads have checked out a session for Use::renewal.
     int renewing_ = 0;
     Timer timer_{[this] {
         const std::lock_guard guard(mutex_);

@@ -1,6 +1,6 @@
-// Passes on to the application what happens: losses to listeners, lines to logs, events to
-// on_event. Invariant: while a lease is held, start(), note() and emit() only queue. The herald
-// starts threads.
+// Delivers losses to on_lost listeners, warnings to logs, and events to on_event.
+// Invariant: while a lease is held, start(), warn() and emit() only queue, so they cannot delay the
+// clock or the renewer. Even the threads that deliver are started by another thread, starter_.
 #pragma once
 
 #include "background.hpp"
@@ -8,17 +8,20 @@
 
 namespace pg_lease::detail {
 
-// Applications know it as Leases::Event.
+// Something that happened to a lease. The public name of this type is Leases::Event.
 struct Event {
-    std::string kind; // "grant" and each "renewal", then "release" or "loss"
+    // A lease has one "grant", any number of "renewal" events, and then one "release" or "loss".
+    std::string kind;
     std::string name;
     std::int64_t token = 0;
-    // Of a grant: since the call, with the wait. Of a loss: since the last renewal or the grant.
-    // Otherwise: of the statement.
+    // For a grant, the time since the call, including the wait. For a loss, the time since the last
+    // renewal or the grant. Otherwise, the duration of the statement.
     Duration latency = 0s;
 };
 using OnEvent = std::function<void(const Event &)>;
 
+// Any thread may queue. Listeners run in workers, log functions in writer_, and on_event in
+// deliverer_. mutex_ protects logs_ and queue_, and is not held while the application's code runs.
 class Events : NonCopyable {
 public:
     explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
@@ -33,6 +36,7 @@ public:
     const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
 
+    // Keeps the thread of starter_ running while a lease is held.
     void count_tenures(int change) {
         tenures_ += change;
         if (change > 0)
@@ -44,16 +48,10 @@ public:
         starter_.schedule(now());
     }
 
-    // Lines of one topic are counted rather than repeated.
+    // Queues a warning. Further warnings on the same topic are counted rather than repeated.
     void warn(const std::shared_ptr<Log> &log, const std::string &topic, const std::string &line) {
         queue_line(log, topic, line);
         starter_.schedule(now());
-    }
-    // For threads of the application that hold nothing yet, and so may wait for the log.
-    void warn_now(const std::shared_ptr<Log> &log, const std::string &topic,
-                  const std::string &line) {
-        warn(log, topic, line);
-        log->write();
     }
 
     void emit(const char *kind, const Claim &claim, Instant since) {
@@ -65,7 +63,7 @@ public:
                 warn(default_log, "dropped", too_slow);
     }
 
-    // Waits up to five seconds for on_event.
+    // Waits until on_event has received all events, up to the close timeout.
     void drain() {
         std::unique_lock lock(mutex_);
         await(changed_, lock, now() + close_timeout, nullptr, [this] { return queue_.empty(); });
@@ -88,8 +86,7 @@ private:
             return false;
         queue_.push_back(std::move(event));
         if (queue_.size() == 1)
-            starter_.schedule(now() +
-                              10ms); // a wake-up for each event would cost more than the event
+            starter_.schedule(now() + 10ms); // Waking for each event would cost too much.
         return true;
     }
 
@@ -100,7 +97,7 @@ private:
             writer_.schedule(now());
         if (!queue_.empty())
             deliverer_.schedule(now());
-        if (workers->has_jobs()) // the system may have no thread for them yet
+        if (workers->has_jobs()) // Starting a worker may have failed, so check again soon.
             return now() + 5ms;
         return tenures_ > 0 ? now() + 1s : never;
     }
@@ -119,7 +116,7 @@ private:
         return next;
     }
 
-    // An event stays in the queue until its call has returned.
+    // An event stays in the queue until on_event has returned, so that drain() waits for it.
     Instant deliver() {
         std::unique_lock lock(mutex_);
         if (queue_.empty())
@@ -131,7 +128,7 @@ private:
             lock.lock();
         }
         changed_.notify_all();
-        return now() + 1s; // keeps the thread for the next events
+        return now() + 1s; // This keeps the thread alive for the next events.
     }
 
     void call(const Event &event) {
@@ -150,7 +147,7 @@ private:
     std::atomic<int> tenures_{0};
     std::mutex mutex_;
     std::condition_variable changed_;
-    std::set<std::shared_ptr<Log>> logs_; // that have lines
+    std::set<std::shared_ptr<Log>> logs_; // These logs have unwritten lines.
     std::deque<Event> queue_;
     Timer writer_{[this] { return write_lines(); }};
     Timer deliverer_{[this] { return deliver(); }};

@@ -1,5 +1,6 @@
-// Sends the statements of a lease over a connection of the application.
-// Invariant: an answer that shows the end of the tenure, or leaves it open, is a loss.
+// Runs a lease's statements on the application's own connection, in the caller's thread.
+// Invariant: the lease is lost if a response shows that the tenure is over, or leaves that in
+// doubt.
 #pragma once
 
 #include "cancel.hpp"
@@ -18,7 +19,7 @@ inline bool is_in_autocommit(const PGconn *connection) {
     return PQtransactionStatus(connection) == PQTRANS_IDLE;
 }
 
-// Throws the error of an answer.
+// Returns a successful response. Otherwise throws Lost if the lease is lost, or else the error.
 inline Response checked(Tenure &tenure, const Response &response, const std::string &role_hint) {
     if (response.sqlstate == "LEASE")
         tenure.lose(response.message + role_hint);
@@ -64,7 +65,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
         send_query(connection, qualified(hand_over_statement, claim.server->schema),
                    {claim.name, claim.owner, successor, claim.token},
                    now() + claim.timeouts.attempt_timeout(), nullptr);
-    // Leaves the connection as after a network failure, ready for PQreset.
+    // After a timeout, break the connection as a network failure would, so that PQreset works.
     if (is_busy(connection)) {
         cancel_async(connection);
         shutdown(PQsocket(connection), SHUT_RDWR);

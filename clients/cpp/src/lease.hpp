@@ -1,5 +1,5 @@
-// The lease that a work holds.
-// Invariant: it is released only by the end of its scope, or by release().
+// Lease, the application's handle on a lease that it holds.
+// Invariant: a lease is released only by its destructor or by release().
 #pragma once
 
 #include "fence.hpp"
@@ -16,7 +16,7 @@ namespace detail {
 
 struct Access;
 
-// Keeps a tenure renewed as long as it exists.
+// The state behind a Lease. Its destructor releases the lease.
 struct Scope : NonCopyable {
     Scope(std::shared_ptr<Shared> its_shared, std::shared_ptr<Tenure> its_tenure)
         : shared(std::move(its_shared)), tenure(std::move(its_tenure)) {}
@@ -29,7 +29,8 @@ struct Scope : NonCopyable {
     std::string run_key;
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
-    bool applies_keep = true; // false: no work was done, so `keep` does not apply
+    bool applies_keep = true; // It is false if the job never started.
+    // This is the detail of a failed run that still has to be recorded.
     std::optional<std::string> failure;
 
     void end() const {
@@ -37,8 +38,7 @@ struct Scope : NonCopyable {
             shared->components().end(tenure, applies_keep, failure);
     }
 
-    // Returns the statement by which the work finishes its run. Its transaction then decides the
-    // outcome.
+    // Returns the statement of finish(). From now on, the job's transaction decides the outcome.
     const char *finish_statement() {
         if (run_attempt == 0)
             throw Error("finish() needs the option once or once_per", "55000");
@@ -49,10 +49,12 @@ struct Scope : NonCopyable {
 
 } // namespace detail
 
-// A lease that is held, or several that were taken together. They are lost as soon as one of them
-// is lost. The end of the scope releases them. All functions may be called by any thread.
+// A lease that you hold. The library renews it in the background, and releases it when this object
+// is destroyed. If you acquired several names together, losing one of them loses all. All member
+// functions are thread-safe.
 class Lease {
 public:
+    // The name, owner and fencing token. For several leases, name() and token() throw Error.
     const std::string &name() const {
         if (!claim().is_single)
             throw Error("several leases have no single name and token: use tokens()");
@@ -61,45 +63,50 @@ public:
     const std::string &owner() const { return claim().owner; }
     std::int64_t token() const { return tokens().at(name()); }
 
-    // The token of each lease, by its name.
+    // Returns the fencing token of each lease, by name.
     std::map<std::string, std::int64_t> tokens() const { return claim().tokens(); }
 
-    // Call check() before each step that cannot be undone. It throws Lost if the lease is lost.
+    // Call check() before each step that cannot be undone. It throws Lost if lost() is true, which
+    // is also the case after a release or hand-over. Neither function contacts the server.
     bool lost() const { return tenure().is_lost(); }
     void check() const { tenure().check(); }
 
-    // Sleeps for that time. Throws Lost as soon as the lease is lost.
+    // Sleeps for the given time, but throws Lost as soon as the lease is lost.
     void sleep(Duration duration) const { tenure().sleep(detail::after(duration)); }
     template <class Count, class Unit>
     void sleep(std::chrono::duration<Count, Unit> duration) const {
         sleep(*OptionalDuration(duration));
     }
 
-    // Runs the function once in a separate thread as soon as the lease is lost, for example to
-    // cancel a long statement. The function must not throw. The release waits for its end.
+    // Calls the function once, in another thread, when the lease is lost. Use it to interrupt
+    // blocking code, such as a long statement. It must not throw, and the release waits for it to
+    // return.
     void on_lost(const std::function<void()> &call) const { tenure().on_lost(call); }
 
-    // Begins the transaction's fence: the transaction commits before the next tenure begins, or not
-    // at all. Call it first in an open transaction. Throws Lost if the tenure is over.
+    // Fences the open transaction, so that it either commits before anyone else acquires the lease,
+    // or does not commit at all. Call it first in each transaction that writes. Throws Lost if the
+    // lease is no longer held.
     void fence(PGconn *connection) const {
         detail::require_transaction(connection, "fence()");
         detail::fence(tenure(), connection, claim().statements->fence);
     }
 
-    // The key of the run and the number of this attempt, from 1. Empty and 0 without a run.
+    // The key of the run, and the number of this attempt, starting at 1. Without once or once_per,
+    // they are empty and 0.
     const std::string &run_key() const { return scope_->run_key; }
     int run_attempt() const { return scope_->run_attempt; }
 
-    // Fences the open transaction, and records the success of the run in it. So its writes commit
-    // at most once for the key. If it rolls back, the run counts as lost, and the log says so.
+    // Fences the open transaction and records the run's success in it, so that its writes commit at
+    // most once per key. If the transaction rolls back, the run counts as lost, and a warning is
+    // logged.
     void finish(PGconn *connection) const {
         detail::require_transaction(connection, "finish()");
         detail::fence(tenure(), connection, scope_->finish_statement());
     }
 
-    // Sets a text of at most 1000 bytes, which all roles can read in the view `leases` until the
-    // lease ends. Nothing removes it. The connection needs the role that has taken the lease.
-    // Throws Lost if the tenure is over.
+    // Sets a note of up to 1000 bytes, which every role can read in the `leases` view until the
+    // lease ends. Pass std::nullopt to remove it. The connection must have the role that acquired
+    // the lease. Throws Lost if the lease is no longer held.
     void set_note(PGconn *connection, const std::optional<std::string> &note) const {
         if (detail::execute(tenure(), connection, claim().statements->set_note,
                             {claim().name, claim().owner, note, claim().token})
@@ -110,21 +117,26 @@ public:
         check();
     }
 
-    // Gives the lease to the successor, or to the first in the queue. Call it between two steps of
-    // the work, outside of a transaction. Returns true if the tenure is over, which is no loss.
-    // Returns false if the lease is still held. Throws Lost if the tenure had ended, or if the
-    // outcome is unknown. The connection needs the role that has taken the lease.
-    // After one ttl without an answer, at most 10 s, it breaks the connection.
+    // Hands the lease over to the successor, or by default to the first waiter. Call it between two
+    // steps of your job, outside a transaction, on a connection with the role that acquired the
+    // lease.
+    //
+    // Returns true if the lease was handed over, which does not count as a loss, and false if you
+    // still hold it. Throws Lost if the lease was no longer held, or if the outcome is unknown. If
+    // the server does not respond within the TTL, or 10 s at most, the connection is broken and
+    // needs PQreset.
     bool hand_over(PGconn *connection,
                    const std::optional<std::string> &successor = std::nullopt) const {
         return detail::hand_over(tenure(), connection, successor);
     }
 
-    // Releases the lease now. Throws Lost if it was lost before.
-    // In a catch block, the caught exception is nested in Lost. Behind an open fence it returns
-    // after 0.2 s, or at once if that is the last one of fence() or finish(), and goes on in the
-    // background. In a run it throws Error before finish(), because only the holder can record the
-    // outcome.
+    // Releases the lease now. Unlike the destructor, it throws Lost if the lease had been lost.
+    // Inside a catch block, the caught exception is nested in Lost.
+    //
+    // If a fenced transaction is still open, the release continues in the background. The call then
+    // returns immediately for the transaction of the latest fence() or finish(), and after 200 ms
+    // for any other. In a run, it throws Error before finish(), because only the holder can record
+    // the outcome.
     void release() const {
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
             throw Error("the lease of a run cannot be released before finish()", "55000");
@@ -152,7 +164,8 @@ private:
     std::unique_ptr<detail::Scope> scope_;
 };
 
-// The result of a try. The compiler warns if it is tested without being kept in a variable.
+// The result of try_acquire(). The compiler warns if you test it without keeping it in a variable,
+// because that would release the lease immediately.
 struct OptionalLease : std::optional<Lease> {
     using std::optional<Lease>::optional;
     OptionalLease(std::optional<Lease> &&lease) : std::optional<Lease>(std::move(lease)) {}
@@ -170,7 +183,7 @@ struct OptionalLease : std::optional<Lease> {
 };
 
 #ifdef __cpp_lib_jthread
-// Returns a token that is told to stop when the lease is lost.
+// Returns a stop token that is triggered when the lease is lost.
 inline std::stop_token stop_token(const Lease &lease) {
     std::stop_source source;
     lease.on_lost([source]() mutable { source.request_stop(); });

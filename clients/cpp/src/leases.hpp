@@ -1,4 +1,4 @@
-// The object with which an application takes leases.
+// Leases, the entry point of the library.
 #pragma once
 
 #include "acquisition.hpp"
@@ -7,33 +7,38 @@
 
 namespace pg_lease {
 
-// Takes leases. One object serves all threads of a process.
+// Acquires, renews and releases leases. Create one per process and share it between threads. Copies
+// share the same connections.
 class Leases {
 public:
-    // `on_event` gets each Event, one after the other, in a thread of its own. Beyond 50,000 that
-    // wait, events are dropped, and std::cerr says so. It must not destroy the last Leases or
-    // Lease.
+    // `on_event` receives events one at a time in a background thread, for example to update
+    // metrics. If it falls 50,000 events behind, new ones are dropped with a warning on std::cerr.
+    // It must not destroy the last Leases or Lease.
     using Event = detail::Event;
     using OnEvent = detail::OnEvent;
 
-    // A connection string or URI, as for PQconnectdb. Empty: PGHOST, PGDATABASE and so on.
+    // Takes a connection string or URI, as PQconnectdb does. If it is empty, the PG* environment
+    // variables apply. Connections are opened when they are needed.
     explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
         : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits,
                                                    std::move(on_event))) {}
 
-    // Calls the function for each new connection, so that a password may change. The library owns
-    // the result. Other threads call it, and a slow call can outlast this object.
+    // Calls `connect` for each new connection, for example to use a password that rotates. The
+    // library closes the connections. The function runs in background threads, and a slow call can
+    // outlive this object.
     template <class Connect, class = std::enable_if_t<std::is_invocable_r_v<PGconn *, Connect>>>
     explicit Leases(Connect connect, const Limits &limits = {}, OnEvent on_event = {})
         : shared_(std::make_shared<detail::Shared>("", std::move(connect), limits,
                                                    std::move(on_event))) {}
 
-    // Runs the work if no other owner has the lease, and releases the lease afterwards. Returns
-    // false if another owner has it. Throws Lost if the lease was lost before the work ended.
-    // With once or once_per, it also returns false if the key is done or its attempts are used up.
-    // It repeats the record of a success as long as the lease lasts, at most for an hour and until
-    // close(), and throws if that fails. The record of a failure waits five seconds for a lock, and
-    // then goes on in the background for up to an hour, while the lease is renewed.
+    // Acquires the lease, calls `work` while renewing it, and releases it. Returns false without
+    // calling `work` if another owner holds the lease. Throws Lost if the lease was lost before
+    // `work` returned.
+    //
+    // With once or once_per, it also returns false if the job has succeeded already or has no
+    // attempts left. Recording a success is retried while the lease lasts, for up to an hour or
+    // until close(), and throws if it fails. Recording a failure waits up to 5 s for a lock, and
+    // then continues in the background for up to an hour, during which the lease stays held.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_requested(options))
@@ -46,34 +51,34 @@ public:
         return true;
     }
 
-    // Returns nothing if another owner has the lease.
+    // Acquires the lease, or returns an empty result if another owner holds it.
     [[nodiscard]] OptionalLease try_acquire(const Names &names, const Options &options = {}) const {
-        return acquire_within(names, options, options.wait.value_or(Duration::zero()));
+        return obtain(names, options, options.wait.value_or(Duration::zero()));
     }
 
-    // Waits for the lease, also while the server restarts. Throws NotAcquired if the time to wait
-    // is over, or after stop().
+    // Waits for the lease, even across a server restart. Throws NotAcquired when options.wait runs
+    // out, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
         std::optional<Lease> lease =
-            acquire_within(names, options, options.wait.value_or(Options::forever));
+            obtain(names, options, options.wait.value_or(Options::forever));
         if (!lease)
             throw NotAcquired("not available: " + detail::title_of(names.all()));
         return std::move(*lease);
     }
 
-    // Releases all leases of an owner, and returns their names. This does not stop the work of that
-    // owner. Throws Error after five seconds without an answer. Also works after stop().
+    // Releases all leases of an owner, and returns their names. It does not stop that owner's code.
+    // Throws Error if the server does not respond within 5 s. It still works after stop().
     std::vector<std::string> release_all(const std::string &owner) const {
         return query("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
     }
 
-    // Ends all waits for leases, now and later. Leases that are held stay. A signal handler may
-    // call it.
+    // Cancels all current and future waiters, without affecting held leases. It is safe to call
+    // from a signal handler.
     void stop() const noexcept { shared_->stop.set(); }
 
-    // Ends all waits, and tells each work that its lease is lost. Such a lease stays held until its
-    // scope ends. Waits up to five seconds for releases in the background, and as long for
-    // on_event. Later calls for a lease throw Error.
+    // Cancels all waiters, and signals the loss of every held lease. Each lease stays held on the
+    // server until its Lease is released or destroyed. Blocks for up to 5 s for background
+    // releases, and up to 5 s more for on_event. Later attempts to acquire a lease throw Error.
     void close() const {
         shared_->is_closed = true;
         stop();
@@ -97,8 +102,7 @@ private:
         return shared_;
     }
 
-    std::optional<Lease> acquire_within(const Names &names, const Options &options,
-                                        Duration wait) const {
+    std::optional<Lease> obtain(const Names &names, const Options &options, Duration wait) const {
         if (detail::Run::is_requested(options))
             throw Error("once and once_per need run()", "22023");
         const auto shared = open();
@@ -145,13 +149,11 @@ private:
     std::shared_ptr<detail::Shared> shared_;
 };
 
-// Opens the classes to the aids for tests, and to the functions for other drivers.
+// Gives the test helpers and the libpqxx adapter access to private members.
 struct detail::Access {
     static Scope &scope(const Lease &lease) { return *lease.scope_; }
     static Components &components(const Leases &leases) { return leases.shared_->components(); }
-    static Response query(const Leases &leases, const std::string &sql) {
-        return leases.query(sql, {});
-    }
+    static Response query(const Leases &leases, const char *sql) { return leases.query(sql, {}); }
 };
 
 } // namespace pg_lease

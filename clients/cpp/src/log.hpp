@@ -1,5 +1,6 @@
-// Collects lines about troubles, and writes them to a function of the application or to std::cerr.
-// Invariant: note() never waits for the function. A topic gets one line in five seconds.
+// Collects warnings, and writes them to the application's log function or to std::cerr.
+// Invariant: add() never waits for the log function, and each topic gets at most one line per
+// log_interval.
 #pragma once
 
 #include "signal.hpp"
@@ -9,6 +10,9 @@
 
 namespace pg_lease::detail {
 
+// Any thread may call add(). The writer thread of Events calls write(), and so do threads of the
+// application, which can afford to block. mutex_ protects topics_, and writing_ protects function_
+// and is held while it runs.
 class Log {
 public:
     explicit Log(std::function<void(const std::string &)> function)
@@ -20,7 +24,7 @@ public:
             known.line = line;
     }
 
-    // Writes the lines that are due at that time. Returns when to go on.
+    // Writes the lines that are due at that time. Returns when the next one is due.
     Instant write(Instant time = now()) {
         const std::lock_guard guard(writing_);
         std::vector<std::string> lines;
@@ -30,7 +34,8 @@ public:
         return next;
     }
 
-    // The application's function may refer to a scope that ends with the call.
+    // Flushes and drops the log function of a call, which may refer to the caller's stack. Later
+    // lines go to std::cerr.
     void end_call() {
         if (!is_per_call_)
             return;
@@ -41,7 +46,7 @@ public:
 
 private:
     struct Topic {
-        std::string line; // the first that is not written yet
+        std::string line; // This is the first unwritten line. Later ones are only counted.
         long count = 0;
         Instant muted_until = 0s;
     };
@@ -71,13 +76,13 @@ private:
         try {
             if (function_)
                 return function_(line);
-        } catch (const std::exception &) { // the line goes to std::cerr
+        } catch (const std::exception &) { // The line goes to std::cerr instead.
         }
         std::cerr << "pg_lease: " + line + "\n";
     }
 
     const bool is_per_call_;
-    std::recursive_mutex writing_; // for the function, which may call the library
+    std::recursive_mutex writing_; // It is recursive because the function may call the library.
     std::function<void(const std::string &)> function_;
     std::mutex mutex_;
     std::map<std::string, Topic> topics_;

@@ -1,4 +1,4 @@
-// Warns of a thread that holds a lease and waits for a lease, which can last for ever.
+// Warns when a thread that holds a lease waits for another one, which can deadlock.
 // Invariant: a call that does not wait costs nothing here.
 #pragma once
 
@@ -7,6 +7,7 @@
 
 namespace pg_lease::detail {
 
+// Waiting threads call watch(), and the timer's thread warns. mutex_ protects waits_.
 class Nesting {
 public:
     Nesting(Clock &clock, Releases &releases, Events &events)
@@ -19,7 +20,7 @@ public:
         std::uint64_t thread = this_thread_number();
     };
 
-    // Call it when this thread begins to wait, and keep the result until the wait ends.
+    // Watches a wait of this thread for as long as the caller keeps the result.
     std::shared_ptr<Wait> watch(const Claim &claim) {
         Tenures held;
         for (const auto &tenure : clock_.tenures())
@@ -85,7 +86,7 @@ private:
     Releases &releases_;
     Events &events_;
     std::mutex mutex_;
-    std::multimap<Instant, std::weak_ptr<Wait>> waits_; // by the time of the warning
+    std::multimap<Instant, std::weak_ptr<Wait>> waits_; // The key is the time to warn.
     Timer timer_{[this] { return warn_of_long_waits(); }};
 };
 

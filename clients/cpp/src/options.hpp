@@ -1,4 +1,4 @@
-// The errors and options that an application sees.
+// The errors and options of the public API.
 #pragma once
 
 #include <chrono>
@@ -16,7 +16,8 @@ namespace pg_lease {
 
 using Duration = std::chrono::microseconds;
 
-// An error of the server or of this library. Without an answer of the server, sqlstate() is empty.
+// An error from the server or from this library. sqlstate() is empty if no SQLSTATE applies, for
+// example after a network failure.
 class Error : public std::runtime_error {
 public:
     explicit Error(const std::string &message, const std::string &sqlstate = "")
@@ -29,19 +30,21 @@ private:
     char sqlstate_[6] = {};
 };
 
-// The lease was lost. Stop the work.
+// Thrown when a lease has been lost. Stop what it protected, because another process may hold it
+// now.
 class Lost : public Error {
 public:
     explicit Lost(const std::string &message) : Error(message, "LEASE") {}
 };
 
-// The time to wait was over, or Leases::stop() ended the wait.
+// Thrown by acquire() when the wait times out, or when Leases::stop() cancels it.
 class NotAcquired : public Error {
 public:
     explicit NotAcquired(const std::string &message) : Error(message, "55P03") {}
 };
 
-// The name of a lease, or of several that are taken together: "a" or {"a", "b"}
+// The name of a lease, such as "a", or the names of several to acquire together, such as {"a",
+// "b"}.
 class Names {
 public:
     template <class Text,
@@ -56,8 +59,8 @@ private:
     std::set<std::string> all_;
 };
 
-// An optional duration. A value that is too long for microseconds, such as seconds::max(), becomes
-// the longest one.
+// An optional duration in any unit. A value that would overflow, such as seconds::max(), is
+// clamped.
 struct OptionalDuration : std::optional<Duration> {
     OptionalDuration() = default;
     OptionalDuration(std::nullopt_t) {}
@@ -98,17 +101,17 @@ template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
     return a.plain() >= b.plain();
 }
 
-// How many connections a Leases object may use, besides the one for renewals
+// How many connections a Leases object may open, in addition to the one for renewals.
 struct Limits {
-    // For tries and releases. At least 1.
+    // The number of connections for attempts and releases. It must be at least 1.
     int connections = 4;
-    // For waits. Further names are tried every 0.1 s, and have no place in the server's queue.
-    // Default: four, and more while the server uses less than half of max_connections, but not
-    // behind a pooler or with a CONNECTION LIMIT.
+    // The number of connections for waiters. Waiters beyond this limit poll every 100 ms instead of
+    // joining the server's queue. The default is four, and grows while the server uses less than
+    // half of max_connections, except behind a pooler or under a CONNECTION LIMIT.
     std::optional<int> waits = std::nullopt;
 };
 
-// How to take a lease. A duration alone is the ttl: leases.run("job", 30s, work)
+// The options of an acquisition. To set only the TTL, pass a duration: leases.run("job", 30s, job).
 struct Options {
     static constexpr Duration forever = Duration::max();
 
@@ -116,28 +119,31 @@ struct Options {
     template <class Count, class Unit>
     Options(std::chrono::duration<Count, Unit> its_ttl) : ttl(*OptionalDuration(its_ttl)) {}
 
-    // At least one second.
+    // The time to live, at least one second. The library keeps renewing the lease, so the TTL does
+    // not have to cover the job. It is how long others wait after a crash.
     Duration ttl = std::chrono::seconds(30);
-    // How long to wait for the lease. Default: forever for acquire(), not at all for the other
-    // calls.
+    // How long to wait for the lease. By default, acquire() waits forever, and the other calls do
+    // not wait.
     OptionalDuration wait;
-    // No other owner gets the lease until that time after the grant, also after the release.
+    // Keeps other owners out for this long after the acquisition, even if you release earlier.
     OptionalDuration keep;
-    // Time for the last step of the work, at most half of the ttl. Default: ttl / 4, at most 2 s.
+    // How long your code needs to stop. If renewals fail, the lease counts as lost this long before
+    // it expires. The default is a quarter of the TTL, up to 2 s, and the maximum is half of the
+    // TTL.
     OptionalDuration grace;
-    // Gets lines about the troubles of this call, from several threads. Default: std::cerr, where
-    // the same trouble of many calls shares a line.
+    // Receives the warnings about this call, possibly from other threads. By default they go to
+    // std::cerr, where similar warnings of many calls share one line.
     std::function<void(const std::string &)> log;
 
-    // For run(): does the work once in each period of this length, by the clock of the database.
+    // Makes run() run the job once per period of this length, by the database's clock.
     OptionalDuration once_per;
-    // The time zone of the periods, such as Europe/Berlin. Periods over an hour need one.
+    // The time zone of the periods, such as Europe/Berlin. Periods longer than an hour require it.
     std::optional<std::string> zone;
-    // Moves the beginning of each period, for example by 3h.
+    // Shifts the start of each period. For example, 3h makes a daily period start at 03:00.
     OptionalDuration start;
-    // For run(): does the work once for this key.
+    // Makes run() run the job once for this key.
     std::optional<std::string> once;
-    // How often the work of a period or key may begin.
+    // How many times the job may start for one period or key, until it succeeds.
     int attempts = 1;
 };
 

@@ -7,24 +7,25 @@
 
 namespace pg_lease::detail {
 
-// Admits a limited number of threads, in the order of their arrival.
+// Admits a limited number of threads in the order of their arrival. Any thread may call it, and
+// mutex_ protects the queue and its slots.
 class Queue {
 public:
     explicit Queue(int size = 1) : size_(size) {}
 
-    // Sets the limit to the number of admitted threads plus `change`, but not below `least`.
+    // Sets the limit to the number of admitted threads plus `change`, but at least to `minimum`.
     void resize(int minimum, int change) {
         const std::lock_guard guard(mutex_);
         size_ = std::max(minimum, admitted_ + change);
         admit();
     }
-    // Gives up the places that are free, but not below `least`.
+    // Lowers the limit to the number of admitted threads, but not below `minimum`.
     void shrink(int minimum) {
         const std::lock_guard guard(mutex_);
         size_ = std::max(minimum, std::min(size_, admitted_));
     }
 
-    // A place in the queue, and later the admission
+    // A position in the queue that turns into a slot on admission. The destructor gives up either.
     class Slot : NonCopyable {
     public:
         explicit Slot(Queue &queue) : queue_(queue) {
@@ -42,6 +43,7 @@ public:
         }
 
         bool is_admitted() const { return is_admitted_; }
+        // Returns whether this thread took the last free slot.
         bool is_last() const { return is_admitted_ && is_last_; }
         bool wait(Instant until, const Signal *interrupt) {
             std::unique_lock lock(queue_.mutex_);

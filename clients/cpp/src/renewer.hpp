@@ -1,6 +1,6 @@
 // Renews all leases of a Leases object in batches, over one connection.
-// Invariant: renewals go on after a loss by the clock. So a work that is slow to stop keeps other
-// owners out.
+// Invariant: renewals continue after a missed deadline, so that no other owner starts while the
+// application is still stopping.
 #pragma once
 
 #include "clock.hpp"
@@ -8,6 +8,8 @@
 
 namespace pg_lease::detail {
 
+// The application's threads call add() and wake(), and everything else runs in the timer's thread.
+// They share only atomics, so there is no lock.
 class Renewer : NonCopyable {
 public:
     Renewer(Connections &connections, Clock &clock, Events &events)
@@ -15,7 +17,8 @@ public:
     ~Renewer() { interrupt_.set(); }
 
     void add(const Tenure &tenure) {
-        // A request that is on its way may have the patience of a longer ttl.
+        // A renewal in flight may have the timeout of a longer TTL, which is too long for this
+        // lease.
         if (tenure.claim.timeouts.ttl < shortest_ttl_.load())
             interrupt_.set_deadline(
                 now() + std::max(tenure.claim.timeouts.renewal_timeout(), slow_timeout_.load()));
@@ -24,7 +27,7 @@ public:
     void wake() { timer_.schedule(now()); }
 
 private:
-    // Renews what is due. Returns when to go on.
+    // Renews the leases that are due. Returns when the timer should call again.
     Instant renew() {
         shortest_ttl_ = never;
         interrupt_.clear_deadline();
@@ -59,8 +62,9 @@ private:
         return next;
     }
 
-    // A silent connection is given up in time for the shortest lease. But the server may only be
-    // slow, and that must not cost the longer leases.
+    // Chooses a timeout that leaves the shortest lease time to retry on another connection. The
+    // timeout doubles after each retry, so that a server that is only slow does not cost the longer
+    // leases.
     Request request_for(const Tenures &all, const Timeouts &shortest) const {
         Instant last = 0s;
         for (const auto &tenure : all)
@@ -72,7 +76,7 @@ private:
         return request;
     }
 
-    // Returns when to try again.
+    // Reports a failed renewal, and returns when to retry.
     Instant on_failure(const Response &failure, const Timeouts &timeouts) {
         const Tenures all = clock_.tenures();
         for (const auto &tenure : all)
@@ -86,7 +90,8 @@ private:
                std::min(backoff_.next_delay(), std::max<Duration>(timeouts.ttl / 10, 200ms));
     }
 
-    // The earliest deadline comes first, and leases whose rows were locked come last.
+    // Groups the leases that are due or almost due. The earliest deadline comes first, and leases
+    // whose rows were locked come last.
     static std::vector<Tenures> batches(const Tenures &all) {
         std::multimap<std::pair<bool, Instant>, std::shared_ptr<Tenure>> due;
         const Instant time = now();
@@ -108,7 +113,7 @@ private:
     }
 
     Response send(Session &session, const Tenures &batch, Duration timeout) {
-        if (!session.server->has_nowait || now() < is_old_until_)
+        if (!session.server->has_nowait || now() < unbatched_until_)
             return send_singly(session, batch, timeout);
         std::vector<std::string> names;
         std::vector<std::string> owners;
@@ -126,9 +131,9 @@ private:
             session.query(renew_each_statement,
                           {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
                           sent + timeout, &interrupt_);
-        // Behind a pooler, a session can still have the server's library from before an update.
+        // Behind a pooler, a backend may still run the extension from before an update.
         if (response.sqlstate == "42883")
-            is_old_until_ = now() + old_server_window;
+            unbatched_until_ = now() + old_server_window;
         if (!response.is_ok())
             return response;
         std::size_t next = 0;
@@ -155,7 +160,8 @@ private:
         return {};
     }
 
-    // Of several leases, the others are kept until the work ends.
+    // Applies the results for one tenure, where NULL means that a row was skipped. If one of
+    // several leases is refused, the others are renewed until the application stops.
     static void apply(Tenure &tenure, const std::set<std::string> &results, Instant sent,
                       const Session &session) {
         if (results.count("f") > 0)
@@ -174,9 +180,9 @@ private:
     Clock &clock_;
     Events &events_;
     Backoff backoff_{200ms, 30s};
-    Instant is_old_until_ = 0s;
-    std::atomic<Duration> shortest_ttl_{never}; // in the last round
-    std::atomic<Duration> slow_timeout_{0s}; // twice what the last renewal took, or waited in vain
+    Instant unbatched_until_ = 0s;
+    std::atomic<Duration> shortest_ttl_{never}; // This is the shortest TTL in the latest round.
+    std::atomic<Duration> slow_timeout_{0s};    // This is twice the duration of the last renewal.
     Signal interrupt_;
     Timer timer_{[this] { return renew(); }};
 };

@@ -1,4 +1,4 @@
-// Sends statements with libpq, and reads their answers within a time limit.
+// Sends statements with libpq, and reads their responses within a deadline.
 #pragma once
 
 #include "signal.hpp"
@@ -17,30 +17,32 @@ inline std::string one_line(const char *message) {
     return line;
 }
 
+// The outcome of a statement. The library passes failures around as values, and throws only when
+// one reaches the application.
 struct Response {
     enum class Kind {
         ok,
         error,
-        missing, // the connection is lost, or the wait was interrupted
-        unsent,  // no connection could be made
-        no_slot, // other calls have occupied all connections
+        missing, // The connection broke, or the wait timed out or was interrupted.
+        unsent,  // Connecting failed.
+        no_slot, // Other calls were using all connections.
     };
     Kind kind = Kind::ok;
-    std::string value; // empty: NULL or no row
+    std::string value; // This is the first cell, or empty for NULL or no row.
     std::string message;
     std::string sqlstate;
-    std::vector<std::string> cells = {}; // all values, row by row
+    std::vector<std::string> cells = {}; // These are all values, row by row.
     Instant sent = 0s;
-    std::shared_ptr<const Server> server = nullptr; // as the session has found it
+    std::shared_ptr<const Server> server = nullptr; // This describes the server that responded.
 
     bool is_ok() const { return kind == Kind::ok; }
     bool is_missing() const { return kind == Kind::missing; }
     bool is_true() const { return is_ok() && value == "t"; }
-    // Returns whether the same request would fail again, for example without a privilege. Only the
-    // first connection can be refused with 28 or 3D.
+    // Returns whether a retry would fail in the same way, for example for lack of a privilege.
+    // Classes 28 and 3D occur only before the first successful connection.
     bool is_permanent() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
-    // Returns whether the statement has failed, but may have changed something. Most errors can
-    // follow a commit.
+    // Returns whether the statement failed but may have taken effect. Most errors can be raised
+    // after the commit, so only the listed ones rule that out.
     bool is_in_doubt() const {
         return is_missing() || (kind == Kind::error && !has_sqlstate({"22", "42", "0A", "25006",
                                                                       "40001", "40P01", "55P03"}));
@@ -120,7 +122,8 @@ inline bool flush(PGconn *connection, Instant until) {
     return true;
 }
 
-// Waits for the answer to a statement. If the wait ends first, the connection is still busy.
+// Waits for the response to a statement. After a timeout or interrupt, the connection is still
+// busy.
 inline Response collect(PGconn *connection, Instant until, const Signal *interrupt) {
     for (Response response;;) {
         while (PQisBusy(connection) != 0) {
@@ -130,7 +133,7 @@ inline Response collect(PGconn *connection, Instant until, const Signal *interru
                 return no_response(one_line(PQerrorMessage(connection)));
         }
         PGresult *const result = PQgetResult(connection);
-        if (result == nullptr) // 57P: the server shuts down, or has ended the session
+        if (result == nullptr) // Class 57P means that the server has terminated the session.
             return PQstatus(connection) != CONNECTION_OK || response.has_sqlstate({"57P"})
                        ? no_response(response.message)
                        : response;
@@ -140,7 +143,7 @@ inline Response collect(PGconn *connection, Instant until, const Signal *interru
     }
 }
 
-// Calls `send`, which is one of libpq's PQsend functions, and waits for the answer.
+// Calls `send`, which wraps one of libpq's PQsend functions, and waits for the response.
 template <class Send>
 Response round_trip(PGconn *connection, Instant until, const Signal *interrupt, const Send &send) {
     const Instant sent = now();

@@ -1,6 +1,6 @@
-// Records a work that is done once for a key or period.
-// Invariant: each statement can be repeated after a lost answer. While the table of runs is locked,
-// a connection stays free for other calls, and the renewer's session waits for no lock.
+// Starts a job that runs once per key or period, and records its outcome.
+// Invariant: every statement can be retried after a lost response. While the table of runs is
+// locked, one connection stays free for other calls, and the renewer's session waits for no lock.
 #pragma once
 
 #include "fence.hpp"
@@ -8,6 +8,7 @@
 
 namespace pg_lease::detail {
 
+// One call of run() with once or once_per. Only the caller's thread uses it.
 class Run {
 public:
     // Returns whether the options ask for a run. Throws if they contradict each other.
@@ -32,7 +33,7 @@ public:
 
     std::optional<std::string> key;
 
-    // Fixes the key. The answer is true if the key is due.
+    // Determines the key. The response is true if the job is due for that key.
     Response check(const Claim &claim, const Request &request) {
         Response response = components_.connections.with_session(request, [&](Session &session) {
             const auto send = [&](const char *sql, const Values &values) {
@@ -51,13 +52,16 @@ public:
         if (!response.is_ok())
             return response;
         key = response.cells.at(1);
-        if (const std::string &warning = response.cells.at(2); !warning.empty())
-            components_.events.warn_now(claim.log, warning, warning);
+        if (const std::string &warning = response.cells.at(2); !warning.empty()) {
+            components_.events.warn(claim.log, warning, warning);
+            claim.log->write(); // This thread holds nothing yet, so it may wait for the log.
+        }
         overlap_ = response.cells.at(3);
         return response;
     }
 
-    // Returns the number of the attempt, or 0 if the key is no longer due. Tries for one ttl.
+    // Starts the run, retrying for one TTL. Returns the number of the attempt, or 0 if the job is
+    // no longer due.
     int start(Tenure &tenure) {
         const Claim &claim = tenure.claim;
         const auto operation = [&](Session &session) {
@@ -80,9 +84,9 @@ public:
         return std::stoi(response.value);
     }
 
-    // Records the success as long as the lease lasts, at most for an hour, or throws. Returns false
-    // after a loss. A work that was told to stop may have left out a part, so its end is no
-    // success.
+    // Records the success, retrying while the lease lasts, up to the record timeout, and throws if
+    // that fails. Returns false after a loss, because a job that was told to stop may be
+    // incomplete.
     bool record_success(Tenure &tenure) {
         const Uninterrupted no_cancel;
         if (tenure.is_lost() || !tenure.begin_release())
@@ -90,8 +94,9 @@ public:
         const auto operation = [&](Session &session) {
             Response response = query(session, tenure, run_statements.finish,
                                       {tenure.claim.name, tenure.claim.token, "t", std::nullopt});
-            // A statement whose answer was lost may have recorded it. But these errors have other
-            // causes, too. After LEASE, the table may be locked.
+            // These errors can mean that an attempt in doubt has recorded the success, so check the
+            // state. After LEASE the table may be locked, which the renewer's session must not wait
+            // for.
             if (response.sqlstate == "55000" ||
                 (response.sqlstate == "LEASE" && !session.is_for_renewals))
                 if (Response state = query_state(session, tenure);
@@ -113,9 +118,9 @@ public:
         return false;
     }
 
-    // Records the failure, or returns its detail if a lock prevents that for now. 55000 means that
-    // the run is finished already. After the work's own finish(), a transaction that is still open
-    // decides.
+    // Records the failure. If a lock prevents that, returns the detail for the release to record in
+    // the background. If the job has called finish(), its own transaction decides the outcome, so
+    // neither its lock nor 55000 (already finished) is an error.
     std::optional<std::string> record_failure(Tenure &tenure, std::string detail,
                                               bool is_finished_by_job) {
         if (tenure.is_lost())
@@ -127,7 +132,7 @@ public:
                          {tenure.claim.name, tenure.claim.token, "f", detail});
         };
         Response response = retry(tenure, operation, now);
-        if (response.has_sqlstate({"22"})) { // the text is not valid in the encoding
+        if (response.has_sqlstate({"22"})) { // The detail is invalid in the server's encoding.
             std::replace_if(
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
             response = retry(tenure, operation, now);
@@ -142,8 +147,8 @@ public:
         return std::nullopt;
     }
 
-    // The work may have rolled its finish() back, or handed the lease over. Call this after the
-    // release, which shows that the work's transaction has ended.
+    // Warns if the job has rolled back its finish(), or handed the lease over. Call it after the
+    // release, by which time the job's transaction has normally ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Response state = components_.connections.with_session(
             Request(Use::call, tenure.claim.timeouts, after(query_timeout)),
@@ -174,8 +179,8 @@ private:
                              now() + tenure.claim.timeouts.attempt_timeout());
     }
 
-    // Only a first try may wait for a lock. So the usual run needs no set_config, and a locked
-    // table collects no waiting sessions.
+    // Only the first attempt may wait for a lock. That way a normal run needs no set_config, and
+    // sessions do not pile up behind a locked table.
     Response attempt(const Tenure &tenure, const Operation &operation, bool is_first) {
         std::optional<Queue::Slot> slot;
         may_wait_ =
@@ -186,8 +191,8 @@ private:
                                                     operation);
     }
 
-    // Repeats a statement at least once, and through an outage or a lock until that time or
-    // close(). Other errors of the server are accepted after one ttl.
+    // Retries a failed statement at least once. Through an outage or a lock it continues until
+    // `until` or close(), and after other errors for at most one TTL.
     Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
@@ -215,8 +220,8 @@ private:
     std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
-    std::string overlap_;   // tells of a success in a period that overlaps this one
-    bool may_wait_ = false; // for a lock, in this try
+    std::string overlap_;   // This warns of a success in a period that overlaps this one.
+    bool may_wait_ = false; // The current attempt may wait for a lock.
     Duration max_timeout_ = never;
 };
 

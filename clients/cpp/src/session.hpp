@@ -1,5 +1,5 @@
-// One connection of the library.
-// Invariant: each call ends in time, also if the network is silent.
+// One of the library's connections.
+// Invariant: every call returns by its deadline, even if the server is unresponsive.
 #pragma once
 
 #include "cancel.hpp"
@@ -7,7 +7,7 @@
 
 namespace pg_lease::detail {
 
-// What a caller needs a session for
+// What a caller needs a session for.
 enum class Use {
     call,    // A call needs one of the slots that Limits::connections allows.
     holder,  // This call concerns a held lease, so it may fall back on the renewer's session.
@@ -15,13 +15,13 @@ enum class Use {
     renewal, // The renewer may take the reserved session.
 };
 
-// A caller's request for a session, with the timeouts that apply to it
+// A caller's request for a session, with the timeouts that apply to it.
 struct Request {
     Request(Use its_use, const Timeouts &timeouts, Instant its_until, const Signal *stop = nullptr)
         : use(its_use), timeout{timeouts.attempt_timeout()}, until(its_until), interrupt(stop),
           host_timeout(renewal_connect_timeout(timeouts.renewal_timeout())) {}
 
-    // For a call that holds nothing yet, and so has no ttl to keep
+    // Allows the full connect timeout, for a caller that holds nothing that could expire.
     void allow_slow_connect() {
         min_timeout = connect_timeout;
         slot_until = std::min(until, now() + min_timeout);
@@ -36,20 +36,22 @@ struct Request {
     Instant slot_until = std::min(until, now() + timeout); // The wait for a slot ends then.
 };
 
+// A session has no lock, because Connections hands it to one thread at a time.
 class Session : NonCopyable {
 public:
     ~Session() { close(); }
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;
-    bool is_for_renewals = false; // then no statement may wait for a lock
+    // A holder has the renewer's session, and must not wait for locks.
+    bool is_for_renewals = false;
 
     bool is_open() const { return connection_ != nullptr; }
     int process() const { return PQbackendPID(connection_.get()); }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
 
-    // Returns whether the session can take a statement. If the server has sent something, it has
-    // probably ended the session.
+    // Returns whether the session is ready for a statement. Unsolicited input usually means that
+    // the server has terminated it.
     bool is_idle() const {
         pollfd fd = {PQsocket(connection_.get()), POLLIN, 0};
         return poll(&fd, 1, 0) == 0;
@@ -62,7 +64,7 @@ public:
         if (!is_open())
             return result.failure;
         PQsetnonblocking(connection_.get(), 1);
-        // The library reads from the answers what the server's warnings say.
+        // The server's warnings are dropped, because the results carry the same information.
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
         const Duration timeout = std::max<Duration>(request.timeout, request.min_timeout);
@@ -75,12 +77,12 @@ public:
                           " lease-hosted.sql",
                           "42704");
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
-        // A pooler that shares its server connections has to invent the ID of the process.
+        // A pooler that shares server connections reports a made-up process ID to its clients.
         may_prepare_ = found.cells.at(3) == std::to_string(process());
         return {};
     }
 
-    // Sends a statement and waits for the answer. Repeats it after a serialization failure.
+    // Sends a statement and waits for the response, retrying after a serialization failure.
     Response query(const std::string &sql, const Values &values, Instant until,
                    const Signal *interrupt = nullptr) {
         for (;;) {
@@ -90,9 +92,9 @@ public:
         }
     }
 
-    // Closes the connection if the answer is late, or if a new connection may do better: it can
-    // reach another server, find the functions elsewhere, or have a role that was not dropped. An
-    // interruption leaves it busy.
+    // Sends a statement once. It closes the connection after a timeout, and after errors that a new
+    // connection may avoid by reaching another server, schema or role. After an interrupt, the
+    // session stays busy.
     Response query_once(const std::string &sql, const Values &values, Instant until,
                         const Signal *interrupt) {
         Response response = may_prepare_ && is_worth_preparing(sql)
@@ -106,11 +108,12 @@ public:
         return response;
     }
 
-    // Waits on for the answer to an interrupted statement.
+    // Continues to wait for the response to an interrupted statement.
     Response resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
 
-    // Cancels an interrupted statement, and waits for its end. A cancel request can overtake its
-    // statement, so it is repeated. It can also hit a later one, so the connection is closed.
+    // Cancels an interrupted statement, and waits up to the cancel timeout for it to stop. The
+    // cancel request is repeated because it can overtake the statement, and the connection is
+    // closed because a request can also hit a later one.
     void abandon() {
         if (!is_busy())
             return;
@@ -121,16 +124,17 @@ public:
         const bool is_server_responsive = !is_busy();
         close();
         if (is_server_responsive)
-            finish_canceling(); // the process may be about to end by a signal
+            finish_canceling(); // The process may be about to exit on a signal.
     }
 
 private:
     static constexpr int cancel_requests = 8;
-    static constexpr int uses_before_preparing = 10; // a short program would gain nothing
+    // Preparing would not pay off in a short program.
+    static constexpr int uses_before_preparing = 10;
 
     struct Frequent {
         int uses = 0;
-        std::string prepared_name; // empty: not prepared
+        std::string prepared_name; // It is empty until the statement is prepared.
     };
 
     Response send(const std::string &sql, const Values &values, Instant until,
@@ -139,7 +143,8 @@ private:
                           interrupt);
     }
 
-    // Prepares the statement only after an answer, so that no trouble with that can fail a call.
+    // Sends a statement that is worth preparing. It prepares only after a successful response, so
+    // that a failure to prepare cannot fail the call.
     Response send_frequent(const std::string &sql, const Values &values, Instant until,
                            const Signal *interrupt) {
         Frequent &frequent = frequent_[sql];
@@ -157,12 +162,12 @@ private:
         });
         if (response.sqlstate != "26000")
             return response;
-        may_prepare_ = false; // a proxy has discarded the statement
+        may_prepare_ = false; // A proxy has discarded the prepared statement.
         return send(sql, values, until, interrupt);
     }
 
-    // Returns the name of the statement, or an empty string. The name follows from the text, so it
-    // means the same to all clients, in case a proxy lets them share a session.
+    // Returns the name of the prepared statement, or an empty string after a failure. The name is
+    // derived from the SQL, so that clients agree on it if a proxy makes them share a session.
     std::string prepare(const std::string &text, Instant until, const Signal *interrupt) {
         const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
         const Response response = round_trip(connection_.get(), until, interrupt, [&] {
@@ -183,7 +188,7 @@ private:
 
     Connection connection_;
     bool may_prepare_ = false;
-    std::map<std::string, Frequent> frequent_; // by the text of the statement
+    std::map<std::string, Frequent> frequent_; // The key is the SQL.
 };
 
 } // namespace pg_lease::detail

@@ -12,7 +12,8 @@
 
 namespace pg_lease::detail {
 
-// Ends the waits of other threads. A signal handler may call give().
+// Interrupts the waits of other threads, either for good or by giving them an earlier deadline. It
+// uses only atomics and a pipe, so any thread may use it, and a signal handler may call set().
 class Signal : NonCopyable {
 public:
     Signal() {
@@ -36,9 +37,9 @@ public:
     }
     bool is_set() const noexcept { return set_at() != never; }
     Instant set_at() const noexcept { return set_at_; }
-    int fd() const noexcept { return ends_[0]; } // readable when the signal is given
+    int fd() const noexcept { return ends_[0]; } // It becomes readable when the signal is set.
 
-    // Lets the waits end by that time, as if it were their own limit, until relax().
+    // Makes all waits time out by that time, until clear_deadline() is called.
     void set_deadline(Instant time) noexcept {
         if (time < deadline()) {
             deadline_ = time;
@@ -48,7 +49,7 @@ public:
     void clear_deadline() noexcept { deadline_ = never; }
     Instant deadline() const noexcept { return deadline_; }
 
-    // Reads the bytes of hurry(), and those of a forked child, which shares the pipe.
+    // Empties the pipe after set_deadline(), or after a forked child, which shares it, wrote to it.
     void drain() const {
         char byte = 0;
         while (!is_set() && read(ends_[0], &byte, 1) > 0) {
@@ -58,7 +59,7 @@ public:
 private:
     void wake() const noexcept {
         const int error = errno;
-        if (write(ends_[1], "", 1) < 0) // the pipe is full, and so readable
+        if (write(ends_[1], "", 1) < 0) // A full pipe is readable already.
             errno = error;
     }
 
@@ -67,21 +68,22 @@ private:
     std::atomic<Instant> deadline_{never};
 };
 
-// Returns how long a wait may still take.
+// Returns the time that remains for a wait, which is zero after an interrupt.
 inline Duration time_left(Instant until, const Signal *interrupt) {
     if (interrupt == nullptr)
         return until - now();
     return interrupt->is_set() ? 0s : std::min(until, interrupt->deadline()) - now();
 }
 
-// Waits until the descriptor is readable; -1 never is. Returns false at `until`, or at the signal.
+// Waits until the descriptor is readable, and returns false after a timeout or interrupt. With a
+// descriptor of -1, this is an interruptible sleep.
 inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     for (;;) {
         const Duration left = time_left(until, interrupt);
         if (left <= 0s)
             return false;
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
-        // Timers stand still while the machine is suspended. So no single wait is long.
+        // The timeout of poll() pauses while the machine is suspended, so each call is short.
         const auto timeout =
             std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
         poll(fds, 2, static_cast<int>(timeout.count()));
@@ -92,7 +94,8 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
-// Waits until the condition is true. Returns false at `until`, or soon after the signal.
+// Waits until the condition is true. Returns false after a timeout, or within 100 ms of an
+// interrupt.
 template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
@@ -101,7 +104,7 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
         if (left <= 0s)
             return false;
         pthread_testcancel();
-        const Uninterrupted no_cancel;
+        const Uninterrupted no_cancel; // The wait is noexcept, so cancelling it would abort.
         changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
     }
     return true;

@@ -1,5 +1,5 @@
-// Connects with what the application has passed: settings, or a function.
-// Invariant: a setting of the application wins over a default of the library.
+// Opens connections with the application's connection string or connect function.
+// Invariant: the application's settings override the library's defaults.
 #pragma once
 
 #include "response.hpp"
@@ -11,21 +11,23 @@ namespace pg_lease::detail {
 using Connect = std::function<PGconn *()>;
 using Connection = std::shared_ptr<PGconn>;
 
+// Any thread may call connect(). Source needs no lock, because its only mutable field is atomic.
 class Source : public std::enable_shared_from_this<Source> {
 public:
     Source(std::string settings, Connect connect_with_settings)
         : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
 
     struct Result {
-        Connection connection; // or the failure
+        Connection connection; // It is null if connecting failed.
         Response failure;
     };
 
-    // Connects in a thread: only the blocking call of libpq goes on to the next host, and a name
-    // server may be silent, too.
+    // Connects in a separate thread, so that the caller can time out. libpq's non-blocking API
+    // would not do, because it can hang in DNS and does not move on to the next host after a
+    // timeout.
     Result connect(std::chrono::seconds timeout, std::chrono::seconds min_timeout, Instant until,
                    const Signal *interrupt) {
-        if (connect_) // it may lack a time limit, and may try several hosts
+        if (connect_) // The function may have no timeout, and may try several hosts.
             until = std::min(until, now() + std::max(3 * timeout, min_timeout));
         timeout = std::max(timeout, min_timeout);
         const auto attempt = std::make_shared<Attempt>();
@@ -44,6 +46,7 @@ public:
     }
 
 private:
+    // Passes the result from the connecting thread to the caller, which may have left by then.
     struct Attempt {
         std::mutex mutex;
         std::condition_variable changed;
@@ -62,7 +65,7 @@ private:
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!has_connected_ && now() - began < 1s) // a server that refuses answers at once
+            if (!has_connected_ && now() - began < 1s) // A rejection comes quickly.
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {
@@ -70,9 +73,9 @@ private:
         }
     }
 
-    // Of two values for a keyword libpq takes the last one, so the connection string wins.
+    // libpq uses the last value of a keyword, so the connection string overrides the defaults.
     PGconn *connect_with_settings(std::chrono::seconds timeout) const {
-        // The message of libpq would quote the string, which can have a password.
+        // libpq's own message would quote the URI, which can contain a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
         if (parsed == nullptr && settings_.find("://") != std::string::npos)
             throw Error("invalid connection URI");
@@ -97,8 +100,8 @@ private:
         return PQconnectdbParams(keywords.data(), values.data(), 1);
     }
 
-    // libpq reads the service of a connection string only when it connects. The invalid sslmode
-    // ends that before it uses the network.
+    // Returns the keywords that the application has set. libpq reads a service file only when it
+    // connects, so this starts a connection whose invalid sslmode fails before any network access.
     std::set<std::string> given_keywords() const {
         const char *const keywords[] = {"dbname", "sslmode", nullptr};
         const char *const values[] = {settings_.c_str(), "invalid", nullptr};
@@ -111,8 +114,8 @@ private:
         return given;
     }
 
-    // Returns the SQLSTATE if the role, its password or the database is wrong. Connects once more,
-    // because libpq tells an SQLSTATE only in messages of this verbosity.
+    // Returns the SQLSTATE if the role, password or database is wrong. It has to connect again,
+    // because libpq reveals the SQLSTATE only in messages of this verbosity.
     static std::string rejection_sqlstate(PGconn *connection) {
         PQsetErrorVerbosity(connection, PQERRORS_SQLSTATE);
         PQreset(connection);
@@ -126,7 +129,7 @@ private:
     }
 
     const std::string settings_;
-    const Connect connect_; // replaces the settings
+    const Connect connect_; // If it is set, settings_ is not used.
     std::atomic<bool> has_connected_{false};
 };
 

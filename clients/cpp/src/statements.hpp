@@ -1,15 +1,15 @@
-// The SQL of the library. "@." stands for the schema of the functions.
-// Invariant: no statement depends on search_path, or changes the state of its session.
+// The library's SQL, in which "@." stands for the schema of the lease functions.
+// Invariant: no statement depends on search_path or changes the state of its session.
 #pragma once
 
 #include "options.hpp"
 
 #include <algorithm>
-#include <iomanip> // programs for version 1.2 may rely on it
+#include <iomanip> // Programs written for version 1.2 may rely on this include.
 
 namespace pg_lease::detail {
 
-// Values of parameters. Nothing is NULL.
+// The parameters of a statement, with std::nullopt for NULL.
 using Values = std::vector<std::optional<std::string>>;
 
 inline std::string interval(Duration duration) {
@@ -23,7 +23,7 @@ inline std::string qualified(std::string sql, const std::string &schema) {
     return sql;
 }
 
-// Appends to a list such as "a", "b", which is quoted as in an array of PostgreSQL.
+// Appends an element to a list such as "a", "b", quoted as in a PostgreSQL array.
 inline void add_element(std::string &list, const std::string &text) {
     list += list.empty() ? "\"" : ", \"";
     if (text.find('"') == std::string::npos && text.find('\\') == std::string::npos)
@@ -61,13 +61,14 @@ inline std::vector<std::string> elements(const std::string &array) {
     return all;
 }
 
-// What a session has found. The database may be older, or the role may lack a right.
+// What a session has learned about its server. A feature is missing if the extension is older, or
+// if the role lacks the privilege.
 struct Server {
-    std::string schema; // of the functions, quoted
+    std::string schema; // This is the quoted schema of the lease functions.
     std::string user;
     std::string role;
-    bool has_nowait = false;  // version 1.2
-    bool has_batches = false; // version 1.3
+    bool has_nowait = false;  // These functions came with version 1.2.
+    bool has_batches = false; // These functions came with version 1.3.
     bool has_periods = false;
 };
 
@@ -84,8 +85,8 @@ inline Server server_from(const std::vector<std::string> &found, const std::stri
             has("lease_run_check") && has("lease_run_start_per")};
 }
 
-// Returns the schema of either form, those of these functions that the role may execute, the role,
-// and the ID of the server process.
+// Returns the schema of the extension or hosted script, the optional functions that the role may
+// execute, the role, and the backend's process ID.
 inline constexpr const char *find_server =
     "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
     "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
@@ -102,8 +103,8 @@ inline constexpr const char *find_server =
     "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)'))"
     ")";
 
-// Returns whether the server uses less than half of its connections, and has no other limit. A
-// pooler has one that the server does not know. It shows by another process ID, which is $1.
+// Returns whether the server uses less than half of its connections and no other limit applies. A
+// pooler has a limit of its own, and is detected by comparing the client's process ID in $1.
 inline constexpr const char *spare_connections_statement =
     "SELECT GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $1"
@@ -114,14 +115,14 @@ inline constexpr const char *spare_connections_statement =
     " WHERE r.rolname OPERATOR(pg_catalog.=) SESSION_USER"
     " AND d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database()";
 
-// The statements about one lease, or about several. $1 is a name or an array of names. The parser
-// qualifies UNNEST itself.
+// The statements for one lease or for several, where $1 is a name or an array of names. UNNEST
+// needs no schema, because the parser qualifies it.
 struct Statements {
     const char *attempt;
     const char *wait;
     const char *renew;
     const char *release;
-    const char *fence; // returns the ID of its transaction
+    const char *fence; // It returns the ID of its transaction.
     const char *set_note;
 };
 
@@ -154,7 +155,7 @@ inline constexpr const char *hand_over_statement =
 inline constexpr const char *renew_each_statement =
     "SELECT pg_catalog.unnest(@.lease_renew_each($1, $2, $3, $4))";
 
-// Returns one array, with the answers to the releases first.
+// The statement returns one array, in which the results of the releases come first.
 inline const char *batch_statement(bool has_releases, bool has_attempts) {
     if (!has_attempts)
         return "SELECT @.lease_release_each($1, $2, $3)";
@@ -164,14 +165,14 @@ inline const char *batch_statement(bool has_releases, bool has_attempts) {
            " @.lease_try_each($4, $5, $6))";
 }
 
-// Returns whether the statement is a usual try or release, which a busy process sends all the time.
+// Returns whether the statement is a plain attempt or release, which busy processes send most.
 inline bool is_worth_preparing(const std::string &sql) {
     return sql == for_one_lease.attempt || sql == for_one_lease.release ||
            sql == batch_statement(true, true) || sql == batch_statement(true, false) ||
            sql == batch_statement(false, true);
 }
 
-// The first three return the same columns. Version 1.2 lacks `check` and `start_per`.
+// The first three statements return the same columns. Version 1.2 lacks `check` and `start_per`.
 inline constexpr struct RunStatements {
     const char *check =
         "SELECT due, key, warning, overlap FROM @.lease_run_check($1, $2, $3, $4, $5, $6)";
@@ -185,13 +186,15 @@ inline constexpr struct RunStatements {
                         " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3";
 } run_statements;
 
-// Makes a statement give up at a lock. A proxy may pin the connection because of set_config.
+// Makes a statement fail instead of waiting for a lock. Its set_config may make a proxy pin the
+// connection.
 inline std::string without_waiting(const std::string &sql) {
     return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
 }
 
-// Makes a release return no row while the transaction $5 is open. libpq could tell that only as
-// long as the application keeps its connection. After a crash, the ID can lie in the future.
+// Makes a release return no row while transaction $5 is open. Asking libpq instead would need the
+// application's connection, which may be closed by now. The age is checked first because the ID can
+// be in the future after a crash.
 inline std::string unless_open(const std::string &release) {
     return "SELECT (" + release +
            ") WHERE CASE"
@@ -200,7 +203,8 @@ inline std::string unless_open(const std::string &release) {
            "TRUE";
 }
 
-// Makes a renewal or release give up at a lock on a server before version 1.2.
+// Adapts a renewal or release to a server before version 1.2, which has no functions that skip
+// locks.
 inline std::string for_old_server(std::string sql) {
     const std::string suffix = "_nowait";
     if (const std::size_t at = sql.find(suffix); at != std::string::npos)

@@ -1,11 +1,13 @@
-// What the work, the clock and the renewer know about a lease that is held.
-// Invariant: a loss is final. The time counts from when the last successful request was sent.
+// The state and deadline of a lease from its acquisition until its release.
+// Invariant: a loss is final, and the TTL counts from when the last successful request was sent.
 #pragma once
 
 #include "events.hpp"
 
 namespace pg_lease::detail {
 
+// The application's threads, the clock and the renewer share a Tenure. mutex_ protects the fields
+// below it, and is never held while the application's code runs. The others are constant or atomic.
 class Tenure : public std::enable_shared_from_this<Tenure> {
 public:
     Tenure(Claim its_claim, Instant granted, Events &events)
@@ -15,10 +17,10 @@ public:
     const Claim claim;
     const std::uint64_t acquired_by = this_thread_number();
     std::atomic<Instant> renew_at;
-    std::atomic<bool> is_gone{false}; // on the server, so that nothing is left to renew or release
-    std::atomic<std::uint64_t> fenced_transaction{0}; // the last one of fence() or finish()
+    std::atomic<bool> is_gone{false}; // The server has nothing left to renew or release.
+    std::atomic<std::uint64_t> fenced_transaction{0}; // fence() and finish() set this.
     std::atomic<bool> is_handing_over{false};
-    std::atomic<bool> is_release_called{false}; // or its release has begun
+    std::atomic<bool> is_release_called{false}; // Only the first release has any effect.
 
     bool is_in_this_process() const { return process_ == this_process(); }
     Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
@@ -65,19 +67,20 @@ public:
             start_listeners();
     }
 
-    // Tells the work, unless that has ended. Waits for nothing.
+    // Signals the loss to the application if the lease is still held. It never blocks.
     void signal_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (state_ == State::held)
             mark_lost(reason);
     }
-    // For threads of the application, which may wait for the log.
+    // Signals the loss and writes the log, which only the application's threads may wait for.
     void lose(const std::string &reason) {
         signal_loss(reason);
         if (is_in_this_process())
             claim.log->write();
     }
-    // Only the record of a run and the release can find a loss after the end of the work.
+    // Records a loss that the release, or the record of a run, finds after the application has
+    // stopped.
     void record_late_loss(const std::string &reason) {
         const std::lock_guard guard(mutex_);
         if (loss_.empty() && state_ != State::ended)
@@ -90,7 +93,7 @@ public:
     }
 
     void on_renewed(Instant sent) {
-        is_lost(); // a loss is final, also if no call has noticed it yet
+        is_lost(); // A deadline that has passed counts, even if nobody has noticed it yet.
         const std::lock_guard guard(mutex_);
         counted_from_ = sent;
         renewal_error_.clear();
@@ -110,8 +113,8 @@ public:
         return true;
     }
 
-    // A renewal has found the tenure ended. During a hand-over or a release, only the answer to
-    // that call tells whether this is a loss.
+    // Handles a renewal that the server has refused. During a hand-over or release that is
+    // expected, and only the response to that call decides whether the lease was lost.
     void on_refused(const std::string &role) {
         if (is_handing_over)
             return;
@@ -125,7 +128,8 @@ public:
         renewal_error_ = reason;
     }
 
-    // Waits for the listeners. Renewals go on. Returns false if the lease was lost before.
+    // Enters the releasing state, and waits for the on_lost listeners while renewals continue.
+    // Returns false if the lease was lost.
     bool begin_release() {
         is_lost();
         std::vector<std::function<void()>> unused;
@@ -166,7 +170,7 @@ private:
     void call_listener() {
         std::unique_lock lock(mutex_);
         if (submitted_ == 0)
-            return; // the work has ended while no thread could be had
+            return; // The release began before a thread could be started.
         std::function<void()> call = std::move(listeners_.back());
         listeners_.pop_back();
         submitted_--;
@@ -182,14 +186,14 @@ private:
     std::atomic<Instant> counted_from_;
     Events &events_;
 
-    std::mutex mutex_; // for all below
+    std::mutex mutex_;
     std::condition_variable changed_;
     State state_ = State::held;
     std::string renewal_error_; // It is empty if the last renewal succeeded.
     std::string loss_;          // This message is empty unless the lease was lost.
     std::vector<std::function<void()>> listeners_;
-    std::size_t submitted_ = 0;           // how many of the listeners wait for a worker
-    std::set<std::thread::id> listening_; // the workers that run a listener
+    std::size_t submitted_ = 0;           // This many listeners are waiting for a worker.
+    std::set<std::thread::id> listening_; // These workers are running a listener.
 };
 
 using Tenures = std::vector<std::shared_ptr<Tenure>>;

@@ -1,16 +1,17 @@
-// Aids for the tests of an application. Do not use them on a database that is in production.
+// Helpers for testing your application. Do not use them on a production database.
 #pragma once
 
 #include "leases.hpp"
 
 namespace pg_lease::testing {
 
-// Tells the work that its lease is lost, as a failure of the network would.
+// Simulates the loss of a lease, as a network failure would cause it.
 inline void lose(const Lease &lease) {
     detail::Access::scope(lease).tenure->lose("a test has asked for the loss");
 }
 
-// The same for a lease inside the code under test. Returns false if this object does not hold it.
+// Simulates the loss of a lease that the code under test holds. Returns false if `leases` does not
+// hold it.
 inline bool lose(const Leases &leases, const std::string &name) {
     bool is_found = false;
     for (const auto &tenure : detail::Access::components(leases).clock.tenures())
@@ -21,8 +22,8 @@ inline bool lose(const Leases &leases, const std::string &name) {
     return is_found;
 }
 
-// Frees the leases of all processes, ends their cooling times, and forgets their runs. Leaves out
-// roles whose privileges the caller lacks.
+// Resets the database between tests: releases the leases of all processes, ends their cooling, and
+// forgets their runs. It skips roles whose privileges the caller lacks.
 inline void free_all(const Leases &leases) {
     using detail::Access;
     Access::query(leases, "SELECT @.lease_release(name, owner) FROM @.leases WHERE state "
@@ -34,7 +35,7 @@ inline void free_all(const Leases &leases) {
           "SELECT @.lease_run_forget(name, key) FROM @.lease_runs WHERE owner IS NOT NULL"
           " GROUP BY name, key"})
         if (const detail::Response response = Access::query(leases, sql);
-            !response.has_sqlstate({"42883", "42P01"})) // an older server
+            !response.has_sqlstate({"42883", "42P01"})) // An older server lacks these objects.
             response.or_throw();
 }
 

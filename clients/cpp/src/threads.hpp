@@ -1,5 +1,4 @@
-// What the parts need to wait and to work in the background.
-// Invariant: only a Signal needs file descriptors, and only when it is made.
+// Scope guards, and helpers to identify and start threads.
 #pragma once
 
 #include "timeouts.hpp"
@@ -22,7 +21,8 @@ struct NonCopyable {
     NonCopyable &operator=(const NonCopyable &) = delete;
 };
 
-// Puts off a pthread_cancel() of this thread until the end of the scope.
+// Defers a pthread_cancel() of this thread until the end of the scope. Cancellation unwinds the
+// stack, which would abort the process in a destructor, or leave shared state half updated.
 class Uninterrupted : NonCopyable {
 public:
     Uninterrupted() { pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &before_); }
@@ -32,7 +32,7 @@ private:
     int before_ = 0;
 };
 
-// Calls a function at the end of the scope.
+// Calls a function at the end of the scope, and ignores its exceptions.
 template <class Function> class Finally : NonCopyable {
 public:
     explicit Finally(Function function) : function_(std::move(function)) {}
@@ -40,7 +40,7 @@ public:
         const Uninterrupted no_cancel;
         try {
             function_();
-        } catch (const std::exception &) { // without memory or threads: a lease expires by itself
+        } catch (const std::exception &) { // Memory or threads ran out, so the lease must expire.
         }
     }
 
@@ -48,7 +48,7 @@ private:
     Function function_;
 };
 
-// Answers as getpid(), which would be ten system calls for each lease.
+// Returns a cached getpid(), which saves about ten system calls per lease.
 inline pid_t this_process() {
     static std::atomic<pid_t> known{getpid()};
     static const bool follows_forks =
@@ -56,14 +56,14 @@ inline pid_t this_process() {
     return follows_forks ? known.load() : getpid();
 }
 
-// Unlike its ID, the number of a thread that has ended goes to no other.
+// Returns a number that identifies this thread. Unlike a thread ID, it is never reused.
 inline std::uint64_t this_thread_number() {
     static std::atomic<std::uint64_t> count{0};
     thread_local const std::uint64_t number = count++;
     return number;
 }
 
-// Starts a thread that handles no signals, so that the application's own threads do.
+// Starts a thread with all signals blocked, so that they reach the application's threads.
 inline std::thread start_thread(std::function<void()> function) {
     sigset_t all;
     sigset_t before;
@@ -73,7 +73,7 @@ inline std::thread start_thread(std::function<void()> function) {
     return std::thread(std::move(function));
 }
 
-// Runs work that may block, in a detached thread. Returns false if the system has no thread left.
+// Runs a function that may block in a detached thread. Returns false if no thread can be started.
 inline bool run_detached(std::function<void()> function) {
     try {
         start_thread(std::move(function)).detach();

@@ -1,4 +1,4 @@
-// The clock of the machine, and the times that follow from a ttl.
+// The library's timeouts, the clock that measures them, and the backoff between retries.
 #pragma once
 
 #include "options.hpp"
@@ -10,8 +10,8 @@ namespace pg_lease::detail {
 
 using namespace std::chrono_literals;
 
-// Time since the start of the machine. Its clock cannot be set, and also runs while the machine is
-// suspended.
+// The time since the machine booted. This clock cannot be set, and on Linux it keeps counting while
+// the machine is suspended.
 using Instant = Duration;
 constexpr Instant never = Instant::max();
 
@@ -91,24 +91,24 @@ inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
     return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
 }
 
-// Failures that follow each other.
+// Paces the retries and warnings of one thread during a series of failures.
 class Backoff {
 public:
     Backoff(Duration min_delay, Duration max_delay)
         : min_delay_(min_delay), max_delay_(std::max(min_delay, max_delay)) {}
 
-    // Returns the pause before the next try. The first failure has none. Later ones have a quarter
-    // of the time that the outage has lasted.
+    // Counts a failure, and returns the delay before the next attempt. The first retry is
+    // immediate, and later ones wait for a quarter of the time that the outage has lasted.
     Duration next_delay() {
-        if (since_ == never) {
-            since_ = now();
+        if (failing_since_ == never) {
+            failing_since_ = now();
             return 0s;
         }
-        return std::clamp((now() - since_) / 4, min_delay_, max_delay_);
+        return std::clamp((now() - failing_since_) / 4, min_delay_, max_delay_);
     }
-    void reset() { since_ = never; }
+    void reset() { failing_since_ = never; }
 
-    // Returns whether a failure is worth a line: one in five minutes, so that no log fills up.
+    // Returns true once per outage_log_interval, so that a long outage does not flood the log.
     bool should_warn() {
         const Instant time = now();
         if (time < warn_at_)
@@ -120,7 +120,7 @@ public:
 private:
     Duration min_delay_;
     Duration max_delay_;
-    Instant since_ = never;
+    Instant failing_since_ = never;
     Instant warn_at_ = 0s;
 };
 

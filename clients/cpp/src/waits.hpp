@@ -1,29 +1,32 @@
-// Orders the waiters of a process, and limits the connections on which they wait.
-// Invariant: of the waiters for one name, only the first one talks to the server. By default, four
-// names get a connection, and further ones one at a time while the server has room.
+// Queues the waiters of a process, and limits how many of them wait on a connection.
+// Invariant: only the first waiter for each name talks to the server. By default, four waiters get
+// a connection, and more are admitted one at a time while the server has spare connections.
 #pragma once
 
 #include "connections.hpp"
 
 namespace pg_lease::detail {
 
+// The waiting threads call this class. mutex_ protects queues_, and the other fields synchronize
+// themselves.
 class Waits {
 public:
     explicit Waits(std::optional<int> limit)
         : is_adaptive_(!limit), permits_(limit.value_or(min_permits)) {}
 
-    // A name's claim to a connection, and so to a place in the server's queue
+    // A waiter's permission to use a connection, and thus to join the server's queue.
     class Permit : NonCopyable {
     public:
         explicit Permit(Waits &waits) : waits_(waits), slot_(waits.permits_) {}
         ~Permit() {
-            if (waits_.is_adaptive_) // or many names could connect at once later
+            // Unused permits would let many waiters connect at the same time later.
+            if (waits_.is_adaptive_)
                 waits_.permits_.shrink(min_permits);
         }
 
         bool wait(Instant until, const Signal *interrupt) { return slot_.wait(until, interrupt); }
 
-        // The name that has got the last connection asks whether the next one can have one, too.
+        // If this waiter got the last permit, checks whether the server can take another waiter.
         Response admit_next(Session &session, Instant until, const Signal *interrupt) {
             if (!waits_.is_adaptive_ || !slot_.is_last() || has_checked_)
                 return {};
@@ -38,8 +41,8 @@ public:
         bool has_checked_ = false;
     };
 
-    // Admits one more name if the server has room.
-    // Returns a failure only if the session cannot go on.
+    // Admits one more waiter if the server has spare connections. Returns an error only if the
+    // session has become unusable.
     Response check_limit(Session &session, Instant until, const Signal *interrupt) {
         Response response = session.query(spare_connections_statement,
                                           {std::to_string(session.process())}, until, interrupt);
@@ -51,17 +54,17 @@ public:
         return {};
     }
 
-    // Returns true to one of the polled names when the last answer "no room" is old.
+    // Returns true to one polling waiter per limit check interval while the server is full.
     bool should_check_limit() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
                full_until_.compare_exchange_strong(due, now() + limit_check_interval);
     }
 
-    // Call it for a name that got no connection. Returns true once, if the default is the reason.
+    // Returns true to the first waiter that has to poll because the server is full.
     bool should_warn() { return is_full_ && !has_warned_.exchange(true); }
 
-    // Returns the queue for these names, which lasts as long as it has a waiter.
+    // Returns the queue for these names, which exists as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
         const std::lock_guard guard(mutex_);
         const auto entry = queues_.try_emplace(names).first;
