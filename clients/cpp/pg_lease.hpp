@@ -263,10 +263,9 @@ public:
 
     // Returns true once per outage_log_interval, so that a long outage does not flood the log.
     bool should_warn() {
-        const Instant time = now();
-        if (time < warn_at_)
+        if (now() < warn_at_)
             return false;
-        warn_at_ = time + outage_log_interval;
+        warn_at_ = now() + outage_log_interval;
         return true;
     }
 
@@ -587,10 +586,9 @@ class Timer : NonCopyable {
 public:
     explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
     ~Timer() {
-        {
-            const std::lock_guard guard(mutex_);
-            is_stopping_ = true;
-        }
+        std::unique_lock lock(mutex_);
+        is_stopping_ = true;
+        lock.unlock();
         changed_.notify_one();
         if (thread_.get_id() == std::this_thread::get_id())
             thread_.detach(); // The step has called exit().
@@ -727,12 +725,10 @@ inline Server server_from(const std::vector<std::string> &found, const std::stri
     const auto has = [&](const char *function) {
         return std::count(functions.begin(), functions.end(), function) > 0;
     };
-    return {found.at(0),
-            user,
-            found.at(2),
-            has("lease_renew_each") && has("lease_release_nowait"),
-            has("lease_try_each") && has("lease_release_each"),
-            has("lease_run_check") && has("lease_run_start_per")};
+    const bool has_nowait = has("lease_renew_each") && has("lease_release_nowait");
+    const bool has_batches = has("lease_try_each") && has("lease_release_each");
+    const bool has_periods = has("lease_run_check") && has("lease_run_start_per");
+    return {found.at(0), user, found.at(2), has_nowait, has_batches, has_periods};
 }
 
 // Returns the schema of the extension or hosted script, the optional functions that the role may
@@ -1611,9 +1607,8 @@ inline Response execute(Tenure &tenure, PGconn *connection, const char *sql, con
 
 // Runs the statement of fence() or finish().
 inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
-    const Response response =
-        execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
-    tenure.fenced_transaction = std::stoull(response.value);
+    const Values values = {tenure.claim.name, tenure.claim.token};
+    tenure.fenced_transaction = std::stoull(execute(tenure, connection, sql, values).value);
 }
 
 inline void require_transaction(const PGconn *connection, const std::string &call) {
@@ -1670,10 +1665,9 @@ namespace pg_lease::detail {
 class Clock {
 public:
     void add(const std::shared_ptr<Tenure> &tenure) {
-        {
-            const std::lock_guard guard(mutex_);
-            tenures_.insert(tenure);
-        }
+        std::unique_lock lock(mutex_);
+        tenures_.insert(tenure);
+        lock.unlock();
         timer_.schedule(tenure->deadline());
     }
     void remove(const std::shared_ptr<Tenure> &tenure) {
@@ -2851,10 +2845,9 @@ private:
         for (const auto &tenure : wait.held)
             if (!tenure->is_release_called && !tenure->is_gone)
                 return tenure->claim.title;
-        const std::optional<std::string> kept = releases_.kept_by_fence(wait.thread);
-        if (!kept)
-            return std::nullopt;
-        return *kept + " by the fence of an open transaction";
+        if (const auto kept = releases_.kept_by_fence(wait.thread))
+            return *kept + " by the fence of an open transaction";
+        return std::nullopt;
     }
 
     Clock &clock_;
@@ -2992,11 +2985,10 @@ private:
                 ttls.push_back(interval(tenure->claim.timeouts.ttl));
                 tokens.push_back(std::to_string(token));
             }
+        const Values values = {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)};
         const Instant sent = now();
         Response response =
-            session.query(renew_each_statement,
-                          {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
-                          sent + timeout, &interrupt_);
+            session.query(renew_each_statement, values, sent + timeout, &interrupt_);
         // Behind a pooler, a backend may still run the extension from before an update.
         if (response.sqlstate == "42883")
             unbatched_until_ = now() + old_server_window;
@@ -4016,8 +4008,7 @@ public:
     // Waits for the lease, even across a server restart. Throws NotAcquired when options.wait runs
     // out, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
-        std::optional<Lease> lease =
-            obtain(names, options, options.wait.value_or(Options::forever));
+        auto lease = obtain(names, options, options.wait.value_or(Options::forever));
         if (!lease)
             throw NotAcquired("not available: " + detail::title_of(names.all()));
         return std::move(*lease);

@@ -66,10 +66,9 @@ class Timer : NonCopyable {
 public:
     explicit Timer(std::function<Instant()> step) : step_(std::move(step)) {}
     ~Timer() {
-        {
-            const std::lock_guard guard(mutex_);
-            is_stopping_ = true;
-        }
+        std::unique_lock lock(mutex_);
+        is_stopping_ = true;
+        lock.unlock();
         changed_.notify_one();
         if (thread_.get_id() == std::this_thread::get_id())
             thread_.detach(); // The step has called exit().

@@ -12,10 +12,9 @@ namespace pg_lease::detail {
 class Clock {
 public:
     void add(const std::shared_ptr<Tenure> &tenure) {
-        {
-            const std::lock_guard guard(mutex_);
-            tenures_.insert(tenure);
-        }
+        std::unique_lock lock(mutex_);
+        tenures_.insert(tenure);
+        lock.unlock();
         timer_.schedule(tenure->deadline());
     }
     void remove(const std::shared_ptr<Tenure> &tenure) {

@@ -40,9 +40,8 @@ inline Response execute(Tenure &tenure, PGconn *connection, const char *sql, con
 
 // Runs the statement of fence() or finish().
 inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
-    const Response response =
-        execute(tenure, connection, sql, {tenure.claim.name, tenure.claim.token});
-    tenure.fenced_transaction = std::stoull(response.value);
+    const Values values = {tenure.claim.name, tenure.claim.token};
+    tenure.fenced_transaction = std::stoull(execute(tenure, connection, sql, values).value);
 }
 
 inline void require_transaction(const PGconn *connection, const std::string &call) {

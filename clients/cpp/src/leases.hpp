@@ -59,8 +59,7 @@ public:
     // Waits for the lease, even across a server restart. Throws NotAcquired when options.wait runs
     // out, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
-        std::optional<Lease> lease =
-            obtain(names, options, options.wait.value_or(Options::forever));
+        auto lease = obtain(names, options, options.wait.value_or(Options::forever));
         if (!lease)
             throw NotAcquired("not available: " + detail::title_of(names.all()));
         return std::move(*lease);

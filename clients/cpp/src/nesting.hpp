@@ -76,10 +76,9 @@ private:
         for (const auto &tenure : wait.held)
             if (!tenure->is_release_called && !tenure->is_gone)
                 return tenure->claim.title;
-        const std::optional<std::string> kept = releases_.kept_by_fence(wait.thread);
-        if (!kept)
-            return std::nullopt;
-        return *kept + " by the fence of an open transaction";
+        if (const auto kept = releases_.kept_by_fence(wait.thread))
+            return *kept + " by the fence of an open transaction";
+        return std::nullopt;
     }
 
     Clock &clock_;

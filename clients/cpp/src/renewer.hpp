@@ -126,11 +126,10 @@ private:
                 ttls.push_back(interval(tenure->claim.timeouts.ttl));
                 tokens.push_back(std::to_string(token));
             }
+        const Values values = {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)};
         const Instant sent = now();
         Response response =
-            session.query(renew_each_statement,
-                          {array_of(names), array_of(owners), array_of(ttls), array_of(tokens)},
-                          sent + timeout, &interrupt_);
+            session.query(renew_each_statement, values, sent + timeout, &interrupt_);
         // Behind a pooler, a backend may still run the extension from before an update.
         if (response.sqlstate == "42883")
             unbatched_until_ = now() + old_server_window;

@@ -77,12 +77,10 @@ inline Server server_from(const std::vector<std::string> &found, const std::stri
     const auto has = [&](const char *function) {
         return std::count(functions.begin(), functions.end(), function) > 0;
     };
-    return {found.at(0),
-            user,
-            found.at(2),
-            has("lease_renew_each") && has("lease_release_nowait"),
-            has("lease_try_each") && has("lease_release_each"),
-            has("lease_run_check") && has("lease_run_start_per")};
+    const bool has_nowait = has("lease_renew_each") && has("lease_release_nowait");
+    const bool has_batches = has("lease_try_each") && has("lease_release_each");
+    const bool has_periods = has("lease_run_check") && has("lease_run_start_per");
+    return {found.at(0), user, found.at(2), has_nowait, has_batches, has_periods};
 }
 
 // Returns the schema of the extension or hosted script, the optional functions that the role may

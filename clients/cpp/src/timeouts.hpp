@@ -110,10 +110,9 @@ public:
 
     // Returns true once per outage_log_interval, so that a long outage does not flood the log.
     bool should_warn() {
-        const Instant time = now();
-        if (time < warn_at_)
+        if (now() < warn_at_)
             return false;
-        warn_at_ = time + outage_log_interval;
+        warn_at_ = now() + outage_log_interval;
         return true;
     }
 
