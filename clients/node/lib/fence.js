@@ -140,9 +140,8 @@ const fence = (tenure, transaction, call, text, values) =>
  *
  * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} transaction
- * @param {string[]} tokens
  */
-async function queueFence({ sql, names }, transaction, tokens) {
+async function queueFence({ sql, names, tokens }, transaction) {
   const client = clientOf(transaction);
   if (showsTransaction(client)) await client?.query(sql.fence, [names, tokens]);
 }

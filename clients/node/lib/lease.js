@@ -9,7 +9,6 @@ const { IN_TRANSACTION } = require('./statements.js');
 /** @import * as Api from '../index.js' */
 
 const ENDED = 'it has ended, or belongs to another role';
-const NO_TOKEN = '0'; // no tenure has it, so its fence aborts the transaction
 
 /** @type {typeof Symbol.asyncDispose} with the name that compilers use before Node.js 20.4 */
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose');
@@ -78,7 +77,7 @@ class Lease {
 
   /** @param {Api.Transaction} transaction */
   async fence(transaction) {
-    this.#checkBeforeFence(transaction, this.#tenure.tokens);
+    this.#checkBeforeFence(transaction);
     await fence(this.#tenure, transaction, 'fence()', this.#tenure.sql.fence, [this.names, this.#tenure.tokens]);
   }
 
@@ -86,7 +85,7 @@ class Lease {
   async finish(transaction) {
     if (!this.#run) throw new Error('finish() needs the option once or oncePer');
     this.#run.isFinishedByWork = true; // also if the call fails, and the work goes on after its ROLLBACK
-    this.#checkBeforeFence(transaction, [NO_TOKEN]); // the writes must not commit without the success
+    this.#checkBeforeFence(transaction);
     await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runs.finish, [
       this.name,
       this.token,
@@ -96,18 +95,14 @@ class Lease {
   }
 
   /**
-   * Does the same as check(), but does not leave the transaction without a fence.
+   * Throws like check(). After a loss it still queues a fence, because the caller may already have queued writes and
+   * a COMMIT. That fence aborts the transaction only if the lease has also ended on the server.
    *
    * @param {Api.Transaction} transaction
-   * @param {string[]} tokens for that fence
    */
-  #checkBeforeFence(transaction, tokens) {
-    try {
-      this.check();
-    } catch (error) {
-      queueFence(this.#tenure, transaction, tokens).catch(() => {});
-      throw error;
-    }
+  #checkBeforeFence(transaction) {
+    if (this.lost) queueFence(this.#tenure, transaction).catch(() => {});
+    this.check();
   }
 
   async release() {

@@ -43,6 +43,21 @@ for (const call of ['fence', 'finish'])
       assert.equal(await sql('SELECT count(*) FROM queued WHERE name = $1', name), '0');
     });
 
+for (const cause of ['an abort', 'close()'])
+  test(`a transaction can still commit after finish() has rejected because of ${cause}`, async (t) => {
+    const client = await begin(t);
+    const [own] = open(t, { database });
+    const stop = new AbortController();
+    let command;
+    const run = own.run(`interrupted by ${cause}`, { once: 'key', signal: stop.signal }, async (lease) => {
+      if (cause === 'an abort') stop.abort();
+      else await own.close();
+      await lease.finish(client).finally(async () => ({ command } = await client.query('COMMIT')));
+    });
+    await assert.rejects(run, cause === 'an abort' ? { name: 'AbortError' } : Lost);
+    assert.equal(command, 'COMMIT');
+  });
+
 test('a failed run can be repeated at once, although the client of finish() has a new transaction', async (t) => {
   const client = await begin(t);
   const options = { once: 'key', attempts: 2 };
