@@ -3,14 +3,13 @@
 'use strict';
 const { Call } = require('./batches.js');
 const { now, sleep } = require('./clock.js');
-const { NoAnswer, Outage, isFinal, isLoginRefusal, isRefusal } = require('./errors.js');
-const { watchWait } = require('./nesting.js');
+const { NoAnswer, Outage, isPermanent, isAuthError, isRefusal } = require('./errors.js');
+const { watchForDeadlock } = require('./nesting.js');
 const { interval } = require('./statements.js');
 const { columnsOf } = require('./tenure.js');
+const { BACKOFF_RESET_DELAY, IN_DOUBT_TIMEOUT } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
-
-const DOUBT_TIME = 5000; // to learn whether a try got the lease, after its answer was lost
 
 class Acquisition {
   #connections;
@@ -37,39 +36,41 @@ class Acquisition {
    * @param {Tenure} tenure
    * @param {import('./runs.js').Run} [run]
    */
-  async take(tenure, run) {
-    const { stop, times } = tenure;
-    const until = now() + times.wait;
-    const warning = times.wait > 0 ? watchWait(tenure) : undefined;
-    let isChecked = !run && times.keep === undefined;
-    let endTurn, outage, doubtEnd;
+  async acquire(tenure, run) {
+    const { stop, timeouts } = tenure;
+    const until = now() + timeouts.wait;
+    const warning = timeouts.wait > 0 ? watchForDeadlock(tenure) : undefined;
+    let isChecked = !run && timeouts.keep === undefined;
+    let leaveQueue, outage, inDoubtDeadline;
     try {
       for (;;) {
         const began = now();
         try {
           if (!isChecked && !(await this.#check(tenure, run))) return false;
           isChecked = true;
-          if (times.wait > 0) endTurn ??= await this.#waits.awaitTurn(tenure, until);
+          if (timeouts.wait > 0) leaveQueue ??= await this.#waits.joinQueue(tenure, until);
           // Also if the time is over: an outage must not look like a lease that is held.
-          let isGranted = await this.#try(tenure);
-          if (!isGranted && tenure.mayHold) await this.#releaseRest(tenure);
-          if (!isGranted && now() < until) isGranted = await this.#waits.wait(tenure, until, () => this.#try(tenure));
-          if (isGranted && (now() - tenure.sent <= times.renewal || (await this.#confirm(tenure)))) return true;
+          let isGranted = await this.#attempt(tenure);
+          if (!isGranted && tenure.mayHold) await this.#releasePartialGrant(tenure);
+          if (!isGranted && now() < until)
+            isGranted = await this.#waits.wait(tenure, until, () => this.#attempt(tenure));
+          if (isGranted && (now() - tenure.sent <= timeouts.renewalInterval || (await this.#confirm(tenure))))
+            return true;
           if (now() >= until) return false;
         } catch (error) {
           stop.throwIfSet();
-          const doubt = Math.min(times.ttl, DOUBT_TIME);
-          const limit = tenure.mayHold ? (doubtEnd ??= Math.max(until, began) + doubt) : until;
-          const isHopeless = isFinal(error) || (isLoginRefusal(error) && !this.#connections.hasLoggedIn);
-          if (isHopeless || now() >= limit) throw error;
+          const inDoubtTimeout = Math.min(timeouts.ttl, IN_DOUBT_TIMEOUT);
+          const deadline = tenure.mayHold ? (inDoubtDeadline ??= Math.max(until, began) + inDoubtTimeout) : until;
+          const isFatal = isPermanent(error) || (isAuthError(error) && !this.#connections.hasConnected);
+          if (isFatal || now() >= deadline) throw error;
           outage ??= new Outage(tenure.events);
           // A new outage: the server was there until now.
-          if (!isRefusal(error) && !(error instanceof NoAnswer) && now() - began > 1000) outage.end();
-          await sleep(outage.retryAt('wait for', tenure.title, error, limit), stop);
+          if (!isRefusal(error) && !(error instanceof NoAnswer) && now() - began > BACKOFF_RESET_DELAY) outage.end();
+          await sleep(outage.retryAt('wait for', tenure.title, error, deadline), stop);
         }
       }
     } finally {
-      endTurn?.();
+      leaveQueue?.();
       warning?.clear();
     }
   }
@@ -81,40 +82,41 @@ class Acquisition {
    * @param {import('./runs.js').Run} [run]
    */
   async #check(tenure, run) {
-    const { names, owner, times, stop } = tenure;
-    if (times.keep !== undefined)
+    const { names, owner, timeouts, stop } = tenure;
+    const values = [names[0], owner, interval(timeouts.keep)];
+    if (timeouts.keep !== undefined)
       await this.#connections.use(tenure, (session, until) =>
-        session.ask(session.sql.checkKeep, [names[0], owner, interval(times.keep)], until, stop),
+        session.query(session.sql.checkKeep, values, until, stop),
       );
     return run?.isDue() ?? true;
   }
 
   /** @param {Tenure} tenure */
-  async #try(tenure) {
-    const { times, stop } = tenure;
+  async #attempt(tenure) {
+    const { timeouts, stop } = tenure;
     stop.throwIfSet();
     /** @type {Call} */
-    const { answer, sent, isInDoubt, error } = await new Promise((resolve) => {
-      const call = new Call(tenure, times.interval, resolve);
+    const { result, sent, isInDoubt, error } = await new Promise((resolve) => {
+      const call = new Call(tenure, timeouts.ttlInterval, resolve);
       // A batch that was sent cannot be cancelled, because it has the calls of others.
       stop.interrupt = () => call.sent === Infinity && resolve(call);
-      this.#batches.add('tries', call);
+      this.#batches.add('attempts', call);
     });
     stop.interrupt = undefined;
-    if (answer) return tenure.noteAnswer(answer === '0' ? [] : [answer], sent);
+    if (result) return tenure.noteResult(result === '0' ? [] : [result], sent);
     tenure.mayHold ||= isInDoubt;
     if (error) throw error;
     stop.throwIfSet();
     return await this.#connections.use(tenure, (session, until) =>
       tenure.claim(session, until).catch((error) => {
-        if (times.wait === 0 || error?.code !== '42501') throw error;
+        if (timeouts.wait === 0 || error?.code !== '42501') throw error;
         return tenure.claim(session, until, interval(0)); // a role may have the right to wait, but not to try
       }),
     );
   }
 
   /** @param {Tenure} tenure that may have some of its names */
-  async #releaseRest(tenure) {
+  async #releasePartialGrant(tenure) {
     await this.#releases.release(tenure);
     tenure.changeOwner(); // that release can go on in the background, and must not end the next tenure
   }
@@ -128,8 +130,8 @@ class Acquisition {
     return this.#connections.use(tenure, async (session) => {
       const sent = now();
       const text = session.isShared ? session.sql.renewNowait : session.sql.renew;
-      const rows = await session.ask(text, columnsOf([tenure]), sent + tenure.times.ttl / 2, tenure.stop);
-      return rows.every(([answer]) => answer === 't') && tenure.noteAnswer(tenure.tokens, sent);
+      const rows = await session.query(text, columnsOf([tenure]), sent + tenure.timeouts.ttl / 2, tenure.stop);
+      return rows.every(([result]) => result === 't') && tenure.noteResult(tenure.tokens, sent);
     });
   }
 }

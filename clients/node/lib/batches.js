@@ -10,15 +10,15 @@ const { isRefusal, isRolledBack } = require('./errors.js');
 const { array } = require('./statements.js');
 
 /** @import { Tenure } from './tenure.js' */
-/** @typedef {{times: Tenure['times'], releases: Call[], tries: Call[], isRest?: boolean}} Queue */
+/** @typedef {{timeouts: Tenure['timeouts'], releases: Call[], attempts: Call[], isRemainder?: boolean}} Queue */
 
-const LARGEST = 64; // a transaction's usual share of the lock table
-const SMALLEST_HALVED = 12;
+const MAX_BATCH_SIZE = 64; // a transaction's usual share of the lock table
+const SPLIT_SIZE = 12;
 
 /** A try or a release of one name. */
 class Call {
   /** @type {string | undefined} a token, '1' for a release, or '0' for false */
-  answer;
+  result;
   /** @type {unknown} why the server has not answered */
   error;
   /** Whether a statement without an answer may have made the change. */
@@ -31,12 +31,12 @@ class Call {
 
   /**
    * @param {Tenure} tenure
-   * @param {string | null} time the ttl, or how long to keep the lease
+   * @param {string | null} interval the ttl, or how long to keep the lease
    * @param {(call: Call) => void} end
    */
-  constructor(tenure, time, end) {
+  constructor(tenure, interval, end) {
     this.tenure = tenure;
-    this.time = time;
+    this.interval = interval;
     this.end = end;
   }
 
@@ -64,25 +64,25 @@ class Batches {
   /**
    * The calls of this turn of the event loop join, and then those that come until a connection is free.
    *
-   * @param {'tries' | 'releases'} kind
+   * @param {'attempts' | 'releases'} kind
    * @param {Call} call
    */
   add(kind, call) {
-    const { times, names } = call.tenure;
+    const { timeouts, names } = call.tenure;
     if (names.length > 1 || !this.#connections.hasBatches) return call.end(call);
-    const queue = this.#queues.get(times.answer) ?? this.#newQueue(times);
+    const queue = this.#queues.get(timeouts.attempt) ?? this.#newQueue(timeouts);
     call.context = new AsyncResource('pg-lease');
     queue[kind].push(call);
   }
 
-  /** @param {Tenure['times']} times */
-  #newQueue(times) {
+  /** @param {Tenure['timeouts']} timeouts */
+  #newQueue(timeouts) {
     /** @type {Queue} */
-    const queue = { times, releases: [], tries: [] };
-    this.#queues.set(times.answer, queue);
+    const queue = { timeouts, releases: [], attempts: [] };
+    this.#queues.set(timeouts.attempt, queue);
     setImmediate(() => {
       if (sizeOf(queue) > 1 || !this.#connections.hasFree) void this.#send(queue);
-      else end(this.#take(queue, 1));
+      else endCalls(this.#take(queue, 1));
     });
     return queue;
   }
@@ -97,12 +97,12 @@ class Batches {
    */
   #take(queue, count) {
     const releases = queue.releases.splice(0, count); // first, because their leases are no longer renewed
-    const tries = queue.tries.splice(0, count - releases.length).filter(({ tenure }) => !tenure.stop.isSet);
-    const next = queue.releases[0] ?? queue.tries[0];
-    queue.isRest = next !== undefined;
+    const attempts = queue.attempts.splice(0, count - releases.length).filter(({ tenure }) => !tenure.stop.isSet);
+    const next = queue.releases[0] ?? queue.attempts[0];
+    queue.isRemainder = next !== undefined;
     if (next) next.context?.runInAsyncScope(() => setImmediate(() => void this.#send(queue)));
-    else this.#queues.delete(queue.times.answer);
-    return { times: queue.times, releases, tries };
+    else this.#queues.delete(queue.timeouts.attempt);
+    return { timeouts: queue.timeouts, releases, attempts };
   }
 
   /** @param {Queue} queue */
@@ -112,15 +112,15 @@ class Batches {
     this.#senders++;
     try {
       await this.#connections.use(queue, (session, until) =>
-        ask(session, (batch ??= this.#take(queue, this.#sizeOfNext(queue))), until),
+        sendBatch(session, (batch ??= this.#take(queue, this.#sizeOfNext(queue))), until),
       );
     } catch (error) {
-      const mayConcernOne = batch && isRefusal(error);
+      const mayBeOneCallsError = batch && isRefusal(error);
       batch ??= this.#take(queue, Infinity);
-      if (!mayConcernOne) for (const call of callsOf(batch)) call.error = error;
+      if (!mayBeOneCallsError) for (const call of callsOf(batch)) call.error = error;
     }
     this.#senders--;
-    if (batch) end(batch);
+    if (batch) endCalls(batch);
   }
 
   /**
@@ -131,33 +131,33 @@ class Batches {
    */
   #sizeOfNext(queue) {
     const size = sizeOf(queue);
-    const isHalved = size >= SMALLEST_HALVED && !queue.isRest && this.#senders === 1 && this.#connections.hasFree;
-    return Math.min(isHalved ? Math.ceil(size / 2) : size, LARGEST);
+    const splits = size >= SPLIT_SIZE && !queue.isRemainder && this.#senders === 1 && this.#connections.hasFree;
+    return Math.min(splits ? Math.ceil(size / 2) : size, MAX_BATCH_SIZE);
   }
 }
 
 /** @param {Queue} queue */
-const sizeOf = ({ releases, tries }) => releases.length + tries.length;
+const sizeOf = ({ releases, attempts }) => releases.length + attempts.length;
 
 /** @param {Queue} batch */
-const callsOf = ({ releases, tries }) => releases.concat(tries);
+const callsOf = ({ releases, attempts }) => releases.concat(attempts);
 
 /** @param {Queue} batch */
-const end = (batch) => callsOf(batch).forEach((call) => call.end(call));
+const endCalls = (batch) => callsOf(batch).forEach((call) => call.end(call));
 
 /** @param {Call[]} calls */
 const columnsOf = (calls) => [
   array(calls.map(({ tenure }) => tenure.names[0])),
   array(calls.map(({ tenure }) => tenure.owner)),
-  array(calls.map(({ time }) => time)),
+  array(calls.map(({ interval }) => interval)),
 ];
 
 /** @param {import('./session.js').Rows} rows with one array */
-const answersOf = ([[array]]) =>
+const resultsOf = ([[array]]) =>
   String(array)
     .slice(1, -1)
     .split(',')
-    .map((answer) => (answer === 'NULL' ? undefined : answer));
+    .map((result) => (result === 'NULL' ? undefined : result));
 
 /**
  * Releases first, so that a try can get a lease that the same statement releases.
@@ -166,19 +166,19 @@ const answersOf = ([[array]]) =>
  * @param {Queue} batch
  * @param {number} until
  */
-async function ask(session, batch, until) {
+async function sendBatch(session, batch, until) {
   const { sql } = session;
-  const { releases, tries } = batch;
+  const { releases, attempts } = batch;
   const calls = callsOf(batch);
   if (calls.length === 0 || !sql.hasBatches) return;
-  const text = tries.length === 0 ? sql.releaseEach : releases.length === 0 ? sql.tryEach : sql.releaseAndTryEach;
-  const values = text === sql.releaseAndTryEach ? [...columnsOf(releases), ...columnsOf(tries)] : columnsOf(calls);
+  const text = attempts.length === 0 ? sql.releaseEach : releases.length === 0 ? sql.tryEach : sql.releaseAndTryEach;
+  const values = text === sql.releaseAndTryEach ? [...columnsOf(releases), ...columnsOf(attempts)] : columnsOf(calls);
   const sent = now();
   for (const call of calls) call.noteSending(session, sent);
   try {
-    const answers = answersOf(await session.ask(text, values, until));
-    calls.forEach((call, i) => (call.answer = answers[i]));
-    for (const { tenure } of tries) tenure.noteSession(session);
+    const results = resultsOf(await session.query(text, values, until));
+    calls.forEach((call, i) => (call.result = results[i]));
+    for (const { tenure } of attempts) tenure.noteSession(session);
   } catch (error) {
     if (!isRolledBack(error)) for (const call of calls) call.isInDoubt = true;
     throw error;
@@ -187,4 +187,4 @@ async function ask(session, batch, until) {
 
 exports.Batches = Batches;
 exports.Call = Call;
-exports.answersOf = answersOf;
+exports.resultsOf = resultsOf;

@@ -6,9 +6,9 @@ const { performance } = require('#host').perfHooks;
 const { clearTimeout, setTimeout } = require('#host').timers;
 
 const { inBackground } = require('./context.js');
+const { MAX_TIMER_DELAY } = require('./timeouts.js');
 
-const LONGEST_TIMER = 1000; // timers stand still while the machine is suspended
-const DRIFT = 10; // one step of uptime()
+const UPTIME_RESOLUTION = 10; // one step of uptime()
 
 const hasUptime = process.platform === 'linux';
 const uptimeAtZero = hasUptime ? -performance.now() + uptime() * 1000 : 0;
@@ -20,7 +20,7 @@ function now() {
   const awake = performance.now();
   const date = Date.now() - awake;
   // uptime() reads a file, so it is asked only after the date has jumped.
-  if (hasUptime && Math.abs(date - dateAtZero) > DRIFT) {
+  if (hasUptime && Math.abs(date - dateAtZero) > UPTIME_RESOLUTION) {
     dateAtZero = date;
     suspended = Math.max(suspended, uptime() * 1000 - performance.now() - uptimeAtZero);
   }
@@ -37,11 +37,11 @@ let timerAt = Infinity;
 function startTimer(at) {
   const time = now();
   clearTimeout(timer);
-  timerAt = Math.min(at, time + LONGEST_TIMER);
-  timer = inBackground(() => setTimeout(ring, Math.max(Math.ceil(timerAt - time), 1)));
+  timerAt = Math.min(at, time + MAX_TIMER_DELAY);
+  timer = inBackground(() => setTimeout(fire, Math.max(Math.ceil(timerAt - time), 1)));
 }
 
-function ring() {
+function fire() {
   const time = now();
   for (const alarm of [...alarms]) {
     if (alarm.at > time) continue;
@@ -125,7 +125,7 @@ function sleep(until, stop, onSleep) {
  * @param {Promise<unknown>} promise
  * @param {number} until
  */
-async function settles(promise, until) {
+async function settlesBy(promise, until) {
   let hasSettled = false;
   await sleep(until, undefined, (wake) => promise.finally(() => (hasSettled = true)).then(wake, wake));
   return hasSettled;
@@ -136,11 +136,11 @@ async function settles(promise, until) {
  *
  * @param {number} until
  */
-const doze = (until) => new Promise((resolve) => setTimeout(resolve, Math.max(until - now(), 1)).unref());
+const sleepUnref = (until) => new Promise((resolve) => setTimeout(resolve, Math.max(until - now(), 1)).unref());
 
 exports.Alarm = Alarm;
 exports.Stop = Stop;
-exports.doze = doze;
+exports.sleepUnref = sleepUnref;
 exports.now = now;
-exports.settles = settles;
+exports.settlesBy = settlesBy;
 exports.sleep = sleep;

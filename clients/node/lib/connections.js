@@ -3,30 +3,29 @@
 // session gets the next one that comes back.
 'use strict';
 const { now } = require('./clock.js');
-const { NoAnswer, isFull, isRefusal, summary } = require('./errors.js');
-const { Idle } = require('./idle.js');
+const { NoAnswer, isOutOfConnections, isRefusal, summaryOf } = require('./errors.js');
+const { IdleSessions } = require('./idle.js');
 const { Session } = require('./session.js');
 const { Slots } = require('./slots.js');
+const { CONNECT_TIMEOUT, SHARING_WINDOW } = require('./timeouts.js');
 
 /** @import { Stop } from './clock.js' */
-/** @typedef {{connect: number, answer: number}} Limits */
-/** @typedef {{times: Limits, mayHold?: boolean, stop?: Stop, until?: number}} Caller */
+/** @typedef {{renewalConnect: number, attempt: number}} CallTimeouts */
+/** @typedef {{timeouts: CallTimeouts, mayHold?: boolean, stop?: Stop, until?: number}} Caller */
 
-const LOGIN_TIME = 10_000; // for a call that holds no lease
-const SLOW_LOGIN = 'no answer in time to the login: connectionTimeoutMillis of pg sets a longer limit';
-const SHORTAGE_TIME = 5000; // from a login that has failed until the next, while the open sessions serve
+const CONNECT_TIMED_OUT = 'no answer in time to the login: connectionTimeoutMillis of pg sets a longer limit';
 const ROLE_DROPPED = '42704';
 /** The server is a standby, the functions have moved to another schema, or the session's role was dropped. */
-const OUTDATED = ['25006', '42883', '3F000', ROLE_DROPPED];
+const STALE_SESSION_CODES = ['25006', '42883', '3F000', ROLE_DROPPED];
 
 class Connections {
   /** Whether a login has ever succeeded. */
-  hasLoggedIn = false;
+  hasConnected = false;
   /** What the last login has found. */
   hasBatches = true;
   keepsIdle = true;
   /** Whether a new session would have another role than the open ones. */
-  hasOldLogin = false;
+  hasOldUser = false;
   /** @type {import('./renewer.js').Renewer | undefined} */
   renewer;
   /** @type {Set<Session>} those that wait in the queue of the server, the newest last */
@@ -34,14 +33,14 @@ class Connections {
   #source;
   #events;
   #slots;
-  #slotsOfRuns;
-  #idle = new Idle();
+  #runSlots;
+  #idle = new IdleSessions();
   /** The number of calls that have a session, or log in. */
   #active = 0;
   /** Has no slots: calls without a session wait here until another call or a round of renewals ends. */
   #sharers = new Slots(0);
-  #shortageEnd = 0;
-  #shortageCause = '';
+  #sharingUntil = 0;
+  #lastConnectError = '';
 
   /**
    * @param {import('./source.js').Source} source
@@ -52,7 +51,7 @@ class Connections {
     this.#source = source;
     this.#events = events;
     this.#slots = new Slots(limit);
-    this.#slotsOfRuns = new Slots(Math.max(limit - 1, 1));
+    this.#runSlots = new Slots(Math.max(limit - 1, 1));
   }
 
   /** Whether use() would begin at once. */
@@ -61,8 +60,8 @@ class Connections {
   }
 
   /** Whether a login has just failed beside sessions that work. */
-  get isShort() {
-    return now() < this.#shortageEnd;
+  get isSharing() {
+    return now() < this.#sharingUntil;
   }
 
   /**
@@ -75,35 +74,35 @@ class Connections {
    * @param {(session: Session, until: number) => Promise<T>} action
    */
   async use(caller, action) {
-    const { times, stop, until = Infinity } = caller;
-    if (!this.#slots.take()) await queue(this.#slots, caller);
+    const { timeouts, stop, until = Infinity } = caller;
+    if (!this.#slots.tryAcquire()) await awaitSlot(this.#slots, caller);
     this.#active++;
     try {
-      for (let isLast = false, end = 0; ;) {
+      for (let isLastAttempt = false, end = 0; ;) {
         /** @type {Session} */
-        const session = this.reuse() ?? (await this.#openOrShare(caller));
-        const isOlder = session.idleSince > 0 || session.isShared;
-        end ||= Math.min(until, now() + times.answer);
+        const session = this.takeIdle() ?? (await this.#openOrShare(caller));
+        const isReused = session.idleSince > 0 || session.isShared;
+        end ||= Math.min(until, now() + timeouts.attempt);
         try {
           const result = await action(session, end);
-          this.giveBack(session);
+          this.checkIn(session);
           return result;
         } catch (/** @type {any} */ error) {
-          this.giveBack(session, error);
+          this.checkIn(session, error);
           if (error?.code === '40001' && now() < end) continue;
-          const isDead = error instanceof NoAnswer || (isOlder && (!isRefusal(error) || error.code === ROLE_DROPPED));
-          if (!isDead || isLast || stop?.isSet || now() >= until) throw error;
-          isLast = true;
+          const isDead = error instanceof NoAnswer || (isReused && (!isRefusal(error) || error.code === ROLE_DROPPED));
+          if (!isDead || isLastAttempt || stop?.isSet || now() >= until) throw error;
+          isLastAttempt = true;
           end = 0;
         }
       }
     } catch (error) {
-      if (error instanceof NoAnswer) this.#slots.dismiss();
+      if (error instanceof NoAnswer) this.#slots.wakeAll();
       throw error;
     } finally {
       this.#active--;
       this.wakeSharers();
-      this.#slots.giveBack();
+      this.#slots.release();
     }
   }
 
@@ -115,14 +114,14 @@ class Connections {
    * @param {(session: Session, until: number) => Promise<T>} action
    */
   async useForRun(caller, action) {
-    if (!this.#slotsOfRuns.take()) await queue(this.#slotsOfRuns, caller);
+    if (!this.#runSlots.tryAcquire()) await awaitSlot(this.#runSlots, caller);
     try {
       return await this.use(caller, action);
     } catch (error) {
-      if (error instanceof NoAnswer) this.#slotsOfRuns.dismiss();
+      if (error instanceof NoAnswer) this.#runSlots.wakeAll();
       throw error;
     } finally {
-      this.#slotsOfRuns.giveBack();
+      this.#runSlots.release();
     }
   }
 
@@ -132,7 +131,7 @@ class Connections {
    * @returns {Promise<Session>}
    */
   async #openOrShare(caller, mayEndWait = true) {
-    const preferred = (this.isShort || this.hasOldLogin) && (await this.#share(caller));
+    const preferred = (this.isSharing || this.hasOldUser) && (await this.#share(caller));
     if (preferred) return preferred;
     try {
       return await this.open(caller);
@@ -140,10 +139,10 @@ class Connections {
       caller.stop?.throwIfSet();
       const shared = (isRefusal(error) || this.renewer?.hasSession) && (await this.#share(caller));
       if (shared) {
-        this.noteShortage(error);
+        this.noteConnectFailure(error);
         return shared;
       }
-      if (mayEndWait && (await this.makeRoom(error))) return this.#openOrShare(caller, false);
+      if (mayEndWait && (await this.freeConnectionSlot(error))) return this.#openOrShare(caller, false);
       throw error;
     }
   }
@@ -153,12 +152,12 @@ class Connections {
    *
    * @param {Caller} caller
    */
-  async #share({ times, stop, until = Infinity }) {
-    const end = Math.min(until, now() + times.answer);
+  async #share({ timeouts, stop, until = Infinity }) {
+    const end = Math.min(until, now() + timeouts.attempt);
     for (;;) {
-      const session = this.reuse() ?? this.renewer?.lend();
-      const mayCome = this.#active > 1 || this.renewer?.hasSession;
-      if (session || !mayCome || now() >= end) return session;
+      const session = this.takeIdle() ?? this.renewer?.checkOut();
+      const mayBecomeFree = this.#active > 1 || this.renewer?.hasSession;
+      if (session || !mayBecomeFree || now() >= end) return session;
       this.#active--;
       await this.#sharers.wait(end, stop);
       this.#active++;
@@ -167,16 +166,16 @@ class Connections {
   }
 
   wakeSharers() {
-    this.#sharers.dismiss();
+    this.#sharers.wakeAll();
   }
 
   /** @param {unknown} error of a login */
-  noteShortage(error) {
-    const cause = summary(error);
-    if (cause !== this.#shortageCause)
-      this.#events.logFirst('shortage', `calls share the open connections, because a login has failed: ${cause}`);
-    this.#shortageCause = cause;
-    this.#shortageEnd = now() + SHORTAGE_TIME;
+  noteConnectFailure(error) {
+    const cause = summaryOf(error);
+    if (cause !== this.#lastConnectError)
+      this.#events.logThrottled('shortage', `calls share the open connections, because a login has failed: ${cause}`);
+    this.#lastConnectError = cause;
+    this.#sharingUntil = now() + SHARING_WINDOW;
   }
 
   /**
@@ -184,18 +183,18 @@ class Connections {
    *
    * @param {unknown} error of that login
    */
-  async makeRoom(error) {
+  async freeConnectionSlot(error) {
     const session = [...this.waiting].pop();
-    if (!session || !isFull(error)) return false;
+    if (!session || !isOutOfConnections(error)) return false;
     this.waiting.delete(session);
-    this.noteShortage(error);
+    this.noteConnectFailure(error);
     await session.interrupt(error);
     await session.close();
     return true;
   }
 
   /** Returns an idle session, if there is one. */
-  reuse() {
+  takeIdle() {
     return this.#idle.take();
   }
 
@@ -204,21 +203,21 @@ class Connections {
    *
    * @param {Caller} caller
    */
-  async open({ times, mayHold, stop, until = Infinity }) {
+  async open({ timeouts, mayHold, stop, until = Infinity }) {
     const session = new Session(this.#source);
     const setting = this.#source.settings.connectionTimeoutMillis;
-    const patience = Number(setting ?? (mayHold ? times.connect : LOGIN_TIME)) || Infinity;
-    const answer = mayHold ? times.answer : Math.max(LOGIN_TIME, Number(setting ?? 0));
+    const connectTimeout = Number(setting ?? (mayHold ? timeouts.renewalConnect : CONNECT_TIMEOUT)) || Infinity;
+    const queryTimeout = mayHold ? timeouts.attempt : Math.max(CONNECT_TIMEOUT, Number(setting ?? 0));
     try {
-      await session.connect(Math.min(until, now() + patience), stop, mayHold ? 0 : until);
-      this.hasLoggedIn = true;
-      this.#idle.noteLogin(session.address);
-      await session.findSchema(Math.min(until, now() + answer), stop);
+      await session.connect(Math.min(until, now() + connectTimeout), stop, mayHold ? 0 : until);
+      this.hasConnected = true;
+      this.#idle.noteConnect(session.address);
+      await session.findSchema(Math.min(until, now() + queryTimeout), stop);
       this.hasBatches = session.sql.hasBatches;
       return session;
     } catch (error) {
       void session.close();
-      if (error instanceof NoAnswer && !mayHold && now() < until) throw new NoAnswer(SLOW_LOGIN);
+      if (error instanceof NoAnswer && !mayHold && now() < until) throw new NoAnswer(CONNECT_TIMED_OUT);
       throw error;
     }
   }
@@ -227,12 +226,12 @@ class Connections {
    * @param {Session} session
    * @param {any} [error] of its last statement
    */
-  giveBack(session, error) {
-    if (error && (!isRefusal(error) || OUTDATED.includes(error.code))) {
+  checkIn(session, error) {
+    if (error && (!isRefusal(error) || STALE_SESSION_CODES.includes(error.code))) {
       session.isUsable = false;
       void this.closeIdle();
     }
-    if (session.isShared) this.renewer?.takeBack(session);
+    if (session.isShared) this.renewer?.checkIn(session);
     else if (session.isUsable && this.renewer?.needsSession) this.renewer.adopt(session);
     else if (session.isUsable && this.keepsIdle) this.#idle.put(session);
     else void session.close();
@@ -250,11 +249,11 @@ class Connections {
  * @param {Slots} slots
  * @param {Caller} caller
  */
-async function queue(slots, { times, mayHold, stop, until = Infinity }) {
-  const patientUntil = Math.min(until, now() + times.answer);
-  while (!slots.take() && !(await slots.wait(until, stop, mayHold))) {
+async function awaitSlot(slots, { timeouts, mayHold, stop, until = Infinity }) {
+  const giveUpAt = Math.min(until, now() + timeouts.attempt);
+  while (!slots.tryAcquire() && !(await slots.wait(until, stop, mayHold))) {
     stop?.throwIfSet();
-    if (now() >= patientUntil) throw new NoAnswer();
+    if (now() >= giveUpAt) throw new NoAnswer();
   }
 }
 

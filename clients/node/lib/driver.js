@@ -3,14 +3,14 @@
 'use strict';
 const { pg } = require('#host');
 
-const { now, settles } = require('./clock.js');
-const { CANCEL_TIME } = require('./times.js');
+const { now, settlesBy } = require('./clock.js');
+const { CANCEL_TIMEOUT, KEEPALIVE_DELAY } = require('./timeouts.js');
 
 /** @import { ClientConfig } from 'pg' */
 
-const KEEPALIVE = 30_000; // so that a wait notices a server that has vanished
+let pendingCancels = 0;
 
-let cancels = 0;
+const isCancelling = () => pendingCancels > 0;
 
 /** @param {any} client */
 const isOwnClient = (client) => Boolean(client?.connection?.stream) && !client.release;
@@ -27,7 +27,7 @@ const isNew = (client) => client.readyForQuery === undefined;
 const isDirect = (client, pid) => String(client.processID) === pid;
 
 /** @param {any} client */
-const loginTime = (client) => Number(client._connectionTimeoutMillis) || 0;
+const connectTimeoutOf = (client) => Number(client._connectionTimeoutMillis) || 0;
 
 /** @param {any} client */
 const destroy = (client) => client.connection.stream.destroy();
@@ -38,7 +38,7 @@ const destroy = (client) => client.connection.stream.destroy();
  * @param {any} stream
  * @param {ClientConfig} settings
  */
-function detach(stream, { keepAlive = true, keepAliveInitialDelayMillis = KEEPALIVE }) {
+function detach(stream, { keepAlive = true, keepAliveInitialDelayMillis = KEEPALIVE_DELAY }) {
   stream.setKeepAlive?.(keepAlive, keepAliveInitialDelayMillis);
   stream.unref?.();
 }
@@ -75,17 +75,10 @@ async function cancel({ host, port, processID, secretKey }, settings) {
     if (host.startsWith('/')) connection.connect(`${host}/.s.PGSQL.${port}`);
     else connection.connect(port, host);
   });
-  cancels++;
-  const hasEnded = await settles(request, now() + CANCEL_TIME);
-  cancels--;
+  pendingCancels++;
+  const hasEnded = await settlesBy(request, now() + CANCEL_TIMEOUT);
+  pendingCancels--;
   if (hasEnded || !isSent) connection?.stream.destroy();
 }
 
-exports.cancel = cancel;
-exports.destroy = destroy;
-exports.isCancelling = () => cancels > 0;
-exports.isDirect = isDirect;
-exports.isNew = isNew;
-exports.isOwnClient = isOwnClient;
-exports.loginTime = loginTime;
-exports.prepare = prepare;
+module.exports = { cancel, destroy, isCancelling, isDirect, isNew, isOwnClient, connectTimeoutOf, prepare };

@@ -1,14 +1,15 @@
 // Tells what an error means, and when to repeat a statement that has failed.
 'use strict';
 const { now } = require('./clock.js');
+const { OUTAGE_BACKOFF } = require('./timeouts.js');
 
 /** @type {WeakSet<object>} errors of a driver or a framework that a loss has caused */
-const symptoms = new WeakSet();
+const causedByLoss = new WeakSet();
 
 /** A fence, a cancel of pg or axios, a statement after these, and the end of a connection, also in Prisma */
-const SYMPTOM_CODE = /^(LEASE|57014|ERR_CANCELED|25P02|57P|08|ECONN|EPIPE|ETIMEDOUT|P1017)/;
+const LOSS_CODE = /^(LEASE|57014|ERR_CANCELED|25P02|57P|08|ECONN|EPIPE|ETIMEDOUT|P1017)/;
 /** pg has no code for the end of its connection. */
-const SYMPTOM_MESSAGE = /^(Connection terminated|Client .* is not queryable)/;
+const LOSS_MESSAGE = /^(Connection terminated|Client .* is not queryable)/;
 
 class Lost extends Error {
   get name() {
@@ -21,7 +22,7 @@ class Lost extends Error {
    */
   static [Symbol.hasInstance](error) {
     if (error?.name === 'SuppressedError') return error.error instanceof this; // `await using` joins two errors
-    return Object.prototype.isPrototypeOf.call(this.prototype, error) || (this === Lost && symptoms.has(error));
+    return Object.prototype.isPrototypeOf.call(this.prototype, error) || (this === Lost && causedByLoss.has(error));
   }
 }
 
@@ -64,12 +65,9 @@ function afterLoss(error, loss) {
     return loss;
   }
   /** @param {any} cause */
-  const isSymptom = (cause) =>
-    cause === loss ||
-    cause.name === 'AbortError' ||
-    SYMPTOM_CODE.test(cause.code) ||
-    SYMPTOM_MESSAGE.test(cause.message);
-  if (causesOf(error).some(isSymptom)) symptoms.add(error);
+  const indicatesLoss = (cause) =>
+    cause === loss || cause.name === 'AbortError' || LOSS_CODE.test(cause.code) || LOSS_MESSAGE.test(cause.message);
+  if (causesOf(error).some(indicatesLoss)) causedByLoss.add(error);
   return error;
 }
 
@@ -85,21 +83,21 @@ const isRefusal = (error) => Boolean(error?.severity) && !/^(08|57P|25P0[34])/.t
  *
  * @param {any} error
  */
-const isLoginRefusal = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test(error?.message);
+const isAuthError = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test(error?.message);
 
 /**
  * Returns whether the server, the database or the role allows no further connection.
  *
  * @param {any} error
  */
-const isFull = (error) => error?.code === '53300';
+const isOutOfConnections = (error) => error?.code === '53300';
 
 /**
  * Returns whether the same call would fail again.
  *
  * @param {any} error
  */
-const isFinal = (error) => /^(22|42|0A|LEASE|ERR_INVALID_RETURN_VALUE)/.test(error?.code);
+const isPermanent = (error) => /^(22|42|0A|LEASE|ERR_INVALID_RETURN_VALUE)/.test(error?.code);
 
 /**
  * Returns whether the error belongs to an outage, a failover or an overload, and not to the statement.
@@ -107,14 +105,14 @@ const isFinal = (error) => /^(22|42|0A|LEASE|ERR_INVALID_RETURN_VALUE)/.test(err
  * @param {any} error
  */
 const isTransient = (error) =>
-  isRefusal(error) ? /^(25006|28|40|53|55P03|57)/.test(error.code) || error.severity === 'FATAL' : !isFinal(error);
+  isRefusal(error) ? /^(25006|28|40|53|55P03|57)/.test(error.code) || error.severity === 'FATAL' : !isPermanent(error);
 
 /**
  * Returns whether a statement has certainly changed nothing. Other errors can follow a commit.
  *
  * @param {any} error
  */
-const isRolledBack = (error) => isFinal(error) || /^(25006|3F000|40001|40P01|53200|55P03)/.test(error?.code);
+const isRolledBack = (error) => isPermanent(error) || /^(25006|3F000|40001|40P01|53200|55P03)/.test(error?.code);
 
 /**
  * Returns one line. An error for several addresses has only a code.
@@ -122,22 +120,22 @@ const isRolledBack = (error) => isFinal(error) || /^(25006|3F000|40001|40P01|532
  * @param {any} error
  * @returns {string}
  */
-const summary = (error) => String(error?.message || error?.code || error).split('\n')[0];
+const summaryOf = (error) => String(error?.message || error?.code || error).split('\n')[0];
 
 /** A series of errors. It has one line in the log. */
 class Outage {
   #events;
-  #shortestPause;
+  #minBackoff;
   /** @type {number | undefined} */
   #since;
 
   /**
-   * @param {{logFirst: (topic: string, line: string) => void}} events
-   * @param {number} shortestPause
+   * @param {{logThrottled: (topic: string, line: string) => void}} events
+   * @param {number} minBackoff
    */
-  constructor(events, shortestPause = 500) {
+  constructor(events, minBackoff = OUTAGE_BACKOFF.min) {
     this.#events = events;
-    this.#shortestPause = shortestPause;
+    this.#minBackoff = minBackoff;
   }
 
   /**
@@ -146,16 +144,17 @@ class Outage {
    * @param {string} verb
    * @param {string} title
    * @param {unknown} error
-   * @param {number} limit
+   * @param {number} deadline
    */
-  retryAt(verb, title, error, limit) {
+  retryAt(verb, title, error, deadline) {
     const time = now();
     if (this.#since === undefined) {
       this.#since = time;
-      this.#events.logFirst(`${verb} ${summary(error)}`, `could not ${verb} ${title}: ${summary(error)}`);
+      this.#events.logThrottled(`${verb} ${summaryOf(error)}`, `could not ${verb} ${title}: ${summaryOf(error)}`);
       return time;
     }
-    return time + Math.max(Math.min((time - this.#since) / 4, (limit - time) / 10, 30_000), this.#shortestPause);
+    const delay = Math.min((time - this.#since) / 4, (deadline - time) / 10, OUTAGE_BACKOFF.max);
+    return time + Math.max(delay, this.#minBackoff);
   }
 
   end() {
@@ -168,10 +167,10 @@ exports.NoAnswer = NoAnswer;
 exports.Outage = Outage;
 exports.afterLoss = afterLoss;
 exports.causesOf = causesOf;
-exports.isFinal = isFinal;
-exports.isFull = isFull;
-exports.isLoginRefusal = isLoginRefusal;
+exports.isPermanent = isPermanent;
+exports.isOutOfConnections = isOutOfConnections;
+exports.isAuthError = isAuthError;
 exports.isRefusal = isRefusal;
 exports.isRolledBack = isRolledBack;
 exports.isTransient = isTransient;
-exports.summary = summary;
+exports.summaryOf = summaryOf;

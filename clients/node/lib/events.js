@@ -5,13 +5,12 @@ const { setImmediate, setTimeout } = require('#host').timers;
 
 const { now } = require('./clock.js');
 const { inBackground } = require('./context.js');
-const { summary } = require('./errors.js');
+const { summaryOf } = require('./errors.js');
+const { EVENT_TIME_SLICE, LOG_THROTTLE_WINDOW } = require('./timeouts.js');
 
 /** @import { LeaseEvent, LeasesOptions } from '../index.js' */
 
-const QUIET_TIME = 5000;
-const MOST_EVENTS = 50_000;
-const TURN_TIME = 2; // for events, in one turn of the event loop
+const MAX_QUEUED_EVENTS = 50_000;
 
 class Events {
   #log;
@@ -49,7 +48,7 @@ class Events {
    * @param {string} topic
    * @param {string} line
    */
-  logFirst(topic, line) {
+  logThrottled(topic, line) {
     const earlier = this.#repeats.get(topic);
     if (earlier) return void Object.assign(earlier, { count: earlier.count + 1, line });
     const repeats = { count: 0, line };
@@ -59,7 +58,7 @@ class Events {
       this.#repeats.delete(topic);
       if (repeats.count > 0) this.log(repeats.line + (repeats.count > 1 ? ` (${repeats.count - 1} more like it)` : ''));
     };
-    inBackground(() => setTimeout(logRepeats, QUIET_TIME).unref());
+    inBackground(() => setTimeout(logRepeats, LOG_THROTTLE_WINDOW).unref());
   }
 
   /**
@@ -69,14 +68,15 @@ class Events {
    */
   emit(kind, { names, tokens }, since) {
     if (!this.#onEvent) return;
-    if (this.#queue.length >= MOST_EVENTS) return this.logFirst('dropped', 'dropped an event: onEvent is too slow');
+    if (this.#queue.length >= MAX_QUEUED_EVENTS)
+      return this.logThrottled('dropped', 'dropped an event: onEvent is too slow');
     if (!this.isBusy) inBackground(() => setImmediate(() => this.#deliver()));
     const latency = now() - since;
     names.forEach((name, i) => this.#queue.push({ kind, name: String(name), token: tokens[i], latency }));
   }
 
   #deliver() {
-    const end = now() + TURN_TIME;
+    const end = now() + EVENT_TIME_SLICE;
     let count = 0;
     do void this.#call(this.#queue[count++]);
     while (count < this.#queue.length && now() < end);
@@ -89,7 +89,7 @@ class Events {
     try {
       await this.#onEvent?.(event);
     } catch (error) {
-      this.logFirst('onEvent', `onEvent failed: ${summary(error)}`);
+      this.logThrottled('onEvent', `onEvent failed: ${summaryOf(error)}`);
     }
   }
 }

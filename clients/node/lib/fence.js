@@ -18,7 +18,6 @@ function clientOf(db) {
     return { query: (text, values = []) => db.$queryRawUnsafe(text, ...values) };
   if (typeof db?.query === 'function') return db;
   if (typeof db?._?.session?.client?.query === 'function') return db._.session.client; // Drizzle
-  return undefined;
 }
 
 /**
@@ -96,14 +95,14 @@ function transactionOf(client) {
  * @param {any} transaction
  * @param {Client} client
  */
-const witnessOf = (transaction, client) =>
+const trackerOf = (transaction, client) =>
   client.getTransactionStatus ? transactionOf(client) : (transaction.queryRunner ?? transaction);
 
 /**
- * @param {any} witness a QueryRunner of TypeORM, or a transaction of pg or Knex
+ * @param {any} tracker a QueryRunner of TypeORM, or a transaction of pg or Knex
  * @returns {boolean}
  */
-const isOpen = (witness) => witness.isTransactionActive === true || witness.isCompleted?.() === false;
+const isOpen = (tracker) => tracker.isTransactionActive === true || tracker.isCompleted?.() === false;
 
 /**
  * Returns whether the driver shows that a transaction of fence() or finish() is open.
@@ -125,9 +124,9 @@ const fence = (tenure, transaction, call, text, values) =>
   withClient(transaction, async (client) => {
     if (!showsTransaction(client) && !(await hasHiddenTransaction(client)))
       throw new Error(`${call} needs a client in a transaction: BEGIN`);
-    const witness = witnessOf(transaction, client);
-    const others = tenure.fences?.filter((other) => other !== witness && isOpen(other)) ?? [];
-    tenure.fences = [...others, witness];
+    const tracker = trackerOf(transaction, client);
+    const others = tenure.fences?.filter((other) => other !== tracker && isOpen(other)) ?? [];
+    tenure.fences = [...others, tracker];
     try {
       await client.query(text, values);
     } catch (error) {
@@ -156,7 +155,7 @@ function asLoss(tenure, error) {
   const refusal = causesOf(error).find(({ code }) => code === 'LEASE');
   if (!refusal) return error;
   const isOtherRole = /^The lease was granted to/.test(refusal.detail); // in the extension and the hosted script
-  return tenure.lose(isOtherRole ? `the transaction lacks ${tenure.roleAdvice}` : refusal.message, refusal);
+  return tenure.lose(isOtherRole ? `the transaction lacks ${tenure.roleHint}` : refusal.message, refusal);
 }
 
 /**
@@ -172,8 +171,4 @@ async function query(db, text, values) {
   return result.rows ?? result;
 }
 
-exports.asLoss = asLoss;
-exports.fence = fence;
-exports.hasOpenFence = hasOpenFence;
-exports.query = query;
-exports.queueFence = queueFence;
+module.exports = { asLoss, fence, hasOpenFence, query, queueFence };

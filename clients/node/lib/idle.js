@@ -1,32 +1,32 @@
 // Keeps the sessions that no call uses.
-// Invariant: no session is handed out that has been idle for longer than IDLE_TIME, also after a pause of the process.
+// Invariant: no session is handed out that has been idle for longer than IDLE_TIMEOUT, also after a pause of the process.
 'use strict';
 const { clearTimeout, setTimeout } = require('#host').timers;
 
 const { now } = require('./clock.js');
+const { IDLE_TIMEOUT } = require('./timeouts.js');
 
 /** @import { Session } from './session.js' */
 
-const IDLE_TIME = 10_000; // as in pg.Pool
-const MOST_IDLERS = 4;
+const MAX_OTHER_INSTANCES = 4;
 
-/** @type {Set<Idle>} all of this process that may have sessions, the oldest first */
-const idlers = new Set();
+/** @type {Set<IdleSessions>} all of this process that may have sessions, the oldest first */
+const instances = new Set();
 
-class Idle {
+class IdleSessions {
   /** @type {Session[]} the longest idle first */
   #sessions = [];
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   #address = '';
-  #logins = 0;
-  #loginsAtEviction = Infinity;
+  #connects = 0;
+  #connectsAtEviction = Infinity;
 
   /** Returns the session that was used last, if there is one. */
   take() {
     for (;;) {
       const session = this.#sessions.pop();
-      if (!session || (session.isUsable && now() < session.idleSince + IDLE_TIME)) return session;
+      if (!session || (session.isUsable && now() < session.idleSince + IDLE_TIMEOUT)) return session;
       void session.close();
     }
   }
@@ -50,14 +50,13 @@ class Idle {
    *
    * @param {string} address
    */
-  noteLogin(address) {
+  noteConnect(address) {
     this.#address = address;
-    this.#logins++;
-    const others = [...idlers].filter(
-      (other) => other !== this && other.#address === address && other.#logins <= other.#loginsAtEviction,
-    );
-    for (const other of others.slice(0, -MOST_IDLERS)) {
-      other.#loginsAtEviction = other.#logins;
+    this.#connects++;
+    const others = [...instances].filter((other) => other !== this && other.#address === address);
+    const evictable = others.filter((other) => other.#connects <= other.#connectsAtEviction);
+    for (const other of evictable.slice(0, -MAX_OTHER_INSTANCES)) {
+      other.#connectsAtEviction = other.#connects;
       void other.close();
     }
   }
@@ -65,12 +64,12 @@ class Idle {
   #closeUnused() {
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    idlers.delete(this);
-    while (this.#sessions[0]?.idleSince + IDLE_TIME <= now()) void this.#sessions.shift()?.close();
+    instances.delete(this);
+    while (this.#sessions[0]?.idleSince + IDLE_TIMEOUT <= now()) void this.#sessions.shift()?.close();
     if (this.#sessions.length === 0) return;
-    this.#timer = setTimeout(() => this.#closeUnused(), this.#sessions[0].idleSince + IDLE_TIME - now()).unref();
-    idlers.add(this);
+    this.#timer = setTimeout(() => this.#closeUnused(), this.#sessions[0].idleSince + IDLE_TIMEOUT - now()).unref();
+    instances.add(this);
   }
 }
 
-exports.Idle = Idle;
+exports.IdleSessions = IdleSessions;

@@ -1,8 +1,8 @@
 // What the work can do with its lease. index.d.ts documents the calls.
 // Invariant: a hand-over whose outcome is unknown is a loss.
 'use strict';
-const { now, settles } = require('./clock.js');
-const { NoAnswer, isRolledBack, summary } = require('./errors.js');
+const { now, settlesBy } = require('./clock.js');
+const { NoAnswer, isRolledBack, summaryOf } = require('./errors.js');
 const { fence, query, queueFence } = require('./fence.js');
 const { IN_TRANSACTION } = require('./statements.js');
 
@@ -71,7 +71,7 @@ class Lease {
   }
 
   check() {
-    if (this.lost) throw this.#tenure.whyOver;
+    if (this.lost) throw this.#tenure.overError;
     this.#tenure.stop.throwIfSet(); // by the caller of run()
   }
 
@@ -84,14 +84,10 @@ class Lease {
   /** @param {Api.Transaction} transaction */
   async finish(transaction) {
     if (!this.#run) throw new Error('finish() needs the option once or oncePer');
-    this.#run.isFinishedByWork = true; // also if the call fails, and the work goes on after its ROLLBACK
+    this.#run.isFinishedByCallback = true; // also if the call fails, and the work goes on after its ROLLBACK
     this.#checkBeforeFence(transaction);
-    await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runs.finish, [
-      this.name,
-      this.token,
-      true,
-      null,
-    ]);
+    const values = [this.name, this.token, true, null];
+    await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runs.finish, values);
   }
 
   /**
@@ -106,7 +102,7 @@ class Lease {
   }
 
   async release() {
-    if (this.#run?.isFinishedByWork === false && !this.lost)
+    if (this.#run?.isFinishedByCallback === false && !this.lost)
       throw new Error('release() would leave the run without an outcome: call finish() first, or return');
     await this.#release();
     if (this.#tenure.loss) throw this.#tenure.loss;
@@ -133,20 +129,18 @@ class Lease {
   async handOver(db, successor) {
     const tenure = this.#tenure;
     if (tenure.kind !== 'one') throw new Error('handOver() needs a single lease');
-    if (this.lost) throw tenure.whyOver; // not check(): work that the caller has told to stop may still hand over
-    if ((await this.#askInTime(db, IN_TRANSACTION)).length > 0)
+    if (this.lost) throw tenure.overError; // not check(): work that the caller has told to stop may still hand over
+    if ((await this.#queryWithTimeout(db, IN_TRANSACTION)).length > 0)
       throw new Error('handOver() needs a client outside of a transaction');
     const sent = now();
-    const outcome = await this.#askToHandOver(db, successor);
+    const outcome = await this.#sendHandOver(db, successor);
     if (outcome === 'handed over' && !this.lost) {
-      tenure.mayHold = false;
-      tenure.end(outcome);
-      tenure.emitEnd('release', sent);
+      tenure.endByHandOver(sent);
       await this.#release();
       return true;
     }
     if (outcome !== 'held' || !tenure.mayHold) tenure.lose(ENDED);
-    if (this.lost) throw tenure.whyOver;
+    if (this.lost) throw tenure.overError;
     return false;
   }
 
@@ -156,16 +150,16 @@ class Lease {
    * @param {Api.Database} db
    * @param {string | null} [successor]
    */
-  async #askToHandOver(db, successor) {
+  async #sendHandOver(db, successor) {
     const tenure = this.#tenure;
-    if (this.lost) throw tenure.whyOver;
+    if (this.lost) throw tenure.overError;
     if (tenure.isHandingOver) throw new Error('another handOver() has not returned yet');
     tenure.isHandingOver = true;
     try {
-      return (await this.#askInTime(db, this.#tenure.sql.handOver, [this.name, this.owner, successor, this.token]))[0]
-        .outcome;
+      const values = [this.name, this.owner, successor, this.token];
+      return (await this.#queryWithTimeout(db, tenure.sql.handOver, values))[0].outcome;
     } catch (error) {
-      if (!isRolledBack(error)) throw tenure.lose(`it may have been handed over: ${summary(error)}`, error);
+      if (!isRolledBack(error)) throw tenure.lose(`it may have been handed over: ${summaryOf(error)}`, error);
       if (tenure.mayHold) throw error;
       return 'ended';
     } finally {
@@ -174,9 +168,9 @@ class Lease {
   }
 
   /** @param {Parameters<typeof query>} statement */
-  async #askInTime(...statement) {
+  async #queryWithTimeout(...statement) {
     const rows = query(...statement);
-    if (!(await settles(rows, now() + this.#tenure.times.answer))) throw new NoAnswer();
+    if (!(await settlesBy(rows, now() + this.#tenure.timeouts.attempt))) throw new NoAnswer();
     return rows;
   }
 }

@@ -8,29 +8,29 @@ const { isCancelling } = require('./driver.js');
 const { afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
-const { begin, enclosing } = require('./nesting.js');
-const { checkOptions, checkResult, checkSettings, checkWork, namesOf } = require('./options.js');
-const { Parts } = require('./parts.js');
-const { Run, asksForRun } = require('./runs.js');
+const { runCallback, enclosing } = require('./nesting.js');
+const { checkOptions, checkResult, checkSettings, checkCallback, namesOf } = require('./options.js');
+const { Components } = require('./components.js');
+const { Run, hasRunOptions } = require('./runs.js');
 const { isPool, sourceOf } = require('./source.js');
 const { Tenure } = require('./tenure.js');
-const { RELEASE_TIME, timesOf } = require('./times.js');
+const { CLOSE_POLL_INTERVAL, CLOSE_TIMEOUT, timeoutsOf } = require('./timeouts.js');
 
 /** @import * as Api from '../index.js' */
 
 const CLOSED = 'the Leases object is closed';
 
-/** @type {WeakMap<object, () => {parts: Parts, tenures: Tenure[]}>} by Leases object, for testing.js */
-const insides = new WeakMap();
+/** @type {WeakMap<object, () => {components: Components, tenures: Tenure[]}>} by Leases object, for testing.js */
+const internals = new WeakMap();
 
 /** @implements {Api.Leases} */
 class Leases {
   #source;
   #limits;
   #events;
-  /** @type {Parts[]} those of the current login first, then those of earlier logins that calls still use */
-  #parts;
-  /** @type {Map<Tenure, {parts: Parts, untie?: () => void}>} those that have not ended, and their tie to a signal */
+  /** @type {Components[]} those of the current login first, then those of earlier logins that calls still use */
+  #components;
+  /** @type {Map<Tenure, {components: Components, removeListener?: () => void}>} those that have not ended, and their tie to a signal */
   #tenures = new Map();
   #isClosed = false;
 
@@ -45,8 +45,8 @@ class Leases {
     this.#events = new Events(log, onEvent);
     checkSettings(settings, this.#events);
     this.#limits = { connections, waits };
-    this.#parts = [new Parts(this.#source, this.#limits, this.#events)];
-    insides.set(this, () => ({ parts: this.#currentParts(), tenures: [...this.#tenures.keys()] }));
+    this.#components = [new Components(this.#source, this.#limits, this.#events)];
+    internals.set(this, () => ({ components: this.#currentComponents(), tenures: [...this.#tenures.keys()] }));
   }
 
   /**
@@ -57,32 +57,32 @@ class Leases {
   async run(names, options = {}, work = undefined) {
     if (typeof options === 'function' && work === undefined) [options, work] = [{}, options];
     checkOptions(options, this.#events);
-    checkWork(work);
-    const tenure = new Tenure(namesOf(names), timesOf(options), this.#events);
+    checkCallback(work);
+    const tenure = new Tenure(namesOf(names), timeoutsOf(options), this.#events);
     return await tenure.rejection.race(this.#run(tenure, options, work));
   }
 
   /**
    * @param {Tenure} tenure
    * @param {Api.Options} options
-   * @param {Api.Work} work
+   * @param {Api.Work} callback
    */
-  async #run(tenure, options, work) {
+  async #run(tenure, options, callback) {
     const called = now();
-    const parts = this.#currentParts();
-    const run = asksForRun(options) ? new Run(parts.records, tenure, options) : undefined;
+    const components = this.#currentComponents();
+    const run = hasRunOptions(options) ? new Run(components.records, tenure, options) : undefined;
     /** @type {Promise<void> | undefined} */
     let released;
-    const release = () => (released ??= parts.release(tenure));
-    this.#admit(tenure, parts, options.signal);
+    const release = () => (released ??= components.release(tenure));
+    this.#register(tenure, components, options.signal);
     try {
       try {
-        if (!parts.hold(tenure, called, await parts.acquisition.take(tenure, run))) return false;
+        if (!components.hold(tenure, called, await components.acquisition.acquire(tenure, run))) return false;
         if (run && !(await run.start())) return false;
-        tenure.begin();
+        tenure.deliver();
         const lease = new Lease(tenure, run, release);
-        if (run) await run.perform(async () => checkResult(await begin(work, tenure, lease)));
-        else checkResult(await begin(work, tenure, lease));
+        if (run) await run.perform(async () => checkResult(await runCallback(callback, tenure, lease)));
+        else checkResult(await runCallback(callback, tenure, lease));
       } finally {
         await release();
       }
@@ -92,7 +92,7 @@ class Leases {
     } catch (error) {
       throw tenure.loss ? afterLoss(error, tenure.loss) : error;
     } finally {
-      this.#forget(tenure);
+      this.#unregister(tenure);
     }
   }
 
@@ -103,8 +103,9 @@ class Leases {
    */
   async acquire(names, options = {}) {
     checkOptions(options, this.#events);
-    if (asksForRun(options)) throw new TypeError('once and oncePer need run(), which records the outcome of the work');
-    const tenure = new Tenure(namesOf(names), timesOf({ ...options, wait: options.wait ?? Infinity }), this.#events);
+    if (hasRunOptions(options))
+      throw new TypeError('once and oncePer need run(), which records the outcome of the work');
+    const tenure = new Tenure(namesOf(names), timeoutsOf({ ...options, wait: options.wait ?? Infinity }), this.#events);
     return await tenure.rejection.race(this.#acquire(tenure, options.signal));
   }
 
@@ -114,22 +115,23 @@ class Leases {
    */
   async #acquire(tenure, signal) {
     const called = now();
-    const parts = this.#currentParts();
+    const components = this.#currentComponents();
     /** @type {Promise<void> | undefined} */
     let released;
-    const release = () => (released ??= parts.release(tenure).then(() => this.#forget(tenure)));
-    this.#admit(tenure, parts, signal);
+    const release = () => (released ??= components.release(tenure).then(() => this.#unregister(tenure)));
+    this.#register(tenure, components, signal);
     try {
-      if (!parts.hold(tenure, called, await parts.acquisition.take(tenure))) return await release().then(() => null);
+      if (!components.hold(tenure, called, await components.acquisition.acquire(tenure)))
+        return await release().then(() => null);
     } catch (error) {
       await release();
       throw error;
     }
-    tenure.hasBegun = true;
+    tenure.isDelivered = true;
     // No work shows when it has stopped. A holder that never calls release() must not keep the lease from others.
     tenure.onLoss = () => {
-      void parts.renewer.remove(tenure);
-      if (!this.#isClosed) this.#forget(tenure);
+      void components.renewer.remove(tenure);
+      if (!this.#isClosed) this.#unregister(tenure);
     };
     return new Lease(tenure, undefined, release);
   }
@@ -137,7 +139,7 @@ class Leases {
   /** @param {string} owner */
   async releaseAll(owner) {
     if (this.#isClosed) throw new Error(CLOSED);
-    return this.#currentParts().releases.releaseAll(owner);
+    return this.#currentComponents().releases.releaseAll(owner);
   }
 
   async end() {
@@ -148,63 +150,63 @@ class Leases {
     this.#isClosed = true;
     for (const tenure of this.#tenures.keys()) {
       if (tenure.state === 'held') tenure.lose(CLOSED);
-      else if (tenure.state === 'wanted') tenure.abort(new Error(CLOSED));
+      else if (tenure.state === 'acquiring') tenure.abort(new Error(CLOSED));
     }
-    for (const { records } of this.#parts) records.close();
+    for (const { records } of this.#components) records.close();
     const callers = enclosing().filter((tenure) => this.#tenures.has(tenure)).length; // their work waits for this call
     await this.#disconnectAfter(() => this.#tenures.size > callers);
-    for (const { title, state, onLoss } of this.#tenures.keys())
-      if (onLoss && state === 'held')
-        this.#events.logFirst('left', `close() leaves ${title} to expire, because release() was not called`);
+    for (const { title, isInUse, onLoss } of this.#tenures.keys())
+      if (onLoss && isInUse)
+        this.#events.logThrottled('left', `close() leaves ${title} to expire, because release() was not called`);
   }
 
-  /** @param {() => boolean} isWorking */
-  async #disconnectAfter(isWorking) {
-    const until = now() + RELEASE_TIME;
-    const isReleasing = () => this.#parts.some(({ releases }) => releases.count > 0);
-    const isBusy = () => isWorking() || isReleasing() || this.#events.isBusy || isCancelling();
-    while (isBusy() && now() < until) await sleep(now() + 10);
-    await Promise.all(this.#parts.map((parts) => parts.disconnect(this.#isClosed)));
+  /** @param {() => boolean} hasActiveCalls */
+  async #disconnectAfter(hasActiveCalls) {
+    const until = now() + CLOSE_TIMEOUT;
+    const isReleasing = () => this.#components.some(({ releases }) => releases.pending > 0);
+    const isBusy = () => hasActiveCalls() || isReleasing() || this.#events.isBusy || isCancelling();
+    while (isBusy() && now() < until) await sleep(now() + CLOSE_POLL_INTERVAL);
+    await Promise.all(this.#components.map((components) => components.disconnect(this.#isClosed)));
   }
 
   /** Follows a pool to its new login, because the application's fences will have that role. */
-  #currentParts() {
-    if (this.#isClosed || !this.#source.hasNewLogin()) return this.#parts[0];
-    const current = new Parts(this.#source, this.#limits, this.#events);
-    current.connections.hasLoggedIn = this.#parts[0].connections.hasLoggedIn;
-    const withCalls = new Set([...this.#tenures.values()].map(({ parts }) => parts));
-    const earlier = this.#parts;
-    this.#parts = [current];
-    for (const parts of earlier) {
-      parts.connections.hasOldLogin = true;
-      if (withCalls.has(parts) || parts.releases.count > 0) this.#parts.push(parts);
-      else void parts.disconnect(true);
+  #currentComponents() {
+    if (this.#isClosed || !this.#source.hasNewUser()) return this.#components[0];
+    const current = new Components(this.#source, this.#limits, this.#events);
+    current.connections.hasConnected = this.#components[0].connections.hasConnected;
+    const withCalls = new Set([...this.#tenures.values()].map(({ components }) => components));
+    const earlier = this.#components;
+    this.#components = [current];
+    for (const components of earlier) {
+      components.connections.hasOldUser = true;
+      if (withCalls.has(components) || components.releases.pending > 0) this.#components.push(components);
+      else void components.disconnect(true);
     }
     return current;
   }
 
   /**
    * @param {Tenure} tenure
-   * @param {Parts} parts
+   * @param {Components} components
    * @param {AbortSignal} [signal]
    */
-  #admit(tenure, parts, signal) {
+  #register(tenure, components, signal) {
     if (this.#isClosed) throw new Error(CLOSED);
     signal?.throwIfAborted();
-    if (!signal) return void this.#tenures.set(tenure, { parts });
+    if (!signal) return void this.#tenures.set(tenure, { components });
     const abort = () => tenure.abort(signal.reason);
     setMaxListeners(0, signal); // many leases may share it
     signal.addEventListener('abort', abort);
-    this.#tenures.set(tenure, { parts, untie: () => signal.removeEventListener('abort', abort) });
+    this.#tenures.set(tenure, { components, removeListener: () => signal.removeEventListener('abort', abort) });
   }
 
   /** @param {Tenure} tenure */
-  #forget(tenure) {
+  #unregister(tenure) {
     tenure.rejection.cancel();
-    this.#tenures.get(tenure)?.untie?.();
+    this.#tenures.get(tenure)?.removeListener?.();
     this.#tenures.delete(tenure);
   }
 }
 
 exports.Leases = Leases;
-exports.insides = insides;
+exports.internals = internals;

@@ -4,10 +4,9 @@
 const { AsyncLocalStorage } = require('#host').asyncHooks;
 
 const { Alarm, now } = require('./clock.js');
+const { DEADLOCK_WARNING_DELAY } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
-
-const SUSPICIOUS_TIME = 10_000;
 
 /** @type {import('node:async_hooks').AsyncLocalStorage<Tenure[]>} */
 const context = new AsyncLocalStorage();
@@ -16,13 +15,13 @@ const context = new AsyncLocalStorage();
 const enclosing = () => context.getStore() ?? [];
 
 /**
- * @param {import('../index.js').Work} work
+ * @param {import('../index.js').Work} callback
  * @param {Tenure} tenure
  * @param {import('./lease.js').Lease} lease
  */
-function begin(work, tenure, lease) {
-  const outer = enclosing().filter(({ state }) => state === 'held');
-  return context.run([...outer, tenure], work, lease);
+function runCallback(callback, tenure, lease) {
+  const outer = enclosing().filter(({ isInUse }) => isInUse);
+  return context.run([...outer, tenure], callback, lease);
 }
 
 /**
@@ -30,24 +29,22 @@ function begin(work, tenure, lease) {
  *
  * @param {Tenure} tenure that is about to wait
  */
-function watchWait({ names, title, events }) {
+function watchForDeadlock({ names, title, events }) {
   const held = enclosing().filter(({ isOver }) => !isOver);
   if (held.length === 0) return undefined;
   // The same name of another Leases object may belong to another database.
   const own = held.find((outer) => outer.events === events && outer.names.some((name) => names.includes(name)));
-  if (own) {
-    events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
-    return undefined;
-  }
+  if (own)
+    return void events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
   const alarm = new Alarm(() => {
     const holders = held.filter(({ isOver }) => !isOver).map((outer) => outer.title);
     if (holders.length === 0) return;
     const line =
       `the work of ${holders.join(' and ')} has waited 10 s for ${title}. ` +
       'If another caller takes them in the other order, both wait without end. Take them together, as a list of names';
-    events.logFirst(line, line);
+    events.logThrottled(line, line);
   });
-  alarm.set(now() + SUSPICIOUS_TIME);
+  alarm.set(now() + DEADLOCK_WARNING_DELAY);
   return alarm;
 }
 
@@ -59,15 +56,12 @@ function watchWait({ names, title, events }) {
  * @param {number} releasedAt
  */
 function warnOfOldFence({ title, events }, releasedAt) {
-  if (now() < releasedAt + SUSPICIOUS_TIME) return false;
+  if (now() < releasedAt + DEADLOCK_WARNING_DELAY) return false;
   const line =
     `an open transaction still keeps ${title} by its fence, 10 s after the release. ` +
     'If it waits for a lease, this can be a deadlock. Take all leases of a transaction once, as a list of names';
-  events.logFirst('old fence', line);
+  events.logThrottled('old fence', line);
   return true;
 }
 
-exports.begin = begin;
-exports.enclosing = enclosing;
-exports.warnOfOldFence = warnOfOldFence;
-exports.watchWait = watchWait;
+module.exports = { runCallback, enclosing, warnOfOldFence, watchForDeadlock };

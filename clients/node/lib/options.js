@@ -28,16 +28,16 @@ const warnings = new Set();
 function checkKeys(given, known, events) {
   for (const key in given) {
     if (known.has(key) || given[key] === undefined) continue;
-    const meant = [...known].find((each) => bare(each) === bare(key));
-    if (meant === 'oncePer') throw new TypeError(`there is no option ${key}: write oncePer`);
-    const line = `the ${known === SETTINGS ? 'setting' : 'option'} ${key} is ignored${meant ? `: write ${meant}` : ''}`;
+    const intended = [...known].find((each) => normalize(each) === normalize(key));
+    if (intended === 'oncePer') throw new TypeError(`there is no option ${key}: write oncePer`);
+    const line = `the ${known === SETTINGS ? 'setting' : 'option'} ${key} is ignored${intended ? `: write ${intended}` : ''}`;
     if (!warnings.has(line)) events.log(line);
     warnings.add(line);
   }
 }
 
 /** @param {string} key */
-const bare = (key) => key.replace(/[-_ ]/g, '').toLowerCase();
+const normalize = (key) => key.replace(/[-_ ]/g, '').toLowerCase();
 
 /**
  * @param {any} options of run() or acquire()
@@ -56,18 +56,18 @@ function checkOptions(options, events) {
  * @param {import('./events.js').Events} events
  */
 function checkSettings(settings, events) {
-  for (const [key, least] of Object.entries({ connections: 1, waits: 0 })) {
+  for (const [key, min] of Object.entries({ connections: 1, waits: 0 })) {
     const limit = settings[key];
-    if (limit !== undefined && limit !== Infinity && !(Number.isInteger(limit) && limit >= least))
-      throw new RangeError(`${key} must be a whole number, at least ${least}`);
+    if (limit !== undefined && limit !== Infinity && !(Number.isInteger(limit) && limit >= min))
+      throw new RangeError(`${key} must be a whole number, at least ${min}`);
   }
   if (settings.onEvent && typeof settings.onEvent !== 'function') throw new TypeError('onEvent must be a function');
   checkKeys(settings, SETTINGS, events);
 }
 
-/** @param {unknown} work */
-function checkWork(work) {
-  if (typeof work !== 'function' || isGeneratorFunction(work))
+/** @param {unknown} callback */
+function checkCallback(callback) {
+  if (typeof callback !== 'function' || isGeneratorFunction(callback))
     throw new TypeError('the work must be a plain or async function');
 }
 
@@ -93,8 +93,4 @@ function namesOf(given) {
   return names.sort();
 }
 
-exports.checkOptions = checkOptions;
-exports.checkResult = checkResult;
-exports.checkSettings = checkSettings;
-exports.checkWork = checkWork;
-exports.namesOf = namesOf;
+module.exports = { checkOptions, checkResult, checkSettings, checkCallback, namesOf };

@@ -1,26 +1,107 @@
-// Releases leases.
-// Invariant: a release keeps no connection while it waits for a fence, and its caller waits only for a limited time.
+// Releases leases, in the states that doc/internals/libraries.md describes.
+// Invariant: the caller waits only while the release is immediate, and no connection is held between two attempts.
 'use strict';
-const { Call, answersOf } = require('./batches.js');
-const { Alarm, doze, now, sleep } = require('./clock.js');
+const { Call, resultsOf } = require('./batches.js');
+const { Alarm, now, sleep, sleepUnref } = require('./clock.js');
 const { inBackground } = require('./context.js');
-const { Outage, isFinal, isRolledBack } = require('./errors.js');
+const { Outage, isPermanent, isRolledBack } = require('./errors.js');
 const { hasOpenFence } = require('./fence.js');
 const { warnOfOldFence } = require('./nesting.js');
 const { interval } = require('./statements.js');
-const { RELEASE_TIME } = require('./times.js');
+const timing = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 
-const RELEASE_TIME_AFTER_LOSS = 1000;
-const FENCE_TIME = 200; // then a release goes on in the background, because the fence may be the caller's own
-const FENCE_PAUSES = { first: 30, longest: 500 };
-const COMMIT_POLL_TIME = 5; // asks only the driver
+/** One release. Releases sends its attempts, and this class decides what happens between them. */
+class Release {
+  /** @type {'immediate' | 'deferred' | 'retrying' | 'done'} */
+  state = 'immediate';
+  began = now();
+  #fenceDelay = timing.FENCE_BACKOFF.min;
+  #hasWarned = false;
+  /** @type {Outage | undefined} */
+  #outage;
+  #isFenced;
+  /** Resumes the caller after the fence timeout or the release timeout. */
+  #alarm = new Alarm(() => this.#enter(this.#isFenced ? 'deferred' : 'retrying'));
 
+  /**
+   * @param {Tenure} tenure
+   * @param {number | undefined} keep
+   * @param {() => void} resumeCaller
+   */
+  constructor(tenure, keep, resumeCaller) {
+    this.tenure = tenure;
+    /** The tenure may get a new owner while this release continues in the background. */
+    this.owner = tenure.owner;
+    this.call = new Call(tenure, interval(keep), resumeCaller);
+    this.timeout = tenure.loss ? timing.LOST_RELEASE_TIMEOUT : timing.RELEASE_TIMEOUT;
+    this.expiry = Math.min(tenure.expiry, this.began + tenure.timeouts.ttl);
+    this.resumeCaller = resumeCaller;
+    this.#isFenced = hasOpenFence(tenure);
+    this.#alarm.set(this.began + (this.#isFenced ? timing.FENCE_TIMEOUT : this.timeout));
+  }
+
+  /** After a lost response, "not held" counts as unknown, because the first attempt may have freed the lease. */
+  get result() {
+    if (this.call.result === '1') return 'released';
+    return this.call.result === '0' && !this.call.isInDoubt ? 'not held' : 'unknown';
+  }
+
+  /** Waits for a fenced transaction. Returns false if the lease expires before the next attempt. */
+  async awaitFence() {
+    const until = now() + this.#fenceDelay;
+    if (until >= this.expiry) return false;
+    this.#isFenced = true;
+    this.#fenceDelay = Math.min(2 * this.#fenceDelay, timing.FENCE_BACKOFF.max);
+    if (hasOpenFence(this.tenure)) {
+      this.#enter('deferred'); // The caller cannot commit until it has been resumed.
+      this.#hasWarned ||= warnOfOldFence(this.tenure, this.began);
+      while (hasOpenFence(this.tenure) && now() < until) await sleep(now() + timing.COMMIT_POLL_INTERVAL);
+    } else {
+      this.#alarm.set(this.began + timing.FENCE_TIMEOUT);
+      await sleep(until);
+    }
+    return true;
+  }
+
+  /**
+   * Logs the error and waits for the next attempt. Returns false if there should be none.
+   *
+   * @param {any} error
+   * @param {boolean} isClosed
+   */
+  async backOff(error, isClosed) {
+    this.#outage ??= new Outage(this.tenure.events);
+    const next = this.#outage.retryAt('release', this.tenure.title, error, this.expiry);
+    const isInTime = next < this.began + this.timeout; // Later attempts do not keep the process alive.
+    if (isPermanent(error) || isBlockedByFence(error) || (isClosed && !isInTime)) return false;
+    await (isInTime ? sleep : sleepUnref)(Math.min(next, this.expiry));
+    return true;
+  }
+
+  /** Reports a lease that was not held as lost, if the application had it and is still waiting for the result. */
+  finish() {
+    const { tenure, call } = this;
+    if (this.result === 'not held' && this.state === 'immediate' && tenure.state !== 'acquiring')
+      tenure.loseByRefusal('it had ended before the work', call.role);
+    tenure.end(call.result ? call.sent : this.began);
+    this.#alarm.clear();
+    this.#enter('done');
+  }
+
+  /** @param {'deferred' | 'retrying' | 'done'} state */
+  #enter(state) {
+    this.state = state;
+    this.resumeCaller();
+  }
+}
+
+/** Sends releases. Each one starts in its caller's task, and continues as a background task if it takes long. */
 class Releases {
-  /** The number of releases that have not ended. */
-  count = 0;
-  /** After close(), a release that has to wait is left to the expiry. */
+  /** The number of releases that are not done yet. */
+  pending = 0;
+  /** After close(), a lease whose release would have to wait is left to expire. */
   isClosed = false;
   #connections;
   #batches;
@@ -35,112 +116,80 @@ class Releases {
   }
 
   /**
-   * Tells the tenure if it had ended before. A release that takes long goes on in the background, until the expiry.
+   * Resolves as soon as the release is no longer immediate, and never rejects.
    *
    * @param {Tenure} tenure
    * @param {number} [keep]
    * @returns {Promise<void>}
    */
   release(tenure, keep) {
-    return new Promise((resolve) => void this.#persist(tenure, interval(keep), resolve));
+    return new Promise((resolve) => void this.#run(new Release(tenure, keep, resolve)));
   }
 
   /**
-   * @param {Tenure} tenure
-   * @param {string | null} keep
-   * @param {() => void} letReturn
+   * Makes attempts until the server responds, the error is permanent, or the lease has expired.
+   *
+   * @param {Release} release
    */
-  async #persist(tenure, keep, letReturn) {
-    const began = now();
-    const { owner, events } = tenure;
-    const patience = tenure.loss ? RELEASE_TIME_AFTER_LOSS : RELEASE_TIME;
-    const expiry = Math.min(tenure.expiry, began + tenure.times.ttl);
-    let hasReturned = false;
-    const leave = () => {
-      hasReturned = true;
-      letReturn();
-    };
-    const alarm = new Alarm(leave);
-    alarm.set(began + (hasOpenFence(tenure) ? FENCE_TIME : patience));
-    this.count++;
-    const call = new Call(tenure, keep, letReturn);
-    const ask = () => this.#ask(call, owner, patience, expiry);
-    let pause = FENCE_PAUSES.first;
-    let hasWarned = false;
-    let outage;
-    for (let time = began; time < expiry; time = now()) {
+  async #run(release) {
+    this.pending++;
+    while (now() < release.expiry) {
       try {
-        await (hasReturned || tenure.rejection.hasHappened ? inBackground(ask) : ask());
-        const hadEnded = call.answer === '0' && !call.isInDoubt;
-        if (hadEnded && tenure.state === 'released' && !hasReturned)
-          tenure.loseAs('it had ended before the work', call.role);
+        const hasCaller = release.state === 'immediate' && !release.tenure.rejection.hasHappened;
+        await (hasCaller ? this.#attempt(release) : inBackground(() => this.#attempt(release)));
         break;
-      } catch (/** @type {any} */ error) {
-        if (error?.code === '55P03' && !this.isClosed && now() + pause < expiry) {
-          if (hasOpenFence(tenure)) {
-            leave(); // the caller cannot commit before it has returned
-            hasWarned ||= warnOfOldFence(tenure, began);
-          } else alarm.set(began + FENCE_TIME);
-          await sleepBehindFence(tenure, now() + pause);
-          pause = Math.min(2 * pause, FENCE_PAUSES.longest);
-          continue;
-        }
-        const next = (outage ??= new Outage(events)).retryAt('release', tenure.title, error, expiry);
-        const isPatient = next < began + patience; // later tries do not keep the process alive
-        if (isFinal(error) || error?.code === '55P03' || (this.isClosed && !isPatient)) break;
-        await (isPatient ? sleep : doze)(Math.min(next, expiry));
+      } catch (error) {
+        if (isBlockedByFence(error) && !this.isClosed && (await release.awaitFence())) continue;
+        if (!(await release.backOff(error, this.isClosed))) break;
       }
     }
-    tenure.emitEnd('release', call.answer ? call.sent : began);
-    this.count--;
-    alarm.clear();
-    letReturn();
+    release.finish();
+    this.pending--;
   }
 
   /**
-   * Asks in a batch, and alone if that gives no answer. Throws 55P03 at a fence.
+   * Sends the release in a batch, and then alone if the batch has no result for it. Throws 55P03 if a fence blocks it.
    *
-   * @param {Call} call gets the answer
-   * @param {string} owner
-   * @param {number} patience
-   * @param {number} expiry
+   * @param {Release} release
    */
-  async #ask(call, owner, patience, expiry) {
+  async #attempt({ tenure, call, owner, timeout, expiry }) {
     call.error = undefined;
     await new Promise((end) => {
       call.end = end;
       this.#batches.add('releases', call);
     });
     if (call.error) throw call.error;
-    if (call.answer) return;
-    const limits = { connect: Math.min(call.tenure.times.connect, patience), answer: patience };
-    await this.#connections.use({ times: limits, mayHold: true, until: expiry }, async (session, until) => {
+    if (call.result) return;
+    const timeouts = { renewalConnect: Math.min(tenure.timeouts.renewalConnect, timeout), attempt: timeout };
+    await this.#connections.use({ timeouts, mayHold: true, until: expiry }, async (session, until) => {
       call.noteSending(session, now());
-      // Just before the expiry, a shorter limit would cost a sound connection.
-      const limit = Math.max(until, call.sent + RELEASE_TIME_AFTER_LOSS);
-      const ask = session.sql.hasBatches && hasOpenFence(call.tenure) ? askQuietly : askPlainly;
+      // Just before the expiry, a shorter timeout would drop a healthy connection.
+      const deadline = Math.max(until, call.sent + timing.LOST_RELEASE_TIMEOUT);
+      const send = session.sql.hasBatches && hasOpenFence(tenure) ? sendAsBatch : sendAlone;
       try {
-        call.answer = await ask(session, call, owner, limit);
+        call.result = await send(session, call, owner, deadline);
       } catch (error) {
         call.isInDoubt ||= !isRolledBack(error);
         throw error;
       }
     });
-    if (!call.answer) throw Object.assign(new Error('a fenced transaction is still open'), { code: '55P03' });
+    if (!call.result) throw Object.assign(new Error('a fenced transaction is still open'), { code: '55P03' });
   }
 
   /**
-   * Uses a new connection: an idle one may have ended, and a retry could miss released names.
+   * Uses a new connection, because an idle one may be broken, and a retry would not return the names that the first
+   * attempt released.
    *
    * @param {string} owner
    */
   async releaseAll(owner) {
-    const until = now() + RELEASE_TIME;
-    const session = await this.#connections.open({ times: { connect: RELEASE_TIME, answer: RELEASE_TIME }, until });
+    const until = now() + timing.RELEASE_TIMEOUT;
+    const timeouts = { renewalConnect: timing.RELEASE_TIMEOUT, attempt: timing.RELEASE_TIMEOUT };
+    const session = await this.#connections.open({ timeouts, until });
     try {
       for (;;) {
         try {
-          return (await session.ask(session.sql.releaseAll, [owner], until)).map(([name]) => String(name));
+          return (await session.query(session.sql.releaseAll, [owner], until)).map(([name]) => String(name));
         } catch (/** @type {any} */ error) {
           if (error.code !== '40001' || now() >= until) throw error;
         }
@@ -151,8 +200,11 @@ class Releases {
   }
 }
 
+/** @param {any} error */
+const isBlockedByFence = (error) => error?.code === '55P03';
+
 /**
- * @callback Ask returns the answer as a batch would
+ * @callback Send Sends one release, and returns its result in the format of a batch.
  * @param {import('./session.js').Session} session
  * @param {Call} call
  * @param {string} owner
@@ -160,29 +212,18 @@ class Releases {
  * @returns {Promise<string | undefined>}
  */
 
-/** @type {Ask} */
-async function askPlainly(session, { tenure, time }, owner, until) {
-  const rows = await session.ask(session.sql[tenure.kind].release, [tenure.subject, owner, time], until);
+/** @type {Send} */
+async function sendAlone(session, { tenure, interval }, owner, until) {
+  const rows = await session.query(session.sql[tenure.kind].release, [tenure.subject, owner, interval], until);
   return rows[0][0] === 't' ? '1' : '0';
 }
 
-/** @type {Ask} At a fence it gets no answer, and the server logs no error. */
-async function askQuietly(session, { tenure: { names }, time }, owner, until) {
-  const columns = [names, names.map(() => owner), names.map(() => time)];
-  const answers = answersOf(await session.ask(session.sql.releaseEach, columns, until));
-  if (answers.includes(undefined)) return undefined;
-  return answers.includes('0') ? '0' : '1';
-}
-
-/**
- * Wakes early when the caller's own fenced transaction has ended.
- *
- * @param {Tenure} tenure
- * @param {number} until
- */
-async function sleepBehindFence(tenure, until) {
-  if (!hasOpenFence(tenure)) return sleep(until);
-  while (hasOpenFence(tenure) && now() < until) await sleep(now() + COMMIT_POLL_TIME);
+/** @type {Send} The batch function returns NULL when a fence blocks it, so the server logs no error. */
+async function sendAsBatch(session, { tenure: { names }, interval }, owner, until) {
+  const columns = [names, names.map(() => owner), names.map(() => interval)];
+  const results = resultsOf(await session.query(session.sql.releaseEach, columns, until));
+  if (results.includes(undefined)) return undefined;
+  return results.includes('0') ? '0' : '1';
 }
 
 exports.Releases = Releases;

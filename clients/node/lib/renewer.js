@@ -2,22 +2,18 @@
 // Invariant: no lease waits for the row of another. A lease is renewed until its work ends or the server refuses all its
 // names, also after a loss: other owners do not start beside work that stops slowly.
 'use strict';
-const { Alarm, now, settles } = require('./clock.js');
+const { Alarm, now, settlesBy } = require('./clock.js');
 const { inBackground } = require('./context.js');
-const { NoAnswer, Outage, summary } = require('./errors.js');
+const { NoAnswer, Outage, summaryOf } = require('./errors.js');
 const { columnsOf } = require('./tenure.js');
+const timing = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 /** @import { Session } from './session.js' */
 /** @typedef {{tenure: Tenure, dueAt: number, isLocked: boolean, batch?: Promise<unknown>}} Entry */
 
-const BATCH_SIZE = 250;
-const EARLY = 1 / 12; // of its ttl, to join the batch of another lease
-const PAUSE = 200; // after a locked row or an error
-const ROUND_TIME = 100; // then more urgent leases may be due
-const BATCH_TIME = 100; // that a release waits
-const LAST_BATCH_TIME = 1000; // for an answer that no lease needs, and that keeps the process alive
-const FALLBACK_TIME = 60_000;
+const MAX_BATCH_SIZE = 250;
+const EARLY_FRACTION = 1 / 12; // of its ttl, to join the batch of another lease
 
 class Renewer {
   #connections;
@@ -27,15 +23,15 @@ class Renewer {
   /** @type {Session | undefined} */
   #session;
   #alarm = new Alarm((delay) => {
-    if (this.#isBusy) this.#session?.hurry(now() + this.#patience);
+    if (this.#isBusy) this.#session?.shortenDeadline(now() + this.#timeout);
     else void this.#renewDue(delay);
   });
   /** During a round of renewals, or a loan of the session. */
   #isBusy = false;
-  #singlyUntil = 0;
+  #unbatchedUntil = 0;
   /** Twice the time that the last renewal has taken, or has waited in vain. */
-  #slowness = 0;
-  #askedAt = 0;
+  #adaptiveTimeout = 0;
+  #sentAt = 0;
 
   /**
    * @param {import('./connections.js').Connections} connections
@@ -43,7 +39,7 @@ class Renewer {
    */
   constructor(connections, events) {
     this.#connections = connections;
-    this.#outage = new Outage(events, PAUSE);
+    this.#outage = new Outage(events, timing.RENEWAL_RETRY_DELAY);
     connections.renewer = this;
   }
 
@@ -61,8 +57,8 @@ class Renewer {
     this.#session = session;
   }
 
-  /** Returns the session if it is free. No lease is renewed until takeBack(). */
-  lend() {
+  /** Returns the session if it is free. No lease is renewed until checkIn(). */
+  checkOut() {
     if (this.#isBusy || !this.#session?.isUsable) return undefined;
     this.#isBusy = true;
     this.#session.isShared = true;
@@ -70,9 +66,9 @@ class Renewer {
   }
 
   /** @param {Session} session from lend() */
-  takeBack(session) {
+  checkIn(session) {
     session.isShared = false;
-    if (!session.isUsable) this.#giveBack();
+    if (!session.isUsable) this.#returnSession();
     void inBackground(() => this.#renewDue(0));
   }
 
@@ -80,11 +76,12 @@ class Renewer {
   add(tenure) {
     const { sent } = tenure;
     tenure.state = 'held';
-    tenure.countFrom(sent);
-    this.#entries.set(tenure, { tenure, dueAt: sent + tenure.times.renewal, isLocked: false });
-    if (this.#isBusy) return this.#session?.hurry(now() + Math.max(tenure.times.silence, this.#slowness));
-    this.#session ??= this.#connections.reuse(); // that of the grant: the server may have no other left
-    this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.times.ttl * EARLY));
+    tenure.restartTtl(sent);
+    this.#entries.set(tenure, { tenure, dueAt: sent + tenure.timeouts.renewalInterval, isLocked: false });
+    if (this.#isBusy)
+      return this.#session?.shortenDeadline(now() + Math.max(tenure.timeouts.renewal, this.#adaptiveTimeout));
+    this.#session ??= this.#connections.takeIdle(); // that of the grant: the server may have no other left
+    this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.timeouts.ttl * EARLY_FRACTION));
   }
 
   /**
@@ -95,39 +92,37 @@ class Renewer {
   remove(tenure) {
     const batch = this.#entries.get(tenure)?.batch;
     this.#entries.delete(tenure);
-    if (this.#entries.size === 0) this.#rest();
-    return batch && settles(batch, now() + BATCH_TIME);
+    if (this.#entries.size === 0) this.#becomeIdle();
+    return batch && settlesBy(batch, now() + timing.PENDING_RENEWAL_TIMEOUT);
   }
 
-  #rest() {
+  #becomeIdle() {
     if (this.#session?.isShared) return;
-    if (this.#isBusy) return this.#session?.hurry(now() + LAST_BATCH_TIME);
+    if (this.#isBusy) return this.#session?.shortenDeadline(now() + timing.LAST_RENEWAL_TIMEOUT);
     this.#alarm.clear();
     this.#outage.end();
-    this.#slowness = 0;
-    this.#giveBack();
+    this.#adaptiveTimeout = 0;
+    this.#returnSession();
   }
 
   /** @param {unknown} [error] */
-  #giveBack(error) {
-    if (this.#session) this.#connections.giveBack(this.#session, error);
+  #returnSession(error) {
+    if (this.#session) this.#connections.checkIn(this.#session, error);
     this.#session = undefined;
   }
 
   /** How long to wait for an answer: what the shortest lease allows, or more for a server that is slow. */
-  get #patience() {
-    const longest = -this.#least(({ tenure }) => -tenure.expiry) - now();
-    return Math.max(
-      this.#least(({ tenure }) => tenure.times.silence),
-      Math.min(this.#slowness, longest),
-    );
+  get #timeout() {
+    const longest = -this.#min(({ tenure }) => -tenure.expiry) - now();
+    const shortest = this.#min(({ tenure }) => tenure.timeouts.renewal);
+    return Math.max(shortest, Math.min(this.#adaptiveTimeout, longest));
   }
 
   /** @param {(entry: Entry) => number} valueOf */
-  #least(valueOf) {
-    let least = Infinity;
-    for (const entry of this.#entries.values()) least = Math.min(least, valueOf(entry));
-    return least;
+  #min(valueOf) {
+    let min = Infinity;
+    for (const entry of this.#entries.values()) min = Math.min(min, valueOf(entry));
+    return min;
   }
 
   /** @param {number} delay for which the event loop was blocked. It may be again, so leases are due that much earlier. */
@@ -142,13 +137,13 @@ class Renewer {
         delay = Math.min(delay, now() - began);
       }
       const time = now();
-      next = this.#least(({ tenure, dueAt }) => Math.min(dueAt, time + tenure.times.ttl * EARLY));
+      next = this.#min(({ tenure, dueAt }) => Math.min(dueAt, time + tenure.timeouts.ttl * EARLY_FRACTION));
     } catch (error) {
       next = this.#retryAt(error);
     }
     this.#isBusy = false;
     if (this.#entries.size > 0) this.#alarm.set(next);
-    else this.#rest();
+    else this.#becomeIdle();
     this.#connections.wakeSharers();
   }
 
@@ -159,44 +154,42 @@ class Renewer {
    */
   #due(delay) {
     const time = now() + delay;
-    if (this.#least(({ dueAt }) => dueAt) > time) return [];
+    if (this.#min(({ dueAt }) => dueAt) > time) return [];
     return [...this.#entries.values()]
-      .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.times.ttl * EARLY))
+      .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.timeouts.ttl * EARLY_FRACTION))
       .sort((a, b) => rank(a) - rank(b) || urgency(a) - urgency(b));
   }
 
   /** @param {Entry[]} due */
   async #renewRound(due) {
-    if (!this.#session?.isUsable) this.#giveBack();
-    const session = (this.#session ??= this.#connections.reuse() ?? (await this.#connect()));
-    const patience = this.#patience;
-    const end = now() + ROUND_TIME;
+    if (!this.#session?.isUsable) this.#returnSession();
+    const session = (this.#session ??= this.#connections.takeIdle() ?? (await this.#connect()));
+    const timeout = this.#timeout;
+    const end = now() + timing.RENEWAL_TIME_SLICE;
     do {
-      const sent = (this.#askedAt = now());
-      const isSingly = !session.sql.hasNowait || sent < this.#singlyUntil;
-      const entries = due.splice(0, isSingly ? 1 : BATCH_SIZE).filter(({ tenure }) => this.#entries.has(tenure));
+      const sent = (this.#sentAt = now());
+      const isUnbatched = !session.sql.hasNowait || sent < this.#unbatchedUntil;
+      const entries = due.splice(0, isUnbatched ? 1 : MAX_BATCH_SIZE).filter(({ tenure }) => this.#entries.has(tenure));
       if (entries.length === 0) continue;
-      const batch = this.#ask(session, entries, isSingly, sent + patience);
+      const batch = this.#query(session, entries, isUnbatched, sent + timeout);
       for (const entry of entries) entry.batch = batch;
-      const answers = await batch;
-      this.#slowness = 2 * (now() - sent);
+      const results = await batch;
+      this.#adaptiveTimeout = 2 * (now() - sent);
       for (const entry of entries)
-        this.#record(entry, answers.splice(0, entry.tenure.names.length), sent, session.role);
+        this.#applyResults(entry, results.splice(0, entry.tenure.names.length), sent, session.role);
     } while (due.length > 0 && now() < end);
   }
 
   async #connect() {
-    this.#askedAt = now();
-    const answer = this.#patience;
-    const connect = this.#least(({ tenure }) => tenure.times.connect);
-    const limit = Math.max(connect, Math.min(answer, this.#slowness));
+    this.#sentAt = now();
+    const timeout = this.#timeout;
+    const shortest = this.#min(({ tenure }) => tenure.timeouts.renewalConnect);
+    const renewalConnect = Math.max(shortest, Math.min(timeout, this.#adaptiveTimeout));
+    const timeouts = { renewalConnect, attempt: Math.min(renewalConnect, timeout) };
     try {
-      return await this.#connections.open({
-        times: { connect: limit, answer: Math.min(limit, answer) },
-        mayHold: true,
-      });
+      return await this.#connections.open({ timeouts, mayHold: true });
     } catch (error) {
-      await this.#connections.makeRoom(error); // for the next try
+      await this.#connections.freeConnectionSlot(error); // for the next try
       throw error;
     }
   }
@@ -206,40 +199,41 @@ class Renewer {
    *
    * @param {Session} session
    * @param {Entry[]} entries
-   * @param {boolean} isSingly
+   * @param {boolean} isUnbatched
    * @param {number} until
    * @returns {Promise<(string | null)[]>}
    */
-  async #ask(session, entries, isSingly, until) {
+  async #query(session, entries, isUnbatched, until) {
     const columns = columnsOf(entries.map(({ tenure }) => tenure));
+    const text = isUnbatched ? session.sql.renewNowait : session.sql.renewEach;
     try {
-      return (await session.ask(isSingly ? session.sql.renewNowait : session.sql.renewEach, columns, until)).flat();
+      return (await session.query(text, columns, until)).flat();
     } catch (/** @type {any} */ error) {
-      if (error.code === '40001' && now() < until) return this.#ask(session, entries, isSingly, until);
-      if (isSingly && /^(55P03|22)/.test(error.code)) return columns[0].map(() => null);
+      if (error.code === '40001' && now() < until) return this.#query(session, entries, isUnbatched, until);
+      if (isUnbatched && /^(55P03|22)/.test(error.code)) return columns[0].map(() => null);
       // Behind a pooler, a server session can still have the library of version 1.1.
-      if (['42883', '42501'].includes(error.code)) this.#singlyUntil = now() + FALLBACK_TIME;
+      if (['42883', '42501'].includes(error.code)) this.#unbatchedUntil = now() + timing.UNBATCHED_RENEWAL_WINDOW;
       throw error;
     }
   }
 
   /**
    * @param {Entry} entry
-   * @param {(string | null)[]} answers
+   * @param {(string | null)[]} results
    * @param {number} sent
    * @param {string} role
    */
-  #record(entry, answers, sent, role) {
+  #applyResults(entry, results, sent, role) {
     const { tenure } = entry;
     entry.batch = undefined;
     if (!this.#entries.has(tenure)) return;
-    entry.isLocked = answers.includes(null);
-    entry.dueAt = entry.isLocked ? now() + PAUSE : sent + tenure.times.renewal;
+    entry.isLocked = results.includes(null);
+    entry.dueAt = entry.isLocked ? now() + timing.RENEWAL_RETRY_DELAY : sent + tenure.timeouts.renewalInterval;
     // During a hand-over, only the answer to that call tells whether this is a loss.
-    if (answers.includes('f') && !tenure.isHandingOver) tenure.loseAs('it has expired or was broken', role);
-    if (entry.isLocked) tenure.trouble = 'its row is locked, or the server refuses its ttl';
-    else if (answers.includes('t')) {
-      tenure.countFrom(sent);
+    if (results.includes('f') && !tenure.isHandingOver) tenure.loseByRefusal('it has expired or was broken', role);
+    if (entry.isLocked) tenure.renewalError = 'its row is locked, or the server refuses its ttl';
+    else if (results.includes('t')) {
+      tenure.restartTtl(sent);
       if (!tenure.loss) tenure.events.emit('renewal', tenure, sent);
     } else {
       tenure.mayHold = false;
@@ -249,15 +243,15 @@ class Renewer {
 
   /** @param {unknown} error */
   #retryAt(error) {
-    if (error instanceof NoAnswer) this.#slowness = 2 * (now() - this.#askedAt);
-    this.#giveBack(error);
+    if (error instanceof NoAnswer) this.#adaptiveTimeout = 2 * (now() - this.#sentAt);
+    this.#returnSession(error);
     const tenures = [...this.#entries.keys()];
     if (tenures.length === 0) return Infinity;
-    const trouble = summary(error);
-    for (const tenure of tenures) tenure.trouble = trouble;
+    const renewalError = summaryOf(error);
+    for (const tenure of tenures) tenure.renewalError = renewalError;
     const title = tenures.length === 1 ? tenures[0].title : `${tenures.length} leases`;
-    const limit = this.#least(({ tenure }) => tenure.deadline);
-    return this.#outage.retryAt('renew', title, error, limit);
+    const deadline = this.#min(({ tenure }) => tenure.deadline);
+    return this.#outage.retryAt('renew', title, error, deadline);
   }
 }
 

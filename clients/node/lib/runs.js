@@ -4,15 +4,15 @@
 const { inspect } = require('#host').util;
 
 const { now } = require('./clock.js');
-const { summary } = require('./errors.js');
+const { summaryOf } = require('./errors.js');
 const { interval } = require('./statements.js');
-const { RELEASE_TIME } = require('./times.js');
+const { RELEASE_TIMEOUT } = require('./timeouts.js');
 
 /** @import { Options } from '../index.js' */
 /** @import { Stop } from './clock.js' */
 
 /** @param {Options} options */
-const asksForRun = ({ once, oncePer, zone, start, attempts }) =>
+const hasRunOptions = ({ once, oncePer, zone, start, attempts }) =>
   once !== undefined || oncePer !== undefined || zone !== undefined || start !== undefined || attempts !== undefined;
 
 /**
@@ -38,7 +38,7 @@ class Run {
   /** @type {number | undefined} */
   attempt;
   /** Whether the work has called finish(). Its transaction may be committed, rolled back or still open. */
-  isFinishedByWork = false;
+  isFinishedByCallback = false;
   #records;
   #tenure;
   /** The arguments that follow the name and the key. */
@@ -60,12 +60,8 @@ class Run {
       throw new RangeError('attempts must be a whole number, at least 1');
     if (tenure.kind !== 'one') throw new TypeError('once and oncePer need a single lease');
     this.key = once;
-    this.#rules = [
-      attempts,
-      once === undefined ? intervalOf('oncePer', oncePer) : null,
-      zone,
-      intervalOf('start', start ?? 0),
-    ];
+    const period = once === undefined ? intervalOf('oncePer', oncePer) : null;
+    this.#rules = [attempts, period, zone, intervalOf('start', start ?? 0)];
     this.#records = records;
     this.#tenure = tenure;
   }
@@ -73,8 +69,8 @@ class Run {
   /** Fixes the key, and returns whether it may still start. */
   async isDue() {
     try {
-      const [key, due, warning, overlap] = await this.#askWithRules('check', [], this.#tenure.stop);
-      if (warning) this.#tenure.events.logFirst(warning, warning);
+      const [key, due, warning, overlap] = await this.#queryWithRules('check', [], this.#tenure.stop);
+      if (warning) this.#tenure.events.logThrottled(warning, warning);
       this.key = String(key);
       this.#overlap = overlap;
       return due === 't';
@@ -89,9 +85,9 @@ class Run {
   async start() {
     const tenure = this.#tenure;
     // A caller that gives up cancels the statement, which would otherwise use up an attempt for work that never starts.
-    const send = () => this.#askWithRules('start', [tenure.owner], tenure.stop);
+    const send = () => this.#queryWithRules('start', [tenure.owner], tenure.stop);
     const [attempt] = await this.#records
-      .persist(tenure, send, () => tenure.isLost || tenure.stop.isSet)
+      .retry(tenure, send, () => tenure.isLost || tenure.stop.isSet)
       .catch((error) => {
         tenure.stop.throwIfSet();
         throw error;
@@ -105,39 +101,36 @@ class Run {
   /**
    * Does the work, and records how it ends. The caller awaits the record of a failure only for a limited time.
    *
-   * @param {() => unknown} work
+   * @param {() => unknown} callback
    */
-  async perform(work) {
+  async perform(callback) {
     const tenure = this.#tenure;
     try {
-      await work();
+      await callback();
     } catch (error) {
       if (tenure.isOver) throw error;
-      tenure.end('released'); // for the work and for close(), while the renewals continue until the record is made
-      tenure.rejection.schedule(error, RELEASE_TIME);
-      await this.#fail(detailOf(error));
+      tenure.startRelease(); // for the work and for close(), while the renewals continue until the record is made
+      tenure.rejection.schedule(error, RELEASE_TIMEOUT);
+      await this.#recordFailure(detailOf(error));
       throw error;
     }
-    if (tenure.isOver || this.isFinishedByWork) return;
+    if (tenure.isOver || this.isFinishedByCallback) return;
     // The work has ended, so only the fence matters: a loss by the clock or by close() is no reason to give up.
-    await this.#records.persist(
-      tenure,
-      (stop) => this.#succeed(stop),
-      () => !tenure.mayHold || now() >= tenure.expiry,
-    );
+    const isTooLate = () => !tenure.mayHold || now() >= tenure.expiry;
+    await this.#records.retry(tenure, (stop) => this.#recordSuccess(stop), isTooLate);
   }
 
   /** Call it after the release, which waits for the transaction of finish(). */
   async warnOfRollback() {
-    if (!this.isFinishedByWork || (await this.#state().catch(() => null)) !== 'lost') return;
+    if (!this.isFinishedByCallback || (await this.#state().catch(() => null)) !== 'lost') return;
     const { events, title } = this.#tenure;
     events.log(`the run of ${title} has not succeeded: the transaction of finish() was rolled back`);
   }
 
   /** @param {Stop} stop */
-  async #succeed(stop) {
+  async #recordSuccess(stop) {
     try {
-      await this.#records.ask(this.#tenure, 'finish', [this.#tenure.tokens[0], true, null], stop);
+      await this.#records.query(this.#tenure, 'finish', [this.#tenure.tokens[0], true, null], stop);
     } catch (/** @type {any} */ error) {
       // A statement whose answer was lost may have recorded it. But these errors have other causes, too.
       if (!['55000', 'LEASE'].includes(error?.code) || (await this.#state(stop)) !== 'succeeded') throw error;
@@ -146,7 +139,7 @@ class Run {
 
   /** @param {Stop} [stop] */
   async #state(stop) {
-    return (await this.#records.ask(this.#tenure, 'state', [this.key, this.#tenure.tokens[0]], stop))[0];
+    return (await this.#records.query(this.#tenure, 'state', [this.key, this.#tenure.tokens[0]], stop))[0];
   }
 
   /**
@@ -154,9 +147,9 @@ class Run {
    *
    * @param {string} detail
    */
-  async #fail(detail) {
+  async #recordFailure(detail) {
     const tenure = this.#tenure;
-    const until = now() + tenure.times.answer;
+    const until = now() + tenure.timeouts.attempt;
     /** @param {Stop} stop */
     const send = (stop) =>
       this.#sendFailure(detail, stop).catch((error) => {
@@ -164,9 +157,9 @@ class Run {
         return this.#sendFailure(detail.replace(/\P{ASCII}/gu, '?'), stop); // the database's encoding lacks a character
       });
     await this.#records
-      .persist(tenure, send, (error) => tenure.isLost || (now() >= until && error?.code !== '55P03'))
+      .retry(tenure, send, (error) => tenure.isLost || (now() >= until && error?.code !== '55P03'))
       .catch((error) => {
-        if (!tenure.loss) tenure.events.log(`could not record the failure of ${tenure.title}: ${summary(error)}`);
+        if (!tenure.loss) tenure.events.log(`could not record the failure of ${tenure.title}: ${summaryOf(error)}`);
       });
   }
 
@@ -177,10 +170,10 @@ class Run {
   async #sendFailure(detail, stop) {
     const values = [this.#tenure.tokens[0], false, detail];
     try {
-      await this.#records.ask(this.#tenure, 'finish', values, stop, this.isFinishedByWork);
+      await this.#records.query(this.#tenure, 'finish', values, stop, this.isFinishedByCallback);
     } catch (/** @type {any} */ error) {
       // By a statement whose answer was lost, or by the work, whose transaction may still be open.
-      const isFinished = error?.code === '55000' || (error?.code === '55P03' && this.isFinishedByWork);
+      const isFinished = error?.code === '55000' || (error?.code === '55P03' && this.isFinishedByCallback);
       if (!isFinished) throw error;
     }
   }
@@ -192,9 +185,9 @@ class Run {
    * @param {unknown[]} rest the values after the rules
    * @param {Stop} stop
    */
-  async #askWithRules(statement, rest, stop) {
+  async #queryWithRules(statement, rest, stop) {
     try {
-      return await this.#records.ask(this.#tenure, statement, [this.key, ...this.#rules, ...rest], stop);
+      return await this.#records.query(this.#tenure, statement, [this.key, ...this.#rules, ...rest], stop);
     } catch (/** @type {any} */ error) {
       if (error?.code === '22023' && error.hint)
         error.message = [`${error.message}.`, error.detail, error.hint].filter(Boolean).join(' ');
@@ -204,4 +197,4 @@ class Run {
 }
 
 exports.Run = Run;
-exports.asksForRun = asksForRun;
+exports.hasRunOptions = hasRunOptions;

@@ -4,19 +4,16 @@
 const { randomUUID } = require('#host').crypto;
 const { setImmediate } = require('#host').timers;
 
-const { Alarm, now, settles, sleep } = require('./clock.js');
+const { Alarm, now, settlesBy, sleep } = require('./clock.js');
 const driver = require('./driver.js');
 const { NoAnswer } = require('./errors.js');
 const { FIND_SCHEMA, NO_SERVER, statementsOf } = require('./statements.js');
-const { CANCEL_TIME } = require('./times.js');
+const { BLOCKED_LOOP_DELAY, CANCEL_RETRY_DELAY, CANCEL_TIMEOUT, DISCONNECT_TIMEOUT } = require('./timeouts.js');
 
 /** @import { Stop } from './clock.js' */
 /** @typedef {(string | null)[][]} Rows */
 
-const CANCEL_PAUSE = 100;
-const CLOSE_TIME = 1000;
-const BLOCKED = 100; // an alarm that is so late shows that the event loop was blocked
-const LOGIN_STEPS = 12; // turns of the event loop
+const MAX_CONNECT_EXTENSIONS = 12; // turns of the event loop
 const AS_TEXT = { getTypeParser: () => String };
 
 class Session {
@@ -34,16 +31,16 @@ class Session {
   /** @type {any} */
   #client;
   /** @type {Map<string, string>} of the statements that stay prepared. Behind a pooler there are none. */
-  #names = new Map();
+  #preparedNames = new Map();
   #isDropped = false;
-  #loginSteps = LOGIN_STEPS;
+  #connectExtensions = MAX_CONNECT_EXTENSIONS;
   /** @type {((error: unknown) => void) | undefined} fails the current call */
   #reject;
   /** @type {Promise<unknown> | undefined} */
   #cancelling;
   /** @type {Promise<unknown> | undefined} */
   #ending;
-  #deadline = new Alarm((delay) => this.#giveUp(delay));
+  #deadline = new Alarm((delay) => this.#timeOut(delay));
 
   /** @param {import('./source.js').Source} source */
   constructor(source) {
@@ -65,17 +62,16 @@ class Session {
     /** @param {import('pg').Client} client */
     const onClient = (client) => {
       this.#adopt(client);
-      const wanted = Math.min(now() + driver.loginTime(client), latest);
+      const wanted = Math.min(now() + driver.connectTimeoutOf(client), latest);
       if (wanted > until) this.#deadline.set(wanted);
     };
     await this.#call(until, stop, (done) => {
-      this.#source.connect(onClient).then(
-        () => done(),
-        (error) => done(error ?? new Error('could not connect')),
-      );
+      /** @param {unknown} error */
+      const fail = (error) => done(error ?? new Error('could not connect'));
+      this.#source.connect(onClient).then(() => done(), fail);
     });
     driver.prepare(this.#client, this.#source.settings);
-    this.#loginSteps = 0;
+    this.#connectExtensions = 0;
     this.isUsable = true;
   }
 
@@ -84,7 +80,7 @@ class Session {
    * @param {Stop} [stop]
    */
   async findSchema(until, stop) {
-    const [[schema, functions, pid, role] = []] = await this.ask(FIND_SCHEMA, [], until, stop);
+    const [[schema, functions, pid, role] = []] = await this.query(FIND_SCHEMA, [], until, stop);
     const why = 'the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql';
     if (!schema) throw Object.assign(new Error(why), { code: '42704' });
     this.sql = statementsOf(schema, functions?.match(/\w+/g) ?? []);
@@ -94,7 +90,7 @@ class Session {
     const { one, tryEach, releaseEach, releaseAndTryEach } = this.sql;
     const prefix = `pg_lease_${randomUUID()}`; // in PGlite, all connections share one server session
     for (const text of [one.try, one.release, tryEach, releaseEach, releaseAndTryEach])
-      this.#names.set(text, `${prefix}_${this.#names.size}`);
+      this.#preparedNames.set(text, `${prefix}_${this.#preparedNames.size}`);
   }
 
   /**
@@ -103,20 +99,21 @@ class Session {
    * @param {number} until
    * @param {Stop} [stop] cancels the statement. The answer still tells what the server has done.
    */
-  ask(text, values, until, stop) {
+  query(text, values, until, stop) {
     return this.#call(until, this.isShared ? undefined : stop, (done) =>
-      this.#client.query({ name: this.#names.get(text), text, values, rowMode: 'array', types: AS_TEXT }, done),
+      this.#client.query({ name: this.#preparedNames.get(text), text, values, rowMode: 'array', types: AS_TEXT }, done),
     );
   }
 
   /** @param {number} until an earlier end for the current call */
-  hurry(until) {
+  shortenDeadline(until) {
     if (this.#reject && until < this.#deadline.at) this.#deadline.set(until);
   }
 
   /** Ends an idle connection. */
   async close() {
-    if (this.#client && !this.#isDropped) await settles((this.#ending ??= this.#client.end()), now() + CLOSE_TIME);
+    if (this.#client && !this.#isDropped)
+      await settlesBy((this.#ending ??= this.#client.end()), now() + DISCONNECT_TIMEOUT);
     this.#drop();
   }
 
@@ -170,11 +167,12 @@ class Session {
    *
    * @param {number} delay
    */
-  #giveUp(delay) {
+  #timeOut(delay) {
     const call = this.#reject;
     setImmediate(() => {
       if (this.#reject !== call) return;
-      if (delay > BLOCKED && this.#loginSteps-- > 0) return this.#deadline.set(now() + BLOCKED);
+      if (delay > BLOCKED_LOOP_DELAY && this.#connectExtensions-- > 0)
+        return this.#deadline.set(now() + BLOCKED_LOOP_DELAY);
       if (this.isUsable) void driver.cancel(this.#client, this.#source.settings); // the statement may still wait for a lock
       this.#drop(new NoAnswer());
     });
@@ -188,12 +186,12 @@ class Session {
   async interrupt(why) {
     if (!this.isUsable) return this.#drop(why);
     this.isUsable = false;
-    const until = now() + CANCEL_TIME;
-    this.hurry(until);
+    const until = now() + CANCEL_TIMEOUT;
+    this.shortenDeadline(until);
     // A request that overtakes the statement has no effect.
     do {
       await (this.#cancelling = driver.cancel(this.#client, this.#source.settings));
-      if (this.#reject) await sleep(now() + CANCEL_PAUSE);
+      if (this.#reject) await sleep(now() + CANCEL_RETRY_DELAY);
     } while (this.#reject && now() < until);
   }
 }

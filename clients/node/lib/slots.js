@@ -22,7 +22,7 @@ class Slots {
   }
 
   /** Takes a slot if one is free. */
-  take() {
+  tryAcquire() {
     return this.hasFree && this.#free-- > 0;
   }
 
@@ -36,27 +36,27 @@ class Slots {
     const queue = isUrgent ? this.#urgent : this.#ordinary;
     let hasSlot = false;
     let wake = () => {};
-    /** @param {boolean} answer */
-    const tell = (answer) => {
-      queue.delete(tell);
-      hasSlot = answer;
+    /** @param {boolean} isGranted */
+    const notify = (isGranted) => {
+      queue.delete(notify);
+      hasSlot = isGranted;
       wake();
     };
-    queue.add(tell);
+    queue.add(notify);
     await sleep(until, stop, (end) => (wake = end));
-    queue.delete(tell);
+    queue.delete(notify);
     return hasSlot;
   }
 
-  giveBack() {
+  release() {
     const [next] = this.#urgent.size > 0 ? this.#urgent : this.#ordinary;
     if (next) next(true);
     else this.#free++;
   }
 
   /** Ends the wait of all tasks. */
-  dismiss() {
-    for (const tell of [...this.#urgent, ...this.#ordinary]) tell(false);
+  wakeAll() {
+    for (const notify of [...this.#urgent, ...this.#ordinary]) notify(false);
   }
 }
 

@@ -11,7 +11,7 @@ const { isNew, isOwnClient } = require('./driver.js');
  * @typedef {object} Source
  * @property {(onClient: (client: Client) => void) => Promise<void>} connect shows the client as soon as it exists
  * @property {ClientConfig} settings as far as they are known
- * @property {() => boolean} hasNewLogin whether the settings name another user than at the last call
+ * @property {() => boolean} hasNewUser whether the settings name another user than at the last call
  */
 
 /** @param {any} value */
@@ -28,7 +28,7 @@ function fromSettings(given, pool) {
   let { user, connectionString } = given;
   return {
     settings: given,
-    hasNewLogin() {
+    hasNewUser() {
       if (given.user === user && given.connectionString === connectionString) return false;
       ({ user, connectionString } = given);
       return true;
@@ -57,7 +57,7 @@ function fromSettings(given, pool) {
  */
 const fromFunction = (makeClient) => ({
   settings: {},
-  hasNewLogin: () => false,
+  hasNewUser: () => false,
   async connect(onClient) {
     const client = await makeClient();
     if (!isOwnClient(client)) {
@@ -75,11 +75,8 @@ function sourceOf(database) {
   if (typeof database === 'string') return fromSettings({ connectionString: database });
   if (isPool(database)) return fromSettings(database.options, database);
   // As settings, a client or an ORM would lead to the default database.
-  if (
-    [database.query, database.transaction, database.$transaction, database.then].some(
-      (method) => typeof method === 'function',
-    )
-  )
+  const methods = [database.query, database.transaction, database.$transaction, database.then];
+  if (methods.some((method) => typeof method === 'function'))
     throw new TypeError('Leases needs the settings of pg.Client, a pg.Pool, or a function that returns a pg.Client');
   if (typeof database === 'function') return fromFunction(database);
   return fromSettings({ ...database, password: database.password });

@@ -28,7 +28,7 @@ const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.p
       WHERE p.oid ${IS} pg_catalog.to_regprocedure('lease_try(${TEXT},${TEXT},${INTERVAL})')))`;
 
 /** Returns a row if the server is less than half full, and neither the role nor the database has a CONNECTION LIMIT. */
-const HAS_ROOM = `SELECT 1 FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d
+const HAS_SPARE_CONNECTIONS = `SELECT 1 FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d
   WHERE r.rolname ${IS} SESSION_USER AND d.datname ${IS} pg_catalog.current_database()
     AND GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0
     AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2 FROM pg_catalog.pg_stat_database)
@@ -102,9 +102,9 @@ function statementsOfRuns(schema, hasPeriods, name) {
  * @param {string[]} functions as FIND_SCHEMA returns them
  */
 function statementsOf(schema, functions) {
-  const [hasNowait, hasBatches, hasPeriods] = Object.values(FEATURES).map((needed) =>
-    needed.every((name) => functions.includes(name)),
-  );
+  /** @param {string[]} needed */
+  const hasAll = (needed) => needed.every((name) => functions.includes(name));
+  const [hasNowait, hasBatches, hasPeriods] = Object.values(FEATURES).map(hasAll);
   const time = `$3::${INTERVAL}`;
   const names = table({ name: TEXT });
   const renewals = table({ name: TEXT, owner: TEXT, ttl: INTERVAL, token: TOKEN });
@@ -154,12 +154,7 @@ function statementsOf(schema, functions) {
   };
 }
 
-/** @typedef {ReturnType<typeof statementsOf>} Statements */
+/** A placeholder until a session has found the schema. */
+const NO_SERVER = statementsOf('public', []);
 
-exports.FIND_SCHEMA = FIND_SCHEMA;
-exports.HAS_ROOM = HAS_ROOM;
-exports.IN_TRANSACTION = IN_TRANSACTION;
-exports.NO_SERVER = statementsOf('public', []);
-exports.array = array;
-exports.interval = interval;
-exports.statementsOf = statementsOf;
+module.exports = { FIND_SCHEMA, HAS_SPARE_CONNECTIONS, IN_TRANSACTION, NO_SERVER, array, interval, statementsOf };

@@ -10,7 +10,7 @@ const { Alarm, Stop, now } = require('./clock.js');
 const { Lost, isRolledBack } = require('./errors.js');
 const { EarlyRejection } = require('./rejection.js');
 const { NO_SERVER } = require('./statements.js');
-const { CANCEL_TIME } = require('./times.js');
+const { CANCEL_TIMEOUT } = require('./timeouts.js');
 
 /** @import { Session } from './session.js' */
 
@@ -26,14 +26,19 @@ function newOwner() {
 
 class Tenure {
   owner = newOwner();
-  /** @type {'wanted' | 'held' | 'released' | 'handed over'} */
-  state = 'wanted';
+  /**
+   * The states of doc/internals/libraries.md. A tenure that was never held stays in 'acquiring', even while a late
+   * grant is being released, and emits no events.
+   *
+   * @type {'acquiring' | 'held' | 'lost' | 'releasing' | 'ended'}
+   */
+  state = 'acquiring';
   /** @type {string[]} in the order of the names */
   tokens = [];
   /** Whether the owner may have one of the names, for all that the server has answered. */
   mayHold = false;
   /** Whether the application has got the lease. */
-  hasBegun = false;
+  isDelivered = false;
   isHandingOver = false;
   /** When the grant, or the last renewal that succeeded, was asked for. */
   sent = Infinity;
@@ -48,27 +53,28 @@ class Tenure {
   /** @type {Error | undefined} */
   loss;
   /** Why the last renewal has failed. */
-  trouble = '';
+  renewalError = '';
   /** Ends the wait, and then the work. */
   stop = new Stop();
   rejection = new EarlyRejection();
   /** @type {AbortController | undefined} */
   #controller;
-  #hasEmittedEnd = false;
+  #wasHandedOver = false;
+  #hasEmittedLastEvent = false;
   #deadline = new Alarm(() => this.#loseByClock());
 
   /**
    * @param {string[]} names
-   * @param {import('./times.js').Times} times
+   * @param {import('./timeouts.js').Timeouts} timeouts
    * @param {import('./events.js').Events} events
    */
-  constructor(names, times, events) {
+  constructor(names, timeouts, events) {
     this.names = names;
     /** @type {'one' | 'several'} */
     this.kind = this.names.length === 1 ? 'one' : 'several';
     /** The first argument of the statements of that kind. */
     this.subject = this.kind === 'one' ? this.names[0] : this.names;
-    this.times = times;
+    this.timeouts = timeouts;
     this.events = events;
   }
 
@@ -78,17 +84,17 @@ class Tenure {
   }
 
   /** The end of a message about a session with another role. */
-  get roleAdvice() {
+  get roleHint() {
     return `the lease's role "${this.role}". Let all logins of an application use one role: ALTER ROLE .. SET role`;
   }
 
   get expiry() {
-    return this.sent + this.times.ttl;
+    return this.sent + this.timeouts.ttl;
   }
 
   /** When the work is told to stop, unless a renewal succeeds before. */
   get deadline() {
-    return this.sent + this.times.useful;
+    return this.sent + this.timeouts.untilLoss;
   }
 
   get signal() {
@@ -106,17 +112,20 @@ class Tenure {
     return this.loss !== undefined;
   }
 
+  /** Whether the lease was granted, and the application has not stopped using it yet. */
+  get isInUse() {
+    return this.state === 'held' || this.state === 'lost';
+  }
+
   /** The same, also after the release. */
   get isOver() {
     return this.isLost || this.state !== 'held';
   }
 
   /** The error for work that goes on although `isOver` is true. */
-  get whyOver() {
-    const isHandedOver = this.state === 'handed over';
-    return (
-      this.loss ?? new Lost(isHandedOver ? `lost ${this.title}: it was handed over` : `${this.title} was released`)
-    );
+  get overError() {
+    const message = this.#wasHandedOver ? `lost ${this.title}: it was handed over` : `${this.title} was released`;
+    return this.loss ?? new Lost(message);
   }
 
   /**
@@ -130,11 +139,11 @@ class Tenure {
     const sent = now();
     this.noteSession(session);
     const { try: withoutWait, acquire } = session.sql[this.kind];
-    const values = [this.subject, this.owner, this.times.interval];
+    const values = [this.subject, this.owner, this.timeouts.ttlInterval];
     if (wait !== undefined) values.push(wait);
     try {
-      const rows = await session.ask(wait === undefined ? withoutWait : acquire, values, until, this.stop);
-      return this.noteAnswer(rows[0]?.[0]?.match(/\d+/g) ?? [], sent);
+      const rows = await session.query(wait === undefined ? withoutWait : acquire, values, until, this.stop);
+      return this.noteResult(rows[0]?.[0]?.match(/\d+/g) ?? [], sent);
     } catch (error) {
       if (!isRolledBack(error)) this.mayHold = true;
       throw error;
@@ -153,7 +162,7 @@ class Tenure {
    * @param {string[]} tokens none for a refusal
    * @param {number} sent
    */
-  noteAnswer(tokens, sent) {
+  noteResult(tokens, sent) {
     const isGrant = tokens.length > 0;
     if (isGrant || this.kind === 'one') this.mayHold = isGrant; // of several, some may be left
     this.tokens = tokens;
@@ -167,16 +176,16 @@ class Tenure {
   }
 
   /** Call it just before the application gets the lease. Throws if it is too late for that. */
-  begin() {
+  deliver() {
     if (this.isLost) throw this.loss;
     if (this.rejection.hasHappened) throw this.stop.reason;
     this.rejection.cancel();
-    this.hasBegun = true;
+    this.isDelivered = true;
   }
 
   /** @param {unknown} reason */
   abort(reason) {
-    if (!this.hasBegun && !this.loss) this.rejection.schedule(reason, CANCEL_TIME);
+    if (!this.isDelivered && !this.loss) this.rejection.schedule(reason, CANCEL_TIMEOUT);
     this.stop.set(reason);
     this.#controller?.abort(reason);
   }
@@ -187,12 +196,13 @@ class Tenure {
    * @returns {Error}
    */
   lose(why, cause) {
-    if (this.state === 'handed over') return this.whyOver;
+    if (this.#wasHandedOver) return this.overError;
     if (!this.loss) {
       this.loss = new Lost(`lost ${this.title}: ${why}`, cause ? { cause } : {});
+      if (this.state === 'held') this.state = 'lost';
       this.#deadline.clear();
-      this.events.logFirst(why, this.loss.message);
-      this.emitEnd('loss', this.sent);
+      this.events.logThrottled(why, this.loss.message);
+      this.#emitLastEvent('loss', this.sent);
       this.onLoss?.();
       this.abort(this.loss);
     }
@@ -205,22 +215,37 @@ class Tenure {
    * @param {string} why the usual reason
    * @param {string} role of the session that has asked
    */
-  loseAs(why, role) {
-    this.lose(role === this.role ? why : `${why}, or role "${role}" lacks ${this.roleAdvice}`);
+  loseByRefusal(why, role) {
+    this.lose(role === this.role ? why : `${why}, or role "${role}" lacks ${this.roleHint}`);
   }
 
   /** @param {number} sent when the grant or the renewal was asked for */
-  countFrom(sent) {
+  restartTtl(sent) {
     const { isOver } = this;
     this.sent = sent;
     if (!isOver) this.#deadline.set(this.deadline);
-    this.trouble = '';
+    this.renewalError = '';
   }
 
-  /** @param {'released' | 'handed over'} state */
-  end(state) {
-    if (this.state === 'held') this.state = this.isLost ? 'released' : state;
+  /** Stops watching the deadline, because the application has stopped. A deadline that has passed is still a loss. */
+  startRelease() {
+    if (now() >= this.#deadline.at) this.#loseByClock();
+    if (this.isInUse) this.state = 'releasing';
     this.#deadline.clear();
+  }
+
+  /** @param {number} sent When the release was sent. */
+  end(sent) {
+    if (this.state === 'releasing') this.state = 'ended';
+    this.#emitLastEvent('release', sent);
+  }
+
+  /** @param {number} sent When the hand-over was sent. */
+  endByHandOver(sent) {
+    this.mayHold = false;
+    this.startRelease();
+    this.#wasHandedOver = !this.loss;
+    this.end(sent);
   }
 
   /**
@@ -229,14 +254,14 @@ class Tenure {
    * @param {'release' | 'loss'} kind
    * @param {number} since
    */
-  emitEnd(kind, since) {
-    if (this.state === 'wanted' || this.#hasEmittedEnd) return;
-    this.#hasEmittedEnd = true;
+  #emitLastEvent(kind, since) {
+    if (this.state === 'acquiring' || this.#hasEmittedLastEvent) return;
+    this.#hasEmittedLastEvent = true;
     this.events.emit(kind, this, since);
   }
 
   #loseByClock() {
-    this.lose(this.trouble || 'it was not renewed in time');
+    this.lose(this.renewalError || 'it was not renewed in time');
   }
 }
 
@@ -248,7 +273,7 @@ class Tenure {
 const columnsOf = (tenures) => [
   tenures.flatMap(({ names }) => names),
   tenures.flatMap(({ names, owner }) => names.map(() => owner)),
-  tenures.flatMap(({ names, times }) => names.map(() => times.interval)),
+  tenures.flatMap(({ names, timeouts }) => names.map(() => timeouts.ttlInterval)),
   tenures.flatMap(({ tokens }) => tokens),
 ];
 

@@ -3,17 +3,15 @@
 'use strict';
 const { now, sleep } = require('./clock.js');
 const { Slots } = require('./slots.js');
-const { HAS_ROOM, interval } = require('./statements.js');
+const { HAS_SPARE_CONNECTIONS, interval } = require('./statements.js');
+const { POLL_INTERVAL, SPARE_CHECK_INTERVAL, WAIT_SLACK } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 
-const LEAST_SEATS = 4; // without the option waits
-const POLL_TIME = 100;
-const LOOK_TIME = 1000; // until the server is asked again whether it has room
-const SLACK = 5000; // for the answer to a wait, after its end
-/** statement_timeout, lock_timeout, an old snapshot or makeRoom() has ended a wait. The server is well. */
+const DEFAULT_SLOTS = 4; // without the option waits
+/** statement_timeout, lock_timeout, an old snapshot or freeConnectionSlot() has ended a wait. The server is well. */
 const INTERRUPTIONS = ['57014', '55P03', '40001'];
-const POLLED =
+const POLLING_WARNING =
   "some awaited names are polled to save connections, and have no place in the server's queue: " +
   'the option waits sets how many names get a connection';
 
@@ -22,11 +20,11 @@ class Waits {
   #limit;
   #mayGrow;
   /** The number of waiters that may use a connection. */
-  #seated = 0;
+  #usedSlots = 0;
   /** The number of those that log in, and that the server does not count yet. */
-  #loggingIn = 0;
-  #nextLook = 0;
-  #hasLogged = false;
+  #connecting = 0;
+  #nextCheck = 0;
+  #hasWarned = false;
   /** @type {Map<string, Slots>} by names */
   #queues = new Map();
   /** @type {Map<Tenure, (() => void) | undefined>} the first waiters without a seat, oldest first, and what wakes them */
@@ -38,7 +36,7 @@ class Waits {
    */
   constructor(connections, limit) {
     this.#connections = connections;
-    this.#limit = limit ?? LEAST_SEATS;
+    this.#limit = limit ?? DEFAULT_SLOTS;
     this.#mayGrow = limit === undefined;
   }
 
@@ -48,13 +46,13 @@ class Waits {
    * @param {Tenure} tenure
    * @param {number} until
    */
-  async awaitTurn({ names, stop }, until) {
+  async joinQueue({ names, stop }, until) {
     const key = names.join('\0');
     const queue = this.#queues.get(key) ?? new Slots(1);
     this.#queues.set(key, queue);
-    const isFirst = queue.take() || (await queue.wait(until, stop));
+    const isFirst = queue.tryAcquire() || (await queue.wait(until, stop));
     return () => {
-      if (isFirst) queue.giveBack();
+      if (isFirst) queue.release();
       if (isFirst && queue.hasFree) this.#queues.delete(key);
     };
   }
@@ -64,28 +62,28 @@ class Waits {
    *
    * @param {Tenure} tenure
    * @param {number} until
-   * @param {() => Promise<boolean>} tryAgain
+   * @param {() => Promise<boolean>} attempt
    */
-  async wait(tenure, until, tryAgain) {
-    if (this.#seated < this.#limit) this.#seated++;
+  async wait(tenure, until, attempt) {
+    if (this.#usedSlots < this.#limit) this.#usedSlots++;
     else this.#polling.set(tenure, undefined);
     const began = now();
     try {
       while (now() < until) {
         tenure.stop.throwIfSet();
-        if (this.#shouldLook(tenure)) await this.#seatIfRoom(tenure);
-        if (!this.#polling.has(tenure) && !this.#connections.isShort) {
-          if (await this.#waitOnServer(tenure, until, tryAgain)) return true;
+        if (this.#shouldCheckSpare(tenure)) await this.#assignSlotIfSpare(tenure);
+        if (!this.#polling.has(tenure) && !this.#connections.isSharing) {
+          if (await this.#waitOnServer(tenure, until, attempt)) return true;
           continue;
         }
         await this.#pause(tenure, until);
-        if (now() < until && this.#shouldLook(tenure)) continue;
-        if (await tryAgain()) return true;
-        if (now() > began + LOOK_TIME && this.#polling.has(tenure)) this.#logPolls(tenure);
+        if (now() < until && this.#shouldCheckSpare(tenure)) continue;
+        if (await attempt()) return true;
+        if (now() > began + SPARE_CHECK_INTERVAL && this.#polling.has(tenure)) this.#warnOfPolling(tenure);
       }
       return false;
     } finally {
-      if (!this.#polling.delete(tenure)) this.#leaveSeat();
+      if (!this.#polling.delete(tenure)) this.#releaseSlot();
     }
   }
 
@@ -96,19 +94,19 @@ class Waits {
    * @param {number} until
    */
   #pause(tenure, until) {
-    const end = Math.min(until, (Math.floor(now() / POLL_TIME) + 1) * POLL_TIME);
+    const end = Math.min(until, (Math.floor(now() / POLL_INTERVAL) + 1) * POLL_INTERVAL);
     return sleep(end, tenure.stop, (wake) => this.#polling.has(tenure) && this.#polling.set(tenure, wake));
   }
 
-  #leaveSeat() {
-    this.#seated--;
+  #releaseSlot() {
+    this.#usedSlots--;
     const [oldest] = this.#polling.keys();
-    if (oldest && this.#seated < this.#limit) this.#seat(oldest);
+    if (oldest && this.#usedSlots < this.#limit) this.#assignSlot(oldest);
   }
 
   /** @param {Tenure} tenure */
-  #seat(tenure) {
-    if (this.#polling.delete(tenure)) this.#seated++;
+  #assignSlot(tenure) {
+    if (this.#polling.delete(tenure)) this.#usedSlots++;
   }
 
   /**
@@ -116,63 +114,59 @@ class Waits {
    *
    * @param {Tenure} tenure
    */
-  #shouldLook(tenure) {
+  #shouldCheckSpare(tenure) {
     const [oldest] = this.#polling.keys();
     if (!this.#mayGrow || tenure !== oldest) return false;
-    return this.#loggingIn === 0 && !this.#connections.isShort && now() >= this.#nextLook;
+    return this.#connecting === 0 && !this.#connections.isSharing && now() >= this.#nextCheck;
   }
 
   /** @param {Tenure} tenure */
-  async #seatIfRoom(tenure) {
-    const hasRoom = await this.#connections.use(tenure, (session, until) => askForRoom(session, until, tenure.stop));
-    if (hasRoom) return this.#seat(tenure);
-    this.#nextLook = now() + LOOK_TIME;
-    this.#logPolls(tenure);
+  async #assignSlotIfSpare(tenure) {
+    const hasSpare = await this.#connections.use(tenure, (session, until) => checkSpare(session, until, tenure.stop));
+    if (hasSpare) return this.#assignSlot(tenure);
+    this.#nextCheck = now() + SPARE_CHECK_INTERVAL;
+    this.#warnOfPolling(tenure);
   }
 
   /** @param {Tenure} tenure */
-  #logPolls(tenure) {
-    if (this.#hasLogged || !this.#mayGrow) return;
-    this.#hasLogged = true;
-    tenure.events.logFirst('polled', POLLED);
+  #warnOfPolling(tenure) {
+    if (this.#hasWarned || !this.#mayGrow) return;
+    this.#hasWarned = true;
+    tenure.events.logThrottled('polled', POLLING_WARNING);
   }
 
   /** @param {import('./connections.js').Caller} caller */
-  async #logIn(caller) {
-    this.#loggingIn++;
-    try {
-      return await this.#connections.open(caller);
-    } finally {
-      this.#loggingIn--;
-    }
+  #connect(caller) {
+    this.#connecting++;
+    return this.#connections.open(caller).finally(() => this.#connecting--);
   }
 
   /**
    * @param {Tenure} tenure
    * @param {number} until
-   * @param {() => Promise<boolean>} tryAgain
+   * @param {() => Promise<boolean>} attempt
    */
-  async #waitOnServer(tenure, until, tryAgain) {
+  async #waitOnServer(tenure, until, attempt) {
     const connections = this.#connections;
-    const { times, stop } = tenure;
+    const { timeouts, stop } = tenure;
     let session;
     try {
-      session = connections.reuse() ?? (await this.#logIn({ times, stop, until: until + SLACK }));
+      session = connections.takeIdle() ?? (await this.#connect({ timeouts, stop, until: until + WAIT_SLACK }));
     } catch (error) {
       stop.throwIfSet();
-      const isGranted = await tryAgain(); // throws in an outage
-      connections.noteShortage(error);
+      const isGranted = await attempt(); // throws in an outage
+      connections.noteConnectFailure(error);
       return isGranted;
     }
     const [wakeOldest] = this.#polling.values();
     if (this.#mayGrow) wakeOldest?.(); // the server now counts this session, so the next seat need not await a poll
     connections.waiting.add(session);
     try {
-      const isGranted = await tenure.claim(session, until + SLACK, interval(Math.max(until - now(), 0)));
-      connections.giveBack(session);
+      const isGranted = await tenure.claim(session, until + WAIT_SLACK, interval(Math.max(until - now(), 0)));
+      connections.checkIn(session);
       return isGranted;
     } catch (/** @type {any} */ error) {
-      connections.giveBack(session, error);
+      connections.checkIn(session, error);
       if (INTERRUPTIONS.includes(error?.code)) return false;
       throw error;
     } finally {
@@ -188,9 +182,9 @@ class Waits {
  * @param {number} until
  * @param {import('./clock.js').Stop} stop
  */
-async function askForRoom(session, until, stop) {
+async function checkSpare(session, until, stop) {
   try {
-    return session.isDirect && (await session.ask(HAS_ROOM, [], until, stop)).length > 0;
+    return session.isDirect && (await session.query(HAS_SPARE_CONNECTIONS, [], until, stop)).length > 0;
   } catch (/** @type {any} */ error) {
     if (error?.code !== '42501') throw error;
     return false;

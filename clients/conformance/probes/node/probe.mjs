@@ -4,7 +4,6 @@ import pg from 'pg';
 
 import { Leases } from 'pg-lease';
 
-import { timesOf } from './node_modules/pg-lease/lib/times.js';
 import { OwnError, connect, log, outcomeOf, tell } from './common.mjs';
 import { obeyOrders } from './many.mjs';
 
@@ -146,11 +145,20 @@ async function outcome() {
 }
 
 const leases = new Leases({ log });
+/** Reads a private module of the library, which was called times.js until version 1.4. */
+async function timeoutsOfLibrary() {
+  const { timeoutsOf, timesOf } = await import('./node_modules/pg-lease/lib/timeouts.js').catch(
+    () => import('./node_modules/pg-lease/lib/times.js'),
+  );
+  const keys = timesOf ? ['renewal', 'silence', 'connect'] : ['renewalInterval', 'renewal', 'renewalConnect'];
+  const timeouts = (timeoutsOf ?? timesOf)({ ttl });
+  return ['grace', 'margin', ...keys].map((key) => timeouts[key]);
+}
+
 if (mode === 'many') {
   await obeyOrders(ttl);
 } else if (mode === 'numbers') {
-  const { grace, margin, renewal, silence, connect } = timesOf({ ttl });
-  tell('numbers', ...[grace, margin, renewal, silence, connect].map((time) => Math.floor(time * 1000 + 0.001)));
+  tell('numbers', ...(await timeoutsOfLibrary()).map((time) => Math.floor(time * 1000 + 0.001)));
 } else {
   readInput();
   tell(await outcome());

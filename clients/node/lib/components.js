@@ -12,7 +12,7 @@ const { Waits } = require('./waits.js');
 
 /** @import { Tenure } from './tenure.js' */
 
-class Parts {
+class Components {
   /**
    * @param {import('./source.js').Source} source
    * @param {import('../index.js').LeasesOptions} options
@@ -44,13 +44,10 @@ class Parts {
 
   /** @param {Tenure} tenure */
   release(tenure) {
-    const keep = tenure.hasBegun ? tenure.times.keep : undefined;
-    tenure.end('released');
+    const keep = tenure.isDelivered ? tenure.timeouts.keep : undefined;
+    tenure.startRelease();
     const renewal = this.renewer.remove(tenure);
-    if (!tenure.mayHold) {
-      tenure.emitEnd('release', now());
-      return Promise.resolve();
-    }
+    if (!tenure.mayHold) return Promise.resolve(tenure.end(now()));
     return renewal ? renewal.then(() => this.releases.release(tenure, keep)) : this.releases.release(tenure, keep);
   }
 
@@ -62,4 +59,4 @@ class Parts {
   }
 }
 
-exports.Parts = Parts;
+exports.Components = Components;
