@@ -1,5 +1,5 @@
-// Takes a lease: by a try, and then by a wait.
-// Invariant: `mayHold` of the tenure is true while a grant may exist.
+// Acquires a lease: makes an attempt, waits if the caller wants to, and retries while an attempt is in doubt.
+// Invariant: `tenure.mayHold` is true whenever the server may have granted the lease, so that it gets released.
 'use strict';
 const { Call } = require('./batches.js');
 const { now, sleep } = require('./clock.js');
@@ -11,6 +11,7 @@ const { BACKOFF_RESET_DELAY, IN_DOUBT_TIMEOUT } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 
+/** Runs in the caller's task, and keeps no state between calls. */
 class Acquisition {
   #connections;
   #batches;
@@ -31,7 +32,8 @@ class Acquisition {
   }
 
   /**
-   * Returns false if the lease was not available in time, or if the run is not due. Outlasts an outage for that time.
+   * Returns false if the lease did not become available within `wait`, or if the run is not due. During an outage, it
+   * retries until the wait is over.
    *
    * @param {Tenure} tenure
    * @param {import('./runs.js').Run} [run]
@@ -49,7 +51,7 @@ class Acquisition {
           if (!isChecked && !(await this.#check(tenure, run))) return false;
           isChecked = true;
           if (timeouts.wait > 0) leaveQueue ??= await this.#waits.joinQueue(tenure, until);
-          // Also if the time is over: an outage must not look like a lease that is held.
+          // The attempt is made even if the wait is over, so that an outage is not mistaken for a busy lease.
           let isGranted = await this.#attempt(tenure);
           if (!isGranted && tenure.mayHold) await this.#releasePartialGrant(tenure);
           if (!isGranted && now() < until)
@@ -64,7 +66,7 @@ class Acquisition {
           const isFatal = isPermanent(error) || (isAuthError(error) && !this.#connections.hasConnected);
           if (isFatal || now() >= deadline) throw error;
           outage ??= new Outage(tenure.events);
-          // A new outage: the server was there until now.
+          // The server was reachable until just now, so this is a new outage.
           if (!isRefusal(error) && !(error instanceof NoAnswer) && now() - began > BACKOFF_RESET_DELAY) outage.end();
           await sleep(outage.retryAt('wait for', tenure.title, error, deadline), stop);
         }
@@ -76,7 +78,7 @@ class Acquisition {
   }
 
   /**
-   * Lets the server check the options before a lease is taken. Returns false if the run is not due.
+   * Has the server validate the options before the lease is acquired. Returns false if the run is not due.
    *
    * @param {Tenure} tenure
    * @param {import('./runs.js').Run} [run]
@@ -98,7 +100,7 @@ class Acquisition {
     /** @type {Call} */
     const { result, sent, isInDoubt, error } = await new Promise((resolve) => {
       const call = new Call(tenure, timeouts.ttlInterval, resolve);
-      // A batch that was sent cannot be cancelled, because it has the calls of others.
+      // A batch that has been sent cannot be cancelled, because it also carries other calls.
       stop.interrupt = () => call.sent === Infinity && resolve(call);
       this.#batches.add('attempts', call);
     });
@@ -110,19 +112,19 @@ class Acquisition {
     return await this.#connections.use(tenure, (session, until) =>
       tenure.claim(session, until).catch((error) => {
         if (timeouts.wait === 0 || error?.code !== '42501') throw error;
-        return tenure.claim(session, until, interval(0)); // a role may have the right to wait, but not to try
+        return tenure.claim(session, until, interval(0)); // A role may have the privilege to wait, but not to try.
       }),
     );
   }
 
-  /** @param {Tenure} tenure that may have some of its names */
+  /** @param {Tenure} tenure After a failed attempt, it may still hold some of its names. */
   async #releasePartialGrant(tenure) {
     await this.#releases.release(tenure);
-    tenure.changeOwner(); // that release can go on in the background, and must not end the next tenure
+    tenure.changeOwner(); // The release may continue in the background, and must not end the next tenure.
   }
 
   /**
-   * Renews a lease whose grant came at an unknown time.
+   * Renews a lease that was granted at an unknown time during a wait, so that its deadline is known.
    *
    * @param {Tenure} tenure
    */

@@ -1,6 +1,6 @@
-// Sends the tries and releases that wait for a connection as one statement, with one commit.
-// Invariant: a call gets the answer that it would have got alone, or none, and then asks alone. Only calls with the same
-// limit for an answer share a statement, so each keeps its own.
+// Combines concurrent attempts and releases into one statement with one commit.
+// Invariant: a call gets either the result that it would have got alone, or no result, in which case its caller sends
+// it again alone. Only calls with the same attempt timeout share a statement, so each keeps its own timeout.
 'use strict';
 const { AsyncResource } = require('#host').asyncHooks;
 const { setImmediate } = require('#host').timers;
@@ -12,26 +12,26 @@ const { array } = require('./statements.js');
 /** @import { Tenure } from './tenure.js' */
 /** @typedef {{timeouts: Tenure['timeouts'], releases: Call[], attempts: Call[], isRemainder?: boolean}} Queue */
 
-const MAX_BATCH_SIZE = 64; // a transaction's usual share of the lock table
+const MAX_BATCH_SIZE = 64; // This is a transaction's usual share of the server's lock table.
 const SPLIT_SIZE = 12;
 
-/** A try or a release of one name. */
+/** An attempt or a release for one name, together with its result. */
 class Call {
-  /** @type {string | undefined} a token, '1' for a release, or '0' for false */
+  /** @type {string | undefined} The token for a grant, '1' for a release, or '0' for a refusal. */
   result;
-  /** @type {unknown} why the server has not answered */
+  /** @type {unknown} The error that prevented a result. */
   error;
-  /** Whether a statement without an answer may have made the change. */
+  /** Whether the call may have taken effect although no response arrived. */
   isInDoubt = false;
   sent = Infinity;
-  /** The role of the session that has sent it. */
+  /** The role of the session that sent the call. */
   role = '';
-  /** @type {import('node:async_hooks').AsyncResource | undefined} the async context in which it was queued */
+  /** @type {import('node:async_hooks').AsyncResource | undefined} The async context that queued the call. */
   context;
 
   /**
    * @param {Tenure} tenure
-   * @param {string | null} interval the ttl, or how long to keep the lease
+   * @param {string | null} interval The TTL of an attempt, or the `keep` of a release.
    * @param {(call: Call) => void} end
    */
   constructor(tenure, interval, end) {
@@ -50,10 +50,11 @@ class Call {
   }
 }
 
+/** Callers add their calls from any task. One task for each batch sends it, and then resumes the callers. */
 class Batches {
   #connections;
   #senders = 0;
-  /** @type {Map<number, Queue>} the calls that are not sent yet, by their limit for an answer */
+  /** @type {Map<number, Queue>} The calls that have not been sent yet, by attempt timeout. */
   #queues = new Map();
 
   /** @param {import('./connections.js').Connections} connections */
@@ -62,7 +63,8 @@ class Batches {
   }
 
   /**
-   * The calls of this turn of the event loop join, and then those that come until a connection is free.
+   * Queues a call. Its batch includes the calls from this iteration of the event loop, and any that arrive before a
+   * connection is free. A call that cannot be batched ends immediately, without a result.
    *
    * @param {'attempts' | 'releases'} kind
    * @param {Call} call
@@ -88,15 +90,15 @@ class Batches {
   }
 
   /**
-   * Returns the calls of the next statement. The others ask for a further connection, in the async context of one of
-   * them, because the request that has started the queue may finish long before the queue is empty.
+   * Removes the next batch from the queue. The remaining calls are sent in the async context of one of them, because
+   * the request that started the queue may finish long before the queue is empty.
    *
    * @param {Queue} queue
    * @param {number} count
    * @returns {Queue}
    */
   #take(queue, count) {
-    const releases = queue.releases.splice(0, count); // first, because their leases are no longer renewed
+    const releases = queue.releases.splice(0, count); // Releases go first, because their leases are no longer renewed.
     const attempts = queue.attempts.splice(0, count - releases.length).filter(({ tenure }) => !tenure.stop.isSet);
     const next = queue.releases[0] ?? queue.attempts[0];
     queue.isRemainder = next !== undefined;
@@ -124,8 +126,8 @@ class Batches {
   }
 
   /**
-   * Callers of one batch stay in step, so this process and the server would wait for each other in turn. With two
-   * halves, both work at the same time.
+   * Splits a large queue in half. The callers of one batch stay in step, so with a single batch this process and the
+   * server would take turns being idle.
    *
    * @param {Queue} queue
    */
@@ -152,7 +154,7 @@ const columnsOf = (calls) => [
   array(calls.map(({ interval }) => interval)),
 ];
 
-/** @param {import('./session.js').Rows} rows with one array */
+/** @param {import('./session.js').Rows} rows A single row that contains one array. */
 const resultsOf = ([[array]]) =>
   String(array)
     .slice(1, -1)
@@ -160,7 +162,7 @@ const resultsOf = ([[array]]) =>
     .map((result) => (result === 'NULL' ? undefined : result));
 
 /**
- * Releases first, so that a try can get a lease that the same statement releases.
+ * Sends a batch. Releases come first, so that an attempt can acquire a lease that the same statement releases.
  *
  * @param {import('./session.js').Session} session
  * @param {Queue} batch

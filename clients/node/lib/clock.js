@@ -1,5 +1,5 @@
-// Reads the time in milliseconds, and rings the alarms of all leases with one timer.
-// Invariant: the process stays alive exactly while an alarm is set. No connection of the library keeps it alive.
+// Provides the time in milliseconds, and fires all alarms from a single timer.
+// Invariant: the library keeps the process alive only while an alarm is set, and never through a connection.
 'use strict';
 const { uptime } = require('#host').os;
 const { performance } = require('#host').perfHooks;
@@ -8,18 +8,18 @@ const { clearTimeout, setTimeout } = require('#host').timers;
 const { inBackground } = require('./context.js');
 const { MAX_TIMER_DELAY } = require('./timeouts.js');
 
-const UPTIME_RESOLUTION = 10; // one step of uptime()
+const UPTIME_RESOLUTION = 10; // os.uptime() advances in steps of this many milliseconds.
 
 const hasUptime = process.platform === 'linux';
 const uptimeAtZero = hasUptime ? -performance.now() + uptime() * 1000 : 0;
 let dateAtZero = Date.now() - performance.now();
 let suspended = 0;
 
-/** Returns a time that, on Linux, also advances while the machine is suspended. */
+/** Returns a monotonic time. On Linux, it keeps advancing while the machine is suspended. */
 function now() {
   const awake = performance.now();
   const date = Date.now() - awake;
-  // uptime() reads a file, so it is asked only after the date has jumped.
+  // uptime() reads a file, so it is called only after the wall clock has jumped.
   if (hasUptime && Math.abs(date - dateAtZero) > UPTIME_RESOLUTION) {
     dateAtZero = date;
     suspended = Math.max(suspended, uptime() * 1000 - performance.now() - uptimeAtZero);
@@ -55,10 +55,11 @@ function fire() {
   if (alarms.size > 0) startTimer(next);
 }
 
+/** A timer that can be moved and cleared cheaply. Its action runs outside the async context of any request. */
 class Alarm {
   at = Infinity;
 
-  /** @param {(delay: number) => void} action learns how late it is called, and must not throw */
+  /** @param {(delay: number) => void} action Receives how late the alarm has fired. It must not throw. */
   constructor(action) {
     this.action = action;
   }
@@ -78,12 +79,12 @@ class Alarm {
   }
 }
 
-/** Interrupts a task that waits for one thing at a time. It costs much less than an AbortSignal. */
+/** Cancels a task that waits for one thing at a time. It is much cheaper than an AbortSignal. */
 class Stop {
   isSet = false;
   /** @type {unknown} */
   reason;
-  /** @type {(() => void) | undefined} ends what the task waits for */
+  /** @type {(() => void) | undefined} Interrupts whatever the task is currently waiting for. */
   interrupt;
 
   /** @param {unknown} reason */
@@ -101,8 +102,8 @@ class Stop {
 
 /**
  * @param {number} until
- * @param {Stop} [stop] ends the sleep early
- * @param {(wake: () => void) => void} [onSleep] gets a function that ends the sleep early
+ * @param {Stop} [stop] Ends the sleep early.
+ * @param {(wake: () => void) => void} [onSleep] Receives a function that ends the sleep early.
  * @returns {Promise<void>}
  */
 function sleep(until, stop, onSleep) {
@@ -120,7 +121,7 @@ function sleep(until, stop, onSleep) {
 }
 
 /**
- * Returns whether the promise has settled by that time.
+ * Waits for a promise, and returns whether it settled before the deadline.
  *
  * @param {Promise<unknown>} promise
  * @param {number} until
@@ -132,7 +133,7 @@ async function settlesBy(promise, until) {
 }
 
 /**
- * Sleeps, but lets the process end meanwhile.
+ * Sleeps without keeping the process alive.
  *
  * @param {number} until
  */

@@ -1,5 +1,6 @@
-// The parts that take, renew and release leases with one login.
-// Invariant: a call stays with the parts that it began with, because only the role of a grant can renew and release it.
+// Creates the components that acquire, renew and release leases as one database user, and disconnects them.
+// Invariant: a call stays with the components that it started with, because only the role that acquired a lease can
+// renew and release it.
 'use strict';
 const { Acquisition } = require('./acquisition.js');
 const { Batches } = require('./batches.js');
@@ -28,7 +29,7 @@ class Components {
   }
 
   /**
-   * Begins to renew a lease, unless its caller has given up. Returns `isGranted`.
+   * Starts to renew a lease that was granted, or throws if the caller has aborted. Returns `isGranted`.
    *
    * @param {Tenure} tenure
    * @param {number} called
@@ -42,7 +43,11 @@ class Components {
     return true;
   }
 
-  /** @param {Tenure} tenure */
+  /**
+   * Stops renewing the lease, and releases it if the server may still have it.
+   *
+   * @param {Tenure} tenure
+   */
   release(tenure) {
     const keep = tenure.isDelivered ? tenure.timeouts.keep : undefined;
     tenure.startRelease();

@@ -1,6 +1,8 @@
-// Opens sessions, and lends a limited number of them to short statements. If a login fails, calls share the open ones.
-// Invariant: no idle session is older than an error that shows a change of the server. A renewer that has leases but no
-// session gets the next one that comes back.
+// Hands out a limited number of sessions for short statements. These are always the library's own connections, because
+// it never borrows from a pool. A call takes an idle session, or else opens one. If connecting fails, calls share the
+// sessions that are already open, including the renewer's.
+// Invariant: an error that points to a failover closes all idle sessions, because they are suspect. A renewer that has
+// leases but no session gets the next session that is checked in.
 'use strict';
 const { now } = require('./clock.js');
 const { NoAnswer, isOutOfConnections, isRefusal, summaryOf } = require('./errors.js');
@@ -18,33 +20,35 @@ const ROLE_DROPPED = '42704';
 /** The server is a standby, the functions have moved to another schema, or the session's role was dropped. */
 const STALE_SESSION_CODES = ['25006', '42883', '3F000', ROLE_DROPPED];
 
+/** Callers, batches, waiters and the renewer all use this object. Its slots limit the concurrent calls of use(). */
 class Connections {
-  /** Whether a login has ever succeeded. */
+  /** Whether connecting has ever succeeded. */
   hasConnected = false;
-  /** What the last login has found. */
+  /** Whether the server supported batches when the last session was opened. */
   hasBatches = true;
+  /** After close(), sessions are closed instead of becoming idle. */
   keepsIdle = true;
-  /** Whether a new session would have another role than the open ones. */
+  /** Whether the pool has switched to another user, so that a new session would have the wrong role. */
   hasOldUser = false;
   /** @type {import('./renewer.js').Renewer | undefined} */
   renewer;
-  /** @type {Set<Session>} those that wait in the queue of the server, the newest last */
+  /** @type {Set<Session>} The sessions that are waiting in the server's queue, oldest first. */
   waiting = new Set();
   #source;
   #events;
   #slots;
   #runSlots;
   #idle = new IdleSessions();
-  /** The number of calls that have a session, or log in. */
+  /** The number of calls that have a session or are connecting. */
   #active = 0;
-  /** Has no slots: calls without a session wait here until another call or a round of renewals ends. */
+  /** Calls without a session wait here until another call or a round of renewals ends. It never has a free slot. */
   #sharers = new Slots(0);
   #sharingUntil = 0;
   #lastConnectError = '';
 
   /**
    * @param {import('./source.js').Source} source
-   * @param {number} limit for use()
+   * @param {number} limit The maximum number of concurrent use() calls.
    * @param {import('./events.js').Events} events
    */
   constructor(source, limit, events) {
@@ -54,20 +58,20 @@ class Connections {
     this.#runSlots = new Slots(Math.max(limit - 1, 1));
   }
 
-  /** Whether use() would begin at once. */
+  /** Whether use() would start immediately. */
   get hasFree() {
     return this.#slots.hasFree;
   }
 
-  /** Whether a login has just failed beside sessions that work. */
+  /** Whether calls share the open sessions, because connecting has failed recently. */
   get isSharing() {
     return now() < this.#sharingUntil;
   }
 
   /**
-   * Lends a session to an action, which must be safe to repeat. It is repeated after a serialization failure. It gets
-   * one more try on a new connection if no answer came, or if an older session turns out to have ended.
-   * On a session that `isShared`, the action must not wait for a lock.
+   * Runs an action with a session. The action must be safe to retry: it is retried after a serialization failure, and
+   * once on a new connection after a timeout or if a reused session turns out to be broken. On a session that
+   * `isShared`, the action must not wait for a lock.
    *
    * @template T
    * @param {Caller} caller
@@ -107,7 +111,7 @@ class Connections {
   }
 
   /**
-   * Does the same as use(), but leaves a connection to other calls, because the table of runs can be locked for long.
+   * Works like use(), but leaves one slot to other calls, because the table of runs can stay locked for a long time.
    *
    * @template T
    * @param {Caller} caller
@@ -126,6 +130,9 @@ class Connections {
   }
 
   /**
+   * Opens a session, unless calls are sharing the open ones. If connecting fails, it shares a session after all, or as
+   * a last resort takes the connection slot of a waiter.
+   *
    * @param {Caller} caller
    * @param {boolean} mayEndWait
    * @returns {Promise<Session>}
@@ -148,7 +155,7 @@ class Connections {
   }
 
   /**
-   * Waits for the session of another call or of the renewer. Returns nothing if none has one, or frees it in time.
+   * Waits for the session of another call or of the renewer. Returns undefined if none becomes free in time.
    *
    * @param {Caller} caller
    */
@@ -169,7 +176,7 @@ class Connections {
     this.#sharers.wakeAll();
   }
 
-  /** @param {unknown} error of a login */
+  /** @param {unknown} error The reason why connecting failed. */
   noteConnectFailure(error) {
     const cause = summaryOf(error);
     if (cause !== this.#lastConnectError)
@@ -179,9 +186,10 @@ class Connections {
   }
 
   /**
-   * If the server had no room for a login, closes the session of a wait, which then polls. Returns whether it did.
+   * If the server is out of connections, closes the session of the newest waiter, which then polls. Returns whether it
+   * closed one.
    *
-   * @param {unknown} error of that login
+   * @param {unknown} error The reason why connecting failed.
    */
   async freeConnectionSlot(error) {
     const session = [...this.waiting].pop();
@@ -199,7 +207,8 @@ class Connections {
   }
 
   /**
-   * A caller that holds a lease soon tries anew. Others give a server time to wake up, also behind a pooler.
+   * Opens a session. A caller that holds a lease gets a short timeout, so that it can retry before the lease expires.
+   * Other callers allow time for a suspended server to start, even behind a pooler.
    *
    * @param {Caller} caller
    */
@@ -223,8 +232,10 @@ class Connections {
   }
 
   /**
+   * Passes a session on to the renewer or to the idle sessions, or closes it.
+   *
    * @param {Session} session
-   * @param {any} [error] of its last statement
+   * @param {any} [error] The error of the session's last statement.
    */
   checkIn(session, error) {
     if (error && (!isRefusal(error) || STALE_SESSION_CODES.includes(error.code))) {
@@ -243,8 +254,8 @@ class Connections {
 }
 
 /**
- * Waits for a slot. Calls may queue for long while the server answers. But they do not wait for a silent server in turn.
- * A caller that may hold a lease goes first, so that the lease does not expire behind a crowd of tries.
+ * Waits for a slot. A call may queue for a long time while the server responds, but queued calls time out together when
+ * it does not. A caller that may hold a lease goes first, so that its lease does not expire behind many attempts.
  *
  * @param {Slots} slots
  * @param {Caller} caller

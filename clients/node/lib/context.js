@@ -1,5 +1,5 @@
-// Keeps background work out of the async context of requests, which holds their traces, for example.
-// Invariant: a task that is started here, and all that it awaits, has the context in which the library was loaded.
+// Keeps background work out of the async context of requests, and therefore out of their traces.
+// Invariant: a task that starts here, and everything it awaits, runs in the context in which the library was loaded.
 'use strict';
 const { AsyncResource } = require('#host').asyncHooks;
 

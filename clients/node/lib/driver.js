@@ -1,5 +1,6 @@
-// What pg has no public interface for. Other files do not look into a client.
-// Invariant: only the server ends the connection of a cancel request that was sent. Else pgbouncer 1.18 would crash.
+// Wraps the internals of pg that have no public API.
+// Invariant: once a cancel request has been sent, only the server closes its connection, because PgBouncer 1.18 would
+// otherwise crash.
 'use strict';
 const { pg } = require('#host');
 
@@ -19,10 +20,10 @@ const isOwnClient = (client) => Boolean(client?.connection?.stream) && !client.r
 const isNew = (client) => client.readyForQuery === undefined;
 
 /**
- * Returns whether the client keeps this server process. A pooler, which may change it, makes up another ID.
+ * Returns whether the client is connected to the server directly. A pooler reports a made-up process ID.
  *
  * @param {any} client
- * @param {unknown} pid of the process that has run a statement
+ * @param {unknown} pid The result of pg_backend_pid() on this client.
  */
 const isDirect = (client, pid) => String(client.processID) === pid;
 
@@ -33,7 +34,7 @@ const connectTimeoutOf = (client) => Number(client._connectionTimeoutMillis) || 
 const destroy = (client) => client.connection.stream.destroy();
 
 /**
- * Lets the process end beside this connection.
+ * Turns on TCP keepalive, and lets the process exit while the connection is open.
  *
  * @param {any} stream
  * @param {ClientConfig} settings
@@ -44,23 +45,23 @@ function detach(stream, { keepAlive = true, keepAliveInitialDelayMillis = KEEPAL
 }
 
 /**
- * @param {any} client that has logged in
+ * @param {any} client A client that has connected.
  * @param {ClientConfig} settings
  */
 function prepare(client, settings) {
   detach(client.connection.stream, settings);
-  client.connectionParameters.query_timeout = 0; // would end a wait
-  client.binary = false; // the library parses results as text
+  client.connectionParameters.query_timeout = 0; // The application's timeout would cut a wait short.
+  client.binary = false; // The library parses results as text.
 }
 
 /**
- * Asks the server to cancel the current statement, over another connection. Waits for a limited time.
+ * Asks the server to cancel the current statement, over a separate connection. Waits up to the cancel timeout.
  *
  * @param {any} client
  * @param {ClientConfig} settings
  */
 async function cancel({ host, port, processID, secretKey }, settings) {
-  if (typeof settings.stream === 'object') return; // the only way to the server is in use
+  if (typeof settings.stream === 'object') return; // The application's only stream is already in use.
   /** @type {any} */
   let connection;
   let isSent = false;

@@ -1,14 +1,17 @@
-// Tells what an error means, and when to repeat a statement that has failed.
+// Defines the library's errors, classifies those of the driver, and paces the retries during an outage.
 'use strict';
 const { now } = require('./clock.js');
 const { OUTAGE_BACKOFF } = require('./timeouts.js');
 
-/** @type {WeakSet<object>} errors of a driver or a framework that a loss has caused */
+/** @type {WeakSet<object>} Errors of a driver or framework that were caused by a loss. */
 const causedByLoss = new WeakSet();
 
-/** A fence, a cancel of pg or axios, a statement after these, and the end of a connection, also in Prisma */
+/**
+ * Matches a failed fence, a cancellation in pg or axios, an aborted transaction, and a closed connection, including
+ * Prisma's.
+ */
 const LOSS_CODE = /^(LEASE|57014|ERR_CANCELED|25P02|57P|08|ECONN|EPIPE|ETIMEDOUT|P1017)/;
-/** pg has no code for the end of its connection. */
+/** pg reports a closed connection without an error code. */
 const LOSS_MESSAGE = /^(Connection terminated|Client .* is not queryable)/;
 
 class Lost extends Error {
@@ -21,11 +24,12 @@ class Lost extends Error {
    * @returns {boolean}
    */
   static [Symbol.hasInstance](error) {
-    if (error?.name === 'SuppressedError') return error.error instanceof this; // `await using` joins two errors
+    if (error?.name === 'SuppressedError') return error.error instanceof this; // `await using` combines two errors.
     return Object.prototype.isPrototypeOf.call(this.prototype, error) || (this === Lost && causedByLoss.has(error));
   }
 }
 
+/** The server did not respond in time. Applications see the name of this class when they log the error. */
 class NoAnswer extends Error {
   constructor(message = 'no answer in time') {
     super(message);
@@ -45,15 +49,15 @@ function causesOf(error) {
 }
 
 /**
- * Prisma has the error of the database in `meta`.
+ * Prisma keeps the database error in `meta`.
  *
  * @param {any} error
  */
 const causeOf = (error) => error.cause ?? error.original ?? error.driverAdapterError ?? error.meta;
 
 /**
- * Returns what run() throws for an error of work that has lost its lease. An error that reports the loss in its own
- * way keeps its class and its fields, and also becomes an instance of Lost.
+ * Returns the error that run() throws when the callback fails after a loss. An error that was caused by the loss keeps
+ * its class and fields, and also becomes an instance of Lost.
  *
  * @param {any} error
  * @param {Error} loss
@@ -72,21 +76,21 @@ function afterLoss(error, loss) {
 }
 
 /**
- * Returns whether the server has refused a statement, and keeps the connection.
+ * Returns whether the server responded with an error, as opposed to the connection breaking.
  *
  * @param {any} error
  */
 const isRefusal = (error) => Boolean(error?.severity) && !/^(08|57P|25P0[34])/.test(error.code);
 
 /**
- * Returns whether the server refuses the user, the password or the database. Without a password, pg itself refuses.
+ * Returns whether the user, password or database was rejected. pg itself rejects a missing password.
  *
  * @param {any} error
  */
 const isAuthError = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test(error?.message);
 
 /**
- * Returns whether the server, the database or the role allows no further connection.
+ * Returns whether the server, database or role has reached its connection limit.
  *
  * @param {any} error
  */
@@ -100,7 +104,7 @@ const isOutOfConnections = (error) => error?.code === '53300';
 const isPermanent = (error) => /^(22|42|0A|LEASE|ERR_INVALID_RETURN_VALUE)/.test(error?.code);
 
 /**
- * Returns whether the error belongs to an outage, a failover or an overload, and not to the statement.
+ * Returns whether the error comes from an outage, a failover or overload, rather than from the statement.
  *
  * @param {any} error
  */
@@ -108,21 +112,21 @@ const isTransient = (error) =>
   isRefusal(error) ? /^(25006|28|40|53|55P03|57)/.test(error.code) || error.severity === 'FATAL' : !isPermanent(error);
 
 /**
- * Returns whether a statement has certainly changed nothing. Other errors can follow a commit.
+ * Returns whether the statement certainly had no effect. After any other error it is in doubt.
  *
  * @param {any} error
  */
 const isRolledBack = (error) => isPermanent(error) || /^(25006|3F000|40001|40P01|53200|55P03)/.test(error?.code);
 
 /**
- * Returns one line. An error for several addresses has only a code.
+ * Returns a one-line description. An error for several addresses has a code but no message.
  *
  * @param {any} error
  * @returns {string}
  */
 const summaryOf = (error) => String(error?.message || error?.code || error).split('\n')[0];
 
-/** A series of errors. It has one line in the log. */
+/** Tracks consecutive errors of one operation, logs the first, and computes the backoff. */
 class Outage {
   #events;
   #minBackoff;
@@ -139,7 +143,8 @@ class Outage {
   }
 
   /**
-   * Returns when to try again: first at once, then after growing pauses that leave time for more tries before `limit`.
+   * Returns when to retry. The first retry is immediate. The delay then grows, but leaves time for several more
+   * attempts before the deadline.
    *
    * @param {string} verb
    * @param {string} title

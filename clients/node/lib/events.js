@@ -1,5 +1,5 @@
-// Tells the application what happens: by lines in its log, and by events for its figures.
-// Invariant: neither a crowd of leases nor a function that fails or is slow delays a loss or a renewal for long.
+// Delivers log messages and `onEvent` events to the application.
+// Invariant: neither a large number of leases nor a failing or slow handler delays a loss or a renewal for long.
 'use strict';
 const { setImmediate, setTimeout } = require('#host').timers;
 
@@ -12,10 +12,15 @@ const { EVENT_TIME_SLICE, LOG_THROTTLE_WINDOW } = require('./timeouts.js');
 
 const MAX_QUEUED_EVENTS = 50_000;
 
+/** Any task may log or emit. Events are queued, and delivered in a later iteration of the event loop. */
 class Events {
   #log;
   #onEvent;
-  /** @type {Map<string, {count: number, line: string}>} by topic: what was left out of the log */
+  /**
+   * The number of suppressed messages for each topic, and the last one.
+   *
+   * @type {Map<string, {count: number, line: string}>}
+   */
   #repeats = new Map();
   /** @type {LeaseEvent[]} */
   #queue = [];
@@ -43,7 +48,7 @@ class Events {
   }
 
   /**
-   * Logs the first line of a topic when the current task has ended. Those of the next seconds get one line together.
+   * Logs the first message on a topic in a microtask, and combines those of the next few seconds into one line.
    *
    * @param {string} topic
    * @param {string} line
@@ -64,7 +69,7 @@ class Events {
   /**
    * @param {LeaseEvent['kind']} kind
    * @param {{names: string[], tokens: string[]}} tenure
-   * @param {number} since the time from which the latency counts
+   * @param {number} since The start time for the event's latency.
    */
   emit(kind, { names, tokens }, since) {
     if (!this.#onEvent) return;

@@ -1,6 +1,6 @@
-// Sends statements over the application's own connections: those of pg, Knex, Drizzle, TypeORM and Prisma.
-// Invariant: a fence is sent only into a transaction that outlasts the statement. A client that shows its
-// transaction status gets the fence before the first await, so that the caller's next statements cannot overtake it.
+// Sends statements over the application's own connections, whether they come from pg, Knex, Drizzle, TypeORM or Prisma.
+// Invariant: a fence is sent only inside a transaction block. If the client exposes its transaction status, the fence
+// is queued before the first await, so that the caller's next statements cannot overtake it.
 'use strict';
 const { causesOf } = require('./errors.js');
 const { isPool } = require('./source.js');
@@ -8,7 +8,7 @@ const { isPool } = require('./source.js');
 /** @typedef {{query: (text: string, values?: unknown[]) => Promise<any>, getTransactionStatus?: () => string}} Client */
 
 /**
- * Returns the part of `db` that takes SQL as pg does. Knex has none until it is asked for a connection.
+ * Returns an object with pg's query() for `db`, or undefined for Knex, which has to acquire a connection first.
  *
  * @param {any} db
  * @returns {Client | undefined}
@@ -17,7 +17,7 @@ function clientOf(db) {
   if (typeof db?.$queryRawUnsafe === 'function')
     return { query: (text, values = []) => db.$queryRawUnsafe(text, ...values) };
   if (typeof db?.query === 'function') return db;
-  if (typeof db?._?.session?.client?.query === 'function') return db._.session.client; // Drizzle
+  if (typeof db?._?.session?.client?.query === 'function') return db._.session.client; // This is Drizzle.
 }
 
 /**
@@ -47,7 +47,8 @@ const showsTransaction = (client) =>
   client?.getTransactionStatus !== undefined && client.getTransactionStatus() !== 'I';
 
 /**
- * Asks the server, for a wrapper or pg before 8.21. Both statements succeed only in one and the same transaction block.
+ * Asks the server whether a transaction is open, for wrappers and pg before 8.21. The two statements succeed only
+ * within the same transaction block.
  *
  * @param {Client} client
  */
@@ -63,13 +64,13 @@ async function hasHiddenTransaction(client) {
   }
 }
 
-/** @type {WeakMap<Client, {isCompleted: () => boolean}>} the current transaction of each client, from its first fence */
+/** @type {WeakMap<Client, {isCompleted: () => boolean}>} The fenced transaction of each client. */
 const transactions = new WeakMap();
 
 /**
- * Returns an object for the current transaction of a client of pg, which has none itself. The client's status alone
- * could be that of a later transaction, which another user of the pool has begun. A transaction that has failed counts
- * as open, because an error after a savepoint leaves the fence in place.
+ * Returns an object that tracks the current transaction of a pg client. The client's status is not enough, because it
+ * could belong to a later transaction of another user of the pool. A failed transaction counts as open, because an
+ * error after a savepoint leaves the fence in place.
  *
  * @param {any} client
  */
@@ -85,12 +86,12 @@ function transactionOf(client) {
     client.connection.off('readyForQuery', onReady);
   };
   transactions.set(client, current);
-  client.connection?.on('readyForQuery', onReady); // pg-native has no connection
+  client.connection?.on('readyForQuery', onReady); // pg-native has no `connection`.
   return current;
 }
 
 /**
- * Returns the object that shows whether a transaction is open. Prisma has none, and neither has pg before 8.21.
+ * Returns the object that shows whether a transaction is open. Prisma and pg before 8.21 do not expose that.
  *
  * @param {any} transaction
  * @param {Client} client
@@ -99,7 +100,7 @@ const trackerOf = (transaction, client) =>
   client.getTransactionStatus ? transactionOf(client) : (transaction.queryRunner ?? transaction);
 
 /**
- * @param {any} tracker a QueryRunner of TypeORM, or a transaction of pg or Knex
+ * @param {any} tracker A TypeORM QueryRunner, or a transaction of pg or Knex.
  * @returns {boolean}
  */
 const isOpen = (tracker) => tracker.isTransactionActive === true || tracker.isCompleted?.() === false;
@@ -112,11 +113,11 @@ const isOpen = (tracker) => tracker.isTransactionActive === true || tracker.isCo
 const hasOpenFence = (tenure) => tenure.fences?.some(isOpen) ?? false;
 
 /**
- * Sends a statement that passes the fence of a tenure.
+ * Sends a statement that includes the tenure's fence, and remembers the transaction for the release.
  *
  * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} transaction
- * @param {string} call its name, for a message
+ * @param {string} call The name of the public method, for error messages.
  * @param {string} text
  * @param {unknown[]} values
  */
@@ -135,7 +136,7 @@ const fence = (tenure, transaction, call, text, values) =>
   });
 
 /**
- * Queues a fence for a call that is about to fail, because its caller may queue writes and a COMMIT before it learns that.
+ * Queues a fence for a lease that is known to be lost, if the client exposes its transaction status.
  *
  * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} transaction
@@ -146,7 +147,7 @@ async function queueFence({ sql, names, tokens }, transaction) {
 }
 
 /**
- * Returns the loss if the error is the refusal of a fence, and else the error.
+ * If the error is a failed fence, marks the lease as lost and returns the loss. Otherwise returns the error.
  *
  * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} error
@@ -154,12 +155,12 @@ async function queueFence({ sql, names, tokens }, transaction) {
 function asLoss(tenure, error) {
   const refusal = causesOf(error).find(({ code }) => code === 'LEASE');
   if (!refusal) return error;
-  const isOtherRole = /^The lease was granted to/.test(refusal.detail); // in the extension and the hosted script
+  const isOtherRole = /^The lease was granted to/.test(refusal.detail); // The hosted script uses the same text.
   return tenure.lose(isOtherRole ? `the transaction lacks ${tenure.roleHint}` : refusal.message, refusal);
 }
 
 /**
- * Returns the rows of a statement, in a transaction or not.
+ * Runs a statement on the application's connection or pool, and returns its rows.
  *
  * @param {unknown} db
  * @param {string} text

@@ -1,5 +1,5 @@
-// All that the library takes from Node.js and pg. Bundlers use host.mjs instead, because an ES module has no require().
-// The timers are not the globals, which a test may replace by fake ones.
+// Imports everything that the library needs from Node.js and pg. Bundlers use host.mjs instead, because an ES module
+// has no require(). The timers come from node:timers, because an application's tests may replace the global ones.
 'use strict';
 exports.asyncHooks = require('node:async_hooks');
 exports.crypto = require('node:crypto');

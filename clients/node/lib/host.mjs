@@ -1,4 +1,4 @@
-// The same as host.js, for bundlers. package.json selects it by the condition "module".
+// The variant of host.js for bundlers, which package.json selects through the "module" condition.
 export { default as asyncHooks } from 'node:async_hooks';
 export { default as crypto } from 'node:crypto';
 export { default as events } from 'node:events';

@@ -1,5 +1,6 @@
-// Keeps the sessions that no call uses.
-// Invariant: no session is handed out that has been idle for longer than IDLE_TIMEOUT, also after a pause of the process.
+// Keeps the idle sessions.
+// Invariant: a session that has been idle for longer than the idle timeout is never handed out, even after the process
+// has been paused.
 'use strict';
 const { clearTimeout, setTimeout } = require('#host').timers;
 
@@ -10,11 +11,11 @@ const { IDLE_TIMEOUT } = require('./timeouts.js');
 
 const MAX_OTHER_INSTANCES = 4;
 
-/** @type {Set<IdleSessions>} all of this process that may have sessions, the oldest first */
+/** @type {Set<IdleSessions>} The instances in this process that may have sessions, oldest first. */
 const instances = new Set();
 
 class IdleSessions {
-  /** @type {Session[]} the longest idle first */
+  /** @type {Session[]} Ordered by idle time, longest first. */
   #sessions = [];
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
@@ -22,7 +23,7 @@ class IdleSessions {
   #connects = 0;
   #connectsAtEviction = Infinity;
 
-  /** Returns the session that was used last, if there is one. */
+  /** Returns the most recently used session, if there is one. */
   take() {
     for (;;) {
       const session = this.#sessions.pop();
@@ -45,8 +46,8 @@ class IdleSessions {
   }
 
   /**
-   * An application that makes a Leases object for each request would fill the server within seconds. So only a few
-   * objects keep their idle sessions, and those that were needed again after an eviction.
+   * Closes the idle sessions of older Leases objects, because an application that creates one for each request would
+   * otherwise fill the server within seconds. An object that had to reconnect after such an eviction is exempt.
    *
    * @param {string} address
    */

@@ -1,4 +1,4 @@
-// What the package exports. It is CommonJS, so that import and require() give the same classes, also in Jest.
+// The package's entry point. It is CommonJS, so that import and require() return the same classes, even in Jest.
 'use strict';
 const { Lost } = require('./errors.js');
 const { Leases } = require('./leases.js');

@@ -1,5 +1,5 @@
-// What the work can do with its lease. index.d.ts documents the calls.
-// Invariant: a hand-over whose outcome is unknown is a loss.
+// The application's handle to a lease. index.d.ts documents its methods.
+// Invariant: a hand-over that is in doubt counts as a loss.
 'use strict';
 const { now, settlesBy } = require('./clock.js');
 const { NoAnswer, isRolledBack, summaryOf } = require('./errors.js');
@@ -10,7 +10,7 @@ const { IN_TRANSACTION } = require('./statements.js');
 
 const ENDED = 'it has ended, or belongs to another role';
 
-/** @type {typeof Symbol.asyncDispose} with the name that compilers use before Node.js 20.4 */
+/** @type {typeof Symbol.asyncDispose} Before Node.js 20.4, compilers fall back to this registered symbol. */
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose');
 
 /** @implements {Api.Lease} */
@@ -72,7 +72,7 @@ class Lease {
 
   check() {
     if (this.lost) throw this.#tenure.overError;
-    this.#tenure.stop.throwIfSet(); // by the caller of run()
+    this.#tenure.stop.throwIfSet(); // This throws if the caller's signal was aborted.
   }
 
   /** @param {Api.Transaction} transaction */
@@ -84,7 +84,8 @@ class Lease {
   /** @param {Api.Transaction} transaction */
   async finish(transaction) {
     if (!this.#run) throw new Error('finish() needs the option once or oncePer');
-    this.#run.isFinishedByCallback = true; // also if the call fails, and the work goes on after its ROLLBACK
+    // This holds even if the call fails and the callback continues after a ROLLBACK.
+    this.#run.isFinishedByCallback = true;
     this.#checkBeforeFence(transaction);
     const values = [this.name, this.token, true, null];
     await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runs.finish, values);
@@ -129,7 +130,8 @@ class Lease {
   async handOver(db, successor) {
     const tenure = this.#tenure;
     if (tenure.kind !== 'one') throw new Error('handOver() needs a single lease');
-    if (this.lost) throw tenure.overError; // not check(): work that the caller has told to stop may still hand over
+    // Unlike check(), this lets a callback hand over after the caller's signal was aborted.
+    if (this.lost) throw tenure.overError;
     if ((await this.#queryWithTimeout(db, IN_TRANSACTION)).length > 0)
       throw new Error('handOver() needs a client outside of a transaction');
     const sent = now();

@@ -1,5 +1,5 @@
-// Runs work under leases. index.d.ts documents the calls.
-// Invariant: a lease is released only after its work has ended, or by that work.
+// The library's public entry point. index.d.ts documents its methods.
+// Invariant: a lease is released only after its callback has finished, or by the application itself.
 'use strict';
 const { setMaxListeners } = require('#host').events;
 
@@ -20,7 +20,7 @@ const { CLOSE_POLL_INTERVAL, CLOSE_TIMEOUT, timeoutsOf } = require('./timeouts.j
 
 const CLOSED = 'the Leases object is closed';
 
-/** @type {WeakMap<object, () => {components: Components, tenures: Tenure[]}>} by Leases object, for testing.js */
+/** @type {WeakMap<object, () => {components: Components, tenures: Tenure[]}>} Gives testing.js access. */
 const internals = new WeakMap();
 
 /** @implements {Api.Leases} */
@@ -28,9 +28,13 @@ class Leases {
   #source;
   #limits;
   #events;
-  /** @type {Components[]} those of the current login first, then those of earlier logins that calls still use */
+  /** @type {Components[]} The current user's components, then those of earlier users that are still in use. */
   #components;
-  /** @type {Map<Tenure, {components: Components, removeListener?: () => void}>} those that have not ended, and their tie to a signal */
+  /**
+   * The calls in progress, each with a function that removes its listener from the caller's signal.
+   *
+   * @type {Map<Tenure, {components: Components, removeListener?: () => void}>}
+   */
   #tenures = new Map();
   #isClosed = false;
 
@@ -128,7 +132,8 @@ class Leases {
       throw error;
     }
     tenure.isDelivered = true;
-    // No work shows when it has stopped. A holder that never calls release() must not keep the lease from others.
+    // Without a callback, the library cannot know when the holder has stopped. Renewals therefore end at the loss, so
+    // that a holder that never calls release() does not block others.
     tenure.onLoss = () => {
       void components.renewer.remove(tenure);
       if (!this.#isClosed) this.#unregister(tenure);
@@ -153,14 +158,20 @@ class Leases {
       else if (tenure.state === 'acquiring') tenure.abort(new Error(CLOSED));
     }
     for (const { records } of this.#components) records.close();
-    const callers = enclosing().filter((tenure) => this.#tenures.has(tenure)).length; // their work waits for this call
+    // A callback that calls close() is waiting for it, so close() must not wait for that callback.
+    const callers = enclosing().filter((tenure) => this.#tenures.has(tenure)).length;
     await this.#disconnectAfter(() => this.#tenures.size > callers);
     for (const { title, isInUse, onLoss } of this.#tenures.keys())
       if (onLoss && isInUse)
         this.#events.logThrottled('left', `close() leaves ${title} to expire, because release() was not called`);
   }
 
-  /** @param {() => boolean} hasActiveCalls */
+  /**
+   * Waits up to the close timeout for calls, releases, events and cancel requests, because a process that exits would
+   * abandon them. It then closes the idle connections.
+   *
+   * @param {() => boolean} hasActiveCalls
+   */
   async #disconnectAfter(hasActiveCalls) {
     const until = now() + CLOSE_TIMEOUT;
     const isReleasing = () => this.#components.some(({ releases }) => releases.pending > 0);
@@ -169,7 +180,7 @@ class Leases {
     await Promise.all(this.#components.map((components) => components.disconnect(this.#isClosed)));
   }
 
-  /** Follows a pool to its new login, because the application's fences will have that role. */
+  /** Switches to new components when the pool's user changes, because the application's fences will use that role. */
   #currentComponents() {
     if (this.#isClosed || !this.#source.hasNewUser()) return this.#components[0];
     const current = new Components(this.#source, this.#limits, this.#events);

@@ -1,5 +1,5 @@
-// Knows the leases whose work has led to a call, and warns of a wait that these leases may keep from ending.
-// Invariant: only the async context of the work of run() counts, so unrelated callers cause no warning.
+// Tracks which leases the current callback holds, and warns of waits that may be deadlocks.
+// Invariant: only the async context of a run() callback counts, so unrelated callers never cause a warning.
 'use strict';
 const { AsyncLocalStorage } = require('#host').asyncHooks;
 
@@ -11,7 +11,7 @@ const { DEADLOCK_WARNING_DELAY } = require('./timeouts.js');
 /** @type {import('node:async_hooks').AsyncLocalStorage<Tenure[]>} */
 const context = new AsyncLocalStorage();
 
-/** Returns the tenures whose work has led to the current call, the innermost last. */
+/** Returns the tenures whose callbacks enclose the current call, innermost last. */
 const enclosing = () => context.getStore() ?? [];
 
 /**
@@ -25,14 +25,15 @@ function runCallback(callback, tenure, lease) {
 }
 
 /**
- * Warns instead of throwing, because the work need not await the call. Returns an alarm to clear after the wait.
+ * Warns of a wait inside a callback. It does not throw, because the callback may not be awaiting the call. Returns an
+ * alarm that the caller clears after the wait.
  *
- * @param {Tenure} tenure that is about to wait
+ * @param {Tenure} tenure The tenure that is about to wait.
  */
 function watchForDeadlock({ names, title, events }) {
   const held = enclosing().filter(({ isOver }) => !isOver);
   if (held.length === 0) return undefined;
-  // The same name of another Leases object may belong to another database.
+  // In another Leases object, the same name may belong to a different database.
   const own = held.find((outer) => outer.events === events && outer.names.some((name) => names.includes(name)));
   if (own)
     return void events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
@@ -49,8 +50,8 @@ function watchForDeadlock({ names, title, events }) {
 }
 
 /**
- * Warns of a released lease that the fence of its work keeps for long, and returns whether it has. The work has ended,
- * so no context shows what its caller waits for.
+ * Warns if a fence has blocked a release for a long time, and returns whether it warned. The callback has finished, so
+ * no async context shows what the transaction is waiting for.
  *
  * @param {Tenure} tenure
  * @param {number} releasedAt

@@ -1,4 +1,5 @@
-// Checks what the application passes, before anything is sent. times.js checks the times, and runs.js its options.
+// Validates the application's arguments before anything is sent. timeouts.js validates durations, and runs.js the
+// options of a run.
 'use strict';
 const { isGeneratorFunction, isGeneratorObject } = require('#host').util.types;
 
@@ -6,7 +7,7 @@ const { isGeneratorFunction, isGeneratorObject } = require('#host').util.types;
 const words = (text) => new Set(text.split(/\s+/));
 
 const OPTIONS = words('ttl wait keep grace signal oncePer zone start once attempts');
-/** Those of Leases, of pg.Client, of a parsed connection string, and of pg.Pool. */
+/** The settings of Leases, pg.Client, a parsed connection string, and pg.Pool. */
 const SETTINGS = words(`connections waits log onEvent
   application_name binary client_encoding connection connectionString connectionTimeoutMillis database
   enableChannelBinding fallback_application_name host idle_in_transaction_session_timeout keepAlive
@@ -15,11 +16,11 @@ const SETTINGS = words(`connections waits log onEvent
   sslcert sslkey sslmode sslrootcert uselibpqcompat
   allowExitOnIdle Client idleTimeoutMillis max maxLifetimeSeconds maxUses min onConnect poolSize verify`);
 
-/** @type {Set<string>} the lines that this process has logged */
+/** @type {Set<string>} The warnings that this process has already logged. */
 const warnings = new Set();
 
 /**
- * Warns of the keys that are not known. Throws if one of them means oncePer: the job would run at each call.
+ * Warns of unknown keys. A misspelled oncePer throws instead, because the job would otherwise run on every call.
  *
  * @param {Record<string, unknown>} given
  * @param {Set<string>} known
@@ -40,7 +41,7 @@ function checkKeys(given, known, events) {
 const normalize = (key) => key.replace(/[-_ ]/g, '').toLowerCase();
 
 /**
- * @param {any} options of run() or acquire()
+ * @param {any} options The options of run() or acquire().
  * @param {import('./events.js').Events} events
  */
 function checkOptions(options, events) {
@@ -71,7 +72,7 @@ function checkCallback(callback) {
     throw new TypeError('the work must be a plain or async function');
 }
 
-/** @param {unknown} result of the work */
+/** @param {unknown} result The callback's return value. */
 function checkResult(result) {
   if (result && isGeneratorObject(result))
     throw new TypeError('the work has returned a generator, which would run without the lease');
@@ -84,7 +85,8 @@ function checkResult(result) {
  * @returns {string[]}
  */
 function namesOf(given) {
-  if (typeof given === 'string' || given instanceof String) return [String(given)]; // no list of characters
+  // A string is iterable, but is one name.
+  if (typeof given === 'string' || given instanceof String) return [String(given)];
   const isList = typeof given === 'object' && given?.[Symbol.iterator] && !ArrayBuffer.isView(given);
   const names = isList ? [...new Set(given)] : [given];
   if (names.length === 0) throw new RangeError('a lease needs a name');

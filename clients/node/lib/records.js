@@ -1,5 +1,5 @@
-// Sends the statements of runs, and repeats those that record something.
-// Invariant: a locked table of runs delays no renewal, and no record is tried for longer than timing.RECORD_TIMEOUT.
+// Sends the statements of runs, and retries those that record a start or an outcome.
+// Invariant: a locked table of runs never delays a renewal, and no record is retried beyond the record timeout.
 'use strict';
 const { Alarm, Stop, now, sleep } = require('./clock.js');
 const { inBackground } = require('./context.js');
@@ -9,13 +9,14 @@ const timing = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 
+/** Each record runs in its caller's task. That of a failure continues in the background if it takes long. */
 class Records {
   #connections;
   /** @type {number} */
   #timeout = timing.RECORD_TIMEOUT;
-  /** @type {Set<Alarm>} the limits of the records that are being tried */
+  /** @type {Set<Alarm>} The deadlines of the records in progress. */
   #deadlines = new Set();
-  /** After a statement has met a lock, records wait in this process instead of the server. */
+  /** Until this time, records retry instead of waiting on the server, because a statement ran into a lock. */
   #nowaitUntil = 0;
 
   /** @param {import('./connections.js').Connections} connections */
@@ -29,7 +30,7 @@ class Records {
   }
 
   /**
-   * Repeats a statement through an outage, or while it meets a lock. The lease is renewed meanwhile.
+   * Retries a statement through an outage or while the table is locked. The lease is renewed meanwhile.
    *
    * @template T
    * @param {Tenure} tenure
@@ -65,11 +66,11 @@ class Records {
   }
 
   /**
-   * Returns the row of the answer.
+   * Sends one statement of a run, and returns its row.
    *
    * @param {Tenure} tenure
    * @param {'check' | 'start' | 'finish' | 'state'} statement
-   * @param {unknown[]} values after the name
+   * @param {unknown[]} values The parameters that follow the lease name.
    * @param {Stop} [stop]
    */
   async query({ subject, timeouts, mayHold }, statement, values, stop, isNowait = false) {
@@ -77,7 +78,7 @@ class Records {
       const mayWait = !isNowait && !session.isShared && !(mayHold && now() < this.#nowaitUntil);
       const sql = mayWait ? session.sql.runs : session.sql.runsNowait;
       try {
-        // The check fails at the lock for which the other statement would wait.
+        // The state query cannot avoid waiting for a lock, so the check runs first and fails on that lock.
         if (!mayWait && statement === 'state')
           await session.query(sql.check, [subject, values[0], 1, null, null, '0'], until, stop);
         return await session.query(sql[statement], [subject, ...values], until, stop);

@@ -1,5 +1,5 @@
-// Rejects a call whose outcome is already known, if its cleanup takes too long. The cleanup continues in the background.
-// Invariant: the caller never leaves while its work runs, and no work starts after it has left.
+// Rejects a call that is bound to fail if its cleanup takes too long. The cleanup continues in the background.
+// Invariant: a call never rejects while its callback is running, and no callback starts after the call has rejected.
 'use strict';
 const { Alarm, now } = require('./clock.js');
 
@@ -15,7 +15,7 @@ class EarlyRejection {
    * Returns the promise for the caller.
    *
    * @template T
-   * @param {Promise<T>} call including its cleanup
+   * @param {Promise<T>} call The whole call, including its cleanup.
    * @returns {Promise<T>}
    */
   race(call) {
@@ -26,7 +26,7 @@ class EarlyRejection {
   }
 
   /**
-   * Does nothing if a rejection is already scheduled.
+   * Rejects the call after the timeout, unless a rejection is already scheduled.
    *
    * @param {unknown} error
    * @param {number} timeout

@@ -1,6 +1,6 @@
-// Renews leases over one connection, in batches. Between two rounds, it lends that connection to calls that have none.
-// Invariant: no lease waits for the row of another. A lease is renewed until its work ends or the server refuses all its
-// names, also after a loss: other owners do not start beside work that stops slowly.
+// Renews all leases in batches over one reserved connection. Between two rounds, calls that cannot connect may use it.
+// Invariant: no lease waits for the locked row of another. Even after a loss, a lease is renewed until its callback
+// returns or the server refuses all its names, so that no other process starts while this one is still stopping.
 'use strict';
 const { Alarm, now, settlesBy } = require('./clock.js');
 const { inBackground } = require('./context.js');
@@ -13,8 +13,12 @@ const timing = require('./timeouts.js');
 /** @typedef {{tenure: Tenure, dueAt: number, isLocked: boolean, batch?: Promise<unknown>}} Entry */
 
 const MAX_BATCH_SIZE = 250;
-const EARLY_FRACTION = 1 / 12; // of its ttl, to join the batch of another lease
+const EARLY_FRACTION = 1 / 12; // A lease may be renewed this much of its TTL early, to join a batch.
 
+/**
+ * Callers add and remove leases from any task. One background task at a time sends the renewals: #isBusy gives that
+ * task, or a call that has checked out the session, exclusive use of the session.
+ */
 class Renewer {
   #connections;
   #outage;
@@ -26,10 +30,10 @@ class Renewer {
     if (this.#isBusy) this.#session?.shortenDeadline(now() + this.#timeout);
     else void this.#renewDue(delay);
   });
-  /** During a round of renewals, or a loan of the session. */
+  /** Whether a round of renewals is running, or a call has checked out the session. */
   #isBusy = false;
   #unbatchedUntil = 0;
-  /** Twice the time that the last renewal has taken, or has waited in vain. */
+  /** Twice the time that the last renewal took to succeed or to time out. */
   #adaptiveTimeout = 0;
   #sentAt = 0;
 
@@ -51,13 +55,13 @@ class Renewer {
     return this.#entries.size > 0 && !this.hasSession && !this.#isBusy;
   }
 
-  /** @param {Session} session that is free while `needsSession` is true */
+  /** @param {Session} session A free session. Call this only while `needsSession` is true. */
   adopt(session) {
     void this.#session?.close();
     this.#session = session;
   }
 
-  /** Returns the session if it is free. No lease is renewed until checkIn(). */
+  /** Returns the session if it is free. Renewals are paused until checkIn(). */
   checkOut() {
     if (this.#isBusy || !this.#session?.isUsable) return undefined;
     this.#isBusy = true;
@@ -65,14 +69,14 @@ class Renewer {
     return this.#session;
   }
 
-  /** @param {Session} session from lend() */
+  /** @param {Session} session The session from checkOut(). */
   checkIn(session) {
     session.isShared = false;
     if (!session.isUsable) this.#returnSession();
     void inBackground(() => this.#renewDue(0));
   }
 
-  /** @param {Tenure} tenure that was just granted */
+  /** @param {Tenure} tenure A tenure that was just granted. */
   add(tenure) {
     const { sent } = tenure;
     tenure.state = 'held';
@@ -80,12 +84,13 @@ class Renewer {
     this.#entries.set(tenure, { tenure, dueAt: sent + tenure.timeouts.renewalInterval, isLocked: false });
     if (this.#isBusy)
       return this.#session?.shortenDeadline(now() + Math.max(tenure.timeouts.renewal, this.#adaptiveTimeout));
-    this.#session ??= this.#connections.takeIdle(); // that of the grant: the server may have no other left
+    // This reserves the session of the grant, because the server may have no spare connections.
+    this.#session ??= this.#connections.takeIdle();
     this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.timeouts.ttl * EARLY_FRACTION));
   }
 
   /**
-   * Returns a promise if a batch has locked the row at this moment.
+   * Stops renewing a lease. If a renewal is in flight, returns a promise that waits briefly for it to unlock the row.
    *
    * @param {Tenure} tenure
    */
@@ -111,7 +116,7 @@ class Renewer {
     this.#session = undefined;
   }
 
-  /** How long to wait for an answer: what the shortest lease allows, or more for a server that is slow. */
+  /** The renewal timeout of the shortest lease, extended if the server has been slow. */
   get #timeout() {
     const longest = -this.#min(({ tenure }) => -tenure.expiry) - now();
     const shortest = this.#min(({ tenure }) => tenure.timeouts.renewal);
@@ -125,7 +130,11 @@ class Renewer {
     return min;
   }
 
-  /** @param {number} delay for which the event loop was blocked. It may be again, so leases are due that much earlier. */
+  /**
+   * How long the event loop was blocked. Leases are renewed that much earlier, in case it happens again.
+   *
+   * @param {number} delay
+   */
   async #renewDue(delay) {
     this.#isBusy = true;
     let next;
@@ -189,13 +198,13 @@ class Renewer {
     try {
       return await this.#connections.open({ timeouts, mayHold: true });
     } catch (error) {
-      await this.#connections.freeConnectionSlot(error); // for the next try
+      await this.#connections.freeConnectionSlot(error); // This makes a slot available for the next attempt.
       throw error;
     }
   }
 
   /**
-   * Returns 't', 'f' or null for each name.
+   * Returns a result for each name: 't' if it was renewed, 'f' if it was refused, or null if it was skipped.
    *
    * @param {Session} session
    * @param {Entry[]} entries
@@ -211,7 +220,7 @@ class Renewer {
     } catch (/** @type {any} */ error) {
       if (error.code === '40001' && now() < until) return this.#query(session, entries, isUnbatched, until);
       if (isUnbatched && /^(55P03|22)/.test(error.code)) return columns[0].map(() => null);
-      // Behind a pooler, a server session can still have the library of version 1.1.
+      // Behind a pooler, a server process may still have version 1.1 of the extension loaded.
       if (['42883', '42501'].includes(error.code)) this.#unbatchedUntil = now() + timing.UNBATCHED_RENEWAL_WINDOW;
       throw error;
     }
@@ -229,7 +238,7 @@ class Renewer {
     if (!this.#entries.has(tenure)) return;
     entry.isLocked = results.includes(null);
     entry.dueAt = entry.isLocked ? now() + timing.RENEWAL_RETRY_DELAY : sent + tenure.timeouts.renewalInterval;
-    // During a hand-over, only the answer to that call tells whether this is a loss.
+    // During a hand-over, only the result of that call shows whether a refusal is a loss.
     if (results.includes('f') && !tenure.isHandingOver) tenure.loseByRefusal('it has expired or was broken', role);
     if (entry.isLocked) tenure.renewalError = 'its row is locked, or the server refuses its ttl';
     else if (results.includes('t')) {
@@ -256,15 +265,15 @@ class Renewer {
 }
 
 /**
- * Returns the middle of the time that a renewal has. So a short ttl goes first, but a stream of them cannot keep a long
- * one waiting until its deadline. Locked rows take turns instead.
+ * Returns the midpoint between a renewal's due time and its deadline. Short TTLs therefore go first, but cannot starve
+ * a long one. Locked rows take turns instead.
  *
  * @param {Entry} entry
  */
 const urgency = ({ tenure, dueAt, isLocked }) => (isLocked ? dueAt : (dueAt + tenure.deadline) / 2);
 
 /**
- * A lease that is lost, or whose row is locked, must not take the time of the others.
+ * Sorts lost leases and locked rows last, so that they do not delay the others.
  *
  * @param {Entry} entry
  */

@@ -1,5 +1,5 @@
-// One attempt at work that is done once for its key.
-// Invariant: a success is recorded only behind the fence, and never in place of one that the work has rolled back.
+// One attempt at a job that runs once per key or period.
+// Invariant: a success is recorded only behind the fence, and never in place of one that the application rolled back.
 'use strict';
 const { inspect } = require('#host').util;
 
@@ -20,7 +20,7 @@ const hasRunOptions = ({ once, oncePer, zone, start, attempts }) =>
  * @param {unknown} time
  */
 function intervalOf(option, time) {
-  // The server would read digits alone as seconds.
+  // The server would read a string of digits as seconds, not milliseconds.
   if (typeof time === 'string' && Number.isNaN(Number(time))) return time;
   if (typeof time === 'number' && Number.isFinite(time)) return interval(time);
   throw new TypeError(`${option} must be a number of milliseconds, or an interval such as '1 day'`);
@@ -37,13 +37,13 @@ class Run {
   key;
   /** @type {number | undefined} */
   attempt;
-  /** Whether the work has called finish(). Its transaction may be committed, rolled back or still open. */
+  /** Whether the callback has called finish(). Its transaction may be committed, rolled back or still open. */
   isFinishedByCallback = false;
   #records;
   #tenure;
-  /** The arguments that follow the name and the key. */
+  /** The attempts, period, zone and start, as statement parameters. */
   #rules;
-  /** @type {string | null | undefined} tells of a success in a period that overlaps this one */
+  /** @type {string | null | undefined} The server's warning about a success in an overlapping period. */
   #overlap;
 
   /**
@@ -66,7 +66,7 @@ class Run {
     this.#tenure = tenure;
   }
 
-  /** Fixes the key, and returns whether it may still start. */
+  /** Determines the key, and returns whether the job is due for it. */
   async isDue() {
     try {
       const [key, due, warning, overlap] = await this.#queryWithRules('check', [], this.#tenure.stop);
@@ -81,10 +81,10 @@ class Run {
     }
   }
 
-  /** Returns false if the key has succeeded meanwhile, or has no attempt left. */
+  /** Records the start. Returns false if the key has succeeded in the meantime, or has no attempts left. */
   async start() {
     const tenure = this.#tenure;
-    // A caller that gives up cancels the statement, which would otherwise use up an attempt for work that never starts.
+    // An abort cancels the statement, which would otherwise use up an attempt for a callback that never starts.
     const send = () => this.#queryWithRules('start', [tenure.owner], tenure.stop);
     const [attempt] = await this.#records
       .retry(tenure, send, () => tenure.isLost || tenure.stop.isSet)
@@ -99,7 +99,8 @@ class Run {
   }
 
   /**
-   * Does the work, and records how it ends. The caller awaits the record of a failure only for a limited time.
+   * Runs the callback, and records its outcome. The caller waits for the record of a failure only up to the release
+   * timeout.
    *
    * @param {() => unknown} callback
    */
@@ -109,18 +110,18 @@ class Run {
       await callback();
     } catch (error) {
       if (tenure.isOver) throw error;
-      tenure.startRelease(); // for the work and for close(), while the renewals continue until the record is made
+      tenure.startRelease(); // The application has stopped, but renewals continue until the failure is recorded.
       tenure.rejection.schedule(error, RELEASE_TIMEOUT);
       await this.#recordFailure(detailOf(error));
       throw error;
     }
     if (tenure.isOver || this.isFinishedByCallback) return;
-    // The work has ended, so only the fence matters: a loss by the clock or by close() is no reason to give up.
+    // The callback has finished, so only the fence matters. A loss by the clock or by close() is no reason to give up.
     const isTooLate = () => !tenure.mayHold || now() >= tenure.expiry;
     await this.#records.retry(tenure, (stop) => this.#recordSuccess(stop), isTooLate);
   }
 
-  /** Call it after the release, which waits for the transaction of finish(). */
+  /** Warns if finish() was rolled back. Call it after the release, which waits for that transaction. */
   async warnOfRollback() {
     if (!this.isFinishedByCallback || (await this.#state().catch(() => null)) !== 'lost') return;
     const { events, title } = this.#tenure;
@@ -132,7 +133,8 @@ class Run {
     try {
       await this.#records.query(this.#tenure, 'finish', [this.#tenure.tokens[0], true, null], stop);
     } catch (/** @type {any} */ error) {
-      // A statement whose answer was lost may have recorded it. But these errors have other causes, too.
+      // An earlier attempt whose response was lost may have recorded the success, but these errors also have other
+      // causes.
       if (!['55000', 'LEASE'].includes(error?.code) || (await this.#state(stop)) !== 'succeeded') throw error;
     }
   }
@@ -143,7 +145,7 @@ class Run {
   }
 
   /**
-   * Never throws, because the caller has to get the error of the work. Outlasts a lock, but only a short outage.
+   * Never throws, because the caller must get the callback's error. It waits out a lock, but only a short outage.
    *
    * @param {string} detail
    */
@@ -154,7 +156,8 @@ class Run {
     const send = (stop) =>
       this.#sendFailure(detail, stop).catch((error) => {
         if (error?.code !== '22P05') throw error;
-        return this.#sendFailure(detail.replace(/\P{ASCII}/gu, '?'), stop); // the database's encoding lacks a character
+        // The database's encoding lacks one of the characters.
+        return this.#sendFailure(detail.replace(/\P{ASCII}/gu, '?'), stop);
       });
     await this.#records
       .retry(tenure, send, (error) => tenure.isLost || (now() >= until && error?.code !== '55P03'))
@@ -172,17 +175,18 @@ class Run {
     try {
       await this.#records.query(this.#tenure, 'finish', values, stop, this.isFinishedByCallback);
     } catch (/** @type {any} */ error) {
-      // By a statement whose answer was lost, or by the work, whose transaction may still be open.
+      // The run was finished by an attempt whose response was lost, or by the callback in a transaction that may still
+      // be open.
       const isFinished = error?.code === '55000' || (error?.code === '55P03' && this.isFinishedByCallback);
       if (!isFinished) throw error;
     }
   }
 
   /**
-   * Returns the row of the answer. Adds the server's explanation to an error about the options.
+   * Returns the statement's row. If the server rejects an option, its detail and hint are added to the message.
    *
    * @param {'check' | 'start'} statement
-   * @param {unknown[]} rest the values after the rules
+   * @param {unknown[]} rest The parameters that follow the rules.
    * @param {Stop} stop
    */
   async #queryWithRules(statement, rest, stop) {

@@ -1,5 +1,5 @@
-// One connection through pg.
-// Invariant: each call ends in time, also if the driver does not return.
+// One pg connection, with a deadline on every statement.
+// Invariant: every call ends by its deadline, even if the driver never responds.
 'use strict';
 const { randomUUID } = require('#host').crypto;
 const { setImmediate } = require('#host').timers;
@@ -13,28 +13,32 @@ const { BLOCKED_LOOP_DELAY, CANCEL_RETRY_DELAY, CANCEL_TIMEOUT, DISCONNECT_TIMEO
 /** @import { Stop } from './clock.js' */
 /** @typedef {(string | null)[][]} Rows */
 
-const MAX_CONNECT_EXTENSIONS = 12; // turns of the event loop
+const MAX_CONNECT_EXTENSIONS = 12; // Connecting takes up to this many iterations of the event loop.
 const AS_TEXT = { getTypeParser: () => String };
 
+/** Only the task that has checked out a session sends statements on it, one at a time. Any task may interrupt it. */
 class Session {
   sql = NO_SERVER;
   role = '';
-  /** False after a cancel request, too: it could hit a later statement. */
+  /** A cancel request also makes a session unusable, because it could hit a later statement. */
   isUsable = false;
-  /** False behind a pooler. */
+  /** Whether the connection goes straight to the server, without a pooler. */
   isDirect = false;
-  /** Whether the renewer has lent it. A caller that gives up then cancels nothing, because that costs the session. */
+  /**
+   * Whether a call has checked it out from the renewer. An abort then cancels nothing, because the renewer would lose
+   * its session.
+   */
   isShared = false;
-  /** When the session was last given back, or 0 if it is new. */
+  /** When the session last became idle, or 0 if it is new. */
   idleSince = 0;
   #source;
   /** @type {any} */
   #client;
-  /** @type {Map<string, string>} of the statements that stay prepared. Behind a pooler there are none. */
+  /** @type {Map<string, string>} The names of prepared statements, by SQL text. It is empty behind a pooler. */
   #preparedNames = new Map();
   #isDropped = false;
   #connectExtensions = MAX_CONNECT_EXTENSIONS;
-  /** @type {((error: unknown) => void) | undefined} fails the current call */
+  /** @type {((error: unknown) => void) | undefined} Rejects the call in progress. */
   #reject;
   /** @type {Promise<unknown> | undefined} */
   #cancelling;
@@ -47,7 +51,7 @@ class Session {
     this.#source = source;
   }
 
-  /** Tells the sessions of one role and database from others. */
+  /** Identifies the user, server and database. */
   get address() {
     const { user, host, port, database } = this.#client;
     return `${user}@${host}:${port}/${database}`;
@@ -56,7 +60,8 @@ class Session {
   /**
    * @param {number} until
    * @param {Stop | undefined} stop
-   * @param {number} latest how far the connectionTimeoutMillis of a function's client may extend `until`
+   * @param {number} latest The time up to which the connectionTimeoutMillis of a connect function's client may extend
+   * `until`.
    */
   async connect(until, stop, latest) {
     /** @param {import('pg').Client} client */
@@ -88,7 +93,7 @@ class Session {
     this.isDirect = driver.isDirect(this.#client, pid);
     if (!this.isDirect) return;
     const { one, tryEach, releaseEach, releaseAndTryEach } = this.sql;
-    const prefix = `pg_lease_${randomUUID()}`; // in PGlite, all connections share one server session
+    const prefix = `pg_lease_${randomUUID()}`; // In PGlite, all connections share one server session.
     for (const text of [one.try, one.release, tryEach, releaseEach, releaseAndTryEach])
       this.#preparedNames.set(text, `${prefix}_${this.#preparedNames.size}`);
   }
@@ -97,7 +102,7 @@ class Session {
    * @param {string} text
    * @param {unknown[]} values
    * @param {number} until
-   * @param {Stop} [stop] cancels the statement. The answer still tells what the server has done.
+   * @param {Stop} [stop] Cancels the statement. The response still shows what the server did.
    */
   query(text, values, until, stop) {
     return this.#call(until, this.isShared ? undefined : stop, (done) =>
@@ -105,12 +110,12 @@ class Session {
     );
   }
 
-  /** @param {number} until an earlier end for the current call */
+  /** @param {number} until An earlier deadline for the call in progress. */
   shortenDeadline(until) {
     if (this.#reject && until < this.#deadline.at) this.#deadline.set(until);
   }
 
-  /** Ends an idle connection. */
+  /** Closes a connection that has no call in progress. */
   async close() {
     if (this.#client && !this.#isDropped)
       await settlesBy((this.#ending ??= this.#client.end()), now() + DISCONNECT_TIMEOUT);
@@ -121,14 +126,14 @@ class Session {
   #adopt(client) {
     const onEnd = () => (this.isUsable = false);
     client.on('end', onEnd);
-    client.on('error', onEnd); // without a handler, a lost connection ends the process
+    client.on('error', onEnd); // Without a handler, a broken connection would crash the process.
     this.#client = client;
     if (!this.#isDropped) return;
     this.#drop();
     throw new NoAnswer();
   }
 
-  /** @param {unknown} [why] for the current call */
+  /** @param {unknown} [why] The error for the call in progress. */
   #drop(why) {
     this.isUsable = false;
     this.#isDropped = true;
@@ -152,7 +157,7 @@ class Session {
         this.#reject = undefined;
         this.#deadline.clear();
         const end = () => (error ? reject(error) : resolve(result?.rows ?? []));
-        // The caller may end the process next.
+        // The cancel request has to finish first, because the caller may exit the process next.
         if (this.#cancelling) void this.#cancelling.then(end);
         else end();
       });
@@ -163,7 +168,8 @@ class Session {
   }
 
   /**
-   * Drops the connection, but first lets the event loop read its input: blocking work may have kept the answer unread.
+   * Drops the connection after a timeout. The event loop first gets to read its input, because blocking code may have
+   * left the response unread.
    *
    * @param {number} delay
    */
@@ -173,13 +179,14 @@ class Session {
       if (this.#reject !== call) return;
       if (delay > BLOCKED_LOOP_DELAY && this.#connectExtensions-- > 0)
         return this.#deadline.set(now() + BLOCKED_LOOP_DELAY);
-      if (this.isUsable) void driver.cancel(this.#client, this.#source.settings); // the statement may still wait for a lock
+      // The statement may still be waiting for a lock on the server.
+      if (this.isUsable) void driver.cancel(this.#client, this.#source.settings);
       this.#drop(new NoAnswer());
     });
   }
 
   /**
-   * Cancels the current call.
+   * Cancels the call in progress, and waits up to the cancel timeout for its response.
    *
    * @param {unknown} why
    */
@@ -188,7 +195,7 @@ class Session {
     this.isUsable = false;
     const until = now() + CANCEL_TIMEOUT;
     this.shortenDeadline(until);
-    // A request that overtakes the statement has no effect.
+    // The cancel request is repeated, because one that overtakes the statement has no effect.
     do {
       await (this.#cancelling = driver.cancel(this.#client, this.#source.settings));
       if (this.#reject) await sleep(now() + CANCEL_RETRY_DELAY);

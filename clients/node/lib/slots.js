@@ -1,5 +1,5 @@
-// Lets a limited number of tasks go on at a time.
-// Invariant: tasks get their slots in the order of their arrival, the urgent ones first.
+// A counting semaphore for async tasks.
+// Invariant: urgent tasks get their slots first, and otherwise tasks get them in order of arrival.
 'use strict';
 const { sleep } = require('./clock.js');
 
@@ -27,7 +27,7 @@ class Slots {
   }
 
   /**
-   * Queues after take() has failed. Returns whether the task has got a slot.
+   * Waits in the queue after tryAcquire() has failed. Returns whether the task got a slot.
    *
    * @param {number} until
    * @param {import('./clock.js').Stop} [stop]
@@ -54,7 +54,7 @@ class Slots {
     else this.#free++;
   }
 
-  /** Ends the wait of all tasks. */
+  /** Wakes all waiting tasks without giving them a slot. */
   wakeAll() {
     for (const notify of [...this.#urgent, ...this.#ordinary]) notify(false);
   }

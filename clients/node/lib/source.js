@@ -1,5 +1,5 @@
-// Makes clients of pg from what the application has: settings, a pool, or a function that connects.
-// Invariant: the clients belong to the library alone. So a pool that the work has used up delays no renewal or release.
+// Creates pg clients from what the application passed: settings, a pool, or a connect function.
+// Invariant: the clients belong to the library alone, so an exhausted pool never delays a renewal or a release.
 'use strict';
 const { pg, util } = require('#host');
 
@@ -9,9 +9,10 @@ const { isNew, isOwnClient } = require('./driver.js');
 
 /**
  * @typedef {object} Source
- * @property {(onClient: (client: Client) => void) => Promise<void>} connect shows the client as soon as it exists
- * @property {ClientConfig} settings as far as they are known
- * @property {() => boolean} hasNewUser whether the settings name another user than at the last call
+ * @property {(onClient: (client: Client) => void) => Promise<void>} connect Passes the client to `onClient` as soon as
+ * it exists.
+ * @property {ClientConfig} settings The settings, which are empty for a connect function.
+ * @property {() => boolean} hasNewUser Returns whether the user has changed since the last call.
  */
 
 /** @param {any} value */
@@ -19,11 +20,11 @@ const isPool = (value) => typeof value?.connect === 'function' && typeof value.t
 
 /**
  * @param {PoolConfig} given
- * @param {Pool} [pool] whose listeners prepare each connection, for example by SET ROLE
+ * @param {Pool} [pool] Its listeners prepare each connection, for example with SET ROLE.
  * @returns {Source}
  */
 function fromSettings(given, pool) {
-  new pg.Client(given.connectionString); // throws if the string is wrong
+  new pg.Client(given.connectionString); // This throws if the connection string is invalid.
   const OwnClient = /** @type {typeof pg.Client} */ (pool?.options.Client ?? pg.Client);
   let { user, connectionString } = given;
   return {
@@ -37,8 +38,8 @@ function fromSettings(given, pool) {
       const client = new OwnClient({
         fallback_application_name: 'pg_lease',
         ...given,
-        password: given.password, // a pool hides it from the line above
-        // The application's limits are not for a call that waits for its lease.
+        password: given.password, // A pool makes the password non-enumerable, so the spread omits it.
+        // The application's timeouts must not cut a wait short.
         statement_timeout: 0,
         lock_timeout: 0,
       });
@@ -74,7 +75,7 @@ const fromFunction = (makeClient) => ({
 function sourceOf(database) {
   if (typeof database === 'string') return fromSettings({ connectionString: database });
   if (isPool(database)) return fromSettings(database.options, database);
-  // As settings, a client or an ORM would lead to the default database.
+  // A client or an ORM that was mistaken for settings would connect to the default database.
   const methods = [database.query, database.transaction, database.$transaction, database.then];
   if (methods.some((method) => typeof method === 'function'))
     throw new TypeError('Leases needs the settings of pg.Client, a pg.Pool, or a function that returns a pg.Client');

@@ -1,6 +1,6 @@
-// The SQL of the library.
-// Invariant: no statement depends on search_path or leaves a setting behind, and all values are parameters. None
-// returns void, which Prisma cannot read.
+// The library's SQL.
+// Invariant: no statement depends on search_path or leaves a setting behind, and all values are parameters. No
+// statement returns void, which Prisma cannot read.
 'use strict';
 
 const IS = 'OPERATOR(pg_catalog.=)';
@@ -8,14 +8,17 @@ const TEXT = 'pg_catalog.text';
 const INTERVAL = 'pg_catalog.interval';
 const TOKEN = 'pg_catalog.int8';
 
-/** What the role must be allowed to execute for each feature. Older versions lack some of these functions. */
+/** The functions that the role must be able to execute for each feature. Older versions lack some of them. */
 const FEATURES = {
-  hasNowait: ['lease_release_nowait'], // stands for version 1.2
+  hasNowait: ['lease_release_nowait'], // This also identifies version 1.2.
   hasBatches: ['lease_try', 'lease_try_each', 'lease_release_each'],
   hasPeriods: ['lease_run_check', 'lease_run_start_per'],
 };
 
-/** Returns the schema of the extension or the hosted script, the functions that the role can use, the process and the role. */
+/**
+ * Returns the schema of the extension or hosted script, the optional functions that the role can execute, the backend's
+ * process ID, and the role.
+ */
 const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS f
     WHERE f.pronamespace ${IS} n.oid AND f.proname ${IS} ANY ('{${Object.values(FEATURES).flat()}}')
       AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), pg_catalog.pg_backend_pid(), CURRENT_USER
@@ -35,17 +38,18 @@ const HAS_SPARE_CONNECTIONS = `SELECT 1 FROM pg_catalog.pg_roles AS r, pg_catalo
       OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8`;
 
 /**
- * Returns a row in a transaction block. The two times are equal only in the first message of a transaction, and a
- * statement without parameters is one message.
+ * Returns a row inside a transaction block. The two timestamps are equal only in the first protocol message of a
+ * transaction, and a statement without parameters is a single message.
  */
 const IN_TRANSACTION =
   'SELECT 1 WHERE pg_catalog.transaction_timestamp() OPERATOR(pg_catalog.<>) pg_catalog.statement_timestamp()';
 
-/** @param {number | undefined} time in milliseconds */
+/** @param {number | undefined} time A duration in milliseconds. */
 function interval(time) {
   if (time === undefined || time === Infinity) return null;
   const seconds = time / 1000;
-  return `${Number.isInteger(seconds) ? seconds : seconds.toFixed(6)} s`; // toFixed() is slow
+  // Whole seconds skip toFixed(), which is slow.
+  return `${Number.isInteger(seconds) ? seconds : seconds.toFixed(6)} s`;
 }
 
 const SPECIAL = /["\\]/g;
@@ -53,13 +57,13 @@ const SPECIAL = /["\\]/g;
 /** @param {string | null} text */
 const element = (text) => (text === null ? 'NULL' : `"${String(text).replace(SPECIAL, '\\$&')}"`);
 
-/** @param {(string | null)[]} texts pg would need much longer for them */
+/** @param {(string | null)[]} texts Formats an array literal, much faster than pg would. */
 const array = (texts) => `{${texts.map(element)}}`;
 
 /**
  * Returns a table whose columns are the arrays $1, $2 and so on.
  *
- * @param {Record<string, string>} types by column
+ * @param {Record<string, string>} types The type of each column.
  */
 function table(types) {
   const arrays = Object.values(types).map((type, i) => `pg_catalog.unnest($${i + 1}::${type}[])`);
@@ -67,7 +71,8 @@ function table(types) {
 }
 
 /**
- * Makes a call fail with 55P03 at a lock. Only where no function does that, because set_config pins RDS Proxy.
+ * Makes a call fail with 55P03 instead of waiting for a lock. Use it only where no SQL function does that, because
+ * set_config pins the connection in RDS Proxy.
  *
  * @param {string} call
  */
@@ -76,13 +81,13 @@ const nowait = (call) => `CASE WHEN pg_catalog.set_config('lock_timeout', '10ms'
 /**
  * @param {string} schema quoted
  * @param {boolean} hasPeriods
- * @param {string} name an expression for $1
+ * @param {string} name The SQL expression for the lease name in $1.
  */
 function statementsOfRuns(schema, hasPeriods, name) {
   const attempts = '$3::pg_catalog.int4';
   const period = `$4::${INTERVAL}, $5::${TEXT}, $6::${INTERVAL}`;
   return {
-    // Both take the name, the key or NULL, the attempts and the period. A start also takes the owner.
+    // `check` and `start` take the name, the key or NULL, the attempts and the period. `start` also takes the owner.
     check: hasPeriods
       ? `SELECT key, due, warning, overlap FROM ${schema}.lease_run_check(${name}, ${period}, ${attempts}, $2)`
       : `SELECT key, ${schema}.lease_run_due(${name}, key, ${attempts})
@@ -91,7 +96,7 @@ function statementsOfRuns(schema, hasPeriods, name) {
       ? `SELECT ${schema}.lease_run_start_per(${name}, $7, ${period}, ${attempts}, $2)`
       : `SELECT ${schema}.lease_run_start(${name}, $7, $2, ${attempts}), ${period}`,
     finish: `SELECT ${schema}.lease_run_finish(${name}, $2::${TOKEN}, $3::pg_catalog.bool, $4) IS NULL`,
-    // The server locks the view before it evaluates anything, so `name` could not keep this one from waiting.
+    // The server locks the view before it evaluates anything, so this statement has no variant that does not wait.
     state: `SELECT pg_catalog.max(state) FROM ${schema}.lease_runs
       WHERE name ${IS} $1 AND key ${IS} $2 AND token ${IS} $3::${TOKEN}`,
   };
@@ -99,7 +104,7 @@ function statementsOfRuns(schema, hasPeriods, name) {
 
 /**
  * @param {string} schema quoted
- * @param {string[]} functions as FIND_SCHEMA returns them
+ * @param {string[]} functions The optional functions, as returned by FIND_SCHEMA.
  */
 function statementsOf(schema, functions) {
   /** @param {string[]} needed */
@@ -129,11 +134,11 @@ function statementsOf(schema, functions) {
       acquire: `CALL ${schema}.lease_acquire_all($1::${TEXT}[], $2, ${time}, $4::${INTERVAL}, NULL)`,
       release: `SELECT pg_catalog.bool_and(${release('name')}) FROM ${names}`,
     },
-    // Each returns one array. That of the last has the answers to the releases first.
+    // Each batch returns one array. In a mixed batch, the results of the releases come first.
     tryEach: `SELECT ${schema}.lease_try_each($1, $2, $3)`,
     releaseEach: `SELECT ${releaseEach}`,
     releaseAndTryEach: `SELECT pg_catalog.array_cat(${releaseEach}, ${schema}.lease_try_each($4, $5, $6))`,
-    // No tenure has token 0, so this renews nothing. The server checks the time as it does for a release.
+    // No tenure has token 0, so this renews nothing, but the server validates the interval as it would for a release.
     checkKeep: `SELECT ${schema}.lease_renew($1, $2, ${time}, 0)`,
     renew: `SELECT ${renew} FROM ${renewals}`,
     renewNowait: `SELECT ${nowait(renew)} FROM ${renewals}`,
@@ -145,7 +150,8 @@ function statementsOf(schema, functions) {
       WHEN ${schema}.lease_token($1, $2) ${IS} $4 THEN 'held' ELSE 'ended' END AS outcome`,
     runs: statementsOfRuns(schema, hasPeriods, '$1'),
     runsNowait: statementsOfRuns(schema, hasPeriods, nowait(`$1::${TEXT}`)),
-    // The views show an owner to the roles that may end its tenures. Each release takes a place in the lock table.
+    // The views show an owner only to roles that may end its tenures. The LIMIT keeps the releases within the lock
+    // table.
     freeAll: `SELECT CASE WHEN owner IS NULL THEN ${schema}.lease_reopen(name) ELSE ${schema}.lease_release(name, owner) END
       FROM ${schema}.leases WHERE state ${IS} ANY ('{held,cooling}') AND COALESCE(owner, last_owner) IS NOT NULL
       LIMIT 250`,

@@ -1,6 +1,6 @@
-// The state of one owner of one lease or of several, from the first try to the release.
-// Invariant: `isLost` is true before the lease expires, on clocks that run at the same rate. The time counts from when
-// the last renewal that succeeded was sent. A lease that is lost stays lost.
+// The state and deadline of one owner's lease, or list of leases, from the first attempt to the release.
+// Invariant: `isLost` becomes true before the lease expires on the server, because the TTL counts from when the last
+// successful request was sent. A loss is final.
 'use strict';
 const { randomBytes } = require('#host').crypto;
 const { setMaxListeners } = require('#host').events;
@@ -18,12 +18,15 @@ const PROCESS = `${hostname()}:${process.pid}`;
 
 let digits = '';
 
-/** Has 64 random bits. They are drawn in advance, because each draw is slow. */
+/**
+ * Returns a unique owner with 64 random bits. They are generated in bulk, because each call to randomBytes() is slow.
+ */
 function newOwner() {
   digits = digits.slice(16) || randomBytes(512).toString('hex');
   return `${PROCESS}:${digits.slice(0, 16)}`;
 }
 
+/** The caller's task, the renewer and the clock all update a tenure. The event loop runs them one at a time. */
 class Tenure {
   owner = newOwner();
   /**
@@ -33,28 +36,28 @@ class Tenure {
    * @type {'acquiring' | 'held' | 'lost' | 'releasing' | 'ended'}
    */
   state = 'acquiring';
-  /** @type {string[]} in the order of the names */
+  /** @type {string[]} The fencing tokens, in the order of the names. */
   tokens = [];
-  /** Whether the owner may have one of the names, for all that the server has answered. */
+  /** Whether the server may have one of the names for this owner. It is also true while an attempt is in doubt. */
   mayHold = false;
-  /** Whether the application has got the lease. */
+  /** Whether the application has received the lease. */
   isDelivered = false;
   isHandingOver = false;
-  /** When the grant, or the last renewal that succeeded, was asked for. */
+  /** When the last successful attempt or renewal was sent. */
   sent = Infinity;
-  /** The statements for the server that has granted the lease. */
+  /** The statements for the server that granted the lease. */
   sql = NO_SERVER;
   /** The role that the lease was granted to. */
   role = '';
-  /** @type {unknown[] | undefined} what fence.js knows of the transactions that may be open */
+  /** @type {unknown[] | undefined} The fenced transactions that may still be open, as tracked by fence.js. */
   fences;
   /** @type {(() => void) | undefined} */
   onLoss;
   /** @type {Error | undefined} */
   loss;
-  /** Why the last renewal has failed. */
+  /** Why the last renewal failed, for the message of a loss. */
   renewalError = '';
-  /** Ends the wait, and then the work. */
+  /** Cancels the acquisition, or signals the callback to stop. */
   stop = new Stop();
   rejection = new EarlyRejection();
   /** @type {AbortController | undefined} */
@@ -72,18 +75,18 @@ class Tenure {
     this.names = names;
     /** @type {'one' | 'several'} */
     this.kind = this.names.length === 1 ? 'one' : 'several';
-    /** The first argument of the statements of that kind. */
+    /** The name or the array of names, as the first parameter of a statement. */
     this.subject = this.kind === 'one' ? this.names[0] : this.names;
     this.timeouts = timeouts;
     this.events = events;
   }
 
-  /** The names, for a message. */
+  /** The names, formatted for a message. */
   get title() {
     return `${this.kind === 'one' ? 'lease' : 'leases'} ${this.names.map((name) => `"${name}"`).join(', ')}`;
   }
 
-  /** The end of a message about a session with another role. */
+  /** The last part of a message about a session that has the wrong role. */
   get roleHint() {
     return `the lease's role "${this.role}". Let all logins of an application use one role: ALTER ROLE .. SET role`;
   }
@@ -92,7 +95,7 @@ class Tenure {
     return this.sent + this.timeouts.ttl;
   }
 
-  /** When the work is told to stop, unless a renewal succeeds before. */
+  /** When the lease is lost, unless a renewal succeeds first. */
   get deadline() {
     return this.sent + this.timeouts.untilLoss;
   }
@@ -100,13 +103,13 @@ class Tenure {
   get signal() {
     if (!this.#controller) {
       this.#controller = new AbortController();
-      setMaxListeners(0, this.#controller.signal); // the work may pass it to many calls
+      setMaxListeners(0, this.#controller.signal); // The callback may pass the signal to many calls.
       if (this.stop.isSet) this.#controller.abort(this.stop.reason);
     }
     return this.#controller.signal;
   }
 
-  /** Whether the work has to stop. Reads the clock. */
+  /** Whether the lease is lost. This reads the clock, so it does not depend on a timer having fired. */
   get isLost() {
     if (now() >= this.#deadline.at) this.#loseByClock();
     return this.loss !== undefined;
@@ -117,23 +120,23 @@ class Tenure {
     return this.state === 'held' || this.state === 'lost';
   }
 
-  /** The same, also after the release. */
+  /** Whether the application must not rely on the lease, because it is lost, released or not yet held. */
   get isOver() {
     return this.isLost || this.state !== 'held';
   }
 
-  /** The error for work that goes on although `isOver` is true. */
+  /** The error for an application that uses the lease although `isOver` is true. */
   get overError() {
     const message = this.#wasHandedOver ? `lost ${this.title}: it was handed over` : `${this.title} was released`;
     return this.loss ?? new Lost(message);
   }
 
   /**
-   * Asks for the lease by a try or a wait, and returns whether the server has granted it.
+   * Sends one attempt or wait, and returns whether the server granted the lease.
    *
    * @param {Session} session
    * @param {number} until
-   * @param {string | null} [wait] an interval, or null for no limit
+   * @param {string | null} [wait] How long to wait, or null to wait forever. Without it, this is a single attempt.
    */
   async claim(session, until, wait) {
     const sent = now();
@@ -150,21 +153,22 @@ class Tenure {
     }
   }
 
-  /** @param {Session} session that asks for the lease */
+  /** @param {Session} session The session that sends the attempt. */
   noteSession({ sql, role }) {
     this.sql = sql;
     this.role = role;
   }
 
   /**
-   * Returns whether the answer is a grant.
+   * Stores the result of an attempt, and returns whether it is a grant.
    *
-   * @param {string[]} tokens none for a refusal
+   * @param {string[]} tokens The array is empty for a refusal.
    * @param {number} sent
    */
   noteResult(tokens, sent) {
     const isGrant = tokens.length > 0;
-    if (isGrant || this.kind === 'one') this.mayHold = isGrant; // of several, some may be left
+    // With several names, an earlier attempt may have left some held.
+    if (isGrant || this.kind === 'one') this.mayHold = isGrant;
     this.tokens = tokens;
     this.sent = isGrant ? sent : Infinity;
     return isGrant;
@@ -175,7 +179,7 @@ class Tenure {
     this.mayHold = false;
   }
 
-  /** Call it just before the application gets the lease. Throws if it is too late for that. */
+  /** Marks the lease as received by the application. Throws if it is already lost, or if the call has been rejected. */
   deliver() {
     if (this.isLost) throw this.loss;
     if (this.rejection.hasHappened) throw this.stop.reason;
@@ -210,16 +214,16 @@ class Tenure {
   }
 
   /**
-   * Loses the lease after the server has refused a renewal or the release.
+   * Marks the lease as lost after the server has refused a renewal or the release.
    *
-   * @param {string} why the usual reason
-   * @param {string} role of the session that has asked
+   * @param {string} why The reason to report. A hint is added if the roles differ.
+   * @param {string} role The role of the session that sent the request.
    */
   loseByRefusal(why, role) {
     this.lose(role === this.role ? why : `${why}, or role "${role}" lacks ${this.roleHint}`);
   }
 
-  /** @param {number} sent when the grant or the renewal was asked for */
+  /** @param {number} sent When the successful attempt or renewal was sent. */
   restartTtl(sent) {
     const { isOver } = this;
     this.sent = sent;
@@ -249,7 +253,7 @@ class Tenure {
   }
 
   /**
-   * Emits the last event of a grant, unless that was done.
+   * Emits the one `release` or `loss` event that follows a grant.
    *
    * @param {'release' | 'loss'} kind
    * @param {number} since
@@ -266,7 +270,7 @@ class Tenure {
 }
 
 /**
- * Returns the arrays of names, owners, ttls and tokens, with one element for each name.
+ * Returns the arrays of names, owners, TTLs and tokens, with one element for each name.
  *
  * @param {Tenure[]} tenures
  */

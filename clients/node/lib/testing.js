@@ -1,4 +1,4 @@
-// Aids for the tests of an application. testing.d.ts documents them.
+// Helpers for an application's tests. testing.d.ts documents them.
 'use strict';
 const { internals } = require('./leases.js');
 const { timeoutsOf } = require('./timeouts.js');
@@ -13,7 +13,7 @@ function internalsOf(leases) {
 }
 
 /** @type {typeof Api.freeAll} */
-const freeAll = async (leases) => {
+exports.freeAll = async (leases) => {
   const { connections, held } = internalsOf(leases);
   for (const tenure of held) tenure.lose('a test has freed it');
   const caller = { timeouts: timeoutsOf({}) };
@@ -26,11 +26,8 @@ const freeAll = async (leases) => {
 };
 
 /** @type {typeof Api.lose} */
-const lose = (leases, name) => {
+exports.lose = (leases, name) => {
   const tenures = internalsOf(leases).held.filter(({ names }) => names.includes(name));
   if (tenures.length === 0) throw new Error(`this Leases object does not hold lease "${name}"`);
   for (const tenure of tenures) tenure.lose('a test has asked for its loss');
 };
-
-exports.freeAll = freeAll;
-exports.lose = lose;

@@ -1,5 +1,5 @@
-// Waits for a lease: in the queue of the server, or by tries while the wait can have no connection.
-// Invariant: of the waiters for one name, only the first uses a connection. So processes take turns.
+// Waits for a lease, either in the server's queue or, without a connection, by polling.
+// Invariant: only the first waiter for each name uses a connection, so that processes take turns.
 'use strict';
 const { now, sleep } = require('./clock.js');
 const { Slots } = require('./slots.js');
@@ -8,31 +8,36 @@ const { POLL_INTERVAL, SPARE_CHECK_INTERVAL, WAIT_SLACK } = require('./timeouts.
 
 /** @import { Tenure } from './tenure.js' */
 
-const DEFAULT_SLOTS = 4; // without the option waits
-/** statement_timeout, lock_timeout, an old snapshot or freeConnectionSlot() has ended a wait. The server is well. */
+const DEFAULT_SLOTS = 4; // This applies unless the option `waits` is set.
+/** These errors end a wait on a healthy server: a timeout, a serialization failure, or freeConnectionSlot(). */
 const INTERRUPTIONS = ['57014', '55P03', '40001'];
 const POLLING_WARNING =
   "some awaited names are polled to save connections, and have no place in the server's queue: " +
   'the option waits sets how many names get a connection';
 
+/** Each wait runs in its caller's task. A waiter needs a slot to use a connection, and polls until it has one. */
 class Waits {
   #connections;
   #limit;
   #mayGrow;
   /** The number of waiters that may use a connection. */
   #usedSlots = 0;
-  /** The number of those that log in, and that the server does not count yet. */
+  /** The number of waiters that are still connecting, which the server does not count yet. */
   #connecting = 0;
   #nextCheck = 0;
   #hasWarned = false;
-  /** @type {Map<string, Slots>} by names */
+  /** @type {Map<string, Slots>} The queues inside this process, by lease names. */
   #queues = new Map();
-  /** @type {Map<Tenure, (() => void) | undefined>} the first waiters without a seat, oldest first, and what wakes them */
+  /**
+   * The waiters that have no slot, oldest first, each with the function that wakes it.
+   *
+   * @type {Map<Tenure, (() => void) | undefined>}
+   */
   #polling = new Map();
 
   /**
    * @param {import('./connections.js').Connections} connections
-   * @param {number} [limit] without it, the server's room decides
+   * @param {number} [limit] The number of slots. By default, it grows while the server has spare connections.
    */
   constructor(connections, limit) {
     this.#connections = connections;
@@ -41,7 +46,7 @@ class Waits {
   }
 
   /**
-   * Waits for the earlier waiters of this process, and returns a function that ends the turn.
+   * Waits behind the earlier waiters of this process, and returns a function that leaves the queue.
    *
    * @param {Tenure} tenure
    * @param {number} until
@@ -58,7 +63,7 @@ class Waits {
   }
 
   /**
-   * Returns whether the lease was granted by that time.
+   * Returns whether the lease was granted before the deadline.
    *
    * @param {Tenure} tenure
    * @param {number} until
@@ -88,7 +93,7 @@ class Waits {
   }
 
   /**
-   * All pauses end at the same moment, so that the tries share a statement.
+   * Sleeps until the next poll. All waiters wake at the same moment, so that their attempts share a batch.
    *
    * @param {Tenure} tenure
    * @param {number} until
@@ -110,7 +115,7 @@ class Waits {
   }
 
   /**
-   * Seats beyond the limit are given one at a time, the oldest waiter first.
+   * Slots beyond the limit are assigned one at a time, starting with the oldest waiter.
    *
    * @param {Tenure} tenure
    */
@@ -154,12 +159,13 @@ class Waits {
       session = connections.takeIdle() ?? (await this.#connect({ timeouts, stop, until: until + WAIT_SLACK }));
     } catch (error) {
       stop.throwIfSet();
-      const isGranted = await attempt(); // throws in an outage
+      const isGranted = await attempt(); // This throws during an outage.
       connections.noteConnectFailure(error);
       return isGranted;
     }
     const [wakeOldest] = this.#polling.values();
-    if (this.#mayGrow) wakeOldest?.(); // the server now counts this session, so the next seat need not await a poll
+    // The server now counts this session, so the next waiter can check for spare connections immediately.
+    if (this.#mayGrow) wakeOldest?.();
     connections.waiting.add(session);
     try {
       const isGranted = await tenure.claim(session, until + WAIT_SLACK, interval(Math.max(until - now(), 0)));
@@ -176,7 +182,7 @@ class Waits {
 }
 
 /**
- * Returns false behind a pooler, whose limit the server does not know, and if the role may not read the catalogs.
+ * Returns false behind a pooler, whose limit the server does not know, and if the role cannot read the catalogs.
  *
  * @param {import('./session.js').Session} session
  * @param {number} until
