@@ -1,4 +1,4 @@
-// The types and the documentation of all calls. `npm run lint` compares them with the code in lib/.
+// The public API and its documentation. `npm run lint` checks the code in lib/ against these types.
 import type { Client, ClientBase, ClientConfig, Pool } from 'pg';
 
 declare global {
@@ -7,13 +7,13 @@ declare global {
   }
 }
 
-/** One name, or several whose leases are taken together: all or none. */
+/** The name of a lease, or a list of names that are acquired together: you get all of them or none. */
 export type Names = string | Iterable<string>;
 
-/** May return a promise. The lease is held until that has settled. */
+/** Your code, which runs while the lease is held. If it returns a promise, the lease is held until that settles. */
 export type Work = (lease: Lease) => unknown;
 
-/** A client of pg after BEGIN, or a transaction of Knex, Drizzle (over pg), TypeORM or Prisma. */
+/** A pg client after `BEGIN`, or a transaction of Knex, Drizzle (with pg), TypeORM or Prisma. */
 export type Transaction =
   | ClientBase
   | { isCompleted(): boolean } // Knex
@@ -22,201 +22,226 @@ export type Transaction =
   | { isTransactionActive: boolean } // a QueryRunner of TypeORM
   | { queryRunner?: { isTransactionActive: boolean } | undefined }; // an EntityManager
 
-/** The same, a pool, or the main object of Knex, Drizzle, TypeORM or Prisma. */
+/** A transaction, a pool, or the main object of Knex, Drizzle, TypeORM or Prisma. */
 export type Database = Transaction | Pool | { transaction(...args: never[]): unknown };
 
-/** What has happened to one name. A tenure has a grant, renewals, and then exactly one loss or release. */
+/**
+ * An event for one name. Each `grant` is followed by any number of renewals, and by exactly one `release` or `loss`.
+ */
 export interface LeaseEvent {
-  /** A hand-over counts as a release. So does a release without an answer, when the library stops trying. */
+  /** Hand-overs and unconfirmed releases count as a `release`. */
   kind: 'grant' | 'renewal' | 'release' | 'loss';
   name: string;
   token: string;
   /**
-   * Milliseconds. For a grant: since the call, with the wait. For a renewal or a release: of the statement. For a loss:
-   * since the last renewal that succeeded, or the grant.
+   * In milliseconds. For a grant, this is the time since the call, including the wait. For a renewal or release, it is
+   * the duration of the statement. For a loss, it is the time since the last successful renewal or the grant.
    */
   latency: number;
 }
 
 export interface LeasesOptions {
-  /** The most connections for tries and releases. Renewals have one more. Default: 4. */
+  /** The maximum number of connections for acquiring and releasing. Renewals use one more. Default: 4. */
   connections?: number | undefined;
   /**
-   * The most connections for waits. Further names are tried every 100 ms, outside the server's queue. Default: 4, and
-   * more while the server uses less than half of `max_connections`, but not behind a pooler or with a CONNECTION LIMIT.
+   * The maximum number of connections for waiting, one for each name. Additional waiters poll every 100 ms instead of
+   * joining the server's queue.
+   *
+   * Default: 4, and more while the server uses less than half of `max_connections`, except behind a pooler or under a
+   * `CONNECTION LIMIT`.
    */
   waits?: number | undefined;
-  /** Gets a line for each trouble. Default: `console.warn`. */
+  /** Receives warnings, such as a failed renewal or a lost lease. Default: `console.warn`. */
   log?: ((line: string) => void) | undefined;
   /**
-   * Gets each event in a later turn of the event loop, outside the async context of any request. A promise that it
-   * returns is not awaited. Its errors are logged, and so are the events that are dropped while 50,000 wait.
+   * Receives every event, for example to update metrics. It is called in a later iteration of the event loop, outside
+   * the async context of any request. A returned promise is not awaited, and errors are logged. If 50,000 events are
+   * queued, new ones are dropped with a warning.
    */
   onEvent?: ((event: LeaseEvent) => unknown) | undefined;
 }
 
-/** All times are in milliseconds. */
+/** All durations are in milliseconds. */
 export interface AcquireOptions {
-  /** If this process dies, the lease expires after that time. At least 1000. Default: 30000. */
+  /**
+   * The time to live (TTL): how long the lease outlasts a process that has died. It does not have to cover your job,
+   * because the library keeps renewing the lease. At least 1000. Default: 30000.
+   */
   ttl?: number | undefined;
-  /** How long to wait for the lease. `Infinity` waits without limit. Default: 0 for `run()`, `Infinity` for `acquire()`. */
+  /** How long to wait for the lease. Default: 0 for `run()`, and `Infinity` for `acquire()`. */
   wait?: number | undefined;
-  /** No other process gets the lease until that time after the grant, also after the release. */
+  /** Blocks the lease until this long after it was acquired, even if you release it earlier. */
   keep?: number | undefined;
-  /** The loss is told that long before the expiry, so that a step of the work can end. Default: ttl / 4, at most 2000. */
+  /** How long before the expiry your code is told to stop if renewals fail. Default: `ttl / 4`, at most 2000. */
   grace?: number | undefined;
   /**
-   * Ends the wait when it is aborted, within about two seconds even if the network hangs. A late grant is released in the
-   * background. Once the lease is held, it aborts `lease.signal` with the same reason, which `check()` throws.
+   * Cancels the acquisition. The call rejects within about two seconds even if the network hangs, and a late grant is
+   * released in the background.
+   *
+   * Once the lease is held, aborting this signal aborts `lease.signal` with the same reason, which `check()` throws.
    */
   signal?: AbortSignal | undefined;
 }
 
 export interface Options extends AcquireOptions {
   /**
-   * Does the work once in each period of this length: milliseconds, or an interval of PostgreSQL such as `'1 month'`.
-   * Work that returns has succeeded. So work that stops early has to throw, as `check()` does.
+   * Runs the job once in each period of this length, across all machines. Pass milliseconds, or a PostgreSQL interval
+   * such as `'1 month'`.
+   *
+   * A callback that returns counts as a success, so one that stops early must throw, as `check()` does.
    */
   oncePer?: number | string | undefined;
-  /** The time zone of the periods, such as `'Europe/Berlin'`. Periods of more than an hour need one. */
+  /** The time zone of the periods, such as `'Europe/Berlin'`. Required for periods longer than an hour. */
   zone?: string | undefined;
-  /** Moves the beginning of each period, for example by `'3 hours'`. */
+  /** Shifts the start of each period, for example by `'3 hours'`. */
   start?: number | string | undefined;
-  /** Does the work once for this key of at most 255 bytes, instead of a period. */
+  /** Runs the job once for this key instead of once per period. The key can have up to 255 bytes. */
   once?: string | undefined;
-  /** How often the work may start for one key. Each call makes at most one attempt. Default: 1. */
+  /** How often the job may start for one key or period. Each call makes at most one attempt. Default: 1. */
   attempts?: number | undefined;
 }
 
-/** A lease that this process holds while the work runs, or several. They are lost as soon as one of them is lost. */
+/** A lease that this process holds. If you acquired a list of names, losing one of them loses them all. */
 export interface Lease {
   readonly name: string;
-  /** The names of all leases, sorted. Several leases have no `name` and no `token`. */
+  /** The sorted names of all leases. With more than one, `name` and `token` throw. */
   readonly names: readonly string[];
-  /** The owner in the view `leases`. Each lease that is taken has its own. */
+  /** The owner, as shown in the view `leases`. It is unique to this acquisition. */
   readonly owner: string;
-  /** The fencing token. As a number, it is larger than all earlier ones of this lease. */
+  /** The fencing token. Compared as a number, it is greater than all earlier tokens of this lease. */
   readonly token: string;
   /** The fencing tokens by name. */
   readonly tokens: ReadonlyMap<string, string>;
-  /** With `once` or `oncePer`: the key of this run. */
+  /** The key of this run, if you passed `once` or `oncePer`. */
   readonly runKey: string | undefined;
-  /** With `once` or `oncePer`: the number of this attempt, from 1. */
+  /** The number of this attempt, starting at 1, if you passed `once` or `oncePer`. */
   readonly runAttempt: number | undefined;
-  /** Whether the work has to stop. Reads the clock. */
+  /** True once the lease is lost, released or handed over. Like `check()`, this reads the clock. */
   readonly lost: boolean;
-  /** Is aborted when the lease is lost. The reason is the `Lost`. */
+  /** Aborts when the lease is lost, with the `Lost` error as its reason. Pass it to `fetch()` and to timers. */
   readonly signal: AbortSignal;
   /**
-   * Throws `Lost` if the lease is lost, and the reason of the option `signal` if that is aborted. Reads the clock, so it
-   * also works after a pause of the process.
+   * Throws `Lost` if the lease is lost, or the abort reason if your `signal` was aborted. Call it before each step that
+   * cannot be undone. It reads the clock, so it notices a loss immediately after the process has been paused.
    */
   check(): void;
   /**
-   * Lets the transaction commit only before the next process gets the lease.
-   * Call it first in the transaction. Rejects with `Lost` if the lease is lost.
+   * Makes sure that the transaction either commits before another process gets the lease, or fails. Call it at the
+   * start of every transaction that writes. Rejects with `Lost` if the lease is lost.
    *
-   * Await it before you write. Only a client with `getTransactionStatus()` (pg 8.21 or later) gets the fence
-   * immediately, so that statements which are queued after this call cannot overtake it.
+   * Await it before you write. Statements that are queued right behind it can overtake the fence, unless the client has
+   * `getTransactionStatus()` (pg 8.21 or later).
    *
-   * Refuses a pool, and a connection without a transaction. That check takes two statements with TypeORM, Prisma, a
-   * wrapper of a client, or pg before 8.21.
+   * It rejects a pool, and a connection that is not in a transaction. That check costs two statements with TypeORM,
+   * Prisma, a wrapped client, or pg before 8.21.
    */
   fence(transaction: Transaction): Promise<void>;
   /**
-   * Passes the fence, and records the success of the run in this transaction. Its writes then commit at most once for the
-   * key. After a rollback the run has not succeeded, even if the work returns. The log then says so.
-   * As with `fence()`, await it before you commit, and roll back if it rejects.
+   * Fences the transaction and records the run's success in it, so that its writes commit at most once for the key. If
+   * the transaction is rolled back, the run has not succeeded even if your callback returns, and the library logs a
+   * warning.
+   *
+   * Await it before you commit, and roll back if it rejects.
    */
   finish(transaction: Transaction): Promise<void>;
   /**
-   * Releases the lease before the work ends. Rejects with `Lost` if the lease was lost. A second call changes nothing.
-   * With `once` or `oncePer`, call `finish()` first.
+   * Releases the lease, even if your callback is still running. Rejects with `Lost` if the lease was lost. Calling it
+   * again has no effect. With `once` or `oncePer`, call `finish()` first.
    */
   release(): Promise<void>;
   /**
-   * Sets a text that all roles can read in the view `leases` until the tenure ends. `null` removes the text. The client
-   * needs the role that has taken the lease. Rejects with `Lost` if the lease is lost.
+   * Publishes a string, such as the leader's address, that all roles can read in the view `leases` for as long as you
+   * hold the lease. Pass `null` to remove it. The client must use the role that acquired the lease. Rejects with `Lost`
+   * if the lease is lost.
    */
   setNote(client: Database, note: string | null): Promise<void>;
   /**
-   * Gives the lease to the successor, or to the first in the queue. Call it between two steps of the work, outside of a
-   * transaction. The client needs the role that has taken the lease.
+   * Hands the lease over to `successor`, or to the first waiter in the queue. Pause your work first, and call it
+   * outside a transaction. The client must use the role that acquired the lease.
    *
-   * Returns true if the tenure is over, which is no loss. Returns false if the lease is still held. Rejects with `Lost`
-   * if the tenure had ended, or if no answer comes within 10 s or a shorter ttl.
+   * Returns true if the lease was handed over, and false if you still hold it. Rejects with `Lost` if the lease was
+   * already lost, or if the server does not respond within 10 s or the TTL, whichever is shorter.
    */
   handOver(client: Database, successor?: string | null): Promise<boolean>;
 }
 
-/** A lease from `acquire()`. `await using` calls `release()` at the end of the block. */
+/** A lease from `acquire()`. With `await using`, it is released at the end of the block. */
 export interface AcquiredLease extends Lease {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
 /**
- * The lease is lost. The work has to stop, because another process can take the lease. `cause` has the error of the
- * server, if there is one.
+ * The lease is lost, and your code must stop because another process can acquire it. `cause` holds the server's error,
+ * if there was one.
  *
- * A loss can reach the work as an error of a driver or framework: SQLSTATE LEASE, a cancellation, or the end of a
- * connection. `run()` rejects with that very error, for which `instanceof Lost` is then true as well.
+ * A loss can also reach your code as an error of a driver or framework: SQLSTATE `LEASE`, a cancellation, or a closed
+ * connection. `run()` then rejects with that same error, and `instanceof Lost` is true for it too.
  */
 export class Lost extends Error {}
 
-/** Takes leases in one database. */
+/** Acquires, renews and releases leases in one database. Create one instance per process. */
 export class Leases {
   /**
-   * Connects at the first use.
+   * Connects on first use.
    *
-   * @param database The settings of `pg.Client`, a connection string, a pool, or a function that returns a new client,
-   * connected or not. A pool lends its settings, its `onConnect`, `verify` and listeners for `connect`, but no
-   * connections. If the `user` or `connectionString` in its `options` changes, new calls use the new login.
-   * Cancel requests follow the setting `stream`. For the client of a function, they go to its host and port.
+   * @param database A `pg.Pool`, the settings of `pg.Client`, a connection string, or a function that returns a new
+   * client, connected or not.
+   *
+   * The library never borrows from a pool. It opens its own connections with the pool's settings, and runs the pool's
+   * `onConnect`, `verify` and `connect` listeners on them. These hooks and a `password` function must also work outside
+   * a request. If `user` or `connectionString` changes in the pool's `options`, new calls connect as the new user.
+   *
+   * Cancel requests use the `stream` setting. With a connect function, they go to its client's host and port.
    */
   constructor(
     database?: string | (ClientConfig & LeasesOptions) | Pool | (() => Client | Promise<Client>),
     options?: LeasesOptions,
   );
 
-  /** Runs `work(lease)` under the lease, with the default options. */
+  /** Runs `work(lease)` while holding the lease, with the default options. */
   run(names: Names, work: Work): Promise<boolean>;
   /**
-   * Runs `work(lease)` while this process holds the lease, and then releases it.
+   * Acquires the lease, runs `work(lease)` while renewing it, and then releases it.
    *
-   * Returns false if the lease was not available, or if the key of a run has succeeded or has no attempt left. Rejects
-   * with the error of the work, or with `Lost` if the lease was lost before the work ended.
+   * Returns true if your callback ran. Returns false if the lease was unavailable, or if the job has already succeeded
+   * or has no attempts left. Rejects with your callback's error, or with `Lost` if the lease was lost before the
+   * callback finished.
    *
-   * The lease is renewed while the start or the success of a run is recorded. The library tries that for at most an
-   * hour, and for at most three seconds after `close()`. The same applies to a failure, but `run()` waits only five
-   * seconds for that record, which is then made in the background.
+   * With `once` or `oncePer`, the library keeps the lease while it records the start and the outcome. It retries for up
+   * to an hour, or for three seconds after `close()`. If your callback throws, `run()` waits at most five seconds for
+   * that record, which then continues in the background.
    */
   run(names: Names, options: Options, work: Work): Promise<boolean>;
 
-  /** Waits for the lease without limit. */
+  /** Waits until the lease is available, and holds it until you call `release()`. */
   acquire(names: Names, options?: AcquireOptions & { wait?: undefined }): Promise<AcquiredLease>;
   /**
-   * Takes a lease that spans calls. Returns null if it was not available within `wait`.
+   * Acquires a lease that you release yourself. Returns null if it did not become available within `wait`.
    *
-   * The lease is renewed, and keeps the process alive, until `release()` or its loss. Unlike in `run()`, a lost lease is
-   * not renewed any more: it expires unless it is released.
+   * The library renews the lease, and keeps the process alive, until it is released or lost. Unlike in `run()`, a lost
+   * lease is no longer renewed, so it expires unless you release it.
    */
   acquire(names: Names, options: AcquireOptions): Promise<AcquiredLease | null>;
 
   /**
-   * Releases all leases of an owner, and returns their names. This does not stop the work of that owner. Rejects after
-   * five seconds without an answer.
+   * Releases all leases of an owner, such as a dead process, and returns their names. It does not stop that process.
+   * Times out after five seconds.
    */
   releaseAll(owner: string): Promise<string[]>;
 
   /**
-   * Refuses new work, rejects the calls that wait, and tells running work of its loss. Waits up to five seconds for work,
-   * releases and events, and closes the connections. Work that takes longer keeps its lease until it ends.
+   * Shuts down: rejects new calls, cancels waiters, and tells running callbacks that their lease is lost. It then waits
+   * up to five seconds for callbacks, releases and events, and closes the connections. A callback that takes longer
+   * keeps its lease until it finishes.
    *
-   * A lease from `acquire()` counts as work until its `release()`, because its holder may still be in a step. Without
-   * that call, `close()` takes five seconds, and logs that the lease is left to expire.
+   * Release the leases from `acquire()` first. The library cannot know whether you are still using them, so it would
+   * wait the full five seconds, log a warning, and leave them to expire.
    */
   close(): Promise<void>;
 
-  /** Waits up to five seconds for records, releases and events, and closes the idle connections. The object stays usable. */
+  /**
+   * Waits up to five seconds for records, releases and events, and closes the idle connections. Unlike after `close()`,
+   * you can keep using the instance.
+   */
   end(): Promise<void>;
 }

@@ -1,14 +1,14 @@
-// Aids for the tests of an application. Use them only on a test database.
+// Helpers for your application's tests. Use them only on a test database.
 import type { Leases } from './index.js';
 
 /**
- * Frees all held and cooling leases that the role may release, also those of other processes, and forgets the role's runs.
- * Work that still holds a lease of this object is told of its loss.
+ * Frees all held and cooling leases that the role may release, including those of other processes, and forgets the
+ * role's runs. Call it before each test. Code that still holds a lease from this instance sees it as lost.
  */
 export function freeAll(leases: Leases): Promise<void>;
 
 /**
- * Tells the work that holds this lease of its loss, as if the server had stopped answering. The lease is released when
- * the work ends. Throws if this object does not hold the lease.
+ * Simulates the loss of a lease, as if the server had stopped responding. The lease is released when the callback
+ * finishes. Throws if this instance does not hold the lease.
  */
 export function lose(leases: Leases, name: string): void;
