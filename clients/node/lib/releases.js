@@ -56,7 +56,7 @@ class Release {
     this.#fenceDelay = Math.min(2 * this.#fenceDelay, timing.FENCE_BACKOFF.max);
     if (hasOpenFence(this.tenure)) {
       this.#enter('deferred'); // The caller cannot commit until it has been resumed.
-      this.#hasWarned ||= warnOfOldFence(this.tenure, this.began);
+      if (!this.#hasWarned) this.#hasWarned = warnOfOldFence(this.tenure, this.began);
       while (hasOpenFence(this.tenure) && now() < until) await sleep(now() + timing.COMMIT_POLL_INTERVAL);
     } else {
       this.#alarm.set(this.began + timing.FENCE_TIMEOUT);
