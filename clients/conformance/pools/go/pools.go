@@ -78,6 +78,7 @@ func ofPgxpool(open func(*pgxpool.Pool) (*lease.Leases, error), hook func(contex
 		return nil
 	}
 	if os.Getenv("POOL_HOOK") != "" {
+		//lint:ignore SA1019 Applications still use this hook.
 		config.BeforeAcquire = hook
 	}
 	db := must(pgxpool.NewWithConfig(context.Background(), config))
