@@ -1,5 +1,5 @@
-// leasectl.cpp: prints the times that leasectl uses for a ttl, as a probe does in the mode
-// `numbers`.
+// leasectl.cpp: prints the timeouts that leasectl derives from a TTL, in the format of a probe's
+// `numbers` mode.
 #include "leasectl/run/run.hpp"
 #include "leasectl/run/tenure.hpp"
 
@@ -22,7 +22,7 @@ int main(int argc, char **argv) {
     tenure.grace = options.grace;
     // NOLINTNEXTLINE(concurrency-mt-unsafe): there is one thread
     const char *const connect_timeout = std::getenv("PGCONNECT_TIMEOUT");
-    std::cout << "0.000000 numbers " << tenure.grace << ' ' << tenure.margin() << ' '
-              << tenure.renew_at() << ' ' << tenure.patience() << ' ' << connect_timeout
-              << "000000\n";
+    std::cout << "0.000000 numbers " << tenure.grace << ' ' << leasectl::margin(tenure.ttl) << ' '
+              << tenure.renew_at() << ' ' << leasectl::renewal_timeout(tenure.ttl) << ' '
+              << connect_timeout << "000000\n";
 }

@@ -1,5 +1,5 @@
-// leasectl: the command-line program of the extension lease.
-#include "leasectl/commands/inspect.hpp"
+// leasectl: the command-line client of the lease extension.
+#include "leasectl/commands/commands.hpp"
 #include "leasectl/db/connection.hpp"
 #include "leasectl/doctor/doctor.hpp"
 #include "leasectl/os/background.hpp"
@@ -38,11 +38,11 @@ const std::map<std::string, int (*)(const CommandLine &)> actions = {
     {"doctor", doctor}};
 
 int run_subcommand(int argc, char **argv) {
-    keep_title(argc, argv);
+    save_argv(argc, argv);
     const CommandLine line = read_command_line(argc, argv);
-    if (line.wish == CommandLine::Wish::work)
+    if (line.mode == CommandLine::Mode::execute)
         return actions.at(line.syntax->name)(line);
-    if (line.wish == CommandLine::Wish::version)
+    if (line.mode == CommandLine::Mode::version)
         print("leasectl " LEASE_VERSION "\n");
     else
         print(line.syntax != nullptr ? help_for(*line.syntax) : general_help());
@@ -80,7 +80,7 @@ int main(int argc, char **argv) {
     std::setlocale(LC_CTYPE, "");
     const int status = run_main(argc, argv);
     finish_canceling();
-    finish_saying();
+    flush_log();
     if (status == exit_interrupted || status == exit_terminated)
         end_by_signal(status == exit_interrupted ? SIGINT : SIGTERM);
     // An abandoned connection attempt may still run in a library, which exit() would disturb.

@@ -1,5 +1,6 @@
-// The commands that make a change by one call: break, reopen, hand-over, release-all and forget.
-#include "leasectl/commands/inspect.hpp"
+// The commands that make a change with a single call: break, reopen, hand-over, release-all and
+// forget.
+#include "leasectl/commands/commands.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
 #include "leasectl/os/environment.hpp"
@@ -14,7 +15,7 @@ namespace leasectl {
 namespace {
 
 struct Change {
-    std::string objects; // that the role needs
+    std::string objects; // the functions and views that the role needs
     std::string query;   // returns the names of the changed leases or keys
     std::vector<Value> parameters;
     std::string done;    // follows each of these names in the output
@@ -27,8 +28,8 @@ bool is_inside_run_of(const std::string &name, const std::string &owner) {
            variable("LEASE_TOKENS").find(json_string(name) + ": ") != std::string::npos;
 }
 
-// A hand-over without an answer is a loss. The successor may work already, even if a failover has
-// undone the hand-over, so that the renewals of the old owner succeed.
+// A hand-over without a response counts as a loss. The successor may already be running, even if a
+// failover has undone the hand-over and the old owner's renewals succeed.
 void give_up(const std::string &name, const std::string &owner) {
     say("the hand-over got no answer, so " + quoted(owner) + " must treat " + quoted(name) +
         " as lost");
@@ -36,9 +37,9 @@ void give_up(const std::string &name, const std::string &owner) {
         report_loss(static_cast<pid_t>(std::strtol(variable("LEASECTL_PID").c_str(), nullptr, 10)));
 }
 
-Answer ask_for(Client &client, const CommandLine &line, const Change &change) {
+Response send_change(Client &client, const CommandLine &line, const Change &change) {
     try {
-        return client.ask(change.query, change.parameters, never);
+        return client.exec(change.query, change.parameters, never);
     } catch (const Failure &) {
         if (change.is_hand_over && client.session().state() != Session::State::idle)
             give_up(line.operands[0], line.operands[1]);
@@ -46,14 +47,14 @@ Answer ask_for(Client &client, const CommandLine &line, const Change &change) {
     }
 }
 
-int report(const Change &change, const Answer &answer) {
-    if (!answer.fine)
-        throw Refusal(answer);
-    if (answer.rows.empty()) {
+int report(const Change &change, const Response &response) {
+    if (!response.ok)
+        throw RequestError(response);
+    if (response.rows.empty()) {
         print(change.nothing + "\n");
         return exit_no;
     }
-    for (const Row &row : answer.rows)
+    for (const Row &row : response.rows)
         print(quoted(row[0].value_or("")) + change.done + "\n");
     return exit_ok;
 }
@@ -65,8 +66,8 @@ int make_change(const CommandLine &line, const Change &change) {
     // The function waits for transactions that have passed the fence. If the user interrupts the
     // wait, the server must not end the tenure later.
     client.cancel_by_signals();
-    return client.with_advice(change.objects,
-                              [&] { return report(change, ask_for(client, line, change)); });
+    return client.with_grant_hints(
+        change.objects, [&] { return report(change, send_change(client, line, change)); });
 }
 
 // Returns the query for a function that takes the name $1, and returns true after a change.

@@ -1,5 +1,5 @@
 // leasectl ls, runs and waiters: print a view, once or repeatedly.
-#include "leasectl/commands/inspect.hpp"
+#include "leasectl/commands/commands.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
 #include "leasectl/os/exit_status.hpp"
@@ -10,10 +10,7 @@ namespace leasectl {
 
 namespace {
 
-// With --watch, the connection counts as lost if the server does not answer for so long.
-constexpr Usec watch_timeout = 30 * second;
-
-constexpr int usual_runs = 100;
+constexpr int default_run_limit = 100;
 
 const std::string is_named = " WHERE name OPERATOR(pg_catalog.=) $1";
 
@@ -41,7 +38,7 @@ std::string brief_detail(const std::string &detail) {
 }
 
 struct View {
-    std::string objects; // that the role needs
+    std::string objects; // the functions and views that the role needs
     std::string select;
     std::string of_name; // the end of the query for the name $1
     std::string of_all;  // the same for all names
@@ -132,9 +129,9 @@ void show(const View &view, const std::vector<Row> &rows, bool json, bool again)
         print(format_json(view.columns, rows));
         return;
     }
-    const std::optional<std::size_t> room = terminal_width();
-    const bool screen = again && room;
-    print((screen ? "\033[H\033[J" : "") + format_table(view.columns, rows, room) +
+    const std::optional<std::size_t> max_width = terminal_width();
+    const bool screen = again && max_width;
+    print((screen ? "\033[H\033[J" : "") + format_table(view.columns, rows, max_width) +
           (again && !screen ? "\n" : ""));
 }
 
@@ -147,11 +144,11 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
                             (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
     Client client(connection);
     client.connect();
-    return client.with_advice(view.objects, [&] {
+    return client.with_grant_hints(view.objects, [&] {
         if (period) {
             Poller poller;
             client.repeat([&] {
-                show(view, client.query(sql, name, boot_now() + watch_timeout), line.has("json"),
+                show(view, client.query(sql, name, boot_now() + list_timeout), line.has("json"),
                      true);
                 poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
             });
@@ -171,7 +168,7 @@ int list_leases(const CommandLine &line) {
 }
 
 int list_runs(const CommandLine &line) {
-    return list(line, runs, line.number("limit", 0).value_or(usual_runs));
+    return list(line, runs, line.number("limit", 0).value_or(default_run_limit));
 }
 
 int list_waiters(const CommandLine &line) {

@@ -1,5 +1,5 @@
 // leasectl purge: deletes the rows of idle leases and of old runs.
-#include "leasectl/commands/inspect.hpp"
+#include "leasectl/commands/commands.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
 #include "leasectl/text/log.hpp"
@@ -57,7 +57,7 @@ Row call_purge(Client &client, const Purge &purge) {
 }
 
 // The user who purges a retired job would otherwise wonder why the job is still listed.
-void tell_last_success(Client &client, const Purge &purge) {
+void log_last_success(Client &client, const Purge &purge) {
     for (const Row &run : client.query(old_success_query, {purge.older_than, purge.name}))
         say("kept the last success of " + quoted(*purge.name) + ", for the key " + quoted(*run[0]) +
             "; for a retired job, add --include-last");
@@ -71,7 +71,7 @@ int delete_rows(Client &client, const Purge &purge) {
                       : counted(std::stoull(*deleted[0]), "lease") + " and " + runs) +
           "\n");
     if (purge.name && purge.keeps_last)
-        tell_last_success(client, purge);
+        log_last_success(client, purge);
     return exit_ok;
 }
 
@@ -79,12 +79,12 @@ Purge read_purge(const CommandLine &line) {
     const std::optional<std::string> older_than = line.period("older-than", "30d or 1year");
     if (!older_than)
         throw Failure(exit_usage, "--older-than is missing, for example --older-than 30d");
-    // The user of "--older-than 30" does not mean seconds.
+    // Nobody means seconds by "--older-than 30".
     if (line.lacks_unit("older-than"))
         throw line.invalid("period", "older-than", "a unit, for example 30d");
     Purge purge = {*older_than, line.operands.empty() ? Value() : line.operands.front(),
                    line.text("prefix"), !line.has("include-last")};
-    // An unset variable of a script must not purge all names.
+    // An unset variable in a script must not purge all names.
     if (purge.prefix == "")
         throw Failure(exit_usage, "--prefix is empty: to purge all names, leave the option out");
     if (line.all("prefix").size() > 1)
@@ -114,8 +114,8 @@ int purge_rows(const CommandLine &line) {
     Client client(connection);
     client.connect();
     client.cancel_by_signals();
-    return client.with_advice(objects_for(client.session(), purge),
-                              [&] { return delete_rows(client, purge); });
+    return client.with_grant_hints(objects_for(client.session(), purge),
+                                   [&] { return delete_rows(client, purge); });
 }
 
 } // namespace leasectl

@@ -1,5 +1,5 @@
 // leasectl watch: prints a line and runs a command for each change of a lease's holder.
-#include "leasectl/commands/inspect.hpp"
+#include "leasectl/commands/commands.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
 #include "leasectl/os/environment.hpp"
@@ -17,11 +17,6 @@
 namespace leasectl {
 
 namespace {
-
-constexpr Usec stretch = 30 * second; // length of one wait in the server
-constexpr Usec slack = 10 * second;   // time for the answer after it, else the connection is lost
-// The error if a statement_timeout shorter than the stretch ends the wait.
-constexpr const char *query_canceled = "57014";
 
 const std::vector<Column> columns = {{"time", Kind::text},  {"name", Kind::text},
                                      {"state", Kind::text}, {"token", Kind::number},
@@ -46,11 +41,11 @@ Row describe(Client &client, const std::string &name, const Value &token) {
         "      THEN pg_catalog.to_jsonb(l) OPERATOR(pg_catalog.->>) 'note' END"
         " FROM (SELECT pg_catalog.clock_timestamp() AS now) AS c"
         " LEFT JOIN @.leases AS l ON l.name OPERATOR(pg_catalog.=) $1",
-        {name, token}, boot_now() + slack);
+        {name, token}, boot_now() + response_timeout);
     return {rows[0][0], name, rows[0][1], token, rows[0][2], rows[0][3]};
 }
 
-void execute(const std::string &command, const Row &change) {
+void run_hook(const std::string &command, const Row &change) {
     const std::vector<std::string> added = {
         "LEASE_NAME=" + change[1].value_or(""), "LEASE_STATE=" + change[2].value_or(""),
         "LEASE_TOKEN=" + change[3].value_or(""), "LEASE_OWNER=" + change[4].value_or(""),
@@ -73,7 +68,7 @@ void execute(const std::string &command, const Row &change) {
                                : " by signal " + std::to_string(WTERMSIG(status))));
 }
 
-void tell(const WatchOptions &options, const Row &change) {
+void report_change(const WatchOptions &options, const Row &change) {
     if (options.json) {
         print(json_object(columns, change) + "\n");
     } else {
@@ -87,43 +82,43 @@ void tell(const WatchOptions &options, const Row &change) {
         print(line + "\n");
     }
     if (options.command)
-        execute(*options.command, change);
+        run_hook(*options.command, change);
 }
 
 Value wait_for_change(Client &client, const std::string &name, const Value &known, Usec wait) {
-    const Answer answer =
-        client.ask("CALL @.lease_watch($1, $2, $3::pg_catalog.interval, NULL)",
-                   {name, known, interval_literal(wait)}, boot_now() + wait + slack);
-    if (answer.sqlstate == query_canceled && wait > 0)
+    const Response response =
+        client.exec("CALL @.lease_watch($1, $2, $3::pg_catalog.interval, NULL)",
+                    {name, known, interval_literal(wait)}, boot_now() + wait + response_timeout);
+    if (response.sqlstate == query_canceled && wait > 0) // statement_timeout has ended the wait
         return known;
-    if (!answer.fine)
-        throw Refusal(answer);
-    return answer.rows[0][0];
+    if (!response.ok)
+        throw RequestError(response);
+    return response.rows[0][0];
 }
 
-// A new note does not end a wait in the server. A holder without a note may be about to set one, so
-// the next look comes soon, and later ones at growing pauses.
-Usec first_pause(const Row &lease) {
-    return lease[3] && !lease[5] ? 20 * millisecond : stretch;
+// A new note does not wake up lease_watch. A holder without a note may be about to set one, so the
+// next check comes soon, and later checks back off.
+Usec first_interval(const Row &lease) {
+    return lease[3] && !lease[5] ? 20 * millisecond : watch_timeout;
 }
 
 [[noreturn]] void watch(Client &client, const WatchOptions &options) {
     Row last =
         describe(client, options.name, wait_for_change(client, options.name, std::nullopt, 0));
-    tell(options, last);
-    Usec pause = first_pause(last);
-    Usec look_at = boot_now() + pause;
+    report_change(options, last);
+    Usec interval = first_interval(last);
+    Usec check_at = boot_now() + interval;
     client.repeat([&] {
-        const Value token = wait_for_change(client, options.name, last[3], pause);
-        if (token == last[3] && boot_now() < look_at)
+        const Value token = wait_for_change(client, options.name, last[3], interval);
+        if (token == last[3] && boot_now() < check_at)
             return;
         const Row now = describe(client, options.name, token);
         const bool has_changed = token != last[3] || now[5] != last[5];
         last = now;
-        pause = has_changed ? first_pause(now) : std::min(2 * pause, stretch);
-        look_at = boot_now() + pause;
+        interval = has_changed ? first_interval(now) : std::min(2 * interval, watch_timeout);
+        check_at = boot_now() + interval;
         if (has_changed)
-            tell(options, now);
+            report_change(options, now);
     });
 }
 
@@ -134,8 +129,8 @@ int watch_lease(const CommandLine &line) {
                             line.text("exec")};
     Client client(options.connection);
     client.connect();
-    return client.with_advice(std::string("lease_watch,") + objects_of_leases,
-                              [&]() -> int { watch(client, options); });
+    return client.with_grant_hints(std::string("lease_watch,") + objects_of_leases,
+                                   [&]() -> int { watch(client, options); });
 }
 
 } // namespace leasectl

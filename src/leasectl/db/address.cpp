@@ -16,7 +16,7 @@ namespace {
     throw Failure(exit_unavailable, source + ": " + cause);
 }
 
-// Returns what stands before "://", or nothing if the text is not a URL.
+// Returns the part before "://", or nothing if the text is not a URL.
 std::string scheme_of(const std::string &text) {
     const std::size_t end = text.find("://");
     return end < text.find_first_of("=@") ? text.substr(0, end) : "";
@@ -39,7 +39,7 @@ std::string without_input(const std::string &message) {
     return at == std::string::npos ? message : message.substr(0, at) + "\"...\"";
 }
 
-// Finds the rest of a password in the value of another keyword.
+// Detects a fragment of a password that has ended up in the value of another keyword.
 void check_part(const std::string &keyword, const std::string &value) {
     const bool is_host_name = keyword == "host" && value.find('/') == std::string::npos;
     const std::size_t sign = value.find('@', 1); // at the start, it marks an abstract socket

@@ -1,5 +1,5 @@
-// Refuses addresses that libpq would misread.
-// Invariant: the message has no part of a password, which those of libpq and the server may have.
+// Rejects connection strings that libpq would misread.
+// Invariant: the message contains no part of a password, unlike those of libpq and the server.
 #pragma once
 
 #include "leasectl/db/connection.hpp"
@@ -9,8 +9,8 @@ namespace leasectl {
 // Throws Failure(exit_unavailable).
 void check_address(const ConnectionOptions &options);
 
-// Returns the message of a failed connection. It quotes host, user and database, any of which may
-// be the rest of a misread address.
+// Removes passwords from the message of a failed connection. The message quotes the host, user and
+// database, any of which may be a fragment of a misread connection string.
 std::string without_quoted_passwords(const std::string &message);
 
 } // namespace leasectl

@@ -11,9 +11,9 @@ namespace leasectl {
 std::string unique_owner() {
     char host[129] = "";
     gethostname(host, sizeof host - 1);
-    const unsigned long long chance = random_number();
+    const unsigned long long random = random_number();
     char owner[192];
-    std::snprintf(owner, sizeof owner, "%s:%d:%016llx", host, static_cast<int>(getpid()), chance);
+    std::snprintf(owner, sizeof owner, "%s:%d:%016llx", host, static_cast<int>(getpid()), random);
     return owner;
 }
 

@@ -1,4 +1,4 @@
-// Makes arguments for the lease functions.
+// Builds arguments for the lease functions.
 #pragma once
 
 #include <string>
@@ -10,7 +10,7 @@ namespace leasectl {
 // same name and processes with the same ID.
 std::string unique_owner();
 
-// Returns an array literal of PostgreSQL.
+// Returns a PostgreSQL array literal.
 std::string array_literal(const std::vector<std::string> &elements);
 
 } // namespace leasectl

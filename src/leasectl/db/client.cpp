@@ -9,21 +9,13 @@
 
 namespace leasectl {
 
-namespace {
-
-constexpr Usec answer_timeout = 10 * second;
-constexpr Usec cancel_time = 2 * second;
-constexpr Usec reconnect_pause = 500 * millisecond;
-
-} // namespace
-
-Refusal::Refusal(const Answer &answer)
-    : Failure(status_of_error(answer.sqlstate), answer.error),
-      is_final(is_final_error(answer.sqlstate)) {}
+RequestError::RequestError(const Response &response)
+    : Failure(status_of_error(response.sqlstate), response.error),
+      is_final(is_final_error(response.sqlstate)) {}
 
 Client::Client(ConnectionOptions &options, bool needs_functions)
-    : options_(options), session_(options, answer_timeout, needs_functions) {
-    default_connect_timeout(answer_timeout);
+    : options_(options), session_(options, response_timeout, needs_functions) {
+    default_connect_timeout(connect_timeout);
     if (options_.ask_first && !options_.password)
         ask_password(options_);
 }
@@ -31,43 +23,43 @@ Client::Client(ConnectionOptions &options, bool needs_functions)
 void Client::connect() {
     session_.open();
     for (;;) {
-        if (const std::optional<Answer> answer = session_.advance()) {
+        if (const std::optional<Response> response = session_.advance()) {
             if (!session_.wants_password() || !ask_password(options_))
-                throw Refusal(*answer);
+                throw RequestError(*response);
             session_.open();
         }
         if (is_connected())
             return;
-        poller_.wait({session_.wanted()}, session_.due());
+        poller_.wait({session_.poll_fd()}, session_.deadline());
     }
 }
 
-Answer Client::ask(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by) {
+Response Client::exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline) {
     if (!is_connected())
         connect();
-    session_.send({sql, parameters}, answer_by);
+    session_.send({sql, parameters}, deadline);
     for (;;) {
-        heed_signals();
-        if (std::optional<Answer> answer = session_.advance()) {
-            if (!answer->fine && signal_ != 0)
+        handle_signals();
+        if (std::optional<Response> response = session_.advance()) {
+            if (!response->ok && signal_ != 0)
                 throw Failure(ended_by(signal_), "canceled");
-            if (answer->disconnected)
-                throw Refusal(*answer);
-            return *std::move(answer);
+            if (response->disconnected)
+                throw RequestError(*response);
+            return *std::move(response);
         }
-        poller_.wait({session_.wanted(), {signals_ ? signals_->fd() : -1, POLLIN, 0}},
-                     std::min(session_.due(), give_up_at_));
+        poller_.wait({session_.poll_fd(), {signals_ ? signals_->fd() : -1, POLLIN, 0}},
+                     std::min(session_.deadline(), give_up_at_));
     }
 }
 
-void Client::heed_signals() {
+void Client::handle_signals() {
     if (!signals_)
         return;
     for (const int each : signals_->take()) {
-        if (!signals_->asks_to_end(each))
+        if (!signals_->requests_exit(each))
             continue;
         signal_ = each;
-        give_up_at_ = boot_now() + cancel_time;
+        give_up_at_ = boot_now() + cancel_timeout;
         session_.cancel_request();
     }
     if (boot_now() >= give_up_at_)
@@ -75,11 +67,11 @@ void Client::heed_signals() {
 }
 
 std::vector<Row> Client::query(const std::string &sql, const std::vector<Value> &parameters,
-                               Usec answer_by) {
-    Answer answer = ask(sql, parameters, answer_by);
-    if (!answer.fine)
-        throw Refusal(answer);
-    return std::move(answer.rows);
+                               Usec deadline) {
+    Response response = exec(sql, parameters, deadline);
+    if (!response.ok)
+        throw RequestError(response);
+    return std::move(response.rows);
 }
 
 void Client::repeat(const std::function<void()> &work) {
@@ -88,26 +80,26 @@ void Client::repeat(const std::function<void()> &work) {
         try {
             work();
             outage.end();
-        } catch (const Refusal &refusal) {
-            if (refusal.is_final)
+        } catch (const RequestError &error) {
+            if (error.is_final)
                 throw;
-            if (outage.add(refusal.what()))
-                say("retrying: " + std::string(refusal.what()));
+            if (outage.add(error.what()))
+                say("retrying: " + std::string(error.what()));
             session_.close(); // after a failover, another server is the primary
-            poller_.wait({}, boot_now() + outage.pause(reconnect_pause));
+            poller_.wait({}, boot_now() + outage.backoff(reconnect_interval));
         }
     }
 }
 
-int Client::with_advice(const std::string &objects, const std::function<int()> &work) {
+int Client::with_grant_hints(const std::string &objects, const std::function<int()> &work) {
     try {
         return work();
-    } catch (const Refusal &refusal) {
-        if (refusal.status != exit_no_permission)
+    } catch (const RequestError &error) {
+        if (error.status != exit_no_permission)
             throw;
-        say(refusal.what());
+        say(error.what());
         suggest_grants(session_, objects);
-        return refusal.status;
+        return error.status;
     }
 }
 

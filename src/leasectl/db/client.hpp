@@ -1,4 +1,4 @@
-// A session for commands that can wait for each answer.
+// A blocking wrapper around Session, for the commands that have no lease to renew.
 #pragma once
 
 #include "leasectl/db/session.hpp"
@@ -9,9 +9,9 @@
 
 namespace leasectl {
 
-// The server refused a request, or did not answer it.
-struct Refusal : Failure {
-    explicit Refusal(const Answer &answer);
+// A request has failed or timed out.
+struct RequestError : Failure {
+    explicit RequestError(const Response &response);
     bool is_final; // the same request would fail again
 };
 
@@ -19,31 +19,31 @@ class Client {
 public:
     explicit Client(ConnectionOptions &options, bool needs_functions = true);
 
-    // After this call, TERM, INT, HUP and QUIT cancel the current statement and end leasectl.
+    // After this call, TERM, INT, HUP and QUIT cancel the current statement and make leasectl exit.
     void cancel_by_signals() { signals_.emplace(); }
 
-    // Both throw Refusal, which has the exit status.
+    // Both throw RequestError, which has the exit status.
     void connect();
     std::vector<Row> query(const std::string &sql, const std::vector<Value> &parameters = {},
-                           Usec answer_by = never);
+                           Usec deadline = never);
 
-    // Returns SQL errors as answers. Throws Refusal only if the connection is lost, or if no answer
-    // comes by `answer_by`.
-    Answer ask(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by);
+    // Returns SQL errors as responses. Throws RequestError only if the connection is lost, or if no
+    // response comes by `deadline`.
+    Response exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline);
 
     Session &session() { return session_; }
 
-    // Repeats the work. If a request fails, reconnects and retries, unless the same request would
-    // fail again.
+    // Calls `work` in a loop. If a request fails, reconnects and retries, unless the error is
+    // permanent.
     [[noreturn]] void repeat(const std::function<void()> &work);
 
-    // Returns the status of the work. If the role lacks a privilege, reports the grants that it
+    // Returns the exit status of `work`. If the role lacks a privilege, reports the grants that it
     // needs for these objects (see suggest_grants).
-    int with_advice(const std::string &objects, const std::function<int()> &work);
+    int with_grant_hints(const std::string &objects, const std::function<int()> &work);
 
 private:
     bool is_connected() const { return session_.state() == Session::State::idle; }
-    void heed_signals();
+    void handle_signals();
 
     ConnectionOptions &options_;
     Session session_;

@@ -27,12 +27,13 @@ struct Keywords {
     }
 };
 
-Dialed connect(const ConnectionOptions &options) {
-    // During the attempt, libpq prints notices of the server to `stderr`, like its own warnings.
-    const Overheard overheard;
+ConnectResult connect(const ConnectionOptions &options) {
+    // During the attempt, libpq prints the server's notices to `stderr`, like its own warnings.
+    const StderrCapture capture;
     Keywords keywords;
     // If a keyword occurs twice, the last one counts. So a connection string in dbname overrides
-    // these values, but not the encoding after it. These limits detect a lost peer within a minute.
+    // these values, but not the encoding after it. These timeouts detect a lost peer within a
+    // minute.
     keywords.add("keepalives_idle", "30");
     keywords.add("keepalives_interval", "10");
     keywords.add("keepalives_count", "3");
@@ -45,29 +46,29 @@ Dialed connect(const ConnectionOptions &options) {
     keywords.add("fallback_application_name", "leasectl");
     keywords.add("client_encoding", "UTF8");
     keywords.add(nullptr, nullptr);
-    PGconn *made = PQconnectdbParams(keywords.names.data(), keywords.values.data(), 1);
-    return {made, one_line(overheard.text().c_str())};
+    PGconn *connection = PQconnectdbParams(keywords.names.data(), keywords.values.data(), 1);
+    return {connection, one_line(capture.text().c_str())};
 }
 
-void send_cancel(PGcancel *ticket) {
-    if (ticket == nullptr)
+void send_cancel(PGcancel *handle) {
+    if (handle == nullptr)
         return;
     char error[256];
-    PQcancel(ticket, error, sizeof error); // no caller depends on its success
-    PQfreeCancel(ticket);
+    PQcancel(handle, error, sizeof error); // no caller depends on its success
+    PQfreeCancel(handle);
 }
 
-std::atomic<int> cancels_under_way{0};
+std::atomic<int> pending_cancels{0};
 
 // Like run_in_background(), for work that finish_canceling() waits for.
 bool cancel_in_background(std::function<void()> work) {
-    cancels_under_way++;
+    pending_cancels++;
     const bool started = run_in_background([work = std::move(work)] {
         work();
-        cancels_under_way--;
+        pending_cancels--;
     });
     if (!started)
-        cancels_under_way--;
+        pending_cancels--;
     return started;
 }
 
@@ -89,42 +90,42 @@ void default_connect_timeout(Usec timeout) {
     default_variable("PGCONNECT_TIMEOUT", std::to_string((timeout + second - 1) / second));
 }
 
-struct Dialing::Shared {
+struct Connector::Shared {
     std::mutex mutex;
-    Dialed dialed;
-    bool given_up = false;
+    ConnectResult unclaimed;
+    bool abandoned = false;
     Event ready;
 
-    void finish(const Dialed &made) {
+    void finish(const ConnectResult &result) {
         const std::lock_guard<std::mutex> guard(mutex);
-        if (given_up) {
-            PQfinish(made.connection);
+        if (abandoned) {
+            PQfinish(result.connection);
             return;
         }
-        dialed = made;
+        unclaimed = result;
         ready.set();
     }
 };
 
-Dialing::Dialing(const ConnectionOptions &options) : shared_(std::make_shared<Shared>()) {
+Connector::Connector(const ConnectionOptions &options) : shared_(std::make_shared<Shared>()) {
     if (!run_in_background([shared = shared_, options] { shared->finish(connect(options)); }))
         shared_->finish(connect(options));
 }
 
-Dialing::~Dialing() {
+Connector::~Connector() {
     const std::lock_guard<std::mutex> guard(shared_->mutex);
-    shared_->given_up = true;
-    if (shared_->dialed.connection != nullptr)
-        PQfinish(shared_->dialed.connection);
+    shared_->abandoned = true;
+    if (shared_->unclaimed.connection != nullptr)
+        PQfinish(shared_->unclaimed.connection);
 }
 
-int Dialing::fd() const {
+int Connector::fd() const {
     return shared_->ready.fd();
 }
 
-Dialed Dialing::result() {
+ConnectResult Connector::result() {
     const std::lock_guard<std::mutex> guard(shared_->mutex);
-    return std::exchange(shared_->dialed, Dialed());
+    return std::exchange(shared_->unclaimed, ConnectResult());
 }
 
 void abandon(PGconn *connection) {
@@ -137,14 +138,14 @@ void abandon(PGconn *connection) {
 }
 
 void cancel(PGconn *connection) {
-    PGcancel *ticket = PQgetCancel(connection);
-    if (ticket != nullptr && !cancel_in_background([ticket] { send_cancel(ticket); }))
-        PQfreeCancel(ticket);
+    PGcancel *handle = PQgetCancel(connection);
+    if (handle != nullptr && !cancel_in_background([handle] { send_cancel(handle); }))
+        PQfreeCancel(handle);
 }
 
 void finish_canceling() {
-    const Usec until = boot_now() + second;
-    while (cancels_under_way > 0 && boot_now() < until)
+    const Usec until = boot_now() + exit_timeout;
+    while (pending_cancels > 0 && boot_now() < until)
         poll(nullptr, 0, 1);
 }
 

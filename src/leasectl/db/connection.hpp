@@ -1,12 +1,12 @@
 // Connection options as in psql, and connecting in the background.
 #pragma once
 
+#include "leasectl/os/timeouts.hpp"
 #include "leasectl/text/options.hpp"
 
 #include <memory>
 #include <optional>
 #include <string>
-#include <vector>
 
 #include <libpq-fe.h>
 
@@ -21,34 +21,35 @@ struct ConnectionOptions {
     bool never_ask = false; // -w
     bool ask_first = false; // -W
     bool verbose = false;   // also prints messages that matter only for troubleshooting
-    bool quiet = false;     // prints no warnings and notices of the server
+    bool quiet = false;     // prints no warnings or notices from the server
 };
 
 // Reads -h -p -U -d -w -W. Throws Failure.
 ConnectionOptions connection_options(const CommandLine &line);
 
-// Limits the time for connecting to each host, unless the user has set PGCONNECT_TIMEOUT. Call it
-// once, at the start.
+// Sets the connect timeout for each host, unless the user has set PGCONNECT_TIMEOUT. Call it once,
+// at startup.
 void default_connect_timeout(Usec timeout);
 
 // The result of a connection attempt. A failed connection contains the error message.
-struct Dialed {
+struct ConnectResult {
     PGconn *connection = nullptr;
-    std::string notices; // messages of the server and warnings of libpq, in one line
+    std::string notices; // the server's notices and libpq's warnings, on one line
 };
 
-// Connects in a thread. Only the blocking function of libpq tries the next host if one is silent.
-// In a thread, a slow name server does not delay renewals.
-class Dialing {
+// Connects in a background thread, because only libpq's blocking function moves on to the next host
+// when one is unresponsive, and because a slow DNS lookup must not delay renewals. The main thread
+// calls all methods, and a mutex in Shared protects the result.
+class Connector {
 public:
-    explicit Dialing(const ConnectionOptions &options);
-    ~Dialing(); // closes the connection, also if the thread makes it later
+    explicit Connector(const ConnectionOptions &options);
+    ~Connector(); // closes the connection, even if it is established later
 
-    Dialing(const Dialing &) = delete;
-    Dialing &operator=(const Dialing &) = delete;
+    Connector(const Connector &) = delete;
+    Connector &operator=(const Connector &) = delete;
 
-    int fd() const;  // readable when the attempt is over
-    Dialed result(); // has no connection before that; the caller owns the connection
+    int fd() const;         // readable when the attempt is over
+    ConnectResult result(); // empty until then; the caller owns the connection
 
 private:
     struct Shared;
@@ -61,7 +62,7 @@ void abandon(PGconn *connection);
 // Cancels the current statement of a connection, in the background.
 void cancel(PGconn *connection);
 
-// Waits up to a second for the cancel requests. Call it before the process ends: pgbouncer 1.18
+// Waits up to a second for the cancel requests. Call it before the process exits: pgbouncer 1.18
 // crashes if the sender of a request disconnects while it forwards the request.
 void finish_canceling();
 

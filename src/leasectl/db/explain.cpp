@@ -10,9 +10,6 @@ namespace leasectl {
 
 namespace {
 
-// It is short, because the exit status does not need the answer.
-constexpr Usec advice_timeout = 2 * second;
-
 constexpr const char *lease_query =
     "SELECT l.state, CASE l.state WHEN 'held' THEN l.owner ELSE l.last_owner END, l.role,"
     " pg_catalog.to_char(l.acquired_at, 'YYYY-MM-DD HH24:MI:SSOF'),"
@@ -56,17 +53,17 @@ constexpr const char *admit_query =
     " AND pronamespace OPERATOR(pg_catalog.=) pg_catalog.to_regnamespace('lease_internal')"
     " AND ($1 OR NOT pg_catalog.has_schema_privilege(pronamespace, 'USAGE'))";
 
-// Returns no rows if the server does not answer in time, or with an error.
-std::vector<Row> ask(Session &session, const std::string &sql,
-                     const std::vector<Value> &parameters) {
+// Returns no rows if the server returns an error or does not respond in time.
+std::vector<Row> exec(Session &session, const std::string &sql,
+                      const std::vector<Value> &parameters) {
     if (session.state() != Session::State::idle)
         return {};
     session.send({sql, parameters}, boot_now() + advice_timeout);
     Poller poller;
     for (;;) {
-        if (const std::optional<Answer> answer = session.advance())
-            return answer->rows;
-        poller.wait({session.wanted()}, session.due());
+        if (const std::optional<Response> response = session.advance())
+            return response->rows;
+        poller.wait({session.poll_fd()}, session.deadline());
     }
 }
 
@@ -80,7 +77,7 @@ std::string holder(const Row &lease) {
 
 // Returns false if the lease is available now.
 bool explain_conflict(Session &session, const std::string &name) {
-    const std::vector<Row> rows = ask(session, lease_query, {name});
+    const std::vector<Row> rows = exec(session, lease_query, {name});
     const std::string state = rows.empty() ? "" : rows[0][0].value_or("");
     if (state == "held") {
         say(quoted(name) + " is held by " + holder(rows[0]) + ", since " +
@@ -95,13 +92,13 @@ bool explain_conflict(Session &session, const std::string &name) {
     return true;
 }
 
-// The hosted script has internal rights, too. admit() grants them with all others but those to
-// purge.
+// The hosted script also needs privileges on internal objects. admit() grants those and all others,
+// except for the privilege to purge.
 void prefer_admit(Session &session, std::vector<Row> &grants) {
     const auto usual = std::stable_partition(grants.begin(), grants.end(), [](const Row &grant) {
         return grant[0]->find(".lease_purge") != std::string::npos;
     });
-    const std::vector<Row> admit = ask(session, admit_query, {usual == grants.end() ? "f" : "t"});
+    const std::vector<Row> admit = exec(session, admit_query, {usual == grants.end() ? "f" : "t"});
     if (admit.empty())
         return;
     grants.erase(usual, grants.end());
@@ -122,7 +119,7 @@ void explain_conflict(Session &session, const std::vector<std::string> &names) {
 std::optional<RecoveryPeriod> find_recovery_period(Session &session) {
     if (!session.has("lease_recovery_end"))
         return std::nullopt;
-    const std::vector<Row> rows = ask(session, recovery_query, {std::to_string(second)});
+    const std::vector<Row> rows = exec(session, recovery_query, {std::to_string(second)});
     if (rows.empty())
         return std::nullopt;
     return RecoveryPeriod{std::strtoll(rows[0][1].value_or("").c_str(), nullptr, 10),
@@ -131,11 +128,11 @@ std::optional<RecoveryPeriod> find_recovery_period(Session &session) {
 }
 
 void suggest_grants(Session &session, const std::string &objects) {
-    // Since version 1.3, runs start through another view, and INSERT would open those of other
-    // roles.
+    // Since version 1.3, runs start through another view, and INSERT on this one would expose the
+    // runs of other roles.
     const char *held_run = session.has_periods() ? "{SELECT,UPDATE}" : "{SELECT,INSERT,UPDATE}";
     std::vector<Row> commands =
-        ask(session, grants_query, {"{" + objects + "}", session.schema(), held_run});
+        exec(session, grants_query, {"{" + objects + "}", session.schema(), held_run});
     if (!session.is_extension() && objects != "lease_break")
         prefer_admit(session, commands);
     for (const Row &each : commands)

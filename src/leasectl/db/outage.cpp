@@ -4,36 +4,28 @@
 
 namespace leasectl {
 
-namespace {
-
-constexpr Usec longest_pause = 30 * second;
-constexpr Usec between_lines = 300 * second;
-constexpr Usec longest_unreported = 30 * second;
-
-} // namespace
-
 bool Outage::add(const std::string &reason) {
     const Usec now = boot_now();
-    if (!goes_on())
+    if (!is_ongoing())
         since_ = now;
-    const bool is_news = tells_changes_ && reason != reason_;
+    const bool has_changed = reports_changes_ && reason != reason_;
     reason_ = reason;
-    const Usec tell_at = was_told_ ? tell_at_ : std::min(tell_at_, since_ + longest_unreported);
-    if (now < tell_at && !is_news)
+    const Usec due = was_reported_ ? report_at_ : std::min(report_at_, since_ + outage_log_delay);
+    if (now < due && !has_changed)
         return false;
-    was_told_ = true;
-    tell_at_ = now + between_lines;
+    was_reported_ = true;
+    report_at_ = now + outage_log_interval;
     return true;
 }
 
 void Outage::end() {
     since_ = never;
-    was_told_ = false;
+    was_reported_ = false;
     reason_.clear();
 }
 
-Usec Outage::pause(Usec shortest) const {
-    return goes_on() ? std::clamp((boot_now() - since_) / 4, shortest, longest_pause) : shortest;
+Usec Outage::backoff(Usec minimum) const {
+    return is_ongoing() ? std::clamp((boot_now() - since_) / 4, minimum, max_backoff) : minimum;
 }
 
 } // namespace leasectl

@@ -1,7 +1,7 @@
 // Decides when to retry after repeated failures, and which failures to report.
 #pragma once
 
-#include "leasectl/os/clock.hpp"
+#include "leasectl/os/timeouts.hpp"
 
 #include <string>
 
@@ -9,28 +9,28 @@ namespace leasectl {
 
 class Outage {
 public:
-    // With `tells_changes`, each change of the reason is reported.
-    explicit Outage(bool tells_changes = false) : tells_changes_(tells_changes) {}
+    // With `reports_changes`, each change of the reason is reported.
+    explicit Outage(bool reports_changes = false) : reports_changes_(reports_changes) {}
 
     // Records a failure. Returns true if the caller should report it: the first one, and then one
     // every five minutes. The limit also covers several short outages, so that a connection that is
-    // lost every second does not fill a log. An outage of half a minute is always reported.
+    // lost every second does not fill a log. An outage that lasts 30 seconds is always reported.
     bool add(const std::string &reason);
     void end();
 
-    bool goes_on() const { return since_ != never; }
-    bool was_told() const { return was_told_; }
-    const std::string &reason() const { return reason_; } // of the last failure
+    bool is_ongoing() const { return since_ != never; }
+    bool was_reported() const { return was_reported_; }
+    const std::string &reason() const { return reason_; } // why the last attempt failed
 
-    // Returns the time to wait before the next try: a quarter of the outage so far, at least
-    // `shortest` and at most 30 seconds.
-    Usec pause(Usec shortest) const;
+    // Returns the delay before the next attempt: a quarter of the outage so far, between `minimum`
+    // and max_backoff.
+    Usec backoff(Usec minimum) const;
 
 private:
-    bool tells_changes_;
+    bool reports_changes_;
     Usec since_ = never;
-    Usec tell_at_ = 0;
-    bool was_told_ = false;
+    Usec report_at_ = 0;
+    bool was_reported_ = false;
     std::string reason_;
 };
 

@@ -14,18 +14,18 @@ namespace leasectl {
 namespace {
 
 constexpr char prompt[] = "Password: ";
-constexpr std::size_t longest_line = 4096; // the limit of a terminal
+constexpr std::size_t max_line_length = 4096; // the limit of a terminal
 
-// Invariant: the echo of the terminal is on whenever leasectl is stopped or has ended.
-class Question {
+// Invariant: the echo of the terminal is on whenever leasectl is stopped or has exited.
+class PasswordPrompt {
 public:
-    Question(int terminal, const Signals &signals) : terminal_(terminal), signals_(signals) {}
-    ~Question() {
+    PasswordPrompt(int terminal, const Signals &signals) : terminal_(terminal), signals_(signals) {}
+    ~PasswordPrompt() {
         hide();
         close(terminal_);
     }
-    Question(const Question &) = delete;
-    Question &operator=(const Question &) = delete;
+    PasswordPrompt(const PasswordPrompt &) = delete;
+    PasswordPrompt &operator=(const PasswordPrompt &) = delete;
 
     std::optional<std::string> ask(Usec until);
 
@@ -33,7 +33,7 @@ private:
     bool is_in_foreground() const { return tcgetpgrp(terminal_) == getpgrp(); }
     bool show();
     void hide();
-    void heed_signals();
+    void handle_signals();
     std::optional<std::string> take_line() const;
 
     int terminal_;
@@ -42,13 +42,13 @@ private:
     bool is_shown_ = false;
 };
 
-std::optional<std::string> Question::ask(Usec until) {
+std::optional<std::string> PasswordPrompt::ask(Usec until) {
     Poller poller;
     for (;;) {
         if (!is_shown_ && !show())
             return std::nullopt;
         poller.wait({{terminal_, POLLIN, 0}, {signals_.fd(), POLLIN, 0}}, until);
-        heed_signals();
+        handle_signals();
         if (!is_shown_)
             continue;
         if (std::optional<std::string> line = take_line())
@@ -59,23 +59,23 @@ std::optional<std::string> Question::ask(Usec until) {
 }
 
 // Returns false if leasectl is in the background and no shell can bring it to the foreground.
-bool Question::show() {
-    heed_signals();
+bool PasswordPrompt::show() {
+    handle_signals();
     while (!is_in_foreground()) {
         if (!signals_.stop_as_job(0))
             return false;
-        heed_signals();
+        handle_signals();
     }
     tcgetattr(terminal_, &before_);
-    termios silent = before_;
-    silent.c_lflag &= ~static_cast<tcflag_t>(ECHO);
-    tcsetattr(terminal_, TCSAFLUSH, &silent);
+    termios no_echo = before_;
+    no_echo.c_lflag &= ~static_cast<tcflag_t>(ECHO);
+    tcsetattr(terminal_, TCSAFLUSH, &no_echo);
     is_shown_ = true;
     return write(terminal_, prompt, sizeof prompt - 1) > 0;
 }
 
 // Restores the terminal, unless a shell has taken it back.
-void Question::hide() {
+void PasswordPrompt::hide() {
     const bool was_shown = std::exchange(is_shown_, false);
     if (!was_shown || !is_in_foreground())
         return;
@@ -84,27 +84,27 @@ void Question::hide() {
         return; // the terminal was closed
 }
 
-void Question::heed_signals() {
+void PasswordPrompt::handle_signals() {
     for (const int each : signals_.take()) {
-        if (signals_.asks_to_end(each))
+        if (signals_.requests_exit(each))
             throw Failure(ended_by(each), "no password was given");
         if (each == SIGTSTP || each == SIGCONT)
-            hide(); // a shell may have changed the terminal, so ask() shows the question again
+            hide(); // a shell may have changed the terminal, so ask() shows the prompt again
         if (each == SIGTSTP)
             signals_.stop_as_job(0);
     }
 }
 
 // Returns nothing while the line is incomplete, and an empty line if the terminal was closed.
-std::optional<std::string> Question::take_line() const {
-    char line[longest_line];
+std::optional<std::string> PasswordPrompt::take_line() const {
+    char line[max_line_length];
     const ssize_t size = read(terminal_, line, sizeof line);
     if (size < 0 && (errno == EAGAIN || errno == EINTR))
         return std::nullopt;
-    std::string answer(line, size > 0 ? static_cast<std::size_t>(size) : 0);
-    if (!answer.empty() && answer.back() == '\n')
-        answer.pop_back();
-    return answer;
+    std::string password(line, size > 0 ? static_cast<std::size_t>(size) : 0);
+    if (!password.empty() && password.back() == '\n')
+        password.pop_back();
+    return password;
 }
 
 } // namespace
@@ -113,7 +113,7 @@ bool ask_password(ConnectionOptions &options, const Signals &signals, Usec until
     const int terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
     if (terminal < 0)
         return false;
-    options.password = Question(terminal, signals).ask(until);
+    options.password = PasswordPrompt(terminal, signals).ask(until);
     return options.password.has_value();
 }
 

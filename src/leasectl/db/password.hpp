@@ -9,7 +9,7 @@ namespace leasectl {
 
 // Asks for the password and keeps it in `options`. Returns false if there is no terminal, or if
 // leasectl is in the background and no shell can bring it to the foreground. Throws Failure if a
-// signal asks leasectl to end, or without an answer by `until`.
+// signal tells leasectl to exit, or if nothing is entered by `until`.
 bool ask_password(ConnectionOptions &options, const Signals &signals, Usec until);
 
 // Does the same for a command that does not handle signals itself.

@@ -1,5 +1,5 @@
-// Checks over a second connection whether the server still works on a statement. If a pooler loses
-// the server, its connection to the client stays open, and the client would wait forever.
+// Checks over a second connection whether the server is still running a statement. If a pooler
+// loses the server, its connection to the client stays open, and the client would wait forever.
 #pragma once
 
 #include "leasectl/db/session.hpp"
@@ -15,18 +15,18 @@ public:
     std::string start();
     void stop();
 
-    // Does the work that is due, and never waits. Returns true if the server does not run the
-    // statement or does not answer. A failure to connect does not show that the first connection is
-    // lost.
-    bool has_lost();
+    // Does the work that is due, and never blocks. Returns true if the server does not run the
+    // statement or does not respond. A failure to connect does not show that the first connection
+    // is lost.
+    bool is_lost();
 
     // The descriptor and the time to wait for before the next call.
-    pollfd wanted() const { return session_.wanted(); }
+    pollfd poll_fd() const { return session_.poll_fd(); }
     Usec next() const;
 
 private:
     Session session_;
-    std::string mark_;
+    std::string marker_;
     Usec check_at_ = never;
 };
 

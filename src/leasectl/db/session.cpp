@@ -13,7 +13,8 @@ namespace leasectl {
 namespace {
 
 // Finds the schema of the extension, or else that of the hosted script, whose functions belong to
-// the owner of lease_internal. Without both, search_path may lead to functions of another script.
+// the owner of lease_internal. If neither exists, search_path may lead to functions of another
+// script.
 constexpr const char *schema_columns =
     "SELECT pg_catalog.quote_ident(n.nspname), pg_catalog.pg_backend_pid(),"
     " e.extnamespace IS NOT NULL,"
@@ -48,7 +49,7 @@ constexpr const char *undefined_table = "42P01";
 
 // Prints warnings (for example about a late release) and notices (for example the processes that a
 // break waits for). A role can have settings that add LOG and DEBUG messages. They need --verbose.
-void tell_notice(const ConnectionOptions &options, const PGresult *result) {
+void log_notice(const ConnectionOptions &options, const PGresult *result) {
     const char *severity = PQresultErrorField(result, PG_DIAG_SEVERITY_NONLOCALIZED);
     const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
     const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
@@ -72,19 +73,19 @@ bool reports_synchronization([[maybe_unused]] const PGresult *result) {
 #endif
 }
 
-Answer read_result(const PGresult *result) {
-    Answer answer;
+Response read_result(const PGresult *result) {
+    Response response;
     const ExecStatusType status = PQresultStatus(result);
-    answer.fine = status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK;
-    if (!answer.fine) {
+    response.ok = status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK;
+    if (!response.ok) {
         const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
         const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
         const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
-        answer.sqlstate = sqlstate != nullptr ? sqlstate : "";
-        answer.error = one_line(message != nullptr ? message : PQresultErrorMessage(result));
+        response.sqlstate = sqlstate != nullptr ? sqlstate : "";
+        response.error = one_line(message != nullptr ? message : PQresultErrorMessage(result));
         if (detail != nullptr)
-            answer.error += ": " + one_line(detail);
-        answer.hint = one_line(PQresultErrorField(result, PG_DIAG_MESSAGE_HINT));
+            response.error += ": " + one_line(detail);
+        response.hint = one_line(PQresultErrorField(result, PG_DIAG_MESSAGE_HINT));
     }
     for (int i = 0; i < PQntuples(result); i++) {
         Row row;
@@ -95,36 +96,32 @@ Answer read_result(const PGresult *result) {
                 row.emplace_back(std::string(PQgetvalue(result, i, j),
                                              static_cast<std::size_t>(PQgetlength(result, i, j))));
         }
-        answer.rows.push_back(std::move(row));
+        response.rows.push_back(std::move(row));
     }
-    return answer;
+    return response;
 }
 
 // Reads names, each followed by t if the role may call this function.
 std::map<std::string, bool> read_functions(const std::string &text) {
     std::map<std::string, bool> may_call;
     std::istringstream words(text);
-    for (std::string name, right; words >> name >> right;)
-        may_call[name] = right == "t";
+    for (std::string name, allowed; words >> name >> allowed;)
+        may_call[name] = allowed == "t";
     return may_call;
 }
 
 } // namespace
 
-Session::Session(ConnectionOptions &options, Usec patience, bool needs_functions)
-    : options_(options), patience_(patience), needs_functions_(needs_functions) {}
+Session::Session(ConnectionOptions &options, Usec timeout, bool needs_functions)
+    : options_(options), timeout_(timeout), needs_functions_(needs_functions) {}
 
-Session::~Session() {
-    close();
-}
-
-void Session::hear(void *session, const PGresult *notice) {
+void Session::on_notice(void *session, const PGresult *notice) {
     auto *self = static_cast<Session *>(session);
     const char *sqlstate = PQresultErrorField(notice, PG_DIAG_SQLSTATE);
     self->notices_.push_back({sqlstate != nullptr ? sqlstate : "",
                               one_line(PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY))});
     if (!self->statement_.is_quiet)
-        tell_notice(self->options_, notice);
+        log_notice(self->options_, notice);
 }
 
 void Session::open() {
@@ -133,15 +130,15 @@ void Session::open() {
     wants_password_ = false;
     state_ = State::opening;
     try {
-        dialing_.emplace(options_);
+        connector_.emplace(options_);
     } catch (const std::system_error &error) { // reported like any other failed connection
-        dialing_failed_ = error.what();
-        answer_by_ = boot_now();
+        connect_error_ = error.what();
+        deadline_ = boot_now();
     }
 }
 
 void Session::close() {
-    dialing_.reset();
+    connector_.reset();
     if (connection_ != nullptr) {
         if (state_ == State::idle || PQstatus(connection_) != CONNECTION_OK)
             PQfinish(connection_);
@@ -150,10 +147,10 @@ void Session::close() {
     }
     connection_ = nullptr;
     has_pending_ = false;
-    dialing_failed_.clear();
+    connect_error_.clear();
     broken_ = false;
     is_committing_ = false;
-    answer_by_ = never;
+    deadline_ = never;
     state_ = State::closed;
 }
 
@@ -162,27 +159,27 @@ void Session::cancel_request() {
         cancel(connection_);
 }
 
-void Session::send(const Statement &statement, Usec answer_by) {
+void Session::send(const Statement &statement, Usec deadline) {
     std::string qualified = statement.sql;
     for (std::size_t at = 0; (at = qualified.find("@.", at)) != std::string::npos;
          at += schema_.size())
         qualified.replace(at, 1, schema_);
     statement_ = statement;
-    transmit(qualified, statement.parameters, answer_by, statement.commit);
+    transmit(qualified, statement.parameters, deadline, statement.commit);
     state_ = State::busy;
 }
 
-void Session::transmit(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by,
+void Session::transmit(const std::string &sql, const std::vector<Value> &parameters, Usec deadline,
                        Commit commit) {
     std::vector<const char *> values;
     values.reserve(parameters.size());
     for (const Value &each : parameters)
         values.push_back(each ? each->c_str() : nullptr);
     has_pending_ = false;
-    pending_ = Answer();
+    pending_ = Response();
     notices_.clear();
-    asked_at_ = boot_now();
-    answer_by_ = answer_by;
+    sent_at_ = boot_now();
+    deadline_ = deadline;
 #ifdef LIBPQ_HAS_PIPELINING
     // In a pipeline, the server commits only when the client synchronizes.
     if (commit == Commit::after_next)
@@ -200,58 +197,58 @@ void Session::transmit(const std::string &sql, const std::vector<Value> &paramet
     flushed_ = broken_ || PQflush(connection_) == 0;
 }
 
-std::optional<Answer> Session::advance() {
+std::optional<Response> Session::advance() {
     if (state_ == State::closed)
         return std::nullopt;
-    if (dialing_) {
-        const Dialed made = dialing_->result();
-        if (made.connection == nullptr)
+    if (connector_) {
+        const ConnectResult result = connector_->result();
+        if (result.connection == nullptr)
             return std::nullopt;
-        dialing_.reset();
-        return connected(made);
+        connector_.reset();
+        return handle_connected(result);
     }
-    if (!dialing_failed_.empty())
-        return lost();
+    if (!connect_error_.empty())
+        return connection_lost();
     if (!flushed_)
         flushed_ = PQflush(connection_) == 0;
     if (broken_ || PQconsumeInput(connection_) == 0 || PQstatus(connection_) != CONNECTION_OK)
-        return lost();
-    std::optional<Answer> answer = collect();
-    if (!answer)
-        return boot_now() < answer_by_ ? std::nullopt : std::optional<Answer>(unanswered());
-    answer_by_ = never;
+        return connection_lost();
+    std::optional<Response> response = collect();
+    if (!response)
+        return boot_now() < deadline_ ? std::nullopt : std::optional<Response>(timed_out());
+    deadline_ = never;
     if (state_ == State::opening)
-        return looked_up(*answer);
-    explain_missing(*answer);
-    if (answer->sqlstate.compare(0, 3, "57P") == 0) { // the server has ended the session
-        answer->disconnected = true;
+        return handle_schema(*response);
+    explain_missing(*response);
+    if (response->sqlstate.compare(0, 3, "57P") == 0) { // the server has ended the session
+        response->disconnected = true;
         close();
     }
-    return answer;
+    return response;
 }
 
-std::optional<Answer> Session::connected(const Dialed &made) {
-    connection_ = made.connection;
+std::optional<Response> Session::handle_connected(const ConnectResult &result) {
+    connection_ = result.connection;
     if (PQstatus(connection_) != CONNECTION_OK) {
         wants_password_ = PQconnectionNeedsPassword(connection_) == 1 && !options_.never_ask &&
                           !options_.password;
-        Answer failure = lost();
+        Response failure = connection_lost();
         failure.error = without_quoted_passwords(failure.error);
-        if (!made.notices.empty()) // for example about a password file that other users may read
-            failure.error += "; " + made.notices;
+        if (!result.notices.empty()) // for example about a password file that other users may read
+            failure.error += "; " + result.notices;
         return failure;
     }
-    if (options_.verbose && !made.notices.empty())
-        say(made.notices);
+    if (options_.verbose && !result.notices.empty())
+        say(result.notices);
     PQsetnonblocking(connection_, 1);
-    PQsetNoticeReceiver(connection_, hear, this);
-    transmit(schema_query(connection_), {}, boot_now() + patience_, Commit::at_once);
+    PQsetNoticeReceiver(connection_, on_notice, this);
+    transmit(schema_query(connection_), {}, boot_now() + timeout_, Commit::immediate);
     return std::nullopt;
 }
 
-std::optional<Answer> Session::looked_up(const Answer &schema) {
-    Answer failure = schema;
-    if (schema.fine && (!schema.rows.empty() || !needs_functions_)) {
+std::optional<Response> Session::handle_schema(const Response &schema) {
+    Response failure = schema;
+    if (schema.ok && (!schema.rows.empty() || !needs_functions_)) {
         if (!schema.rows.empty()) {
             const Row &found = schema.rows[0];
             schema_ = *found[0];
@@ -263,8 +260,8 @@ std::optional<Answer> Session::looked_up(const Answer &schema) {
         state_ = State::idle;
         return std::nullopt;
     }
-    if (schema.fine) {
-        failure = Answer();
+    if (schema.ok) {
+        failure = Response();
         failure.sqlstate = "42704"; // undefined_object
         failure.error = "the extension lease is not installed in database " +
                         quoted(PQdb(connection_)) + ": " + how_to_install;
@@ -272,14 +269,14 @@ std::optional<Answer> Session::looked_up(const Answer &schema) {
     state_ = State::idle;
     close();
     failure.disconnected = true;
-    failure.fine = false;
+    failure.ok = false;
     return failure;
 }
 
 // Names the function or view that the database lacks, and what the user can do about it.
-void Session::explain_missing(Answer &answer) const {
-    const bool is_function = answer.sqlstate == undefined_function;
-    if (!is_function && answer.sqlstate != undefined_table)
+void Session::explain_missing(Response &response) const {
+    const bool is_function = response.sqlstate == undefined_function;
+    if (!is_function && response.sqlstate != undefined_table)
         return;
     const std::string &sql = statement_.sql;
     for (std::size_t at = 0; (at = sql.find("@.", at)) != std::string::npos;) {
@@ -290,22 +287,22 @@ void Session::explain_missing(Answer &answer) const {
         if (is_call != is_function || has(name))
             continue;
         const std::string lack = (is_function ? " has no function " : " has no view ") + name;
-        answer.hint.clear();
-        answer.error = is_extension_
-                           ? "the extension lease of this database" + lack +
-                                 ": run ALTER EXTENSION lease UPDATE"
-                           : "schema " + schema_ + lack + ": run the current lease-hosted.sql";
+        response.hint.clear();
+        response.error = is_extension_
+                             ? "the extension lease of this database" + lack +
+                                   ": run ALTER EXTENSION lease UPDATE"
+                             : "schema " + schema_ + lack + ": run the current lease-hosted.sql";
         return;
     }
 }
 
-// Returns the answer when libpq reports that no more results follow.
-std::optional<Answer> Session::collect() {
+// Returns the response when libpq reports that no more results follow.
+std::optional<Response> Session::collect() {
     while (PQisBusy(connection_) == 0) {
         PGresult *result = PQgetResult(connection_);
         const bool is_synchronized = reports_synchronization(result);
         if (result != nullptr && !is_synchronized) {
-            if (!has_pending_ || pending_.fine)
+            if (!has_pending_ || pending_.ok)
                 pending_ = read_result(result);
             has_pending_ = true;
             PQclear(result);
@@ -320,22 +317,23 @@ std::optional<Answer> Session::collect() {
     return std::nullopt;
 }
 
-Answer Session::finish() {
+Response Session::finish() {
     has_pending_ = false;
     if (broken_ || PQstatus(connection_) != CONNECTION_OK)
-        return lost();
+        return connection_lost();
     if (state_ == State::busy)
         state_ = State::idle;
     return std::move(pending_);
 }
 
 #ifdef LIBPQ_HAS_PIPELINING
-// Returns false if results of the same transaction follow. An error ends the transaction at once.
+// Returns false if results of the same transaction follow. An error ends the transaction
+// immediately.
 bool Session::is_complete(bool is_synchronized) {
     if (is_synchronized) {
         is_committing_ = false;
         PQexitPipelineMode(connection_);
-    } else if (!is_committing_ && !pending_.fine &&
+    } else if (!is_committing_ && !pending_.ok &&
                PQpipelineStatus(connection_) != PQ_PIPELINE_OFF) {
         synchronize();
     }
@@ -352,37 +350,37 @@ bool Session::is_complete(bool) {
 }
 #endif
 
-Answer Session::give_up(const std::string &reason) {
-    Answer answer;
-    answer.disconnected = true;
-    answer.error = reason;
+Response Session::give_up(const std::string &reason) {
+    Response response;
+    response.disconnected = true;
+    response.error = reason;
     close();
-    return answer;
+    return response;
 }
 
-Answer Session::unanswered() {
-    const Usec unanswered_for = boot_now() - asked_at_;
-    Answer answer = give_up("no answer for " + format_duration(unanswered_for));
-    answer.unanswered_for = unanswered_for;
-    return answer;
+Response Session::timed_out() {
+    const Usec timed_out_after = boot_now() - sent_at_;
+    Response response = give_up("no answer for " + format_duration(timed_out_after));
+    response.timed_out_after = timed_out_after;
+    return response;
 }
 
-Answer Session::lost() {
-    Answer answer;
-    answer.disconnected = true;
+Response Session::connection_lost() {
+    Response response;
+    response.disconnected = true;
     if (has_pending_ && !pending_.error.empty())
-        answer.error = pending_.error;
+        response.error = pending_.error;
     else
-        answer.error =
-            one_line(connection_ ? PQerrorMessage(connection_) : dialing_failed_.c_str());
+        response.error =
+            one_line(connection_ ? PQerrorMessage(connection_) : connect_error_.c_str());
     state_ = State::idle; // nothing to cancel
     close();
-    return answer;
+    return response;
 }
 
-pollfd Session::wanted() const {
-    if (dialing_)
-        return {dialing_->fd(), POLLIN, 0};
+pollfd Session::poll_fd() const {
+    if (connector_)
+        return {connector_->fd(), POLLIN, 0};
     if (connection_ == nullptr)
         return {-1, 0, 0};
     return {PQsocket(connection_), static_cast<short>(flushed_ ? POLLIN : POLLIN | POLLOUT), 0};

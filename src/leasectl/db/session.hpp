@@ -1,11 +1,11 @@
-// Uses a connection without blocking. Sends one statement at a time, and closes the connection if
-// the answer does not come in time. Invariant: advance() never waits.
+// One non-blocking connection, used only by the main thread. It sends one statement at a time, and
+// closes the connection if the response misses its deadline.
+// Invariant: advance() never blocks.
 #pragma once
 
 #include "leasectl/db/connection.hpp"
 #include "leasectl/text/row.hpp"
 
-#include <cstdint>
 #include <map>
 #include <optional>
 #include <string>
@@ -13,17 +13,17 @@
 
 namespace leasectl {
 
-struct Answer {
-    bool fine = false;
+struct Response {
+    bool ok = false;
     bool disconnected = false; // the session is closed
-    Usec unanswered_for = 0;   // the time that the session waited, if no answer came
+    Usec timed_out_after = 0;  // how long the session waited, if no response came
     std::string sqlstate;
     std::string error; // one line
     std::string hint;
     std::vector<Row> rows;
 
     std::string with_hint() const { return hint.empty() ? error : error + ". " + hint; }
-    bool is_true() const { return fine && rows.size() == 1 && rows[0][0] == "t"; }
+    bool is_true() const { return ok && rows.size() == 1 && rows[0][0] == "t"; }
 };
 
 struct Notice {
@@ -33,14 +33,14 @@ struct Notice {
 
 // When the transaction of a statement commits.
 enum class Commit {
-    at_once,
-    after_next, // together with the next statement. Needs libpq 14, otherwise the same as at_once.
+    immediate,
+    after_next, // with the next statement; needs libpq 14, or else commits immediately
 };
 
 struct Statement {
     std::string sql; // "@." stands for the schema of the functions
     std::vector<Value> parameters;
-    Commit commit = Commit::at_once;
+    Commit commit = Commit::immediate;
     bool is_quiet = false; // the session does not print the warnings of this statement
 };
 
@@ -52,14 +52,14 @@ public:
     enum class State { closed, opening, idle, busy };
 
     // With `needs_functions`, a session cannot be opened if the database has no lease functions.
-    // After connecting, the server has to answer the first query within `patience`.
-    Session(ConnectionOptions &options, Usec patience, bool needs_functions = true);
-    ~Session();
+    // After connecting, the server has to respond to the first query within `timeout`.
+    Session(ConnectionOptions &options, Usec timeout, bool needs_functions = true);
+    ~Session() { close(); }
     Session(const Session &) = delete;
     Session &operator=(const Session &) = delete;
 
-    Usec patience() const { return patience_; }
-    void set_patience(Usec patience) { patience_ = patience; }
+    Usec timeout() const { return timeout_; }
+    void set_timeout(Usec timeout) { timeout_ = timeout; }
 
     State state() const { return state_; }
     bool is_pooled() const { return is_pooled_; }
@@ -76,58 +76,58 @@ public:
     bool is_extension() const { return is_extension_; }         // false for the hosted script
 
     void open();
-    void close(); // at once, in any state; cancels the current statement
+    void close(); // immediately, in any state; cancels the current statement
     void cancel_request();
-    Answer give_up(const std::string &reason); // closes the session, and returns that as a failure
+    Response give_up(const std::string &reason); // closes the session and returns the failure
 
-    // Without an answer by `answer_by`, the session counts as lost.
-    void send(const Statement &statement, Usec answer_by);
+    // Without a response by `deadline`, the session counts as lost.
+    void send(const Statement &statement, Usec deadline);
 
-    // Returns the answer to the statement, or the reason why the session could not be opened or was
-    // lost.
-    std::optional<Answer> advance();
+    // Returns the response to the statement, or the reason why the session could not be opened or
+    // was lost.
+    std::optional<Response> advance();
 
     // The descriptor and the time to wait for before the next advance().
-    pollfd wanted() const;
-    Usec due() const { return answer_by_; }
+    pollfd poll_fd() const;
+    Usec deadline() const { return deadline_; }
 
-    const std::vector<Notice> &notices() const { return notices_; } // of the last statement
+    const std::vector<Notice> &notices() const { return notices_; } // raised by the last statement
 
 private:
-    static void hear(void *session, const PGresult *notice);
-    std::optional<Answer> connected(const Dialed &made);
-    std::optional<Answer> looked_up(const Answer &schema);
-    std::optional<Answer> collect();
-    Answer finish();
+    static void on_notice(void *session, const PGresult *notice);
+    std::optional<Response> handle_connected(const ConnectResult &result);
+    std::optional<Response> handle_schema(const Response &schema);
+    std::optional<Response> collect();
+    Response finish();
     bool is_complete(bool is_synchronized);
     void synchronize();
-    void explain_missing(Answer &answer) const;
-    Answer lost();
-    Answer unanswered();
-    void transmit(const std::string &sql, const std::vector<Value> &parameters, Usec answer_by,
+    void explain_missing(Response &response) const;
+    Response connection_lost();
+    Response timed_out();
+    void transmit(const std::string &sql, const std::vector<Value> &parameters, Usec deadline,
                   Commit commit);
 
     ConnectionOptions &options_;
-    Usec patience_;
+    Usec timeout_;
     bool needs_functions_;
     State state_ = State::closed;
     bool wants_password_ = false;
     bool is_pooled_ = false; // the connection goes through a pooler
-    std::optional<Dialing> dialing_;
-    std::string dialing_failed_; // reason; empty: no failure
+    std::optional<Connector> connector_;
+    std::string connect_error_; // empty unless connecting could not start
     PGconn *connection_ = nullptr;
     std::string schema_;
-    std::map<std::string, bool> may_call_; // for each function of the schema
+    std::map<std::string, bool> may_call_; // whether the role may call each lease function
     bool is_extension_ = false;
-    Statement statement_; // the last one
-    Answer pending_;
+    Statement statement_; // the last statement sent
+    Response pending_;
     std::vector<Notice> notices_;
     bool has_pending_ = false;
-    Usec asked_at_ = 0;
-    Usec answer_by_ = never;
+    Usec sent_at_ = 0;
+    Usec deadline_ = never;
     bool flushed_ = true;
     bool broken_ = false;        // a statement could not be sent
-    bool is_committing_ = false; // the end of an open transaction was requested
+    bool is_committing_ = false; // the commit or rollback of a pipeline has been sent
 };
 
 } // namespace leasectl

@@ -7,8 +7,8 @@ namespace leasectl {
 
 namespace {
 
-// Follows a time in a condition. Expired tenures and late renewals cause warnings for a week. This
-// includes each weekend, but a lease that was tried once is not reported forever.
+// Append this to a timestamp to test whether it is recent. Expired tenures and late renewals cause
+// warnings for a week, which covers a weekend without reporting a one-off lease forever.
 const std::string is_recent = " OPERATOR(pg_catalog.>) (pg_catalog.clock_timestamp()"
                               " OPERATOR(pg_catalog.-) '7 days'::pg_catalog.interval)";
 
@@ -49,9 +49,9 @@ constexpr const char *fences_query =
     "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
     " ORDER BY since, who LIMIT 20";
 
-// Returns a row if a million leases are idle, with the commonest prefix in a sample of their names.
-// A prefix ends with a separator, or before a final number. Of those that are about equally common,
-// the longest one has the fewest names of jobs, but one with a year would soon be outdated.
+// Returns a row if a million leases are idle, with the most common prefix in a sample of their
+// names. A prefix ends with a separator, or before a final number. Of those that are about equally
+// common, the longest one has the fewest names of jobs, but one with a year would soon be outdated.
 // NULL: no prefix has a tenth of the names.
 constexpr const char *idle_prefix_query = R"(
     WITH sample AS (
@@ -118,7 +118,7 @@ void Examination::expired() {
 }
 
 void Examination::idle_names() {
-    for (const Row &row : look(idle_prefix_query))
+    for (const Row &row : probe(idle_prefix_query))
         hint("purge", std::string("at least 1,000,000 leases are idle") +
                           (row[0] ? "" : ", and their names have no common prefix") +
                           "; to delete names that are used once, run each minute: "

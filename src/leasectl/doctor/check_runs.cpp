@@ -9,8 +9,8 @@ namespace leasectl {
 namespace {
 
 // Finds the last run of each job. It steps from name to name, because a week may have millions of
-// runs. Among more than 1,000 names, it looks only at those with recent trouble. The last query can
-// use no other index than that on (name, started_at).
+// runs. Among more than 1,000 names, it checks only those with a recent unsuccessful run. The last
+// query can only use the index on (name, started_at).
 constexpr const char *last_runs_by_index = R"(
     WITH RECURSIVE step (name, number) AS (
         SELECT '' COLLATE "C", 0
@@ -89,20 +89,20 @@ void Examination::runs() {
     if (!has_runs_)
         return;
     const std::vector<Row> lasting =
-        client_.session().has_periods() ? look(long_runs) : std::vector<Row>();
+        client_.session().has_periods() ? probe(long_runs) : std::vector<Row>();
     warn_each("runs", lasting, nullptr);
-    warn_each("runs", look(last_runs(client_.session()) + failed_runs),
+    warn_each("runs", probe(last_runs(client_.session()) + failed_runs),
               lasting.empty() ? "no job of the last 7 days has ended with a failed run" : nullptr);
 }
 
 void Examination::clock() {
-    warn_each("clock", look(future_leases), nullptr, [](const Row &lease) {
+    warn_each("clock", probe(future_leases), nullptr, [](const Row &lease) {
         return (lease[3] == "held" ? "stop its job, and run: leasectl break "
                                    : "leasectl reopen ") +
                shell_operands({*lease[0]});
     });
     if (has_runs_)
-        warn_each("clock", look(last_runs(client_.session()) + future_runs), nullptr,
+        warn_each("clock", probe(last_runs(client_.session()) + future_runs), nullptr,
                   [](const Row &run) {
                       return "let the key run again: leasectl forget " +
                              shell_operands({*run[0], *run[3]});
@@ -110,12 +110,12 @@ void Examination::clock() {
 }
 
 void Examination::old_rows() {
-    const std::string cure = " are older than 30 days; to delete them, run daily: leasectl purge "
-                             "--older-than 30d";
-    if (!look(many_old_leases).empty())
-        warn("purge", "at least 100,000 idle leases" + cure);
-    if (has_runs_ && !look(many_old_runs).empty())
-        warn("purge", "at least 100,000 runs" + cure + " (for retired names, add --include-last)");
+    const std::string fix = " are older than 30 days; to delete them, run daily: leasectl purge "
+                            "--older-than 30d";
+    if (!probe(many_old_leases).empty())
+        warn("purge", "at least 100,000 idle leases" + fix);
+    if (has_runs_ && !probe(many_old_runs).empty())
+        warn("purge", "at least 100,000 runs" + fix + " (for retired names, add --include-last)");
 }
 
 } // namespace leasectl

@@ -30,17 +30,17 @@ constexpr const char *invalid_parameter_value = "22023";
 
 } // namespace
 
-// Until a call has loaded the library, the server shows the text of a setting, valid or not.
+// Until a call has loaded the library, the server shows the raw value of a setting, valid or not.
 void Examination::settings() {
-    first_call_ = client_.ask("SELECT @.lease_token('x', 'x')", {}, never);
+    first_call_ = client_.exec("SELECT @.lease_token('x', 'x')", {}, never);
     // cppcheck-suppress redundantCopyLocalConst ; the next statement clears them
     const std::vector<Notice> notices = client_.session().notices();
     if (!client_.session().is_extension()) {
-        script_version_ = look(script_version).at(0)[0];
+        script_version_ = probe(script_version).at(0)[0];
         if (!script_version_)
             return;
     }
-    for (const Row &row : look(script_version_ ? script_settings : extension_settings)) {
+    for (const Row &row : probe(script_version_ ? script_settings : extension_settings)) {
         settings_ += (settings_.empty() ? "; in force: " : ", ") + *row[0] + " = " + *row[1];
         if (row[0]->find("recovery_grace") != std::string::npos && row[2] == "t" &&
             client_.session().has("lease_recovery_end"))
@@ -60,7 +60,7 @@ void Examination::refused_settings(const std::vector<Notice> &notices) {
     if (findings_.size() > before ||
         !is_true("SELECT pg_catalog.has_table_privilege('pg_catalog.pg_file_settings', 'SELECT')"))
         return;
-    for (const Row &row : look(refused_lines))
+    for (const Row &row : probe(refused_lines))
         warn("settings", *row[0] + advice);
 }
 
@@ -82,7 +82,7 @@ bool Examination::extension() {
     const std::string version =
         here ? "version " + *here
              : "the functions of lease-hosted.sql " + script_version_.value_or("1.1");
-    if (!first_call_.fine) {
+    if (!first_call_.ok) {
         warn("extension", version + " in database " + database +
                               ", but a call of its functions failed: " + first_call_.with_hint());
         return false;
@@ -91,7 +91,7 @@ bool Examination::extension() {
         warn("extension", version + " in database " + database + ", but the server has version " +
                               *files + ": run ALTER EXTENSION lease UPDATE");
     else
-        fine("extension", version + settings_);
+        ok("extension", version + settings_);
     return true;
 }
 
@@ -106,9 +106,9 @@ void Examination::durability() {
         good = false;
     }
     if (good)
-        fine(check, recovery_grace_.empty() || !client_.session().is_extension()
-                        ? "grants and renewals survive a crash"
-                        : "after a crash, the server grants no lease for " + recovery_grace_);
+        ok(check, recovery_grace_.empty() || !client_.session().is_extension()
+                      ? "grants and renewals survive a crash"
+                      : "after a crash, the server grants no lease for " + recovery_grace_);
 }
 
 void Examination::replication() {
@@ -131,22 +131,22 @@ void Examination::replication() {
                           : "set";
     const bool names = row[2] == "t";
     if (row[0] == "0" && !names)
-        fine(check, "no standby");
+        ok(check, "no standby");
     else if (!recovery_grace_.empty())
-        fine(check, "after a failover, the server grants no lease for " + recovery_grace_);
+        ok(check, "after a failover, the server grants no lease for " + recovery_grace_);
     else if (!names)
         warn(check, *row[0] +
                         " standby(s), none of them synchronous: after a failover, two owners may "
                         "hold the same lease (" +
                         remedy + " synchronous_standby_names)");
     else if (row[1] != "0")
-        fine(check, "a synchronous standby confirms grants and renewals");
+        ok(check, "a synchronous standby confirms grants and renewals");
     else if (row[3] == "t")
         warn(check, "synchronous_standby_names is set, but no such standby is connected: "
                     "grants and renewals wait until one connects");
     else
-        fine(check, "synchronous_standby_names is set (only pg_read_all_stats may see whether a "
-                    "standby is connected)");
+        ok(check, "synchronous_standby_names is set (only pg_read_all_stats may see whether a "
+                  "standby is connected)");
 }
 
 void Examination::recovery() {
@@ -155,7 +155,7 @@ void Examination::recovery() {
     if (period)
         warn(check, period->message);
     else
-        fine(check, "leases are granted");
+        ok(check, "leases are granted");
 }
 
 // The extension watches the connection of a waiting session itself. SQL cannot.
@@ -163,8 +163,8 @@ void Examination::dead_waiters() {
     if (client_.session().is_extension())
         return;
     for (const Row &row :
-         look("SELECT quote_ident(current_database())"
-              " WHERE current_setting('client_connection_check_interval', true) = '0'"))
+         probe("SELECT quote_ident(current_database())"
+               " WHERE current_setting('client_connection_check_interval', true) = '0'"))
         warn("waiters", "a waiting client that has gone may still get the lease, and block it for "
                         "a TTL; to prevent this: ALTER DATABASE " +
                             *row[0] + " SET client_connection_check_interval = '1s'");

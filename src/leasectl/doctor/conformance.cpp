@@ -12,9 +12,8 @@ namespace {
 
 constexpr std::size_t session_count = 8;
 constexpr const char *duration = "about 5 seconds";
-constexpr Usec clean_up_timeout = 10 * second;
 
-Row verdict(const char *name, const std::string &promise, const std::string &violation) {
+Row row_for(const char *name, const std::string &promise, const std::string &violation) {
     if (violation.empty())
         return {name, "ok", promise};
     return {name, "broken", promise + ": " + violation};
@@ -23,7 +22,7 @@ Row verdict(const char *name, const std::string &promise, const std::string &vio
 class Conformance {
 public:
     Conformance(ConnectionOptions &options, Client &client, unsigned seed)
-        : options_(options), client_(client), chance_(seed), prefix_("doctor " + unique_owner()) {}
+        : options_(options), client_(client), random_(seed), prefix_("doctor " + unique_owner()) {}
     ~Conformance() { clean_up(); }
     Conformance(const Conformance &) = delete;
     Conformance &operator=(const Conformance &) = delete;
@@ -38,55 +37,55 @@ private:
     ConnectionOptions &options_;
     Client &client_;
     Signals signals_;
-    std::mt19937 chance_;
-    std::string prefix_; // of the names of all leases
+    std::mt19937 random_;
+    std::string prefix_; // starts the name of every test lease
     std::vector<std::string> leases_;
-    std::optional<Crowd> crowd_;
+    std::optional<SessionGroup> group_;
     ServerClock clock_;
     std::string clock_violation_;
 };
 
 std::vector<Row> Conformance::run() {
-    std::vector<Row> verdicts;
+    std::vector<Row> results;
     for (const Promise &promise : promises) {
         if (promise.function != nullptr && !client_.session().has(promise.function))
-            verdicts.push_back({promise.name, "skipped",
-                                std::string("the database has no function ") + promise.function});
+            results.push_back({promise.name, "skipped",
+                               std::string("the database has no function ") + promise.function});
         else
-            verdicts.push_back(verdict(promise.name, promise.text, find_violation(promise)));
+            results.push_back(row_for(promise.name, promise.text, find_violation(promise)));
     }
-    verdicts.push_back(verdict("clock", "the clock of the server does not jump", clock_violation_));
-    return verdicts;
+    results.push_back(row_for("clock", "the clock of the server does not jump", clock_violation_));
+    return results;
 }
 
-// Returns an empty text if the promise holds.
+// Returns an empty string if the promise holds.
 std::string Conformance::find_violation(const Promise &promise) {
-    if (!crowd_)
-        crowd_.emplace(options_, signals_, session_count);
-    Trial trial(*crowd_, chance_, prefix_ + " " + promise.name);
+    if (!group_)
+        group_.emplace(options_, signals_, session_count);
+    Trial trial(*group_, random_, prefix_ + " " + promise.name);
     for (const std::string &lease : trial.leases())
         leases_.push_back(lease);
     try {
         read_clock();
-        (trial.*promise.prove)();
+        (trial.*promise.verify)();
         read_clock();
         return "";
     } catch (const Violation &violation) {
-        crowd_.reset(); // some sessions may still wait, or be in a transaction
+        group_.reset(); // some sessions may still wait, or be in a transaction
         return violation.what();
     }
 }
 
 void Conformance::read_clock() {
     try {
-        clock_.read(*crowd_);
+        clock_.read(*group_);
     } catch (const Violation &violation) {
         clock_violation_ = violation.what();
     }
 }
 
 void Conformance::clean_up() {
-    crowd_.reset();
+    group_.reset();
     if (leases_.empty())
         return;
     std::vector<std::string> owners;
@@ -97,10 +96,10 @@ void Conformance::clean_up() {
         client_.query("SELECT @.lease_release(n, o) FROM pg_catalog.unnest($1::pg_catalog.text[])"
                       " AS n CROSS JOIN pg_catalog.unnest($2::pg_catalog.text[]) AS o"
                       " WHERE @.lease_token(n, o) IS NOT NULL",
-                      all, boot_now() + clean_up_timeout);
+                      all, boot_now() + response_timeout);
         client_.query("DELETE FROM @.dist_lock"
                       " WHERE name OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.text[])",
-                      {all[0]}, boot_now() + clean_up_timeout);
+                      {all[0]}, boot_now() + response_timeout);
     } catch (const std::exception &error) {
         say("could not delete the leases whose names begin with " + quoted(prefix_) + ": " +
             error.what());
@@ -109,7 +108,7 @@ void Conformance::clean_up() {
 
 } // namespace
 
-std::vector<Row> try_promises(ConnectionOptions &options, unsigned seed) {
+std::vector<Row> check_promises(ConnectionOptions &options, unsigned seed) {
     options.quiet = true;
     Client client(options);
     client.connect();

@@ -1,5 +1,5 @@
-// Tries out what a server promises about leases, with several sessions at the same time. So a user
-// can check a hosted service or another engine before relying on it.
+// Tests the server's lease guarantees with several concurrent sessions, so that users can check a
+// managed service or another engine before relying on it.
 #pragma once
 
 #include "leasectl/db/session.hpp"
@@ -10,6 +10,6 @@ namespace leasectl {
 
 // Uses new lease names, and deletes their rows at the end. The seed selects the order of the calls.
 // Returns a row for each promise: its name, "ok", "broken" or "skipped", and a message.
-std::vector<Row> try_promises(ConnectionOptions &options, unsigned seed);
+std::vector<Row> check_promises(ConnectionOptions &options, unsigned seed);
 
 } // namespace leasectl

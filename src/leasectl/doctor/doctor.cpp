@@ -40,7 +40,7 @@ int doctor(const CommandLine &line) {
     const auto seed = static_cast<unsigned>(
         line.number("seed", 0).value_or(static_cast<int>(random_number() % 1'000'000)));
     const std::vector<Row> findings =
-        line.has("conformance") ? try_promises(connection, seed) : examine(connection);
+        line.has("conformance") ? check_promises(connection, seed) : examine(connection);
     print(line.has("json") ? format_json(columns, findings) : format_findings(findings));
     const auto is_bad = [](const Row &row) { return row[1] == "warning" || row[1] == "broken"; };
     return std::any_of(findings.begin(), findings.end(), is_bad) ? exit_no : exit_ok;

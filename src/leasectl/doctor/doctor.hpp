@@ -1,5 +1,4 @@
-// leasectl doctor: finds settings and uses that cause problems with leases, or tries out what the
-// server promises.
+// leasectl doctor: finds configuration and usage problems, or tests the server's guarantees.
 #pragma once
 
 #include "leasectl/text/options.hpp"

@@ -16,20 +16,20 @@ void Examination::examine() {
     recovery();
     dead_waiters();
     web_roles();
-    detours();
+    bypasses();
     views_of_runs();
-    rotating_logins();
+    rotating_roles();
     margins();
     fences();
     expired();
-    has_runs_ = has_relation("lease_runs") && !look("SELECT FROM @.lease_runs LIMIT 1").empty();
+    has_runs_ = has_relation("lease_runs") && !probe("SELECT FROM @.lease_runs LIMIT 1").empty();
     runs();
     clock();
     old_rows();
     idle_names();
 }
 
-void Examination::fine(const char *check, const std::string &message) {
+void Examination::ok(const char *check, const std::string &message) {
     findings_.push_back({check, "ok", printable(message)});
 }
 
@@ -45,7 +45,7 @@ void Examination::warn_each(const char *check, const std::vector<Row> &rows, con
                             const std::function<std::string(const Row &)> &clear) {
     if (rows.empty()) {
         if (none != nullptr)
-            fine(check, none);
+            ok(check, none);
         return;
     }
     for (const Row &row : rows)
@@ -57,15 +57,15 @@ void Examination::warn_each(const char *check, const std::vector<Row> &rows, con
         warn(check, "and " + std::to_string(more) + " more");
 }
 
-std::vector<Row> Examination::look(const std::string &sql, const std::vector<Value> &parameters) {
+std::vector<Row> Examination::probe(const std::string &sql, const std::vector<Value> &parameters) {
     client_.query("BEGIN");
     client_.query("SET LOCAL search_path = pg_catalog, pg_temp");
     client_.query("SET LOCAL jit = off"); // the size of a table would switch it on
-    const Answer answer = client_.ask(sql, parameters, never);
+    const Response response = client_.exec(sql, parameters, never);
     client_.query("ROLLBACK");
-    if (!answer.fine && answer.sqlstate != insufficient_privilege)
-        throw Refusal(answer);
-    return answer.rows;
+    if (!response.ok && response.sqlstate != insufficient_privilege)
+        throw RequestError(response);
+    return response.rows;
 }
 
 } // namespace leasectl

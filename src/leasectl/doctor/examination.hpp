@@ -23,11 +23,11 @@ private:
     void recovery();
     void dead_waiters();
 
-    // check_rights.cpp
+    // check_privileges.cpp
     void web_roles();
-    void detours();
+    void bypasses();
     void views_of_runs();
-    void rotating_logins();
+    void rotating_roles();
 
     // check_leases.cpp
     void margins();
@@ -40,7 +40,7 @@ private:
     void clock();
     void old_rows();
 
-    void fine(const char *check, const std::string &message);
+    void ok(const char *check, const std::string &message);
     void hint(const char *check, const std::string &message); // does not change the exit status
     void warn(const char *check, const std::string &message);
 
@@ -49,9 +49,9 @@ private:
     void warn_each(const char *check, const std::vector<Row> &rows, const char *none,
                    const std::function<std::string(const Row &)> &clear = nullptr);
 
-    // Runs a query that finds only the names of pg_catalog, so it need not qualify them. Returns no
-    // rows if the role lacks a privilege.
-    std::vector<Row> look(const std::string &sql, const std::vector<Value> &parameters = {});
+    // Runs a query with only pg_catalog in search_path, so that it need not qualify names. Returns
+    // no rows if the role lacks a privilege.
+    std::vector<Row> probe(const std::string &sql, const std::vector<Value> &parameters = {});
 
     bool is_true(const char *sql) { return client_.query(sql)[0][0] == "t"; }
     // A script that creates the functions without the extension may leave out a view.
@@ -61,11 +61,11 @@ private:
     std::string table(const std::string &name) { return client_.session().schema() + "." + name; }
 
     Client &client_;
-    Answer first_call_;          // of a lease function
-    Value script_version_;       // of the hosted script; the first one has none
-    std::string settings_;       // those in force, as in messages
+    Response first_call_;        // the result of the first call to a lease function
+    Value script_version_;       // the hosted script's version; NULL for 1.1
+    std::string settings_;       // the settings in effect, formatted for a message
     std::string recovery_grace_; // empty if it is 0
-    bool has_runs_ = false;      // the role can see at least one
+    bool has_runs_ = false;      // the role can see at least one run
     std::vector<Row> findings_;
 };
 

@@ -24,14 +24,14 @@ namespace {
 
 // Long enough for slow servers. Before a lease has to expire, a renewal shortens its time to live.
 constexpr Usec ttl = minute;
-constexpr Usec last_moment = 100 * millisecond;
+constexpr Usec short_ttl = 100 * millisecond;
 
-// Rounds go on for this time, but there are at least so many.
+// A contention test lasts this long, and for at least min_rounds rounds.
 constexpr Usec contention = 2 * second;
-constexpr int fewest_rounds = 20;
+constexpr int min_rounds = 20;
 
-// A call that waits for a transaction is not answered within this time.
-constexpr Usec glance = 300 * millisecond;
+// A call counts as blocked if it has not returned after this time.
+constexpr Usec blocked_after = 300 * millisecond;
 
 constexpr const char *renew_query = "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval)";
 constexpr const char *fence_query = "SELECT @.lease_fence($1, $2::pg_catalog.int8)";
@@ -48,63 +48,64 @@ std::vector<std::string> Trial::leases() const {
 }
 
 void Trial::start_try(std::size_t member) {
-    crowd_.send(member, "SELECT @.lease_try($1, $2, $3::pg_catalog.interval)",
+    group_.send(member, "SELECT @.lease_try($1, $2, $3::pg_catalog.interval)",
                 {lease_, owner(member), interval_literal(ttl)});
 }
 
-bool Trial::has_got(std::size_t member) {
-    return first_value(crowd_.answer(member)) == "t";
+bool Trial::acquired(std::size_t member) {
+    return first_value(group_.response(member)) == "t";
 }
 
-bool Trial::takes(std::size_t member) {
+bool Trial::acquires(std::size_t member) {
     start_try(member);
-    return has_got(member);
+    return acquired(member);
 }
 
-// Takes the free lease, and returns its token.
-std::string Trial::take(std::size_t member) {
+// Acquires the free lease, and returns its token.
+std::string Trial::acquire(std::size_t member) {
     start_try(member);
-    expect(has_got(member), "nobody held the lease, but a try failed");
-    const Value token = crowd_.ask(member, "SELECT @.lease_token($1, $2)", {lease_, owner(member)});
+    expect(acquired(member), "nobody held the lease, but a try failed");
+    const Value token =
+        group_.exec(member, "SELECT @.lease_token($1, $2)", {lease_, owner(member)});
     expect(token.has_value(), "the holder has no token");
     return *token;
 }
 
 bool Trial::renews(std::size_t member) {
-    return crowd_.ask(member, renew_query, {lease_, owner(member), interval_literal(ttl)}) == "t";
+    return group_.exec(member, renew_query, {lease_, owner(member), interval_literal(ttl)}) == "t";
 }
 
 // Lets the lease expire. The renewal goes over another session, because that of the holder may be
 // in a transaction.
 void Trial::let_expire(std::size_t member) {
-    expect(crowd_.ask(crowd_.size() - 1, renew_query,
-                      {lease_, owner(member), interval_literal(last_moment)}) == "t",
+    expect(group_.exec(group_.size() - 1, renew_query,
+                       {lease_, owner(member), interval_literal(short_ttl)}) == "t",
            "the holder could not renew the lease");
-    crowd_.pause(last_moment + 50 * millisecond);
+    group_.pause(short_ttl + 50 * millisecond);
 }
 
 void Trial::release_by(std::size_t member) {
-    expect(crowd_.ask(member, "SELECT @.lease_release($1, $2)", {lease_, owner(member)}) == "t",
+    expect(group_.exec(member, "SELECT @.lease_release($1, $2)", {lease_, owner(member)}) == "t",
            "the holder could not release the lease");
 }
 
 // Lets these owners try at the same time, and returns those who got the lease. With `is_open`, the
-// first one commits only after it has got its answer.
+// first one commits only after its attempt has returned.
 std::vector<std::size_t> Trial::find_holders(const std::vector<std::size_t> &members,
                                              bool is_open) {
     const std::size_t first = members.front();
     if (is_open)
-        crowd_.ask(first, "BEGIN");
+        group_.exec(first, "BEGIN");
     for (const std::size_t each : members)
         start_try(each);
-    bool first_has_got = has_got(first);
+    bool first_acquired = acquired(first);
     if (is_open) {
-        crowd_.send(first, "COMMIT");
-        first_has_got = crowd_.answer(first).fine && first_has_got;
+        group_.send(first, "COMMIT");
+        first_acquired = group_.response(first).ok && first_acquired;
     }
     std::vector<std::size_t> holders;
     for (const std::size_t each : members)
-        if (each == first ? first_has_got : has_got(each))
+        if (each == first ? first_acquired : acquired(each))
             holders.push_back(each);
     return holders;
 }
@@ -112,12 +113,12 @@ std::vector<std::size_t> Trial::find_holders(const std::vector<std::size_t> &mem
 void Trial::one_holder() {
     const Usec end = boot_now() + contention;
     int grants = 0;
-    for (int round = 1; round <= fewest_rounds || boot_now() < end; round++) {
-        std::vector<std::size_t> members(crowd_.size());
+    for (int round = 1; round <= min_rounds || boot_now() < end; round++) {
+        std::vector<std::size_t> members(group_.size());
         std::iota(members.begin(), members.end(), 0);
-        std::shuffle(members.begin(), members.end(), chance_);
-        members.resize(2 + chance_() % (members.size() - 1));
-        const std::vector<std::size_t> holders = find_holders(members, chance_() % 2 == 0);
+        std::shuffle(members.begin(), members.end(), random_);
+        members.resize(2 + random_() % (members.size() - 1));
+        const std::vector<std::size_t> holders = find_holders(members, random_() % 2 == 0);
         expect(holders.size() <= 1, std::to_string(holders.size()) +
                                         " owners got the lease together in round " +
                                         std::to_string(round));
@@ -130,8 +131,8 @@ void Trial::one_holder() {
 
 void Trial::tokens() {
     long long last = 0;
-    for (std::size_t member = 0; member < crowd_.size(); member++) {
-        const long long token = std::strtoll(take(member).c_str(), nullptr, 10);
+    for (std::size_t member = 0; member < group_.size(); member++) {
+        const long long token = std::strtoll(acquire(member).c_str(), nullptr, 10);
         expect(token > last,
                "token " + std::to_string(token) + " came after token " + std::to_string(last));
         last = token;
@@ -140,34 +141,34 @@ void Trial::tokens() {
 }
 
 void Trial::failed_try() {
-    crowd_.ask(0, "BEGIN");
-    take(0);
-    for (std::size_t i = 1; i < crowd_.size(); i++)
+    group_.exec(0, "BEGIN");
+    acquire(0);
+    for (std::size_t i = 1; i < group_.size(); i++)
         start_try(i);
-    for (std::size_t i = 1; i < crowd_.size(); i++)
-        expect(!has_got(i), "another owner got the lease beside an uncommitted grant");
-    crowd_.ask(0, "COMMIT");
+    for (std::size_t i = 1; i < group_.size(); i++)
+        expect(!acquired(i), "another owner got the lease beside an uncommitted grant");
+    group_.exec(0, "COMMIT");
 }
 
 void Trial::expiry() {
-    take(0);
+    acquire(0);
     let_expire(0);
     expect(!renews(0), "the old holder renewed the expired lease");
-    expect(takes(1), "no other owner got the expired lease");
+    expect(acquires(1), "no other owner got the expired lease");
     expect(!renews(0), "the old holder renewed the lease of the next one");
 }
 
 void Trial::fence() {
-    const std::string token = take(0);
-    crowd_.ask(0, "BEGIN");
-    crowd_.ask(0, fence_query, {lease_, token});
+    const std::string token = acquire(0);
+    group_.exec(0, "BEGIN");
+    group_.exec(0, fence_query, {lease_, token});
     let_expire(0);
-    for (std::size_t i = 1; i < crowd_.size(); i++)
-        expect(!takes(i), "another owner got the expired lease while the transaction was open");
-    crowd_.ask(0, "COMMIT");
-    expect(takes(1), "no other owner got the expired lease after the transaction");
-    crowd_.send(0, fence_query, {lease_, token});
-    expect(crowd_.answer(0).sqlstate == "LEASE",
+    for (std::size_t i = 1; i < group_.size(); i++)
+        expect(!acquires(i), "another owner got the expired lease while the transaction was open");
+    group_.exec(0, "COMMIT");
+    expect(acquires(1), "no other owner got the expired lease after the transaction");
+    group_.send(0, fence_query, {lease_, token});
+    expect(group_.response(0).sqlstate == "LEASE",
            "the token of the old holder still passes a fence");
 }
 
@@ -178,59 +179,59 @@ void Trial::release() {
 
 void Trial::wait_for_fence(const std::string &function, const std::string &arguments,
                            const std::vector<Value> &parameters) {
-    const std::string token = take(0);
-    crowd_.ask(1, "BEGIN");
-    crowd_.ask(1, fence_query, {lease_, token});
-    crowd_.send(2, "SELECT @." + function + arguments, parameters);
-    const bool waits = !crowd_.answers_within(2, glance);
-    crowd_.ask(1, "COMMIT");
-    const Answer answer = crowd_.answer(2);
-    if (answer.sqlstate == insufficient_privilege) // usual for lease_break
+    const std::string token = acquire(0);
+    group_.exec(1, "BEGIN");
+    group_.exec(1, fence_query, {lease_, token});
+    group_.send(2, "SELECT @." + function + arguments, parameters);
+    const bool waits = !group_.responds_within(2, blocked_after);
+    group_.exec(1, "COMMIT");
+    const Response response = group_.response(2);
+    if (response.sqlstate == insufficient_privilege) // usual for lease_break
         return;
-    expect(first_value(answer) == "t", function + " did not end the tenure");
+    expect(first_value(response) == "t", function + " did not end the tenure");
     expect(waits, function + " ended the tenure while a fenced transaction was open");
 }
 
 void Trial::rollback() {
-    crowd_.ask(0, "BEGIN");
-    take(0);
-    crowd_.ask(0, "ROLLBACK");
+    group_.exec(0, "BEGIN");
+    acquire(0);
+    group_.exec(0, "ROLLBACK");
     expect(!renews(0), "the owner still held the lease after the rollback");
-    expect(takes(1), "no other owner got the lease after the rollback");
+    expect(acquires(1), "no other owner got the lease after the rollback");
 }
 
 void Trial::all_or_none() {
     const Usec end = boot_now() + contention / 2;
     bool was_granted = false;
-    for (int round = 1; round <= fewest_rounds || boot_now() < end; round++)
+    for (int round = 1; round <= min_rounds || boot_now() < end; round++)
         was_granted = compete_for_several() || was_granted;
     expect(was_granted, "no owner got several free leases");
 }
 
-// Each owner tries to take some of the leases, in any order, at the same time. Returns true if an
-// owner got them.
+// Each owner tries to acquire some of the leases, in any order, at the same time. Returns true if
+// an owner got them.
 bool Trial::compete_for_several() {
     std::vector<std::vector<Value>> wanted;
-    for (std::size_t i = 0; i < crowd_.size(); i++) {
+    for (std::size_t i = 0; i < group_.size(); i++) {
         std::vector<std::string> names = leases();
-        std::shuffle(names.begin(), names.end(), chance_);
-        names.resize(2 + chance_() % (names.size() - 1));
+        std::shuffle(names.begin(), names.end(), random_);
+        names.resize(2 + random_() % (names.size() - 1));
         wanted.push_back({array_literal(names), owner(i)});
     }
-    const std::vector<Answer> tries = crowd_.ask_all(
+    const std::vector<Response> tries = group_.exec_all(
         "SELECT pg_catalog.array_length(@.lease_try_all($1, $2, '1 min'), 1)", wanted);
-    const std::vector<Answer> held =
-        crowd_.ask_all("SELECT pg_catalog.count(@.lease_token(n, $2))"
-                       " FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n",
-                       wanted);
+    const std::vector<Response> held =
+        group_.exec_all("SELECT pg_catalog.count(@.lease_token(n, $2))"
+                        " FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n",
+                        wanted);
     bool was_granted = false;
-    for (std::size_t i = 0; i < crowd_.size(); i++) {
+    for (std::size_t i = 0; i < group_.size(); i++) {
         const std::string granted = first_value(tries[i]).value_or("0");
         const std::string found = first_value(held[i]).value_or("0");
         expect(found == granted, "an owner does not hold exactly the leases that it has got");
         was_granted = was_granted || granted != "0";
     }
-    crowd_.ask_all(
+    group_.exec_all(
         "SELECT @.lease_release(n, $2) FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n"
         " WHERE @.lease_token(n, $2) IS NOT NULL",
         wanted);

@@ -1,7 +1,7 @@
-// What a server promises about leases, and how several sessions try each promise out.
+// The promises that a server makes about leases, and a test for each.
 #pragma once
 
-#include "leasectl/doctor/crowd.hpp"
+#include "leasectl/doctor/session_group.hpp"
 
 #include <random>
 #include <string>
@@ -9,12 +9,12 @@
 
 namespace leasectl {
 
-// The attempts for one promise. Each session has an owner of its own.
+// The test of one promise. Each session has its own owner.
 class Trial {
 public:
-    // The names of all leases that it takes begin with `lease`.
-    Trial(Crowd &crowd, std::mt19937 &chance, std::string lease)
-        : crowd_(crowd), chance_(chance), lease_(std::move(lease)) {}
+    // The names of all leases that it acquires begin with `lease`.
+    Trial(SessionGroup &group, std::mt19937 &random, std::string lease)
+        : group_(group), random_(random), lease_(std::move(lease)) {}
 
     // Each throws Violation if the server breaks the promise.
     void one_holder();
@@ -31,9 +31,9 @@ public:
 
 private:
     void start_try(std::size_t member);
-    bool has_got(std::size_t member);
-    bool takes(std::size_t member);
-    std::string take(std::size_t member);
+    bool acquired(std::size_t member);
+    bool acquires(std::size_t member);
+    std::string acquire(std::size_t member);
     bool renews(std::size_t member);
     void let_expire(std::size_t member);
     void release_by(std::size_t member);
@@ -42,16 +42,16 @@ private:
     void wait_for_fence(const std::string &function, const std::string &arguments,
                         const std::vector<Value> &parameters);
 
-    Crowd &crowd_;
-    std::mt19937 &chance_;
+    SessionGroup &group_;
+    std::mt19937 &random_;
     std::string lease_;
 };
 
 struct Promise {
     const char *name = "";
     const char *text = "";
-    void (Trial::*prove)() = nullptr;
-    const char *function = nullptr; // that version 1.0 does not have
+    void (Trial::*verify)() = nullptr;
+    const char *function = nullptr; // the test is skipped if the database lacks this function
 };
 
 extern const std::vector<Promise> promises;

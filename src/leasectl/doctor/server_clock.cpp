@@ -18,11 +18,11 @@ constexpr Usec tolerance = 20 * millisecond;
 
 } // namespace
 
-void ServerClock::read(Crowd &crowd) {
+void ServerClock::read(SessionGroup &group) {
     const Usec sent_at = boot_now();
-    for (const Answer &answer :
-         crowd.ask_all(query, std::vector<std::vector<Value>>(crowd.size()))) {
-        const Usec time = std::strtoll(first_value(answer).value_or("").c_str(), nullptr, 10);
+    for (const Response &response :
+         group.exec_all(query, std::vector<std::vector<Value>>(group.size()))) {
+        const Usec time = std::strtoll(first_value(response).value_or("").c_str(), nullptr, 10);
         at_least_ = std::max(at_least_, time - boot_now());
         at_most_ = std::min(at_most_, time - sent_at);
     }

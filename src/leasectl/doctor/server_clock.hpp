@@ -1,7 +1,7 @@
 // Compares the clock of the server with the clock of this machine.
 #pragma once
 
-#include "leasectl/doctor/crowd.hpp"
+#include "leasectl/doctor/session_group.hpp"
 
 namespace leasectl {
 
@@ -9,11 +9,11 @@ class ServerClock {
 public:
     // Reads the clock over all sessions, which may lead to different machines. Throws Violation if
     // the clock has jumped since the first call.
-    void read(Crowd &crowd);
+    void read(SessionGroup &group);
 
 private:
-    // The clock of the server minus that of this machine, at the time of each reading, was between
-    // two limits. These are the highest lower limit and the lowest upper limit so far.
+    // Each reading gives a lower and an upper bound for the offset between the server's clock and
+    // the local one. These are the tightest bounds so far.
     Usec at_least_ = -never;
     Usec at_most_ = never;
 };

@@ -1,15 +1,15 @@
-// Runs calls of libpq and of the system in threads if they may block without limit.
-// Invariant: these threads receive no signals, and the process ends without waiting for them.
+// Runs libpq and system calls that may block indefinitely in background threads.
+// Invariant: these threads receive no signals, and the process exits without waiting for them.
 #pragma once
 
 #include <functional>
 
 namespace leasectl {
 
-// Returns false if the system could not start a thread. The work has not begun then.
+// Returns false, without calling `work`, if the system could not start a thread.
 bool run_in_background(std::function<void()> work);
 
-// Returns true if such threads still run. The process must end by _exit then.
+// Returns true if background threads are still running, in which case the process must use _exit.
 bool anything_in_background();
 
 // Lets a thread wake another one that polls a descriptor.

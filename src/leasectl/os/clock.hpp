@@ -1,5 +1,5 @@
-// Times in microseconds of a clock that an administrator cannot set. The clock also runs while the
-// machine is suspended, if the system has such a clock.
+// Times in microseconds, on a monotonic clock. If the system supports it, the clock keeps running
+// while the machine is suspended.
 #pragma once
 
 #include <cstdint>

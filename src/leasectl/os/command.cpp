@@ -31,23 +31,23 @@ Command::Command(std::vector<char *> argv, const std::vector<std::string> &envir
                  const Signals &signals)
     : signals_(signals), name_(argv.front()),
       shares_terminal_(is_pipe(STDIN_FILENO) || is_pipe(STDOUT_FILENO) ||
-                       !signals.asks_to_end(SIGINT)) {
-    int start[2] = {};
+                       !signals.requests_exit(SIGINT)) {
+    int ready[2] = {};
     int report[2] = {};
-    make_pipe(start, Blocking::yes);
+    make_pipe(ready, Blocking::yes);
     make_pipe(report, Blocking::yes);
     std::vector<char *> variables = environment_with(environment);
     terminal_ = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
     pid_ = fork();
     if (pid_ == 0) {
-        close(start[1]);
-        become(argv.data(), variables.data(), start[0], report[1]);
+        close(ready[1]);
+        exec(argv.data(), variables.data(), ready[0], report[1]);
     }
     const int error = errno;
-    close(start[0]);
+    close(ready[0]);
     close(report[1]);
-    go_ = start[1];
-    report_ = report[0];
+    start_fd_ = ready[1];
+    error_fd_ = report[0];
     if (pid_ < 0)
         throw std::system_error(error, std::generic_category(), "could not start a process");
     setpgid(pid_, pid_); // both processes call it, because either may continue first
@@ -55,17 +55,17 @@ Command::Command(std::vector<char *> argv, const std::vector<std::string> &envir
 
 Command::~Command() {
     take_terminal();
-    close(go_);
-    close(report_);
+    close(start_fd_);
+    close(error_fd_);
     close(terminal_);
 }
 
 // Runs in the new process. Uses only system calls between fork and exec, because leasectl may have
 // threads.
-void Command::become(char *const *argv, char **environment, int start, int report) const noexcept {
+void Command::exec(char *const *argv, char **environment, int ready, int report) const noexcept {
     setpgid(0, 0);
     char byte = 0;
-    if (read(start, &byte, 1) != 1)
+    if (read(ready, &byte, 1) != 1)
         _exit(0);
     signals_.restore();
     replace_environment(environment);
@@ -76,15 +76,15 @@ void Command::become(char *const *argv, char **environment, int start, int repor
     _exit(status_of_exec_error(error));
 }
 
-void Command::go() {
+void Command::start() {
     if (!shares_terminal_)
         give_terminal();
     const char byte = 'g';
-    if (write(go_, &byte, 1) != 1)
-        return; // the process has died, which look() notices
+    if (write(start_fd_, &byte, 1) != 1)
+        return; // the process has died, which poll_status() notices
 }
 
-void Command::look() {
+void Command::poll_status() {
     int status = 0;
     if (has_ended() || waitpid(pid_, &status, WUNTRACED | WCONTINUED | WNOHANG) != pid_)
         return;
@@ -98,7 +98,7 @@ void Command::look() {
     interrupted_job_ = has_terminal_ && wait_status_ == exit_interrupted;
     take_terminal();
     int error = 0;
-    if (read(report_, &error, sizeof error) == static_cast<ssize_t>(sizeof error))
+    if (read(error_fd_, &error, sizeof error) == static_cast<ssize_t>(sizeof error))
         exec_error_ = error;
     // If leasectl may not search a directory of PATH, exec reports "permission denied" even for a
     // program that does not exist.
@@ -112,7 +112,7 @@ bool Command::has_group() const {
     return group_exists(pid_) && !has_only_zombies(pid_);
 }
 
-void Command::share_interrupt() const {
+void Command::forward_interrupt() const {
     if (interrupted_job_)
         kill(0, SIGINT);
 }
@@ -121,12 +121,12 @@ int Command::exit_status() const {
     return wait_status_.value_or(exit_ok);
 }
 
-bool Command::has_to_give() const {
+bool Command::is_in_foreground() const {
     return terminal_ >= 0 && tcgetpgrp(terminal_) == getpgrp();
 }
 
 void Command::give_terminal() {
-    if (has_to_give())
+    if (is_in_foreground())
         has_terminal_ = tcsetpgrp(terminal_, pid_) == 0;
 }
 
@@ -141,12 +141,12 @@ bool Command::stopped_as_job() const {
            (stop_signal_ != 0 && has_terminal_);
 }
 
-void Command::stop_with_it() {
+void Command::stop_leasectl() {
     const bool wants_terminal = stop_signal_ == SIGTTIN || stop_signal_ == SIGTTOU;
     // If the command has the terminal, the other programs of the pipe have to stop, too.
     const pid_t job = has_terminal_ ? 0 : getpid();
     stop_signal_ = 0;
-    if (wants_terminal && has_to_give()) { // perhaps since a shell has just run fg
+    if (wants_terminal && is_in_foreground()) { // for example after the shell has run fg
         shares_terminal_ = false;
         resume();
         return;
@@ -154,7 +154,7 @@ void Command::stop_with_it() {
     take_terminal();
     if (wants_terminal)
         kill(job, SIGSTOP);
-    else if (!signals_.stop_as_job(job)) // after ^Z, also if an editor has stopped itself
+    else if (!signals_.stop_as_job(job)) // after ^Z, or if an editor has stopped itself
         resume();
 }
 

@@ -12,9 +12,9 @@ std::string variable(const char *name); // empty if it is not set
 // leasectl runs do not get it.
 void default_variable(const std::string &name, const std::string &value);
 
-// Returns the environment that leasectl was started with and the variables of `added`, which
-// replace others of the same name. A null pointer ends the list. The pointers refer to `added` and
-// to the environment.
+// Returns the environment that leasectl was started with, plus the variables in `added`, which
+// override those of the same name. The list is null-terminated, and points into `added` and the
+// environment.
 std::vector<char *> environment_with(const std::vector<std::string> &added);
 
 // Makes these variables the environment of a new process, before it calls exec.

@@ -19,11 +19,10 @@ bool group_exists(pid_t group) noexcept {
     return kill(-group, 0) == 0 || errno == EPERM;
 }
 
-bool signal_group(pid_t group, int signal) noexcept {
-    const bool sent = kill(-group, signal) == 0 || errno == EPERM;
+void signal_group(pid_t group, int signal) noexcept {
+    kill(-group, signal);
     if (signal != SIGKILL)
         kill(-group, SIGCONT); // a stopped process handles the signal only after CONT
-    return sent;
 }
 
 namespace {
@@ -35,18 +34,11 @@ constexpr const char *guard_name = "lease-guard";
 
 enum class Kind : char { deadline, only_kill };
 
-// The socket is a stream, but it passes such a short message whole or not at all.
+// The socket is a stream, but a message this short arrives whole or not at all.
 struct Message {
     Kind kind;
     Deadline deadline;
 };
-
-// The guard sends TERM that much later than leasectl, so that the command usually gets only one.
-constexpr Usec courtesy = 100 * millisecond;
-constexpr Usec pace = 10 * millisecond;
-// A group exists as long as it has zombies, and in some containers no process reaps them. So long
-// after KILL, only zombies are left.
-constexpr Usec time_after_kill = 10 * second;
 
 // Runs in the guard process. Uses only system calls, because leasectl may have had threads when it
 // forked.
@@ -61,23 +53,23 @@ public:
             pollfd fds[] = {{orphaned_ ? -1 : fd_, POLLIN, 0}, {timer_, POLLIN, 0}};
             poll_until(fds, 2, next());
             if (!orphaned_)
-                listen();
+                read_messages();
         }
     }
 
 private:
     void act(Usec now) noexcept {
-        if (orphaned_ && (!group_exists(group_) || now >= deadline_.kill_at + time_after_kill))
+        if (orphaned_ && (!group_exists(group_) || now >= deadline_.kill_at + guard_exit_timeout))
             _exit(0);
-        if (!termed_ && now >= term_time()) {
-            termed_ = true;
-            tell();
+        if (!sent_term_ && now >= term_time()) {
+            sent_term_ = true;
+            notify_parent();
             signal_group(group_, SIGTERM);
         }
-        if (now >= deadline_.kill_at && (!killed_ || orphaned_)) {
-            if (!killed_)
-                tell();
-            killed_ = true;
+        if (now >= deadline_.kill_at && (!sent_kill_ || orphaned_)) {
+            if (!sent_kill_)
+                notify_parent();
+            sent_kill_ = true;
             signal_group(group_, SIGKILL);
         }
     }
@@ -85,50 +77,51 @@ private:
     Usec term_time() const noexcept {
         if (orphaned_)
             return deadline_.term_at;
-        return deadline_.term_at + std::min(courtesy, (deadline_.kill_at - deadline_.term_at) / 4);
+        return deadline_.term_at +
+               std::min(guard_term_delay, (deadline_.kill_at - deadline_.term_at) / 4);
     }
 
     Usec next() const noexcept {
         if (orphaned_)
-            return boot_now() + pace;
-        if (killed_)
+            return boot_now() + guard_poll_interval;
+        if (sent_kill_)
             return never;
-        return termed_ ? deadline_.kill_at : std::min(term_time(), deadline_.kill_at);
+        return sent_term_ ? deadline_.kill_at : std::min(term_time(), deadline_.kill_at);
     }
 
-    void listen() noexcept {
+    void read_messages() noexcept {
         Message message = {};
         for (;;) {
             const ssize_t got = recv(fd_, &message, sizeof message, 0);
             if (got < 0 && (errno == EAGAIN || errno == EINTR))
                 return;
             if (got != static_cast<ssize_t>(sizeof message)) {
-                be_alone();
+                handle_parent_death();
                 return;
             }
-            heed(message);
+            handle(message);
         }
     }
 
-    void heed(const Message &message) noexcept {
+    void handle(const Message &message) noexcept {
         if (message.kind == Kind::only_kill)
-            termed_ = true;
-        // The command is already ending if the guard has sent TERM. More time does not help then.
-        if (message.kind == Kind::only_kill || !termed_)
+            sent_term_ = true;
+        // Once the guard has sent TERM, the command is shutting down and more time would not help.
+        if (message.kind == Kind::only_kill || !sent_term_)
             deadline_ = message.deadline;
     }
 
-    // Ends the command at once, because leasectl has died and no process renews the lease. TERM
-    // comes first, so that the command can clean up.
-    void be_alone() noexcept {
+    // Terminates the command immediately, because leasectl has died and no process renews the
+    // lease. TERM comes first, so that the command can clean up.
+    void handle_parent_death() noexcept {
         const Usec now = boot_now();
         orphaned_ = true;
         deadline_.term_at = std::min(deadline_.term_at, now);
         deadline_.kill_at = std::min(deadline_.kill_at, now + grace_);
-        termed_ = false;
+        sent_term_ = false;
     }
 
-    void tell() const noexcept {
+    void notify_parent() const noexcept {
         const char byte = 'x';
         if (!orphaned_)
             send(fd_, &byte, 1, 0);
@@ -139,16 +132,16 @@ private:
     pid_t group_;
     Deadline deadline_;
     Usec grace_;
-    bool termed_ = false;
-    bool killed_ = false;
+    bool sent_term_ = false;
+    bool sent_kill_ = false;
     bool orphaned_ = false;
 };
 
-// The limit of a process can be a billion, and the guard has no time to close so many one by one.
+// The descriptor limit can be a billion, and closing that many one by one would take too long.
 int descriptor_limit() noexcept {
-    constexpr long most = 65536;
+    constexpr long max_limit = 65536;
     const long limit = sysconf(_SC_OPEN_MAX);
-    return static_cast<int>(limit > 0 ? std::min(limit, most) : most);
+    return static_cast<int>(limit > 0 ? std::min(limit, max_limit) : max_limit);
 }
 
 // Closes the descriptors of leasectl. Otherwise its sessions would stay open, and a program that
@@ -161,7 +154,8 @@ void close_all_but(int kept, int also) noexcept {
             close(fd);
 }
 
-[[noreturn]] void be_guard(int fd, int timer, pid_t group, Deadline deadline, Usec grace) noexcept {
+[[noreturn]] void run_guard(int fd, int timer, pid_t group, Deadline deadline,
+                            Usec grace) noexcept {
     setsid();
     // Otherwise pkill(1) with the name or the arguments of leasectl would kill the guard, too.
     name_process(guard_name);
@@ -177,7 +171,7 @@ void close_all_but(int kept, int also) noexcept {
 
 } // namespace
 
-void keep_title(int argc, char **argv) {
+void save_argv(int argc, char **argv) {
     const char *last = argv[argc - 1];
     title = argv[0];
     title_size = static_cast<std::size_t>(last - title) + std::strlen(last);
@@ -194,7 +188,7 @@ Guard::Guard(pid_t group, Deadline deadline, Usec grace) {
     }
     pid_ = fork();
     if (pid_ == 0)
-        be_guard(ends[1], timer, group, deadline, grace);
+        run_guard(ends[1], timer, group, deadline, grace);
     const int error = errno;
     close(ends[1]);
     close(timer);
@@ -214,7 +208,7 @@ Guard::~Guard() {
     close(fd_);
 }
 
-void Guard::leave() noexcept {
+void Guard::detach() noexcept {
     close(fd_);
     fd_ = -1;
     pid_ = -1;

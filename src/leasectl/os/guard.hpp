@@ -1,10 +1,10 @@
-// The guard: a second process that ends the command's process group before the lease expires, if
-// leasectl is killed, stopped or stuck.
+// The guard: a second process that terminates the command's process group before the lease expires,
+// if leasectl is killed, stopped or stuck.
 // Invariant: no process of the group is left at the kill time of the last deadline that the guard
-// received. If leasectl dies, the guard ends the group at once.
+// received. If leasectl dies, the guard terminates the group immediately.
 #pragma once
 
-#include "leasectl/os/clock.hpp"
+#include "leasectl/os/timeouts.hpp"
 
 #include <sys/types.h>
 
@@ -16,24 +16,23 @@ struct Deadline {
     Usec kill_at;
 };
 
-// Sends TERM or KILL to all processes of a group, including stopped ones. Returns false if the
-// group has no processes.
-bool signal_group(pid_t group, int signal) noexcept;
+// Sends TERM or KILL to all processes of a group, including stopped ones.
+void signal_group(pid_t group, int signal) noexcept;
 bool group_exists(pid_t group) noexcept;
 
-// Remembers the place of the arguments, because the guard overwrites its copy of them with its
+// Remembers where the arguments are in memory, because the guard overwrites its copy with its own
 // name. Call it once, before getopt reorders the arguments.
-void keep_title(int argc, char **argv);
+void save_argv(int argc, char **argv);
 
 class Guard {
 public:
-    // The caller has a Signals object, so that a message to a dead guard raises no PIPE.
+    // The caller has a Signals object, so that a message to a dead guard does not raise SIGPIPE.
     Guard(pid_t group, Deadline deadline, Usec grace);
-    ~Guard(); // ends the process before it can notice the closed socket
+    ~Guard(); // kills the guard before it can notice the closed socket
     Guard(const Guard &) = delete;
     Guard &operator=(const Guard &) = delete;
 
-    void leave() noexcept; // makes the guard end the group, as if leasectl had died
+    void detach() noexcept; // makes the guard terminate the group, as if leasectl had died
 
     void extend(Deadline deadline) const noexcept;
     // Tells the guard that leasectl has sent TERM, so that the guard only sends KILL.

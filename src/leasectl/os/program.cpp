@@ -56,7 +56,7 @@ std::optional<std::string> missing_interpreter(const std::string &name) {
     return interpreter.empty() || exists(interpreter) ? std::nullopt : std::optional(interpreter);
 }
 
-int foreseen_exec_error(const std::string &name) {
+int predict_exec_error(const std::string &name) {
     const std::optional<std::string> file = find_program(name);
     if (!file || missing_interpreter(name))
         return ENOENT;

@@ -1,4 +1,4 @@
-// Looks at the file of a program, to tell whether and why exec fails.
+// Inspects a program's file to find out whether and why exec would fail.
 #pragma once
 
 #include <optional>
@@ -6,16 +6,16 @@
 
 namespace leasectl {
 
-// Searches PATH as exec does. Returns a file that may not be executed only if there is no other.
+// Searches PATH as exec does. Returns a non-executable file only if there is no executable one.
 std::optional<std::string> find_program(const std::string &name);
 
-// Returns the first line of a script without "#!", and an empty text for other programs.
+// Returns the first line of a script without "#!", and an empty string for other programs.
 std::string interpreter_line(const std::string &name);
 
 // Returns the interpreter of a script if that does not exist.
 std::optional<std::string> missing_interpreter(const std::string &name);
 
 // Returns the errno that exec is certain to give, or 0.
-int foreseen_exec_error(const std::string &name);
+int predict_exec_error(const std::string &name);
 
 } // namespace leasectl

@@ -10,10 +10,10 @@
 namespace leasectl {
 
 unsigned long long random_number() {
-    unsigned long long chance = 0;
-    if (getentropy(&chance, sizeof chance) != 0)
+    unsigned long long random = 0;
+    if (getentropy(&random, sizeof random) != 0)
         throw Failure(exit_unavailable, "could not get random bytes");
-    return chance;
+    return random;
 }
 
 } // namespace leasectl

@@ -1,4 +1,4 @@
-// Random numbers of the kernel.
+// Random numbers from the kernel.
 #pragma once
 
 namespace leasectl {

@@ -14,21 +14,21 @@ constexpr int caught[] = {SIGTERM, SIGINT,  SIGHUP,  SIGQUIT, SIGUSR1,    SIGUSR
                           SIGTSTP, SIGCONT, SIGCHLD, SIGTTOU, loss_signal};
 
 // Container runtimes that are written in Go pass their own URG on, but not by sigqueue. macOS and
-// OpenBSD have no sigqueue, so each URG is a loss there.
+// OpenBSD have no sigqueue, so every URG counts as a loss there.
 #if _POSIX_REALTIME_SIGNALS > 0
 bool send_loss(pid_t run) {
     return sigqueue(run, loss_signal, {}) == 0;
 }
 
-bool is_stray(const Arrival &arrival) {
-    return arrival.signal == loss_signal && arrival.code != SI_QUEUE;
+bool is_stray(const SignalInfo &received) {
+    return received.signal == loss_signal && received.code != SI_QUEUE;
 }
 #else
 bool send_loss(pid_t run) {
     return kill(run, loss_signal) == 0;
 }
 
-bool is_stray(const Arrival &) {
+bool is_stray(const SignalInfo &) {
     return false;
 }
 #endif
@@ -69,9 +69,9 @@ Signals::~Signals() {
 
 std::vector<int> Signals::take() const {
     std::vector<int> taken;
-    while (const std::optional<Arrival> arrival = read_signal(fd_))
-        if (!is_stray(*arrival))
-            taken.push_back(arrival->signal);
+    while (const std::optional<SignalInfo> received = read_signal(fd_))
+        if (!is_stray(*received))
+            taken.push_back(received->signal);
     return taken;
 }
 
@@ -81,10 +81,10 @@ void Signals::restore() const noexcept {
     pthread_sigmask(SIG_SETMASK, &mask_before_, nullptr);
 }
 
-bool Signals::asks_to_end(int signal) const {
-    const bool wish =
+bool Signals::requests_exit(int signal) const {
+    const bool terminates =
         signal == SIGTERM || signal == SIGINT || signal == SIGHUP || signal == SIGQUIT;
-    return wish && actions_before_.at(signal).sa_handler != SIG_IGN;
+    return terminates && actions_before_.at(signal).sa_handler != SIG_IGN;
 }
 
 bool Signals::stop_as_job(pid_t whom) const {
@@ -98,11 +98,10 @@ bool Signals::stop_as_job(pid_t whom) const {
 }
 
 void report_loss(pid_t run) {
-    constexpr Usec time_to_be_ended = 10 * second;
     constexpr int pause_ms = 10;
     if (run <= 0 || !send_loss(run))
         return;
-    const Usec until = boot_now() + time_to_be_ended;
+    const Usec until = boot_now() + loss_report_timeout;
     while (!is_pending(SIGTERM) && boot_now() < until)
         poll(nullptr, 0, pause_ms);
 }
@@ -111,7 +110,7 @@ void end_by_signal(int number) {
     signal(number, SIG_DFL);
     kill(getpid(), number);
     change_mask(SIG_UNBLOCK, number);
-    _exit(exit_signal + number); // the signal does not end the first process of a container
+    _exit(exit_signal + number); // the signal does not kill the first process of a container
 }
 
 } // namespace leasectl

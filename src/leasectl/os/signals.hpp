@@ -15,8 +15,8 @@ namespace leasectl {
 // process ID from another PID namespace does no harm.
 constexpr int loss_signal = SIGURG;
 
-// Sends that signal, and waits for the TERM with which the run ends its command. So the calling
-// script begins no further step. The caller has a Signals object.
+// Sends loss_signal to the run, and waits for the TERM with which the run terminates its command,
+// so that the calling script cannot start another step. The caller must have a Signals object.
 void report_loss(pid_t run);
 
 class Signals {
@@ -27,11 +27,11 @@ public:
     Signals &operator=(const Signals &) = delete;
 
     int fd() const { return fd_; } // for a Poller
-    std::vector<int> take() const; // the signals that have arrived; never waits
+    std::vector<int> take() const; // the signals that have arrived; never blocks
 
     // Returns true for TERM, INT, HUP and QUIT. Returns false if leasectl was started with the
     // signal ignored, by nohup(1) or in the background of a script.
-    bool asks_to_end(int signal) const;
+    bool requests_exit(int signal) const;
 
     // Restores the signal settings that leasectl was started with. A new process calls it before
     // exec.
@@ -39,7 +39,7 @@ public:
 
     // Stops leasectl as ^Z does, together with `whom`, a process or group as in kill(). Returns
     // true after a shell has continued leasectl. If no shell could do that, stops no process and
-    // returns false at once.
+    // returns false immediately.
     bool stop_as_job(pid_t whom) const;
 
 private:
@@ -48,7 +48,7 @@ private:
     int fd_;
 };
 
-// Ends leasectl by INT or TERM, as if it did not handle the signal.
+// Kills leasectl with INT or TERM, as if it had no handler for the signal.
 [[noreturn]] void end_by_signal(int number);
 
 } // namespace leasectl

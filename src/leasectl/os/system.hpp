@@ -1,10 +1,10 @@
-// What Linux does better than POSIX. system_linux.cpp implements it for Linux, and
-// system_portable.cpp for other systems and for a build with LEASECTL_PORTABLE=1.
-// Invariant: no other file of leasectl needs Linux. The noexcept functions use only system calls,
-// because the guard calls them after a fork.
+// The system calls that differ between Linux and POSIX. system_linux.cpp implements them for Linux,
+// and system_portable.cpp for other systems and for LEASECTL_PORTABLE=1.
+// Invariant: no other file of leasectl depends on Linux. The noexcept functions use only system
+// calls, because the guard calls them after a fork.
 #pragma once
 
-#include "leasectl/os/clock.hpp"
+#include "leasectl/os/timeouts.hpp"
 
 #include <optional>
 
@@ -25,7 +25,7 @@ int make_timer();
 // Waits like Poller::wait(). The last entry of `fds` asks for POLLIN of the timer.
 void poll_until(pollfd *fds, nfds_t count, Usec until) noexcept;
 
-struct Arrival {
+struct SignalInfo {
     int signal;
     int code; // si_code
 };
@@ -33,7 +33,7 @@ struct Arrival {
 // Returns a descriptor for these signals, which the caller has blocked. poll_until() finds it
 // readable when one has arrived. May replace the actions of the signals. Throws std::system_error.
 int open_signals(const sigset_t &signals);
-std::optional<Arrival> read_signal(int fd); // never waits
+std::optional<SignalInfo> read_signal(int fd); // never blocks
 void close_signals(int fd);
 
 // Sets the name that pkill(1) compares, if the system allows that.
@@ -42,7 +42,7 @@ void name_process(const char *name) noexcept;
 // Closes all descriptors from this number on. Returns false if the system has no call for that.
 bool close_from(int first) noexcept;
 
-// Returns true if the system shows that no process of the group is more than a zombie.
+// Returns true if the system can confirm that only zombies are left in the group.
 bool has_only_zombies(pid_t group);
 
 } // namespace leasectl

@@ -41,8 +41,8 @@ bool is_live_member(const std::string &pid, pid_t group) {
     std::istringstream fields(line.substr(line.rfind(')') + 1));
     char state = 0;
     pid_t parent = 0;
-    pid_t its_group = 0;
-    return fields >> state >> parent >> its_group && its_group == group && state != 'Z' &&
+    pid_t process_group = 0;
+    return fields >> state >> parent >> process_group && process_group == group && state != 'Z' &&
            state != 'X';
 }
 
@@ -58,7 +58,7 @@ int make_timer() {
 void poll_until(pollfd *fds, nfds_t count, Usec until) noexcept {
     itimerspec spec = {};
     if (until != never) {
-        // Zero would disarm the timer. A time in the past fires at once.
+        // Zero would disarm the timer. A time in the past fires immediately.
         const Usec instant = until > 0 ? until : 1;
         spec.it_value.tv_sec = static_cast<time_t>(instant / second);
         spec.it_value.tv_nsec = static_cast<long>(instant % second * 1000);
@@ -74,11 +74,11 @@ int open_signals(const sigset_t &signals) {
     return fd;
 }
 
-std::optional<Arrival> read_signal(int fd) {
+std::optional<SignalInfo> read_signal(int fd) {
     signalfd_siginfo info = {};
     if (read(fd, &info, sizeof info) != static_cast<ssize_t>(sizeof info))
         return std::nullopt;
-    return Arrival{static_cast<int>(info.ssi_signo), info.ssi_code};
+    return SignalInfo{static_cast<int>(info.ssi_signo), info.ssi_code};
 }
 
 void close_signals(int fd) {

@@ -16,20 +16,17 @@ namespace leasectl {
 
 namespace {
 
-// The timeout of poll() stands still during a suspend, so a wait reads the clock this often.
-constexpr Usec longest_sleep = 100 * millisecond;
-
 int signal_pipe[2] = {-1, -1}; // stays open until the process ends
 sigset_t handled;
 
-extern "C" void write_arrival(int signal, siginfo_t *info, void *) {
+extern "C" void on_signal(int signal, siginfo_t *info, void *) {
     const int error = errno;
-    const Arrival arrival = {signal, info->si_code};
-    [[maybe_unused]] const ssize_t written = write(signal_pipe[1], &arrival, sizeof arrival);
+    const SignalInfo received = {signal, info->si_code};
+    [[maybe_unused]] const ssize_t written = write(signal_pipe[1], &received, sizeof received);
     errno = error;
 }
 
-// Lets the handler run meanwhile if `fds` has the pipe.
+// Unblocks the signals during the poll if `fds` includes the signal pipe.
 int poll_with_signals(pollfd *fds, nfds_t count, int timeout) noexcept {
     const auto is_pipe = [](const pollfd &each) {
         return each.fd >= 0 && each.fd == signal_pipe[0];
@@ -51,7 +48,7 @@ int milliseconds(Usec duration) noexcept {
 int timeout_for(Usec until) noexcept {
     if (until == never)
         return -1;
-    return milliseconds(std::clamp<Usec>(until - boot_now(), 0, longest_sleep));
+    return milliseconds(std::clamp<Usec>(until - boot_now(), 0, suspend_check_interval));
 }
 
 } // namespace
@@ -65,10 +62,10 @@ void poll_until(pollfd *fds, nfds_t count, Usec until) noexcept {
     do {
         ready = poll_with_signals(fds, count, timeout_for(until));
     } while (ready == 0 && boot_now() < until);
-    // macOS cannot poll /dev/tty, and says so at once. Without a pause, the caller would spin.
+    // macOS cannot poll /dev/tty, and fails immediately. Without a pause, the caller would spin.
     const auto is_refused = [](const pollfd &each) { return (each.revents & POLLNVAL) != 0; };
     if (std::any_of(fds, fds + count, is_refused))
-        poll(nullptr, 0, timeout_for(std::min(until, boot_now() + longest_sleep)));
+        poll(nullptr, 0, timeout_for(std::min(until, boot_now() + suspend_check_interval)));
 }
 
 int open_signals(const sigset_t &signals) {
@@ -76,7 +73,7 @@ int open_signals(const sigset_t &signals) {
         make_pipe(signal_pipe, Blocking::no);
     handled = signals;
     struct sigaction action = {};
-    action.sa_sigaction = write_arrival;
+    action.sa_sigaction = on_signal;
     action.sa_flags = SA_SIGINFO;
     action.sa_mask = signals;
     for (int signal = 1; signal < NSIG; signal++)
@@ -85,13 +82,13 @@ int open_signals(const sigset_t &signals) {
     return signal_pipe[0];
 }
 
-std::optional<Arrival> read_signal(int fd) {
+std::optional<SignalInfo> read_signal(int fd) {
     pollfd wanted = {fd, POLLIN, 0};
     poll_with_signals(&wanted, 1, 0); // moves pending signals into the pipe
-    Arrival arrival = {};
-    if (read(fd, &arrival, sizeof arrival) != static_cast<ssize_t>(sizeof arrival))
+    SignalInfo received = {};
+    if (read(fd, &received, sizeof received) != static_cast<ssize_t>(sizeof received))
         return std::nullopt;
-    return arrival;
+    return received;
 }
 
 void close_signals(int) {}

@@ -23,12 +23,13 @@ constexpr const char *try_all_query = "SELECT @.lease_try_all($1, $2, $3::pg_cat
 constexpr const char *acquire_all_query =
     "CALL @.lease_acquire_all($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)";
 
-// As the token, makes the server refuse a lease that another run with the same owner holds.
+// Passed as the token, this makes the server refuse a lease that another run with the same owner
+// holds.
 constexpr const char *only_new_tenure = "-1";
 
-// Check the time of --keep and the note before the command starts. The server has the same limits
-// for a renewal and for a release. If it refused the release, every machine would run the job.
-// These calls change nothing, because no tenure has token 0.
+// These queries validate --keep and --note before the command starts. The server applies the same
+// limit to a renewal and to a release, and if it rejected the release, every machine would run the
+// job. The calls change nothing, because no tenure has token 0.
 constexpr const char *keep_query = "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, 0)";
 constexpr const char *note_query = "SELECT @.lease_set_note($1, $2, $3, 0)";
 
@@ -47,7 +48,7 @@ std::vector<std::string> read_tokens(const std::string &text) {
 } // namespace
 
 Acquisition::Acquisition(RunOptions &options, Session &session, Signals &signals, Attempt &attempt)
-    : options_(options), explains_(options.verbose || isatty(STDERR_FILENO) == 1),
+    : options_(options), explains_skip_(options.verbose || isatty(STDERR_FILENO) == 1),
       session_(session), attempt_(attempt), requests_(options, session, signals),
       tenure_{options.names, {}, options.owner, options.ttl, options.grace} {}
 
@@ -58,27 +59,28 @@ void Acquisition::run() {
         check_option("--keep: ", keep_query, interval_literal(*options_.keep));
     for (;;) {
         wait_until_due();
-        if (!take_leases())
+        if (!acquire_leases())
             wait_for_recovery();
         else if (start_run())
             break;
     }
-    requests_.end_after_signal();
+    requests_.throw_if_signaled();
 }
 
 void Acquisition::check_option(const char *option, const char *sql, const std::string &value) {
     for (;;) {
         connect();
-        const Answer answer = requests_.ask({sql, {tenure_.names.front(), tenure_.owner, value}});
-        if (answer.fine)
+        const Response response =
+            requests_.exec({sql, {tenure_.names.front(), tenure_.owner, value}});
+        if (response.ok)
             return;
-        requests_.tolerate(answer, option + answer.error);
+        requests_.handle_failure(response, option + response.error);
     }
 }
 
-// Sleeps for the pause of --retry-after, without the leases.
+// Sleeps through the delay of --retry-after, without holding the leases.
 void Acquisition::wait_until_due() {
-    for (KeyState key = look(); key.retry_at; key = look()) {
+    for (KeyState key = check_key(); key.retry_at; key = check_key()) {
         if (*key.retry_at > requests_.until())
             throw conflict(key.reason);
         if (options_.verbose)
@@ -88,103 +90,104 @@ void Acquisition::wait_until_due() {
 }
 
 // Throws if the key may not start any more. Without a key, the command is always due.
-KeyState Acquisition::look() {
+KeyState Acquisition::check_key() {
     while (options_.once) {
         connect();
-        const Answer answer = requests_.ask(attempt_.look());
-        if (!answer.fine) {
-            requests_.tolerate(answer, attempt_.describe(answer));
+        const Response response = requests_.exec(attempt_.check());
+        if (!response.ok) {
+            requests_.handle_failure(response, attempt_.describe(response));
             continue;
         }
-        KeyState key = attempt_.read_key_state(answer);
+        KeyState key = attempt_.read_key_state(response);
         if (key.has_succeeded)
-            throw Failure(exit_ok, explains_ ? key.reason : "");
+            throw Failure(exit_ok, explains_skip_ ? key.reason : "");
         if (key.is_missed) // no other machine has reported this key, and no run shows it
             throw Failure(exit_not_acquired, key.reason);
         if (!key.is_open)
             throw conflict(key.reason);
-        requests_.wait_until(std::min(requests_.until(), key.start_by));
+        requests_.set_wait_end(std::min(requests_.until(), key.start_by));
         return key;
     }
     return {};
 }
 
 // Returns false if the leases were not available within the wait.
-bool Acquisition::take_leases() {
+bool Acquisition::acquire_leases() {
     for (;;) {
         connect();
-        Answer answer = ask_for_grant();
-        const Usec asked_at = requests_.sent_at();
-        if (answer.fine && (answer.rows.empty() || !answer.rows[0][0])) {
+        Response response = request_grant();
+        const Usec sent_at = requests_.sent_at();
+        if (response.ok && (response.rows.empty() || !response.rows[0][0])) {
             forget_tenure();
             return false;
         }
-        if (answer.fine)
-            tenure_.tokens = read_tokens(*answer.rows[0][0]);
-        if (answer.fine && options_.note)
-            answer = requests_.ask({for_each_lease("@.lease_set_note(l.name, $3, $4, l.token)"),
-                                    lease_parameters(tenure_, options_.note)});
-        if (answer.fine) {
+        if (response.ok)
+            tenure_.tokens = read_tokens(*response.rows[0][0]);
+        if (response.ok && options_.note)
+            response = requests_.exec({for_each_lease("@.lease_set_note(l.name, $3, $4, l.token)"),
+                                       lease_parameters(tenure_, options_.note)});
+        if (response.ok) {
             may_be_held_ = true;
-            tenure_.counted_from = asked_at;
+            tenure_.counted_from = sent_at;
             return true;
         }
-        // Only another request of the same owner can show whether a lost answer was a grant. If
-        // other runs may have the same owner, the tenure may belong to one of them.
-        if (answer.disconnected && !options_.owner_is_shared)
+        // The attempt is in doubt, and only another request by the same owner can show whether it
+        // succeeded. If other runs may share the owner, the tenure could belong to one of them.
+        if (response.disconnected && !options_.owner_is_shared)
             may_be_held_ = true;
-        requests_.tolerate(answer, answer.error);
+        requests_.handle_failure(response, response.error);
     }
 }
 
-Answer Acquisition::ask_for_grant() {
-    const bool joint = tenure_.is_joint();
+Response Acquisition::request_grant() {
+    const bool multi = tenure_.is_multi();
     const Usec until = requests_.until();
     const Usec left = std::max<Usec>(until - boot_now(), 0);
-    Statement grant = {joint ? try_all_query : try_query,
-                       {joint ? array_literal(tenure_.names) : tenure_.names.front(), tenure_.owner,
+    Statement grant = {multi ? try_all_query : try_query,
+                       {multi ? array_literal(tenure_.names) : tenure_.names.front(), tenure_.owner,
                         interval_literal(tenure_.ttl)},
                        // Sessions that watch the lease see the note together with the grant.
-                       options_.note ? Commit::after_next : Commit::at_once};
+                       options_.note ? Commit::after_next : Commit::immediate};
     if (left == 0 && !options_.owner_is_shared)
-        return requests_.ask(grant);
-    grant.sql = joint ? acquire_all_query : acquire_query;
+        return requests_.exec(grant);
+    grant.sql = multi ? acquire_all_query : acquire_query;
     grant.parameters.push_back(until == never ? Value() : interval_literal(left));
-    if (!joint)
+    if (!multi)
         grant.parameters.push_back(options_.owner_is_shared ? Value(only_new_tenure) : Value());
-    return left == 0 ? requests_.ask(grant) : requests_.ask_and_wait(grant);
+    return left == 0 ? requests_.exec(grant) : requests_.exec_blocking(grant);
 }
 
-// Throws after a refused grant, unless the run has no --wait and meets a recovery period. All
-// machines would skip such a job, so its wait lasts until the end of that period.
+// Throws after a failed attempt, unless the run has no --wait and the server is in a recovery
+// period. Every machine would skip the job in that case, so the wait is extended to the end of the
+// period.
 void Acquisition::wait_for_recovery() {
-    look(); // the key may have succeeded meanwhile, and then there is no conflict
-    requests_.end_after_signal();
+    check_key(); // the key may have succeeded meanwhile, and then there is no conflict
+    requests_.throw_if_signaled();
     const std::optional<RecoveryPeriod> recovery = find_recovery_period(session_);
-    if (!recovery && explains_)
+    if (!recovery && explains_skip_)
         explain_conflict(session_, tenure_.names);
     if (!recovery || options_.wait > 0)
         throw Failure(exit_not_acquired, recovery ? recovery->message : "");
     say(recovery->message);
-    requests_.wait_until(boot_now() + recovery->left);
+    requests_.set_wait_end(boot_now() + recovery->left);
 }
 
-// Returns false if leasectl holds the leases no more, and has to ask for them again.
+// Returns false if leasectl no longer holds the leases, and has to acquire them again.
 bool Acquisition::start_run() {
     while (confirm_tenure()) {
         if (!attempt_.needs_start())
             return true;
-        if (look().retry_at) {
-            give_back();
+        if (check_key().retry_at) {
+            release_leases();
             return false;
         }
         connect();
-        const Answer answer = requests_.ask(attempt_.start());
-        if (answer.sqlstate == stale_token)
+        const Response response = requests_.exec(attempt_.start());
+        if (response.sqlstate == stale_token)
             break;
-        if (!answer.fine)
-            requests_.tolerate(answer, attempt_.describe(answer));
-        else if (!attempt_.read_start(answer))
+        if (!response.ok)
+            requests_.handle_failure(response, attempt_.describe(response));
+        else if (!attempt_.read_start(response))
             throw conflict("the server has refused the start");
     }
     forget_tenure();
@@ -193,25 +196,25 @@ bool Acquisition::start_run() {
     return false;
 }
 
-// The server granted the leases between the request and the answer. If this took long, a renewal
-// determines the time more exactly. Returns false if the tenure has ended.
+// The grant happened at some point between the request and the response. If that span was long, a
+// renewal gives a more precise deadline. Returns false if the tenure has ended.
 bool Acquisition::confirm_tenure() {
     while (boot_now() > tenure_.renew_at()) {
         connect();
-        const Answer answer = requests_.ask(renewal_of(tenure_), tenure_.ttl / 2);
-        if (answer.is_true())
+        const Response response = requests_.exec(renewal_of(tenure_), tenure_.ttl / 2);
+        if (response.is_true())
             tenure_.counted_from = requests_.sent_at();
-        else if (answer.fine)
+        else if (response.ok)
             return false;
         else
-            requests_.tolerate(answer, answer.error);
+            requests_.handle_failure(response, response.error);
     }
     return true;
 }
 
-void Acquisition::give_back() {
+void Acquisition::release_leases() {
     if (may_be_held_)
-        release(session_, tenure_, std::nullopt, boot_now() + release_time);
+        release(session_, tenure_, std::nullopt, boot_now() + release_timeout);
     forget_tenure();
 }
 
@@ -222,7 +225,7 @@ void Acquisition::forget_tenure() {
 }
 
 Failure Acquisition::conflict(const std::string &reason) const {
-    return {exit_not_acquired, explains_ ? reason : ""};
+    return {exit_not_acquired, explains_skip_ ? reason : ""};
 }
 
 } // namespace leasectl

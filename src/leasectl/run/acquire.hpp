@@ -1,6 +1,6 @@
-// Takes the leases for leasectl run, and starts its run if it has a key.
-// Invariant: the last look at the key comes while leasectl holds the lease. So no other machine can
-// change its result before the start.
+// Acquires the leases for leasectl run, and starts the run if it has a key.
+// Invariant: the key is checked for the last time while leasectl holds the lease, so no other
+// machine can change the result before the start.
 #pragma once
 
 #include "leasectl/run/attempt.hpp"
@@ -13,18 +13,18 @@ public:
     Acquisition(RunOptions &options, Session &session, Signals &signals, Attempt &attempt);
 
     // Returns when the command may start. Otherwise throws Failure, whose status is exit_ok for a
-    // key that has succeeded. The caller must then call give_back().
+    // key that has succeeded. The caller must then call release_leases().
     void run();
-    void give_back(); // releases the leases if leasectl may hold them
+    void release_leases(); // releases the leases if leasectl may hold them
 
     const Tenure &tenure() const { return tenure_; }
 
 private:
     void check_option(const char *option, const char *sql, const std::string &value);
     void wait_until_due();
-    KeyState look();
-    bool take_leases();
-    Answer ask_for_grant();
+    KeyState check_key();
+    bool acquire_leases();
+    Response request_grant();
     void wait_for_recovery();
     bool start_run();
     bool confirm_tenure();
@@ -33,12 +33,12 @@ private:
     Failure conflict(const std::string &reason) const;
 
     const RunOptions &options_;
-    bool explains_; // why the command does not run: on a terminal, or with --verbose
+    bool explains_skip_; // reports why the command is skipped: on a terminal, or with --verbose
     Session &session_;
     Attempt &attempt_;
     Requests requests_;
     Tenure tenure_;
-    bool may_be_held_ = false; // also after a grant whose answer was lost
+    bool may_be_held_ = false; // also true while an attempt is in doubt
 };
 
 } // namespace leasectl

@@ -1,8 +1,7 @@
 #include "leasectl/run/attempt.hpp"
 
-#include "leasectl/db/insist.hpp"
+#include "leasectl/db/retry.hpp"
 #include "leasectl/run/recording.hpp"
-#include "leasectl/run/release.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/quoting.hpp"
@@ -12,15 +11,15 @@ namespace leasectl {
 namespace {
 
 // All statements for a key begin with the parameters name, period, zone, start, attempts and key.
-constexpr const char *check = "@.lease_run_check($1, $2::pg_catalog.interval, $3,"
-                              " $4::pg_catalog.interval, $5::pg_catalog.int4, $6)";
+constexpr const char *check_call = "@.lease_run_check($1, $2::pg_catalog.interval, $3,"
+                                   " $4::pg_catalog.interval, $5::pg_catalog.int4, $6)";
 constexpr const char *start_query =
     "SELECT @.lease_run_start_per($1, $7, $2::pg_catalog.interval, $3, $4::pg_catalog.interval,"
     " $5::pg_catalog.int4, $6)";
 
-// Has the same columns with the functions of version 1.2. With the largest number of attempts, only
-// a success keeps a key from being due. If the clocks are set back, a period begins at the first of
-// two equal times.
+// Returns the same columns using only the functions of version 1.2. With the maximum number of
+// attempts, only a success keeps a key from being due. When the clocks go back, a period begins at
+// the first of two equal local times.
 constexpr const char *check_of_1_2 = R"((
     SELECT key, @.lease_run_due($1, key, $5::pg_catalog.int4) AS due,
            NOT @.lease_run_due($1, key, 2147483647) AS succeeded, NULL AS warning, NULL AS overlap,
@@ -55,16 +54,16 @@ constexpr const char *unused_window = R"((
                         WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key)))";
 
 constexpr const char *finish_query = "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)";
-// A request that waits for a lock keeps a server connection of a pooler from all renewals. Only
-// repetitions have this setting, because RDS Proxy pins a connection that has sent set_config.
+// Behind a pooler, a request that waits for a lock ties up a server connection that renewals need.
+// Only retries use this setting, because RDS Proxy pins a connection that has sent set_config.
 constexpr const char *without_wait = " FROM pg_catalog.set_config('lock_timeout', '20ms', true)";
 constexpr const char *state_query =
     "SELECT state FROM @.lease_runs WHERE name OPERATOR(pg_catalog.=) $1"
     " AND key OPERATOR(pg_catalog.=) $2 AND token OPERATOR(pg_catalog.=) $3::pg_catalog.int8";
 
-// The columns of a look.
+// The columns that Attempt::check() selects.
 enum : std::size_t {
-    its_key,
+    run_key,
     is_due,
     has_succeeded,
     warning,
@@ -92,39 +91,39 @@ std::vector<Value> Attempt::parameters() const {
             once_.key};
 }
 
-Statement Attempt::look() const {
-    Statement look = {
+Statement Attempt::check() const {
+    Statement query = {
         "SELECT c.key, c.due, c.succeeded, c.warning, c.overlap, " +
             (once_.within ? seconds_since("c.period_start") + ", " + unused_window : "NULL, NULL") +
             ", " + (once_.retry_after ? seconds_since(last_attempt) : "NULL") + " FROM " +
-            (records_periods() ? check : check_of_1_2) + " AS c",
-        parameters(), Commit::at_once, true};
+            (records_periods() ? check_call : check_of_1_2) + " AS c",
+        parameters(), Commit::immediate, true};
     if (once_.within)
-        look.parameters.emplace_back(interval_literal(*once_.within));
-    return look;
+        query.parameters.emplace_back(interval_literal(*once_.within));
+    return query;
 }
 
 Statement Attempt::start() const {
     if (!records_periods())
         return {start_query_of_1_2,
                 {options_.name, options_.owner, once_.key, std::to_string(once_.attempts)}};
-    Statement start = {start_query, parameters(), Commit::at_once, true};
+    Statement start = {start_query, parameters(), Commit::immediate, true};
     start.parameters.emplace_back(options_.owner);
     return start;
 }
 
-KeyState Attempt::read_key_state(const Answer &answer) {
-    const Row &row = answer.rows[0];
-    once_.key = row[its_key];
+KeyState Attempt::read_key_state(const Response &response) {
+    const Row &row = response.rows[0];
+    once_.key = row[run_key];
     overlap_ = row[overlap];
-    // Each look at a due key repeats the warning of a long run.
+    // The server repeats its warning about a long run at each check of a due key.
     if (row[warning] && (!has_warned_ || row[is_due] != "t"))
         say("warning: " + printable(*row[warning]));
     has_warned_ = has_warned_ || row[warning];
-    return judge(row);
+    return state_of(row);
 }
 
-KeyState Attempt::judge(const Row &row) const {
+KeyState Attempt::state_of(const Row &row) const {
     const std::string key = "the key " + quoted(*once_.key) + " of " + quoted(options_.name);
     const std::string advice =
         "; to let it run again: leasectl forget " + shell_operands({options_.name, *once_.key});
@@ -154,15 +153,16 @@ KeyState Attempt::judge(const Row &row) const {
     return state;
 }
 
-// With --within, an overlap is the intended end of a changed start, or a second line for the job.
-bool Attempt::read_start(const Answer &answer) {
-    number_ = answer.rows[0][0];
+// With --within, an overlap is intentional: the start time was changed, or the job has a second
+// cron line.
+bool Attempt::read_start(const Response &response) {
+    number_ = response.rows[0][0];
     if (number_ && overlap_ && !once_.within)
         say("warning: " + printable(*overlap_));
     return has_started();
 }
 
-std::string Attempt::describe(const Answer &failure) const {
+std::string Attempt::describe(const Response &failure) const {
     return (once_.period ? "--once-per: " : "--once: ") + failure.with_hint();
 }
 
@@ -177,21 +177,22 @@ std::string Attempt::label() const {
 }
 
 int Attempt::finish(const Tenure &tenure, Renewals &renewals, const Signals &signals,
-                    const Ending &ending) {
+                    const Outcome &outcome) {
     if (!has_started())
         return exit_ok;
-    Recording recording(session_, tenure, renewals, signals, ending);
-    const bool succeeded = ending.is_success();
+    Recording recording(session_, tenure, renewals, signals, outcome);
+    const bool succeeded = outcome.is_success();
     const std::string &token = tenure.token_of(options_.name);
-    const std::vector<Value> end = {options_.name, token, succeeded ? "t" : "f", ending.detail()};
-    const Answer answer =
-        recording.ask({finish_query, end}, {std::string(finish_query) + without_wait, end});
-    if (answer.fine)
+    const std::vector<Value> end = {options_.name, token, succeeded ? "t" : "f", outcome.detail()};
+    const Response response =
+        recording.exec({finish_query, end}, {std::string(finish_query) + without_wait, end});
+    if (response.ok)
         return succeeded ? exit_ok : exit_no;
-    // The command may have finished the run, or an earlier request whose answer was lost.
+    // The run may already have been finished by the command, or by a request whose response was
+    // lost.
     const Statement reading = {state_query, {options_.name, once_.key, token}};
-    const std::vector<Row> record = answer.sqlstate == not_in_prerequisite_state
-                                        ? recording.ask(reading, reading).rows
+    const std::vector<Row> record = response.sqlstate == not_in_prerequisite_state
+                                        ? recording.exec(reading, reading).rows
                                         : std::vector<Row>();
     const Value state = record.empty() ? Value() : record[0][0];
     if (state == "succeeded")
@@ -201,25 +202,25 @@ int Attempt::finish(const Tenure &tenure, Renewals &renewals, const Signals &sig
             say("the command exited with 0, but " + label() + " is on record as failed");
         return exit_no;
     }
-    report_no_record(ending.detail(), answer);
-    return answer.sqlstate == stale_token || boot_now() >= tenure.deadline()
+    report_no_record(outcome.detail(), response);
+    return response.sqlstate == stale_token || boot_now() >= tenure.deadline()
                ? exit_lost
-               : status_of_error(answer.sqlstate);
+               : status_of_error(response.sqlstate);
 }
 
 void Attempt::abandon(const Tenure &tenure, const std::string &detail) {
     if (!has_started())
         return;
-    const Answer answer =
-        insist(session_, finish_query, {options_.name, tenure.token_of(options_.name), "f", detail},
-               std::min(tenure.deadline(), boot_now() + release_time))
-            .answer;
-    // After a lost answer, the repetition finds the run finished.
-    if (!answer.fine && answer.sqlstate != not_in_prerequisite_state)
-        report_no_record(detail, answer);
+    const Response response =
+        retry(session_, finish_query, {options_.name, tenure.token_of(options_.name), "f", detail},
+              std::min(tenure.deadline(), boot_now() + release_timeout))
+            .response;
+    // After a lost response, the retry finds the run finished.
+    if (!response.ok && response.sqlstate != not_in_prerequisite_state)
+        report_no_record(detail, response);
 }
 
-void Attempt::report_no_record(const std::string &detail, const Answer &failure) const {
+void Attempt::report_no_record(const std::string &detail, const Response &failure) const {
     say("could not record the end of " + label() + " (" + detail + "): " + failure.error);
 }
 

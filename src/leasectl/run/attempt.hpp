@@ -1,9 +1,9 @@
 // The record in lease_runs of a run with --once or --once-per.
-// Invariant: the key does not change after the server has first named it.
+// Invariant: the key does not change after the server has first returned it.
 #pragma once
 
 #include "leasectl/os/signals.hpp"
-#include "leasectl/run/ending.hpp"
+#include "leasectl/run/outcome.hpp"
 #include "leasectl/run/renewals.hpp"
 #include "leasectl/run/run.hpp"
 #include "leasectl/run/tenure.hpp"
@@ -12,10 +12,10 @@ namespace leasectl {
 
 struct KeyState {
     bool has_succeeded = false;
-    bool is_open = true;          // an attempt may start, now or after the pause
+    bool is_open = true;          // an attempt may start, now or at retry_at
     bool is_missed = false;       // --within has passed without any attempt
-    std::optional<Usec> retry_at; // end of the pause of --retry-after; nothing: no pause
-    Usec start_by = never;        // end of the time of --within
+    std::optional<Usec> retry_at; // when the delay of --retry-after ends, if there is one
+    Usec start_by = never;        // when the window of --within closes
     std::string reason;           // why no attempt may start now
 };
 
@@ -26,42 +26,42 @@ public:
     bool needs_start() const { return options_.once && !number_; }
     bool has_started() const { return number_.has_value(); }
 
-    // The statements depend on the server, so they need an open session. A look changes nothing.
-    // The holder may repeat a start.
-    Statement look() const;
+    // These statements depend on the server's version, so they need an open session. A check
+    // changes nothing, and the holder can safely retry a start.
+    Statement check() const;
     Statement start() const;
 
     // Both print the server's warnings about the key.
-    KeyState read_key_state(const Answer &answer);
-    bool read_start(const Answer &answer); // returns false if the key may not run
-    std::string describe(const Answer &failure) const;
+    KeyState read_key_state(const Response &response);
+    bool read_start(const Response &response); // returns false if the key may not run
+    std::string describe(const Response &failure) const;
 
     void forget_start() { number_.reset(); } // the tenure has ended
 
     std::vector<std::string> environment() const;
-    std::string label() const; // as in messages
+    std::string label() const; // names the attempt in messages
 
     // Records the end of a run that has started, unless the command has done that. Returns exit_ok
     // only if a success is on record, and exit_no for a failure on record. Otherwise reports the
-    // error and returns its status. Recording::ask() has the limits of the wait.
+    // error and returns its status. Recording::exec() explains how long this can take.
     int finish(const Tenure &tenure, Renewals &renewals, const Signals &signals,
-               const Ending &ending);
+               const Outcome &outcome);
 
-    // Records a failure of a run whose command did not start. Gives up after some seconds.
+    // Records a failure of a run whose command did not start. Gives up after the release timeout.
     void abandon(const Tenure &tenure, const std::string &detail);
 
 private:
     bool records_periods() const;
     std::vector<Value> parameters() const;
-    KeyState judge(const Row &row) const;
-    void report_no_record(const std::string &detail, const Answer &failure) const;
+    KeyState state_of(const Row &row) const;
+    void report_no_record(const std::string &detail, const Response &failure) const;
 
     const RunOptions &options_;
     Session &session_;
     OnceOptions once_;
     Value number_;
-    Value overlap_;           // the warning for a start, from the last look
-    bool has_warned_ = false; // of a run that lasts too long
+    Value overlap_;           // from the last check; printed when the run starts
+    bool has_warned_ = false; // the warning about a long run has been printed
 };
 
 } // namespace leasectl

@@ -29,7 +29,7 @@ void explain_exec_error(const RunOptions &options, int error) {
 }
 
 bool explain_line_ends(const std::string &program, int status) {
-    constexpr int bad_option = 2; // of a shell, after "#!/bin/sh -e"
+    constexpr int bad_option = 2; // a shell's exit status if CR follows "#!/bin/sh -e"
     if (status != exit_not_found && status != exit_not_executable && status != bad_option)
         return false;
     const bool has_crlf = interpreter_line(program).find('\r') != std::string::npos;

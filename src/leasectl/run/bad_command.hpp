@@ -7,8 +7,8 @@ namespace leasectl {
 
 void explain_exec_error(const RunOptions &options, int error);
 
-// Reports CRLF in a script if its interpreter may have ended with this status because of it.
-// Returns true after a report.
+// Reports CRLF line endings in a script if they may have caused this exit status. Returns true if
+// it reported them.
 bool explain_line_ends(const std::string &program, int status);
 
 } // namespace leasectl

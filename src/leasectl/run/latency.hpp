@@ -12,7 +12,7 @@ class Latency {
 public:
     void add(Usec duration);
     std::uint64_t count() const { return count_; }
-    Usec percentile(double percent) const; // exact to 5 %; 0 if there are no latencies
+    Usec percentile(double percent) const; // accurate to 5%; 0 if there are no latencies
 
 private:
     static constexpr int buckets = 512;

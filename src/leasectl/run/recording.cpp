@@ -1,122 +1,120 @@
 #include "leasectl/run/recording.hpp"
 
-#include "leasectl/db/insist.hpp"
+#include "leasectl/db/retry.hpp"
 #include "leasectl/os/exit_status.hpp"
-#include "leasectl/run/release.hpp"
 #include "leasectl/text/log.hpp"
 
 namespace leasectl {
 
 namespace {
 
-constexpr Usec longest_recording = 60 * minute;
-constexpr Usec first_wait_of_failure = 2 * second; // ends before the limit of an outage
-constexpr Usec between_requests = second;
-
 constexpr const char *lock_not_available = "55P03";
-constexpr const char *query_canceled = "57014";
 
-Answer failure(const char *sqlstate, const std::string &error) {
-    Answer answer;
-    answer.sqlstate = sqlstate;
-    answer.error = error;
-    return answer;
+Response failure(const char *sqlstate, const std::string &error) {
+    Response response;
+    response.sqlstate = sqlstate;
+    response.error = error;
+    return response;
 }
 
 } // namespace
 
-// A failure without a record counts as a lost run, which has nearly the same effect. So only a
-// success is worth the wait for the end of an outage, or for a slow synchronous standby.
+// An unrecorded failure counts as a lost run, which has nearly the same effect. Only a success is
+// therefore worth waiting out an outage or a slow synchronous standby.
 Recording::Recording(Session &session, const Tenure &tenure, Renewals &renewals,
-                     const Signals &signals, const Ending &ending)
+                     const Signals &signals, const Outcome &outcome)
     : session_(session), tenure_(tenure), renewals_(renewals), signals_(signals),
-      first_wait_(std::min(tenure.patience(),
-                           ending.is_success() ? longest_silence : first_wait_of_failure)),
-      give_up_at_(boot_now() + (ending.interrupted_by != 0 ? release_time : longest_recording)),
-      outage_limit_(ending.is_success() ? never : boot_now() + release_time) {}
+      first_timeout_(std::min(renewal_timeout(tenure.ttl),
+                              outcome.is_success() ? response_timeout : failure_record_timeout)),
+      give_up_at_(boot_now() + (outcome.interrupted_by != 0 ? release_timeout : record_timeout)),
+      outage_deadline_(outcome.is_success() ? never : boot_now() + release_timeout) {}
 
-Answer Recording::ask(const Statement &first, const Statement &again) {
-    Answer last = failure("", "the server does not answer");
+Response Recording::exec(const Statement &first, const Statement &again) {
+    Response last = failure("", "the server does not answer");
     failures_ = 0;
-    ask_at_ = 0;
+    retry_at_ = 0;
     while (boot_now() < until()) {
-        if (const std::optional<Answer> answer = listen()) {
-            last = *answer;
-            if (is_last(last))
+        if (const std::optional<Response> response = receive()) {
+            last = *response;
+            if (is_final(last))
                 return last;
-            heed_failure(last);
+            handle_failure(last);
         }
         take_turns(failures_ == 0 ? first : again);
-        heed_signals();
-        poller_.wait({session_.wanted(), {signals_.fd(), POLLIN, 0}}, next());
+        handle_signals();
+        poller_.wait({session_.poll_fd(), {signals_.fd(), POLLIN, 0}}, next());
     }
-    if (turn_ != Turn::asked && !renewals_.trouble().empty())
-        return failure("", renewals_.trouble());
+    if (turn_ != Turn::in_flight && !renewals_.error().empty())
+        return failure("", renewals_.error());
     return last;
 }
 
-// Returns the answer to the request. The loss of the lease is an answer, too.
-std::optional<Answer> Recording::listen() {
-    if (turn_ != Turn::asked) {
-        if (renewals_.listen() == Renewals::News::lost)
+// Returns the response to the request, if it has arrived. Losing the lease counts as a failed
+// response.
+std::optional<Response> Recording::receive() {
+    if (turn_ != Turn::in_flight) {
+        if (renewals_.receive() == Renewals::Result::lost)
             return failure(stale_token, "the server reports that the tenure has ended");
         return std::nullopt;
     }
-    std::optional<Answer> answer = session_.advance();
-    if (answer) {
+    std::optional<Response> response = session_.advance();
+    if (response) {
         turn_ = Turn::renewal;
         cancel_at_ = never;
     } else if (boot_now() >= cancel_at_) {
         session_.cancel_request();
         cancel_at_ = never;
     }
-    return answer;
+    return response;
 }
 
-// Neither side starves, even if each request of the other one ends with a new connection.
+// Alternates between the record and the renewals. Neither starves, even if every request of the
+// other one ends in a reconnect.
 void Recording::take_turns(const Statement &statement) {
     if (session_.state() != Session::State::idle)
         return;
     const Usec now = boot_now();
-    if (turn_ == Turn::renewal || now < ask_at_)
+    if (turn_ == Turn::renewal || now < retry_at_)
         renewals_.renew_if_due();
     turn_ = Turn::record;
-    if (session_.state() != Session::State::idle || now < ask_at_)
+    if (session_.state() != Session::State::idle || now < retry_at_)
         return;
-    const Usec wait = failures_ == 0 ? first_wait_ : 0;
-    session_.send(statement, now + wait + std::clamp(tenure_.patience(), second, longest_silence));
-    turn_ = Turn::asked;
+    const Usec wait = failures_ == 0 ? first_timeout_ : 0;
+    session_.send(statement,
+                  now + wait + std::clamp(renewal_timeout(tenure_.ttl), second, response_timeout));
+    turn_ = Turn::in_flight;
     cancel_at_ = failures_ == 0 ? now + wait : never;
-    ask_at_ = now + between_requests;
+    retry_at_ = now + record_retry_interval;
 }
 
-// The first failure is no news: the request may only have been slow, or its answer was lost.
-void Recording::heed_failure(const Answer &answer) {
-    // The cancel of the first request can arrive late, and end the second one.
+// The first failure is not logged, because the request may just have been slow or lost its
+// response.
+void Recording::handle_failure(const Response &response) {
+    // The cancel request for the first statement can arrive late and hit the second one.
     const bool is_locked =
-        answer.sqlstate == lock_not_available || answer.sqlstate == query_canceled;
+        response.sqlstate == lock_not_available || response.sqlstate == query_canceled;
     if (++failures_ == 2)
         say("the record of the run waits, and the renewals go on: " +
-            (is_locked ? "another transaction has locked the runs" : answer.error));
+            (is_locked ? "another transaction has locked the runs" : response.error));
     if (is_locked)
-        outage_limit_ = std::max(outage_limit_, boot_now() + release_time);
+        outage_deadline_ = std::max(outage_deadline_, boot_now() + release_timeout);
     else
         session_.close(); // after a failover, another server is the primary
 }
 
-void Recording::heed_signals() {
+void Recording::handle_signals() {
     for (const int each : signals_.take())
-        if (signals_.asks_to_end(each))
-            give_up_at_ = std::min(give_up_at_, boot_now() + release_time);
+        if (signals_.requests_exit(each))
+            give_up_at_ = std::min(give_up_at_, boot_now() + release_timeout);
 }
 
 Usec Recording::until() const {
-    return std::min({tenure_.deadline(), give_up_at_, outage_limit_});
+    return std::min({tenure_.deadline(), give_up_at_, outage_deadline_});
 }
 
 Usec Recording::next() const {
     const bool is_idle = session_.state() == Session::State::idle;
-    return std::min({until(), renewals_.next(), cancel_at_, is_idle ? ask_at_ : never});
+    return std::min({until(), renewals_.next(), cancel_at_, is_idle ? retry_at_ : never});
 }
 
 } // namespace leasectl

@@ -1,10 +1,10 @@
 // Sends the statements that record the end of a run, and renews the tenure meanwhile.
-// Invariant: the record and the renewals take turns on one connection, and no request of the record
-// waits for a lock for longer than a sixth of the TTL. So a role needs no second connection.
+// Invariant: the record and the renewals take turns on one connection, and the record never waits
+// for a lock for longer than the renewal timeout, so a role needs only one connection.
 #pragma once
 
 #include "leasectl/os/signals.hpp"
-#include "leasectl/run/ending.hpp"
+#include "leasectl/run/outcome.hpp"
 #include "leasectl/run/renewals.hpp"
 
 namespace leasectl {
@@ -12,19 +12,19 @@ namespace leasectl {
 class Recording {
 public:
     Recording(Session &session, const Tenure &tenure, Renewals &renewals, const Signals &signals,
-              const Ending &ending);
+              const Outcome &outcome);
 
-    // Repeats a statement until the server has executed it, or has refused it for good. Gives up
-    // when the lease ends, five seconds after a signal, and after an hour. For a failed command, it
-    // also gives up after five seconds of an outage. Returns the last answer.
-    // `first` is canceled if it waits. Later requests use `again`, which should limit its own wait.
-    Answer ask(const Statement &first, const Statement &again);
+    // Retries a statement until it succeeds or fails permanently, and returns the last response.
+    // Gives up when the lease expires, after the record timeout, or one release timeout after a
+    // signal. For a failed command, an outage is also limited to the release timeout. `first` is
+    // canceled if it blocks. Retries use `again`, which should set its own lock timeout.
+    Response exec(const Statement &first, const Statement &again);
 
 private:
-    std::optional<Answer> listen();
+    std::optional<Response> receive();
     void take_turns(const Statement &statement);
-    void heed_failure(const Answer &answer);
-    void heed_signals();
+    void handle_failure(const Response &response);
+    void handle_signals();
     Usec until() const;
     Usec next() const;
 
@@ -33,17 +33,17 @@ private:
     Renewals &renewals_;
     const Signals &signals_;
     Poller poller_;
-    const Usec first_wait_; // until the first request is canceled
+    const Usec first_timeout_; // the first request is canceled after this time
     Usec give_up_at_;
-    Usec outage_limit_;      // never for a success
-    int failures_ = 0;       // of the current statement
-    Usec ask_at_ = 0;        // earliest time of the next request
-    Usec cancel_at_ = never; // for the request that is under way
+    Usec outage_deadline_;   // `never` if the command has succeeded
+    int failures_ = 0;       // how often the current statement has failed
+    Usec retry_at_ = 0;      // earliest time of the next request
+    Usec cancel_at_ = never; // when to cancel the request in flight
 
     enum class Turn {
-        record,  // a due request goes before a due renewal
-        asked,   // the next answer is that to the request
-        renewal, // a due renewal goes first
+        record,    // a due request goes before a due renewal
+        in_flight, // the next response belongs to the record
+        renewal,   // a due renewal goes first
     };
     Turn turn_ = Turn::record;
 };

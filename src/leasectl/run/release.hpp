@@ -8,10 +8,9 @@
 
 namespace leasectl {
 
-constexpr Usec release_time = 5 * second;
-
 // Ends the tenure, and gives up at `until`. Returns true if leasectl still held all leases, false
-// if not, and nothing if that is unknown. A warning of the server tells how a lease was lost.
+// if not, and nothing if that is unknown. The server sends a warning that explains how a lease was
+// lost.
 std::optional<bool> release(Session &session, const Tenure &tenure, std::optional<Usec> keep,
                             Usec until);
 

@@ -5,12 +5,6 @@
 
 namespace leasectl {
 
-namespace {
-
-constexpr Usec shortest_pause = 200 * millisecond;
-
-} // namespace
-
 Statement renewal_of(const Tenure &tenure) {
     return {for_each_lease("@.lease_renew(l.name, $3, $4::pg_catalog.interval, l.token)"),
             lease_parameters(tenure, interval_literal(tenure.ttl))};
@@ -19,54 +13,54 @@ Statement renewal_of(const Tenure &tenure) {
 Renewals::Renewals(Session &session, Tenure &tenure, bool verbose)
     : session_(session), tenure_(tenure), outage_(verbose) {}
 
-Renewals::News Renewals::listen() {
-    News news = News::none;
-    if (const std::optional<Answer> answer = session_.advance())
-        news = heed(*answer);
+Renewals::Result Renewals::receive() {
+    Result result = Result::none;
+    if (const std::optional<Response> response = session_.advance())
+        result = handle(*response);
     if (session_.state() == Session::State::closed && boot_now() >= open_at_) {
         session_.open();
-        at_once_ = true;
+        renew_now_ = true;
     }
-    return news;
+    return result;
 }
 
 void Renewals::renew_if_due() {
     const Usec now = boot_now();
-    if (session_.state() == Session::State::idle && (at_once_ || now >= tenure_.renew_at())) {
-        at_once_ = false;
+    if (session_.state() == Session::State::idle && (renew_now_ || now >= tenure_.renew_at())) {
+        renew_now_ = false;
         sent_at_ = now;
-        session_.send(renewal_of(tenure_), sent_at_ + tenure_.patience());
+        session_.send(renewal_of(tenure_), sent_at_ + renewal_timeout(tenure_.ttl));
     }
 }
 
-Renewals::News Renewals::heed(const Answer &answer) {
+Renewals::Result Renewals::handle(const Response &response) {
     const Usec now = boot_now();
-    if (!answer.fine) {
-        if (answer.unanswered_for > 0)
-            latency_.add(answer.unanswered_for); // the renewal took at least so long
-        start_over(answer.error);
-        return News::none;
+    if (!response.ok) {
+        if (response.timed_out_after > 0)
+            latency_.add(response.timed_out_after); // the renewal took at least this long
+        reconnect(response.error);
+        return Result::none;
     }
-    if (!answer.is_true())
-        return News::lost;
-    least_left_ = std::min(least_left_, tenure_.deadline() - now);
+    if (!response.is_true())
+        return Result::lost;
+    min_remaining_ = std::min(min_remaining_, tenure_.deadline() - now);
     latency_.add(now - sent_at_);
     succeeded_++;
     tenure_.counted_from = sent_at_;
-    if (outage_.was_told())
+    if (outage_.was_reported())
         say("renewed again after: " + outage_.reason());
     outage_.end();
-    return News::renewed;
+    return Result::renewed;
 }
 
-// Retries at once after the first failure, because a new connection usually succeeds. Later pauses
-// grow, but leave time for several retries before the command has to end.
-void Renewals::start_over(const std::string &why) {
+// Retries immediately after the first failure, because a new connection usually succeeds. After
+// that it backs off, but leaves time for several retries before the command has to stop.
+void Renewals::reconnect(const std::string &why) {
     const Usec now = boot_now();
     const Usec left = tenure_.deadlines().term_at - now;
     open_at_ = now;
-    if (outage_.goes_on())
-        open_at_ += std::min(outage_.pause(shortest_pause), std::max(left / 10, shortest_pause));
+    if (outage_.is_ongoing())
+        open_at_ += std::min(outage_.backoff(min_backoff), std::max(left / 10, min_backoff));
     if (outage_.add(why))
         say("could not renew, retrying: " + why);
     session_.close();
@@ -82,7 +76,7 @@ Usec Renewals::next() const {
     case Session::State::opening:
         break;
     }
-    return session_.due();
+    return session_.deadline();
 }
 
 } // namespace leasectl

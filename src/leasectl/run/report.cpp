@@ -7,18 +7,18 @@ namespace leasectl {
 
 namespace {
 
-// The latencies include renewals without an answer, with the time that leasectl waited for one.
-std::string figures(const Renewals &renewals, const Tenure &tenure, bool lost) {
+// The latencies include renewals that timed out, counted with the time that leasectl waited.
+std::string statistics(const Renewals &renewals, const Tenure &tenure, bool lost) {
     const Latency &latency = renewals.latency();
-    const std::uint64_t unanswered = latency.count() - renewals.succeeded();
+    const std::uint64_t timed_out = latency.count() - renewals.succeeded();
     std::string line = counted(renewals.succeeded(), "renewal");
-    if (unanswered > 0)
-        line += " and " + counted(unanswered, "attempt") + " without an answer";
+    if (timed_out > 0)
+        line += " and " + counted(timed_out, "attempt") + " without an answer";
     line += ", p50 " + format_duration(latency.percentile(50)) + ", p99 " +
             format_duration(latency.percentile(99));
     if (!lost) // a lost lease had no time left
-        line += ", at least " + format_duration(std::max<Usec>(renewals.least_left(), 0)) + " of " +
-                format_duration(tenure.ttl) + " were left";
+        line += ", at least " + format_duration(std::max<Usec>(renewals.min_remaining(), 0)) +
+                " of " + format_duration(tenure.ttl) + " were left";
     return line;
 }
 
@@ -30,12 +30,12 @@ void report_renewals(const Renewals &renewals, const Tenure &tenure, bool lost, 
         if (latency.count() > 0)
             say("no renewal succeeded, " + counted(latency.count(), "attempt") + " had no answer");
         else if (verbose)
-            say(renewals.trouble().empty() ? "no renewals: the command ended before the first one"
-                                           : "no renewal succeeded: " + renewals.trouble());
+            say(renewals.error().empty() ? "no renewals: the command ended before the first one"
+                                         : "no renewal succeeded: " + renewals.error());
         return;
     }
-    if (verbose || lost || renewals.least_left() < tenure.ttl / 3)
-        say(figures(renewals, tenure, lost));
+    if (verbose || lost || renewals.min_remaining() < tenure.ttl / 3)
+        say(statistics(renewals, tenure, lost));
     const Usec p99 = latency.percentile(99);
     if (tenure.ttl < 10 * p99)
         say("warning: the TTL of " + format_duration(tenure.ttl) +

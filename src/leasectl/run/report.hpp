@@ -5,7 +5,7 @@
 
 namespace leasectl {
 
-// Without `verbose`, reports only figures that show that the TTL is too short.
+// Without `verbose`, reports the statistics only if they suggest that the TTL is too short.
 void report_renewals(const Renewals &renewals, const Tenure &tenure, bool lost, bool verbose);
 
 } // namespace leasectl

@@ -1,22 +1,11 @@
 #include "leasectl/run/requests.hpp"
 
 #include "leasectl/db/password.hpp"
-#include "leasectl/run/tenure.hpp"
 #include "leasectl/text/log.hpp"
 
 #include <unistd.h>
 
 namespace leasectl {
-
-namespace {
-
-constexpr Usec reconnect_pause = 500 * millisecond;
-// Time for the server's answer after the end of the wait.
-constexpr Usec slack = 5 * second;
-// After a signal, time for the answer to the canceled statement.
-constexpr Usec farewell = 2 * second;
-
-} // namespace
 
 Requests::Requests(RunOptions &options, Session &session, Signals &signals)
     : options_(options), session_(session), signals_(signals), pooler_check_(options.connection),
@@ -25,79 +14,79 @@ Requests::Requests(RunOptions &options, Session &session, Signals &signals)
         supply_password();
 }
 
-void Requests::connect(bool overtime) {
-    const Usec limit = later(until_, overtime ? std::min(options_.ttl, slack) : 0);
-    for (end_after_signal(); session_.state() != Session::State::idle; end_after_signal()) {
+void Requests::connect(bool extend_wait) {
+    const Usec deadline = later(until_, extend_wait ? in_doubt_timeout(options_.ttl) : 0);
+    for (throw_if_signaled(); session_.state() != Session::State::idle; throw_if_signaled()) {
         const Usec now = boot_now();
-        if (outage_.goes_on() && now >= limit)
+        if (outage_.is_ongoing() && now >= deadline)
             throw Failure(exit_unavailable, outage_.reason());
         if (now < open_at_)
             sleep_until(open_at_);
         else
-            open(limit);
+            open(deadline);
     }
 }
 
 // Makes one attempt. Without --wait, only connect_timeout limits it.
-void Requests::open(Usec limit) {
+void Requests::open(Usec deadline) {
     const Usec now = boot_now();
-    const Usec connect_by = options_.wait > 0 ? limit : never;
-    open_at_ =
-        std::min(now + outage_.pause(reconnect_pause), std::max(until_, now + reconnect_pause));
+    const Usec connect_by = options_.wait > 0 ? deadline : never;
+    open_at_ = std::min(now + outage_.backoff(reconnect_interval),
+                        std::max(until_, now + reconnect_interval));
     session_.open();
-    for (;; end_after_signal()) {
-        const std::optional<Answer> failure = session_.advance();
+    for (;; throw_if_signaled()) {
+        const std::optional<Response> failure = session_.advance();
         if (failure && session_.wants_password() && supply_password()) {
             session_.open();
         } else if (failure) {
-            tolerate(*failure, failure->error);
+            handle_failure(*failure, failure->error);
             return;
         } else if (session_.state() == Session::State::idle) {
             return;
         } else if (boot_now() >= connect_by) {
-            throw Failure(exit_unavailable, outage_.goes_on()
+            throw Failure(exit_unavailable, outage_.is_ongoing()
                                                 ? outage_.reason()
                                                 : "no connection within the time of --wait");
         }
-        sleep_until(std::min(session_.due(), connect_by));
+        sleep_until(std::min(session_.deadline(), connect_by));
     }
 }
 
-Answer Requests::ask(const Statement &statement) {
-    return ask(statement, session_.patience());
+Response Requests::exec(const Statement &statement) {
+    return exec(statement, session_.timeout());
 }
 
-Answer Requests::ask_and_wait(Statement statement) {
+Response Requests::exec_blocking(Statement statement) {
     if (session_.is_pooled())
         statement.sql += pooler_check_.start();
-    Answer answer = ask(statement, until_ == never ? never : until_ - boot_now() + slack);
+    Response response = exec(statement, until_ == never ? never : until_ - boot_now() + wait_slack);
     pooler_check_.stop();
-    return answer;
+    return response;
 }
 
-Answer Requests::ask(const Statement &statement, Usec patience) {
+Response Requests::exec(const Statement &statement, Usec timeout) {
     sent_at_ = boot_now();
-    session_.send(statement, later(sent_at_, patience));
-    std::optional<Answer> answer = session_.advance();
-    while (!answer) {
+    session_.send(statement, later(sent_at_, timeout));
+    std::optional<Response> response = session_.advance();
+    while (!response) {
         if (boot_now() >= give_up_at_)
-            end_after_signal();
-        sleep_until(std::min({session_.due(), pooler_check_.next(), give_up_at_}));
-        heed_signals();
-        answer = session_.advance();
-        if (!answer && pooler_check_.has_lost())
-            answer = session_.give_up("the pooler has lost the connection to the server");
+            throw_if_signaled();
+        sleep_until(std::min({session_.deadline(), pooler_check_.next(), give_up_at_}));
+        handle_signals();
+        response = session_.advance();
+        if (!response && pooler_check_.is_lost())
+            response = session_.give_up("the pooler has lost the connection to the server");
     }
-    // A failure begins a new outage, unless the server refused at once, as a standby does.
-    if (!answer->fine && boot_now() - sent_at_ >= reconnect_pause) {
+    // A failure begins a new outage, unless the server refused immediately, as a standby does.
+    if (!response->ok && boot_now() - sent_at_ >= reconnect_interval) {
         outage_.end();
-        open_at_ = std::min(open_at_, boot_now() + reconnect_pause);
+        open_at_ = std::min(open_at_, boot_now() + reconnect_interval);
     }
-    return *answer;
+    return *response;
 }
 
-void Requests::tolerate(const Answer &failure, const std::string &message) {
-    end_after_signal();
+void Requests::handle_failure(const Response &failure, const std::string &message) {
+    throw_if_signaled();
     if (is_final_error(failure.sqlstate))
         throw Failure(status_of_error(failure.sqlstate), message);
     if (outage_.add(failure.error) && boot_now() < until_)
@@ -108,32 +97,32 @@ void Requests::tolerate(const Answer &failure, const std::string &message) {
 void Requests::pause_until(Usec end) {
     session_.close();
     outage_.end();
-    for (; boot_now() < end; end_after_signal())
+    for (; boot_now() < end; throw_if_signaled())
         sleep_until(end);
     connect(true);
 }
 
-void Requests::end_after_signal() {
-    heed_signals();
+void Requests::throw_if_signaled() {
+    handle_signals();
     if (signal_ != 0)
         throw Failure(ended_by(signal_), "");
 }
 
-void Requests::heed_signals() {
+void Requests::handle_signals() {
     for (const int each : signals_.take()) {
         if (each == SIGTSTP)
             signals_.stop_as_job(getpid());
-        if (!signals_.asks_to_end(each))
+        if (!signals_.requests_exit(each))
             continue;
-        give_up_at_ = boot_now() + (signal_ == 0 ? farewell : 0);
+        give_up_at_ = boot_now() + (signal_ == 0 ? cancel_timeout : 0);
         signal_ = each;
         session_.cancel_request();
     }
 }
 
-// Returns earlier if a signal or an answer arrives.
+// Returns earlier if a signal or a response arrives.
 void Requests::sleep_until(Usec time) {
-    poller_.wait({session_.wanted(), pooler_check_.wanted(), {signals_.fd(), POLLIN, 0}}, time);
+    poller_.wait({session_.poll_fd(), pooler_check_.poll_fd(), {signals_.fd(), POLLIN, 0}}, time);
 }
 
 bool Requests::supply_password() {

@@ -1,5 +1,5 @@
-// Sends the statements that precede the command of leasectl run, and waits for their answers. It
-// reconnects until the wait ends. All functions throw Failure if leasectl has to give up, also
+// Sends the statements that precede the command of leasectl run, and waits for their responses. It
+// reconnects until the wait ends. All functions throw Failure if leasectl has to give up, including
 // after a signal. The message of the failure may be empty.
 #pragma once
 
@@ -15,30 +15,31 @@ class Requests {
 public:
     Requests(RunOptions &options, Session &session, Signals &signals);
 
-    Usec until() const { return until_; } // end of the wait
-    void wait_until(Usec until) { until_ = until; }
+    Usec until() const { return until_; } // when the wait for the lease ends
+    void set_wait_end(Usec until) { until_ = until; }
 
-    // Opens the session if it is closed. With `overtime`, tries for some seconds after the wait.
-    void connect(bool overtime);
+    // Opens the session if it is closed. With `extend_wait`, keeps trying for the in-doubt timeout
+    // after the wait has ended.
+    void connect(bool extend_wait);
 
-    // Needs an open session. Returns the answer, even if a signal has arrived meanwhile.
-    Answer ask(const Statement &statement);
-    Answer ask(const Statement &statement, Usec patience);
+    // Needs an open session. Returns the response, even if a signal has arrived meanwhile.
+    Response exec(const Statement &statement);
+    Response exec(const Statement &statement, Usec timeout);
     // Does the same for a statement that waits for a lease until the end of the wait.
-    Answer ask_and_wait(Statement statement);
-    Usec sent_at() const { return sent_at_; } // of the last statement
+    Response exec_blocking(Statement statement);
+    Usec sent_at() const { return sent_at_; } // when the last statement was sent
 
-    // Returns if a new session may get a better answer. Otherwise throws with this message.
-    void tolerate(const Answer &failure, const std::string &message);
+    // Throws with this message if the error is permanent. Otherwise closes the session for a retry.
+    void handle_failure(const Response &failure, const std::string &message);
 
     // Sleeps without a connection.
     void pause_until(Usec end);
 
-    void end_after_signal();
+    void throw_if_signaled();
 
 private:
-    void open(Usec limit);
-    void heed_signals();
+    void open(Usec deadline);
+    void handle_signals();
     void sleep_until(Usec time);
     bool supply_password();
 
@@ -51,8 +52,8 @@ private:
     Usec until_;
     Usec open_at_ = 0; // earliest time of the next connection attempt
     Usec sent_at_ = 0;
-    int signal_ = 0;          // that ends the wait; 0: none
-    Usec give_up_at_ = never; // after that signal, even without an answer
+    int signal_ = 0;          // the signal that has interrupted the wait, or 0
+    Usec give_up_at_ = never; // when to stop waiting for a response after that signal
 };
 
 } // namespace leasectl

@@ -11,7 +11,7 @@ namespace leasectl {
 
 namespace {
 
-void tell_grant(const Tenure &tenure, const Attempt &attempt) {
+void log_grant(const Tenure &tenure, const Attempt &attempt) {
     std::string line = "acquired " + tenure.label() + " as " + quoted(tenure.owner) + ", token";
     for (const std::string &token : tenure.tokens)
         line += " " + token;
@@ -40,12 +40,12 @@ std::string objects_for(const RunOptions &options) {
 int run_command(const CommandLine &line) {
     RunOptions options = read_run_options(line);
     // A machine that lacks the program must not use up an attempt.
-    if (const int error = options.once ? foreseen_exec_error(options.command.front()) : 0) {
+    if (const int error = options.once ? predict_exec_error(options.command.front()) : 0) {
         explain_exec_error(options, error);
         return status_of_exec_error(error);
     }
     Signals signals;
-    Session session(options.connection, std::min(options.ttl, longest_silence));
+    Session session(options.connection, attempt_timeout(options.ttl));
     Attempt attempt(options, session);
     Acquisition acquisition(options, session, signals, attempt);
     try {
@@ -56,13 +56,13 @@ int run_command(const CommandLine &line) {
         if (failure.status == exit_no_permission)
             suggest_grants(session, objects_for(options));
         attempt.abandon(acquisition.tenure(), "the command was not started");
-        acquisition.give_back();
+        acquisition.release_leases();
         return failure.status == exit_not_acquired ? options.conflict_status : failure.status;
     }
     if (options.verbose)
-        tell_grant(acquisition.tenure(), attempt);
+        log_grant(acquisition.tenure(), attempt);
     // A holder needs time to try several connections before its deadline.
-    session.set_patience(std::min(acquisition.tenure().patience(), longest_silence));
+    session.set_timeout(std::min(renewal_timeout(options.ttl), response_timeout));
     return supervise(options, session, signals, acquisition.tenure(), attempt);
 }
 

@@ -9,7 +9,7 @@
 
 namespace leasectl {
 
-// Names the work that is done only once: by a key, or by a period.
+// Identifies a job that runs only once: for a key, or per period.
 struct OnceOptions {
     std::optional<std::string> key;
     std::optional<std::string> period; // an interval literal, like `start`
@@ -17,21 +17,21 @@ struct OnceOptions {
     std::string start;
     int attempts = 1;
     std::optional<Usec> within;      // latest start after the beginning of the period
-    std::optional<Usec> retry_after; // pause between two attempts
+    std::optional<Usec> retry_after; // delay between two attempts
 };
 
 struct RunOptions {
     ConnectionOptions connection;
     std::string name;               // the first lease on the command line
-    std::vector<std::string> names; // of all leases, sorted
+    std::vector<std::string> names; // the names of all leases, sorted
     std::string owner;
     bool owner_is_shared = false; // other runs may have the same owner
     Usec ttl = 30 * second;
-    Usec wait = 0; // never: without limit
+    Usec wait = 0; // `never` waits indefinitely
     std::optional<Usec> keep;
     std::optional<std::string> note;
     std::optional<OnceOptions> once;
-    Usec grace = 2 * second;
+    Usec grace = 0;
     Usec timeout = never;
     int conflict_status = exit_not_acquired;
     bool verbose = false;

@@ -4,7 +4,6 @@
 #include "leasectl/os/program.hpp"
 #include "leasectl/run/run.hpp"
 #include "leasectl/text/duration.hpp"
-#include "leasectl/text/log.hpp"
 
 #include <algorithm>
 
@@ -12,9 +11,9 @@ namespace leasectl {
 
 namespace {
 
-constexpr Usec shortest_ttl = second;
+constexpr Usec min_ttl = second;
 
-// Refuses a number without a unit: the user of "--start 3" does not mean seconds.
+// Rejects a number without a unit, because nobody means seconds by "--start 3".
 std::string read_start(const CommandLine &line) {
     std::string start = line.text("start").value_or("0");
     if (std::count(start.begin(), start.end(), ':') == 1) // a time of day
@@ -25,7 +24,7 @@ std::string read_start(const CommandLine &line) {
     return *literal;
 }
 
-std::optional<Usec> read_limit(const CommandLine &line, const char *option) {
+std::optional<Usec> read_positive(const CommandLine &line, const char *option) {
     const std::optional<Usec> limit = line.duration(option);
     if (limit == 0)
         throw line.invalid("duration", option, "more than 0, or leave the option out");
@@ -50,7 +49,7 @@ std::optional<OnceOptions> read_once(const CommandLine &line) {
                               line.text("zone"),
                               read_start(line),
                               line.number("attempts", 1).value_or(1),
-                              read_limit(line, "within"),
+                              read_positive(line, "within"),
                               line.duration("retry-after")};
     if (once.retry_after && once.attempts == 1)
         throw Failure(exit_usage, "--retry-after needs --attempts 2 or more");
@@ -60,13 +59,13 @@ std::optional<OnceOptions> read_once(const CommandLine &line) {
     return once;
 }
 
-// Refuses "--ttl 30 s -- command". But a lease or a program may well be named "s".
+// Rejects "--ttl 30 s -- command", while still allowing a lease or a program named "s".
 void read_command(const CommandLine &line, RunOptions &options) {
     const auto is_separator = [&line](const char *word) {
         return !line.has_separator && word != nullptr && std::string(word) == "--";
     };
-    if (!line.doubt.empty() && (is_separator(line.command[1]) || !find_program(line.command[0])))
-        throw Failure(exit_usage, line.doubt);
+    if (!line.mistake.empty() && (is_separator(line.command[1]) || !find_program(line.command[0])))
+        throw Failure(exit_usage, line.mistake);
     options.command = line.command;
     options.has_late_separator =
         std::any_of(line.command.begin(), line.command.end(), is_separator);
@@ -79,9 +78,9 @@ void check(const RunOptions &options) {
     if (options.note)
         throw Failure(exit_usage, "--note needs leasectl to be built with libpq 14 or later");
 #endif
-    if (options.ttl < shortest_ttl)
+    if (options.ttl < min_ttl)
         throw Failure(exit_usage, "--ttl is " + format_duration(options.ttl) +
-                                      ", but the minimum is " + format_duration(shortest_ttl));
+                                      ", but the minimum is " + format_duration(min_ttl));
     if (options.grace > options.ttl / 2)
         throw Failure(exit_usage, "--grace is " + format_duration(options.grace) +
                                       ", but the maximum is half of the TTL of " +
@@ -104,19 +103,19 @@ RunOptions read_run_options(const CommandLine &line) {
                        ? never
                        : line.duration("wait", "30s, 5min or \"forever\"").value_or(0);
     options.keep = line.duration("keep");
-    options.timeout = read_limit(line, "timeout").value_or(never);
+    options.timeout = read_positive(line, "timeout").value_or(never);
     options.note = line.text("note");
     options.once = read_once(line);
     options.conflict_status = line.number("conflict-exit-code", 0, 255).value_or(exit_not_acquired);
     options.verbose = line.has("verbose");
     options.ttl = line.duration("ttl").value_or(options.ttl);
-    options.grace = line.duration("grace").value_or(std::min(options.grace, options.ttl / 4));
+    options.grace = line.duration("grace").value_or(default_grace(options.ttl));
     const std::optional<std::string> owner = line.text("owner");
     options.owner = owner ? *owner : unique_owner();
     options.owner_is_shared = owner.has_value();
     options.connection.verbose = options.verbose;
     check(options);
-    default_connect_timeout(std::clamp(options.ttl / 6, 2 * second, 10 * second));
+    default_connect_timeout(renewal_connect_timeout(options.ttl));
     return options;
 }
 

@@ -4,7 +4,7 @@
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/os/guard.hpp"
 #include "leasectl/run/bad_command.hpp"
-#include "leasectl/run/ending.hpp"
+#include "leasectl/run/outcome.hpp"
 #include "leasectl/run/release.hpp"
 #include "leasectl/run/renewals.hpp"
 #include "leasectl/run/report.hpp"
@@ -22,17 +22,12 @@ namespace leasectl {
 
 namespace {
 
-constexpr Usec group_pace = 20 * millisecond; // no signal reports that a group has become empty
-// Time for KILL to take effect. Processes that still exist then belong to another user or are
-// blocked in the kernel.
-constexpr Usec time_after_kill = second;
-
-// What leasectl knows of its tenure. It only moves down this list.
-enum class Hold {
+// What leasectl knows about its tenure. The state only moves down this list.
+enum class State {
     held,
     overdue,     // no renewal succeeded in time, but a release still may
     ended,       // the server has reported the end of the tenure
-    handed_over, // perhaps: the hand-over got no answer
+    handed_over, // possibly, because the hand-over got no response
 };
 
 // One run, from the grant to the end of the command.
@@ -47,23 +42,23 @@ public:
     int run();
 
 private:
-    void heed_signals();
-    void heed_renewals();
-    void heed_deadline();
-    void heed_command();
+    void handle_signals();
+    void handle_renewals();
+    void handle_deadline();
+    void handle_command();
     void reap_orphans() const;
-    void lose(Hold hold, const std::string &why);
+    void lose(State state, const std::string &why);
     void end_overdue_processes();
     void end_group(Usec kill_at);
     void kill_group();
     bool group_is_gone() const;
-    void keep_guard();
+    void ensure_guard();
     int record_end();
     void release_lease();
     Usec next() const;
 
-    bool is_lost() const { return hold_ != Hold::held; }
-    bool is_renewed() const { return hold_ <= Hold::overdue; }
+    bool is_lost() const { return state_ != State::held; }
+    bool is_renewed() const { return state_ <= State::overdue; }
 
     const RunOptions &options_;
     Session &session_;
@@ -74,9 +69,9 @@ private:
     Poller poller_;
     Command command_;
     std::unique_ptr<Guard> guard_;
-    Hold hold_ = Hold::held;
-    Ending ending_;
-    // The group ends in these steps. Each one sets the time of the next.
+    State state_ = State::held;
+    Outcome outcome_;
+    // The process group is terminated in these steps, each of which schedules the next.
     Usec term_at_;
     Usec kill_at_ = never;
     Usec gone_by_ = never;
@@ -102,22 +97,22 @@ Supervision::Supervision(const RunOptions &options, Session &session, Signals &s
       tenure_(std::move(tenure)), renewals_(session, tenure_, options.verbose),
       command_(options.command, environment_of(options, tenure_, attempt), signals),
       term_at_(later(boot_now(), options.timeout)) {
-    keep_guard();
+    ensure_guard();
 }
 
-// After an exception, lets the guard end the command, which must not outlive the lease.
+// After an exception, lets the guard terminate the command, which must not outlive the lease.
 Supervision::~Supervision() {
     if (guard_)
-        guard_->leave();
+        guard_->detach();
 }
 
 int Supervision::run() {
-    command_.go();
+    command_.start();
     for (;;) {
-        heed_signals();
-        heed_renewals();
-        heed_deadline();
-        heed_command();
+        handle_signals();
+        handle_renewals();
+        handle_deadline();
+        handle_command();
         if (boot_now() >= term_at_)
             end_overdue_processes();
         if (boot_now() >= kill_at_)
@@ -125,21 +120,21 @@ int Supervision::run() {
         reap_orphans();
         if (group_is_gone())
             break;
-        keep_guard();
+        ensure_guard();
         poller_.wait({{signals_.fd(), POLLIN, 0},
                       {guard_->fd(), POLLIN, 0},
-                      is_renewed() ? session_.wanted() : pollfd{-1, 0, 0}},
+                      is_renewed() ? session_.poll_fd() : pollfd{-1, 0, 0}},
                      next());
     }
     guard_.reset();
     const int status = is_lost() ? exit_lost : record_end();
     release_lease();
     report_renewals(renewals_, tenure_, is_lost(), options_.verbose);
-    command_.share_interrupt();
+    command_.forward_interrupt();
     if (is_lost())
         return exit_lost;
     if (command_.was_run())
-        explain_line_ends(options_.command.front(), ending_.status);
+        explain_line_ends(options_.command.front(), outcome_.status);
     else
         explain_exec_error(options_, command_.exec_error());
     return status;
@@ -151,7 +146,7 @@ bool Supervision::group_is_gone() const {
 
 // Starts the guard, or replaces it if it has died. If the system cannot start a process, the next
 // call tries again.
-void Supervision::keep_guard() {
+void Supervision::ensure_guard() {
     if (guard_ && guard_->is_alive())
         return;
     try {
@@ -166,15 +161,15 @@ void Supervision::keep_guard() {
     }
 }
 
-void Supervision::heed_signals() {
+void Supervision::handle_signals() {
     for (const int each : signals_.take()) {
-        const bool interrupts = (each == SIGTERM || each == SIGINT) && signals_.asks_to_end(each);
+        const bool interrupts = (each == SIGTERM || each == SIGINT) && signals_.requests_exit(each);
         if (interrupts && !command_.has_ended())
-            ending_.interrupted_by = each;
+            outcome_.interrupted_by = each;
         if (interrupts && command_.has_ended() && term_at_ != never)
-            term_at_ = 0; // the other processes get no more time
+            term_at_ = 0; // cuts short the grace of the remaining processes
         else if (each == loss_signal)
-            lose(Hold::handed_over, "a hand-over got no answer");
+            lose(State::handed_over, "a hand-over got no answer");
         else if (each == SIGCONT)
             command_.resume();
         else if (each != SIGCHLD && each != SIGTTOU)
@@ -182,55 +177,56 @@ void Supervision::heed_signals() {
     }
 }
 
-void Supervision::heed_renewals() {
+void Supervision::handle_renewals() {
     if (!is_renewed())
         return;
-    const Renewals::News news = renewals_.listen();
+    const Renewals::Result result = renewals_.receive();
     renewals_.renew_if_due();
-    if (news == Renewals::News::renewed && !is_lost())
+    if (result == Renewals::Result::renewed && !is_lost())
         guard_->extend(tenure_.deadlines());
-    if (news == Renewals::News::lost)
-        lose(Hold::ended, std::string("the server reports that ") +
-                              (tenure_.is_joint() ? "a tenure" : "the tenure") + " has ended");
+    if (result == Renewals::Result::lost)
+        lose(State::ended, std::string("the server reports that ") +
+                               (tenure_.is_multi() ? "a tenure" : "the tenure") + " has ended");
 }
 
-void Supervision::heed_deadline() {
+void Supervision::handle_deadline() {
     if (guard_->has_acted() || boot_now() >= tenure_.deadlines().term_at)
-        lose(Hold::overdue,
-             renewals_.trouble().empty() ? "no renewal succeeded in time" : renewals_.trouble());
+        lose(State::overdue,
+             renewals_.error().empty() ? "no renewal succeeded in time" : renewals_.error());
 }
 
-void Supervision::heed_command() {
+void Supervision::handle_command() {
     if (command_.has_ended())
         return;
-    command_.look();
-    // Other processes of the group may still write its output, as in "> >(gzip >file)".
+    command_.poll_status();
+    // Other processes of the group may still be writing the command's output, as in "> >(gzip
+    // >file)".
     if (command_.has_ended() && kill_at_ == never)
         term_at_ = boot_now() + tenure_.grace;
     else if (command_.stopped_as_job())
-        command_.stop_with_it();
+        command_.stop_leasectl();
 }
 
-void Supervision::lose(Hold hold, const std::string &why) {
-    const bool is_news = !is_lost();
-    hold_ = std::max(hold_, hold);
-    if (!is_news)
+void Supervision::lose(State state, const std::string &why) {
+    const bool is_first = !is_lost();
+    state_ = std::max(state_, state);
+    if (!is_first)
         return;
     end_group(std::min(boot_now() + tenure_.grace, tenure_.deadlines().kill_at));
     say("lost the lease " + tenure_.label() + ", ending the command: " + why);
 }
 
-// Ends a command after its timeout, or the processes that a command has left behind. They must not
-// continue without the lease.
+// Terminates a command that has timed out, or the processes that a command has left behind, because
+// they must not continue without the lease.
 void Supervision::end_overdue_processes() {
     if (group_is_gone())
         return;
     end_group(boot_now() + tenure_.grace);
     if (command_.has_ended()) {
-        ending_.left_processes = true;
+        outcome_.left_processes = true;
         say("the command has left processes behind, ending them (see --grace)");
     } else {
-        ending_.timed_out = true;
+        outcome_.timed_out = true;
         say("timed out after " + format_duration(options_.timeout) + ", ending the command");
     }
 }
@@ -247,7 +243,7 @@ void Supervision::end_group(Usec kill_at) {
 
 void Supervision::kill_group() {
     signal_group(command_.group(), SIGKILL);
-    kill_at_ = boot_now() + time_after_kill;
+    kill_at_ = boot_now() + kill_timeout;
     gone_by_ = std::min(gone_by_, kill_at_);
 }
 
@@ -265,33 +261,33 @@ void Supervision::reap_orphans() const {
 }
 
 Usec Supervision::next() const {
-    return std::min({term_at_, kill_at_, command_.has_ended() ? boot_now() + group_pace : never,
-                     is_lost() ? never : tenure_.deadlines().term_at,
-                     is_renewed() ? renewals_.next() : never});
+    return std::min(
+        {term_at_, kill_at_, command_.has_ended() ? boot_now() + group_poll_interval : never,
+         is_lost() ? never : tenure_.deadlines().term_at, is_renewed() ? renewals_.next() : never});
 }
 
 // Returns the exit status.
 int Supervision::record_end() {
-    ending_.status = command_.exit_status();
-    const int record = attempt_.finish(tenure_, renewals_, signals_, ending_);
-    if (ending_.interrupted_by != 0 && ending_.status == exit_ok && record != exit_ok)
+    outcome_.status = command_.exit_status();
+    const int record = attempt_.finish(tenure_, renewals_, signals_, outcome_);
+    if (outcome_.interrupted_by != 0 && outcome_.status == exit_ok && record != exit_ok)
         say("the command was interrupted, so its exit status 0 does not count as a success");
-    return ending_.exit_status(record);
+    return outcome_.exit_status(record);
 }
 
 void Supervision::release_lease() {
     if (boot_now() >= tenure_.deadline()) // expired, for example while leasectl was stopped
         return;
-    // If a failover has undone a hand-over, a release would admit a third owner beside the
-    // successor.
-    if (hold_ == Hold::handed_over || (hold_ == Hold::ended && !tenure_.is_joint()))
+    // If a failover has undone a hand-over, a release would let a third owner in while the
+    // successor is running.
+    if (state_ == State::handed_over || (state_ == State::ended && !tenure_.is_multi()))
         return;
-    // If the command did not run, the next run need not wait for the time of --keep.
+    // If the command did not run, the next run need not wait for --keep to pass.
     const std::optional<Usec> keep = command_.was_run() ? options_.keep : std::nullopt;
-    const Usec until = std::min(tenure_.deadline(), boot_now() + release_time);
+    const Usec until = std::min(tenure_.deadline(), boot_now() + release_timeout);
     const std::optional<bool> was_ours = release(session_, tenure_, keep, until);
     if (was_ours == false && !is_lost()) {
-        hold_ = Hold::ended;
+        state_ = State::ended;
         say("the lease " + tenure_.label() + " was lost before the command ended");
     }
 }
@@ -305,7 +301,7 @@ int supervise(const RunOptions &options, Session &session, Signals &signals, con
         supervision.emplace(options, session, signals, tenure, attempt);
     } catch (const std::system_error &error) { // the command was not run
         attempt.abandon(tenure, error.what());
-        release(session, tenure, std::nullopt, boot_now() + release_time);
+        release(session, tenure, std::nullopt, boot_now() + release_timeout);
         throw;
     }
     return supervision->run();

@@ -3,6 +3,8 @@
 #include "leasectl/db/arguments.hpp"
 #include "leasectl/text/log.hpp"
 
+#include <algorithm>
+
 namespace leasectl {
 
 const std::string &Tenure::token_of(const std::string &name) const {

@@ -1,25 +1,19 @@
-// The leases of a run as their holder knows them, with the times for renewals and signals.
+// The leases of a run as their holder sees them, with the times for renewals and signals.
 // Invariant: deadline() is never later than the expiry in the database if both clocks run at the
 // same rate. It counts from the time when leasectl *sent* the last successful grant or renewal.
 #pragma once
 
 #include "leasectl/db/session.hpp"
-#include "leasectl/os/clock.hpp"
 #include "leasectl/os/guard.hpp"
 
-#include <algorithm>
 #include <string>
 #include <vector>
 
 namespace leasectl {
 
-// If the server does not answer for so long, the connection counts as lost, even if the TTL is
-// longer.
-constexpr Usec longest_silence = 10 * second;
-
 struct Tenure {
     std::vector<std::string> names;  // sorted, so that all transactions lock in the same order
-    std::vector<std::string> tokens; // decimal, in the order of the names; empty: unknown
+    std::vector<std::string> tokens; // decimal, in the order of `names`; empty if unknown
     std::string owner;
     Usec ttl = 0;
     Usec grace = 0; // time between TERM and KILL
@@ -27,25 +21,18 @@ struct Tenure {
 
     Usec deadline() const { return counted_from + ttl; }
 
-    // Time between KILL and the deadline. It allows for a late scheduler, clocks that run at
-    // different rates, and requests that the command has already sent.
-    Usec margin() const { return std::clamp(ttl / 50, 20 * millisecond, 500 * millisecond); }
-
     Deadline deadlines() const {
-        const Usec kill_at = deadline() - margin();
+        const Usec kill_at = deadline() - margin(ttl);
         return {kill_at - grace, kill_at};
     }
 
-    Usec renew_at() const { return counted_from + ttl / 3; }
+    Usec renew_at() const { return counted_from + renewal_interval(ttl); }
 
-    // If a request has no answer for so long, the connection counts as lost.
-    Usec patience() const { return ttl / 6; }
-
-    bool is_joint() const { return names.size() > 1; }
+    bool is_multi() const { return names.size() > 1; } // holds several leases (--also)
 
     const std::string &token_of(const std::string &name) const;
 
-    // Returns the names as in messages.
+    // Returns the names, quoted for a message.
     std::string label() const;
 };
 

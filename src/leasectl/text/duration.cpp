@@ -11,8 +11,8 @@ namespace leasectl {
 
 namespace {
 
-constexpr double longest = 100.0 * 365 * 86400; // seconds
-constexpr double most_months = 1200;
+constexpr double max_seconds = 100.0 * 365 * 86400; // seconds
+constexpr double max_months = 1200;
 
 struct Span {
     double seconds = 0;
@@ -20,7 +20,7 @@ struct Span {
 };
 
 struct Unit {
-    const char *names = ""; // each between blanks
+    const char *names = ""; // each between spaces
     Span span;
 };
 
@@ -48,12 +48,12 @@ std::optional<Span> span_of(std::string name) {
     return std::nullopt;
 }
 
-void skip_blanks(const char *&at) {
+void skip_spaces(const char *&at) {
     while (std::isspace(static_cast<unsigned char>(*at)))
         at++;
 }
 
-// Reads a number. Refuses signs, exponents and words, which strtod would accept.
+// Reads a number. Rejects signs, exponents and words, which strtod would accept.
 std::optional<double> read_number(const char *&at) {
     std::string digits;
     while (std::isdigit(static_cast<unsigned char>(*at)) || *at == '.')
@@ -102,14 +102,14 @@ std::optional<Span> parse_span(const std::string &text) {
     Span total;
     int parts = 0;
     const char *at = plain.c_str();
-    for (skip_blanks(at); *at != '\0'; skip_blanks(at), parts++) {
+    for (skip_spaces(at); *at != '\0'; skip_spaces(at), parts++) {
         std::optional<double> number = read_number(at);
         std::string name;
         if (number && *at == ':') {
             number = read_clock(at, *number);
             name = "seconds";
         }
-        skip_blanks(at);
+        skip_spaces(at);
         while (std::isalpha(static_cast<unsigned char>(*at)))
             name += *at++;
         if (name.empty() && *at == '\0' && parts == 0)
@@ -120,7 +120,7 @@ std::optional<Span> parse_span(const std::string &text) {
         total.seconds += *number * unit->seconds;
         total.months += *number * unit->months;
     }
-    const bool is_valid = parts > 0 && total.seconds <= longest && total.months <= most_months &&
+    const bool is_valid = parts > 0 && total.seconds <= max_seconds && total.months <= max_months &&
                           total.months == std::floor(total.months);
     return is_valid ? std::optional(total) : std::nullopt;
 }
@@ -150,13 +150,13 @@ std::optional<std::string> parse_period(const std::string &text) {
 
 Usec read_seconds(const std::string &number) {
     const double seconds = std::strtod(number.c_str(), nullptr);
-    return static_cast<Usec>(std::clamp(seconds, -1000 * longest, 1000 * longest) * second);
+    return static_cast<Usec>(std::clamp(seconds, -1000 * max_seconds, 1000 * max_seconds) * second);
 }
 
 std::string format_duration(Usec duration) {
     char text[64];
     const Usec seconds = duration / second;
-    // From this limit on, %.3g would print 1e+03 ms.
+    // From this value on, %.3g would print 1e+03 ms.
     if (duration < 999500)
         std::snprintf(text, sizeof text, "%.3g ms", static_cast<double>(duration) / millisecond);
     else if (seconds < 60)

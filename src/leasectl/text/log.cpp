@@ -1,6 +1,7 @@
 #include "leasectl/text/log.hpp"
 
 #include "leasectl/os/background.hpp"
+#include "leasectl/os/timeouts.hpp"
 
 #include <cerrno>
 #include <chrono>
@@ -16,11 +17,11 @@ namespace leasectl {
 
 namespace {
 
-constexpr std::chrono::milliseconds reader_patience{50};
-constexpr std::chrono::seconds farewell{1};
-constexpr std::size_t most_lines = 100;
+using std::chrono::microseconds;
 
-// Writes the line in one call if there is room, so that the lines of several programs do not mix.
+constexpr std::size_t max_lines = 100;
+
+// Writes the line in one call if possible, so that the lines of several programs do not mix.
 // Returns when the line is written or when standard error has failed.
 void write_line(const std::string &line) {
     for (std::size_t done = 0; done < line.size();) {
@@ -33,26 +34,28 @@ void write_line(const std::string &line) {
     }
 }
 
-// A queue of lines for standard error. A thread writes them, and ends when the queue is empty.
+// A bounded queue of lines for standard error. Any thread may add lines, and a background thread
+// writes them and exits when the queue is empty. mutex_ protects all fields.
 class Lines {
 public:
     // Waits until the line is written, so that it precedes the caller's next output, but only for
-    // `reader_patience`. Drops the line if the queue is full.
+    // log_write_timeout. Drops the line if the queue is full.
     void add(const std::string &line) {
         std::unique_lock<std::mutex> lock(mutex_);
-        if (lines_.size() >= most_lines)
+        if (lines_.size() >= max_lines)
             return;
         lines_.push_back(line);
         if (!has_writer_)
             has_writer_ = run_in_background([this] { write_all(); });
         if (has_writer_ && !is_stuck_)
-            is_stuck_ = !empty_.wait_for(lock, reader_patience, [this] { return lines_.empty(); });
+            is_stuck_ = !empty_.wait_for(lock, microseconds(log_write_timeout),
+                                         [this] { return lines_.empty(); });
     }
 
     void finish() {
         std::unique_lock<std::mutex> lock(mutex_);
         if (has_writer_) {
-            empty_.wait_for(lock, farewell, [this] { return lines_.empty(); });
+            empty_.wait_for(lock, microseconds(exit_timeout), [this] { return lines_.empty(); });
             return;
         }
         lock.unlock();
@@ -86,13 +89,13 @@ Lines &lines() {
     return all;
 }
 
-thread_local std::string *overheard = nullptr;
+thread_local std::string *capture = nullptr;
 
 #ifdef __GLIBC__
 // Receives what libraries write to the stream `stderr`. leasectl itself does not use the stream.
-ssize_t hear(void *, const char *text, std::size_t size) {
-    if (overheard != nullptr)
-        overheard->append(text, size);
+ssize_t on_stderr_write(void *, const char *text, std::size_t size) {
+    if (capture != nullptr)
+        capture->append(text, size);
     else if (write(STDERR_FILENO, text, size) < 0)
         return 0;
     return static_cast<ssize_t>(size);
@@ -100,7 +103,7 @@ ssize_t hear(void *, const char *text, std::size_t size) {
 
 void replace_stderr() {
     cookie_io_functions_t functions = {};
-    functions.write = hear;
+    functions.write = on_stderr_write;
     FILE *const stream = fopencookie(nullptr, "w", functions);
     if (stream == nullptr)
         return;
@@ -120,17 +123,17 @@ void say(const std::string &message) {
     lines().add("leasectl: " + message + "\n");
 }
 
-void finish_saying() {
+void flush_log() {
     lines().finish();
 }
 
-Overheard::Overheard() {
+StderrCapture::StderrCapture() {
     std::call_once(replaced, replace_stderr);
-    overheard = &text_;
+    capture = &text_;
 }
 
-Overheard::~Overheard() {
-    overheard = nullptr;
+StderrCapture::~StderrCapture() {
+    capture = nullptr;
 }
 
 std::string one_line(const char *message) {

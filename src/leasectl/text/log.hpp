@@ -10,16 +10,16 @@ namespace leasectl {
 
 void say(const std::string &message);
 
-// Waits a moment for the last lines to be written. Call it before the process ends.
-void finish_saying();
+// Waits a moment for the last lines to be written. Call it before the process exits.
+void flush_log();
 
 // Collects what libraries print to the stream `stderr` in this thread.
-class Overheard {
+class StderrCapture {
 public:
-    Overheard();
-    ~Overheard();
-    Overheard(const Overheard &) = delete;
-    Overheard &operator=(const Overheard &) = delete;
+    StderrCapture();
+    ~StderrCapture();
+    StderrCapture(const StderrCapture &) = delete;
+    StderrCapture &operator=(const StderrCapture &) = delete;
 
     const std::string &text() const { return text_; }
 

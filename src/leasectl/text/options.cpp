@@ -15,7 +15,7 @@ namespace {
 constexpr int operand_code = 1;
 constexpr int first_long_only = 256;
 
-// Abbreviations that were unique before later options came. Scripts may use them.
+// These abbreviations were unique until more options were added, so scripts may rely on them.
 const std::map<std::string, const char *> abbreviations = {
     {"also", "a"}, {"owner", "o"}, {"ttl", "t"}, {"wait", "w"}};
 
@@ -50,24 +50,24 @@ std::string shown(const std::string &word) {
 }
 
 // Handles an option that is in no table.
-CommandLine::Wish wish_of(const std::string &word) {
+CommandLine::Mode mode_of(const std::string &word) {
     if (word == "--help" || word == "-?")
-        return CommandLine::Wish::help;
+        return CommandLine::Mode::help;
     if (word == "--version" || word == "-V")
-        return CommandLine::Wish::version;
+        return CommandLine::Mode::version;
     throw Failure(exit_usage, "unknown option " + shown(word));
 }
 
-// Looks at an operand that directly follows an option.
-void note_doubt(CommandLine &line, const Option &before, const std::string &word) {
+// Checks whether an operand that directly follows an option was meant as part of its value.
+void find_mistake(CommandLine &line, const Option &before, const std::string &word) {
     const std::string kind = before.value != nullptr ? before.value : "";
     const std::string joined = line.text(before.name).value_or("") + word;
     const bool is_time = kind == "DURATION" || kind == "PERIOD" || kind == "TIME";
     if (is_time && parse_period(line.text(before.name).value_or("") + " " + word))
-        line.doubt = std::string("a duration is one argument: write --") + before.name + " " +
-                     printable(joined);
+        line.mistake = std::string("a duration is one argument: write --") + before.name + " " +
+                       printable(joined);
     else if (before.letter == 'w' && line.syntax->takes_command && parse_duration(word))
-        line.doubt =
+        line.mistake =
             "-w means --no-password: to wait for the lease, write --wait " + printable(word);
 }
 
@@ -79,7 +79,7 @@ int read_options(CommandLine &line, int argc, char **argv) {
     const Option *before = nullptr;
     optind = 0; // makes getopt_long start again, also on macOS and the BSDs
     opterr = 0;
-    while (line.wish == CommandLine::Wish::work) {
+    while (line.mode == CommandLine::Mode::execute) {
         const int word = std::max(optind, 1); // the current argument, even inside "-vq"
         const int code =
             getopt_long(argc, argv, tables.letters.c_str(), tables.longs.data(), nullptr);
@@ -90,11 +90,11 @@ int read_options(CommandLine &line, int argc, char **argv) {
         case ':':
             throw Failure(exit_usage, std::string(argv[word]) + " needs a value");
         case '?':
-            line.wish = wish_of(argv[word]);
+            line.mode = mode_of(argv[word]);
             break;
         case operand_code:
             if (before != nullptr && line.syntax != nullptr)
-                note_doubt(line, *before, optarg);
+                find_mistake(line, *before, optarg);
             if (line.operands.size() == syntax.operands.size())
                 return word;
             line.operands.emplace_back(optarg);
@@ -123,8 +123,8 @@ void check_operands(const CommandLine &line) {
     if (line.syntax->takes_command) {
         if (line.command.front() == nullptr)
             throw Failure(exit_usage, "the command to run is missing");
-    } else if (!line.doubt.empty()) {
-        throw Failure(exit_usage, line.doubt);
+    } else if (!line.mistake.empty()) {
+        throw Failure(exit_usage, line.mistake);
     } else if (line.command.front() != nullptr) {
         throw Failure(exit_usage,
                       "too many arguments, starting with " + shown(line.command.front()));
@@ -136,7 +136,7 @@ void check_operands(const CommandLine &line) {
 CommandLine read_command_line(int argc, char **argv) {
     CommandLine line;
     int at = read_options(line, argc, argv);
-    if (line.wish != CommandLine::Wish::work)
+    if (line.mode != CommandLine::Mode::execute)
         return line;
     if (at >= argc) {
         std::string message = "a command is missing\n" + usage();
@@ -144,7 +144,7 @@ CommandLine read_command_line(int argc, char **argv) {
         throw Failure(exit_usage, message);
     }
     if (std::string(argv[at]) == "help") {
-        line.wish = CommandLine::Wish::help;
+        line.mode = CommandLine::Mode::help;
         line.syntax = at + 1 < argc ? &find_subcommand(argv[at + 1]) : nullptr;
         return line;
     }
@@ -153,7 +153,7 @@ CommandLine read_command_line(int argc, char **argv) {
     while (at < argc && line.operands.size() < line.syntax->operands.size())
         line.operands.emplace_back(argv[at++]);
     line.command.assign(argv + at, argv + argc + 1);
-    if (line.wish == CommandLine::Wish::work)
+    if (line.mode == CommandLine::Mode::execute)
         check_operands(line);
     return line;
 }
@@ -185,15 +185,15 @@ std::optional<std::string> CommandLine::period(const char *option, const char *e
     return parsed;
 }
 
-std::optional<int> CommandLine::number(const char *option, int least, int most) const {
+std::optional<int> CommandLine::number(const char *option, int min, int max) const {
     const std::optional<std::string> digits = text(option);
     if (!digits)
         return std::nullopt;
     if (digits->empty() || digits->size() > 9 ||
-        digits->find_first_not_of("0123456789") != std::string::npos ||
-        std::stoi(*digits) < least || std::stoi(*digits) > most)
+        digits->find_first_not_of("0123456789") != std::string::npos || std::stoi(*digits) < min ||
+        std::stoi(*digits) > max)
         throw invalid("number", option,
-                      "a number from " + std::to_string(least) + " to " + std::to_string(most));
+                      "a number from " + std::to_string(min) + " to " + std::to_string(max));
     return std::stoi(*digits);
 }
 

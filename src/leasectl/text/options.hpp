@@ -1,4 +1,4 @@
-// Reads the command line with getopt_long, by the table of syntax.cpp.
+// Reads the command line with getopt_long, using the table in syntax.cpp.
 #pragma once
 
 #include "leasectl/os/clock.hpp"
@@ -13,15 +13,15 @@
 namespace leasectl {
 
 struct CommandLine {
-    enum class Wish { work, help, version };
+    enum class Mode { execute, help, version };
 
-    Wish wish = Wish::work;
-    const Syntax *syntax = nullptr;                         // null only if the wish is not `work`
+    Mode mode = Mode::execute;
+    const Syntax *syntax = nullptr;                         // null only for help and version
     std::map<std::string, std::vector<std::string>> values; // by the long names of the options
     std::vector<std::string> operands;
     std::vector<char *> command; // the arguments after the operands, and a null pointer
     bool has_separator = false;  // "--" has ended the options
-    std::string doubt;           // a message if a word may have been meant for the option before it
+    std::string mistake;         // the error to show if a word was meant for an option
 
     bool has(const char *option) const { return values.count(option) > 0; }
     bool lacks_unit(const char *option) const; // its value is a bare number other than 0
@@ -32,7 +32,7 @@ struct CommandLine {
     std::optional<Usec> duration(const char *option,
                                  const char *examples = "30s, 5min or 1h") const;
     std::optional<std::string> period(const char *option, const char *examples) const; // a literal
-    std::optional<int> number(const char *option, int least, int most = 999'999'999) const;
+    std::optional<int> number(const char *option, int min, int max = 999'999'999) const;
 
     // Returns the usage error for the last value of an option.
     Failure invalid(const char *kind, const char *option, const std::string &advice) const;

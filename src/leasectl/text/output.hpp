@@ -21,7 +21,7 @@ enum class Shown {
     if_set, // always in JSON, but in a table only if a row has a value
 };
 
-// What happens to a column of a table that is too wide for the terminal.
+// What happens to a column if the table is too wide for the terminal.
 enum class Fit { whole, dropped, cut_first, cut_last };
 
 struct Column {

@@ -14,7 +14,7 @@ std::string shell_operands(const std::vector<std::string> &operands);
 
 std::string sql_literal(const std::string &text);
 
-// Cuts off a text that may be a misplaced URL or connection string, before its password.
+// Cuts off a string that may be a misplaced URL or connection string, before its password.
 std::string without_password(const std::string &text);
 
 } // namespace leasectl

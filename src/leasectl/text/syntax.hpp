@@ -30,6 +30,6 @@ struct Syntax {
 };
 
 extern const std::vector<Syntax> subcommands;
-extern const std::vector<Option> common_options; // may also stand before the subcommand
+extern const std::vector<Option> common_options; // may also come before the subcommand
 
 } // namespace leasectl

@@ -14,8 +14,8 @@ namespace leasectl {
 
 namespace {
 
-constexpr std::size_t usual_width = 100; // names stay whole in a table of this width
-constexpr std::size_t narrowest_cut = 10;
+constexpr std::size_t default_width = 100; // names stay whole in a table of this width
+constexpr std::size_t min_cut_width = 10;
 constexpr std::size_t gap = 2;
 
 struct Character {
@@ -82,49 +82,49 @@ std::string cell(const Column &column, const Value &value, bool is_brief) {
 }
 
 // A column as it is printed.
-struct Strip {
+struct PrintedColumn {
     const Column *column;
     std::vector<std::string> cells; // the heading, and a cell for each row
     std::size_t width;
 };
 
-std::vector<Strip> make_strips(const std::vector<Column> &columns, const std::vector<Row> &rows,
-                               bool is_brief) {
-    std::vector<Strip> strips;
+std::vector<PrintedColumn> make_layout(const std::vector<Column> &columns,
+                                       const std::vector<Row> &rows, bool is_brief) {
+    std::vector<PrintedColumn> layout;
     for (std::size_t c = 0; c < columns.size(); c++) {
         const Column &column = columns[c];
         const auto is_set = [c](const Row &row) { return row[c].has_value(); };
         if (column.shown == Shown::in_json ||
             (column.shown == Shown::if_set && std::none_of(rows.begin(), rows.end(), is_set)))
             continue;
-        Strip strip = {&column, {heading(column.name)}, width_of(column.name)};
+        PrintedColumn entry = {&column, {heading(column.name)}, width_of(column.name)};
         for (const Row &row : rows) {
-            strip.cells.push_back(cell(column, row[c], is_brief));
-            strip.width = std::max(strip.width, width_of(strip.cells.back()));
+            entry.cells.push_back(cell(column, row[c], is_brief));
+            entry.width = std::max(entry.width, width_of(entry.cells.back()));
         }
-        strips.push_back(std::move(strip));
+        layout.push_back(std::move(entry));
     }
-    return strips;
+    return layout;
 }
 
-bool fits(const std::vector<Strip> &strips, std::size_t room) {
+bool fits(const std::vector<PrintedColumn> &layout, std::size_t max_width) {
     std::size_t total = 0;
-    for (const Strip &strip : strips)
-        total += strip.width + gap;
-    return total <= room + gap;
+    for (const PrintedColumn &entry : layout)
+        total += entry.width + gap;
+    return total <= max_width + gap;
 }
 
-void drop_columns(std::vector<Strip> &strips, std::size_t room) {
-    for (auto each = strips.begin(); each != strips.end() && !fits(strips, room);)
-        each = each->column->fit == Fit::dropped ? strips.erase(each) : each + 1;
+void drop_columns(std::vector<PrintedColumn> &layout, std::size_t max_width) {
+    for (auto each = layout.begin(); each != layout.end() && !fits(layout, max_width);)
+        each = each->column->fit == Fit::dropped ? layout.erase(each) : each + 1;
 }
 
 // Narrows the widest columns of this kind.
-void cut_columns(std::vector<Strip> &strips, Fit fit, std::size_t room) {
-    while (!fits(strips, room)) {
-        Strip *widest = nullptr;
-        for (Strip &each : strips)
-            if (each.column->fit == fit && each.width > (widest ? widest->width : narrowest_cut))
+void cut_columns(std::vector<PrintedColumn> &layout, Fit fit, std::size_t max_width) {
+    while (!fits(layout, max_width)) {
+        PrintedColumn *widest = nullptr;
+        for (PrintedColumn &each : layout)
+            if (each.column->fit == fit && each.width > (widest ? widest->width : min_cut_width))
                 widest = &each;
         if (widest == nullptr)
             return;
@@ -132,12 +132,12 @@ void cut_columns(std::vector<Strip> &strips, Fit fit, std::size_t room) {
     }
 }
 
-std::string format_line(const std::vector<Strip> &strips, std::size_t number) {
+std::string format_line(const std::vector<PrintedColumn> &layout, std::size_t number) {
     std::string line;
-    for (const Strip &strip : strips) {
-        const std::string text = cut(strip.cells[number], strip.width);
-        const std::string blanks(strip.width - width_of(text), ' ');
-        line += strip.column->kind == Kind::text ? text + blanks : blanks + text;
+    for (const PrintedColumn &entry : layout) {
+        const std::string text = cut(entry.cells[number], entry.width);
+        const std::string padding(entry.width - width_of(text), ' ');
+        line += entry.column->kind == Kind::text ? text + padding : padding + text;
         line.append(gap, ' ');
     }
     line.erase(line.find_last_not_of(' ') + 1);
@@ -150,21 +150,21 @@ std::optional<std::size_t> terminal_width() {
     winsize size = {};
     if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) != 0)
         return std::nullopt;
-    return size.ws_col > 0 ? size.ws_col : usual_width;
+    return size.ws_col > 0 ? size.ws_col : default_width;
 }
 
 std::string format_table(const std::vector<Column> &columns, const std::vector<Row> &rows,
-                         std::optional<std::size_t> room) {
-    std::vector<Strip> strips = make_strips(columns, rows, false);
-    if (room && !fits(strips, *room)) {
-        strips = make_strips(columns, rows, true);
-        drop_columns(strips, *room);
-        cut_columns(strips, Fit::cut_first, *room);
-        cut_columns(strips, Fit::cut_last, std::max(*room, usual_width));
+                         std::optional<std::size_t> max_width) {
+    std::vector<PrintedColumn> layout = make_layout(columns, rows, false);
+    if (max_width && !fits(layout, *max_width)) {
+        layout = make_layout(columns, rows, true);
+        drop_columns(layout, *max_width);
+        cut_columns(layout, Fit::cut_first, *max_width);
+        cut_columns(layout, Fit::cut_last, std::max(*max_width, default_width));
     }
     std::string table;
     for (std::size_t number = 0; number <= rows.size(); number++)
-        table += format_line(strips, number);
+        table += format_line(layout, number);
     return table;
 }
 

@@ -1,10 +1,10 @@
-#include "leasectl/run/ending.hpp"
+#include "leasectl/run/outcome.hpp"
 
 #include "leasectl/os/exit_status.hpp"
 
 namespace leasectl {
 
-std::string Ending::detail() const {
+std::string Outcome::detail() const {
     std::string text =
         "exit status " + std::to_string(status == exit_interrupted ? exit_signal + SIGINT : status);
     if (timed_out)
@@ -14,7 +14,7 @@ std::string Ending::detail() const {
     return left_processes ? text + ", remaining processes were killed" : text;
 }
 
-int Ending::exit_status(int record) const {
+int Outcome::exit_status(int record) const {
     if (timed_out)
         return exit_timed_out;
     if (status != exit_ok)

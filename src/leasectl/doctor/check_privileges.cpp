@@ -1,4 +1,4 @@
-// Finds roles that may do more with leases than an administrator intends, or less.
+// Finds roles that have more or fewer privileges on leases than the administrator intends.
 
 #include "leasectl/doctor/examination.hpp"
 
@@ -7,7 +7,7 @@ namespace leasectl {
 namespace {
 
 // The objects in the schema $1, and the roles that may use each. "public" stands for all roles.
-const std::string rights = R"(
+const std::string privileges = R"(
     WITH object (id, name, right_on, acl) AS (
         SELECT oid, proname, 'EXECUTE ON ROUTINE', coalesce(proacl, acldefault('f', proowner))
         FROM pg_proc WHERE pronamespace = $1::text::regnamespace AND proname LIKE 'lease%'
@@ -24,7 +24,7 @@ const std::string rights = R"(
               ELSE has_function_privilege(role, id, 'EXECUTE') END
     ))";
 
-const std::string web_roles_query = rights + R"(
+const std::string web_roles_query = privileges + R"(
     SELECT string_agg(DISTINCT role::text, ', ') FROM may
     WHERE role IN ('anon', 'anonymous', 'authenticated', 'web_anon')
       AND has_schema_privilege(role, $1::text::regnamespace, 'USAGE')
@@ -33,9 +33,9 @@ const std::string web_roles_query = rights + R"(
                        'lease_activity'))
     HAVING count(*) > 0)";
 
-// Lists each grant of an object that does what a closed one does. The owner of the database and the
-// readers of dist_lock need the notes for a dump.
-const std::string detours_query = rights + R"(
+// Lists each grant that bypasses a revoked privilege through an equivalent object. The owner of the
+// database and the readers of dist_lock need the notes for a dump.
+const std::string bypasses_query = privileges + R"(
     SELECT format('%1$s may not use %2$s, but may use %3$s; to close this: '
                   'REVOKE %4$s %5$s.%3$s FROM %1$s',
                   CASE role_id WHEN 0 THEN 'PUBLIC' ELSE quote_ident(role) END,
@@ -53,7 +53,8 @@ const std::string detours_query = rights + R"(
                       WHEN 'lease_acquire' THEN 'lease_try' = ANY (allowed) ELSE true END
     ORDER BY 1)";
 
-// A dump of version 1.2 can close the view, and leave the table to the owner of the new database.
+// A dump of version 1.2 can revoke the view, but leave the table readable by the owner of the new
+// database.
 constexpr const char *database_owner_query = R"(
     SELECT format('the owner of the database may not use leases, but may use dist_lock; to close this, '
                   'if it makes no dumps: REVOKE SELECT ON %s.dist_lock FROM pg_database_owner', $1::text)
@@ -62,7 +63,7 @@ constexpr const char *database_owner_query = R"(
       AND has_table_privilege('pg_database_owner', to_regclass($1::text || '.dist_lock'), 'SELECT')
       AND NOT has_table_privilege(datdba, to_regclass($1::text || '.leases'), 'SELECT'))";
 
-// The update to version 1.2 gave these rights to PUBLIC, even where all others were revoked.
+// The update to version 1.2 gave these privileges to PUBLIC, even where all others were revoked.
 constexpr const char *open_views_query = R"(
     SELECT string_agg(format('%s.%s', $1::text, relname), ', ' ORDER BY relname) FROM pg_class
     WHERE relnamespace = $1::text::regnamespace
@@ -86,7 +87,8 @@ constexpr const char *upserts_query = R"(
                                   to_regclass($1::text || '.dist_lock_run'), privilege_type)
     ORDER BY 1)";
 
-// With these rights, LOCK TABLE follows a view into dist_lock. They serve no other purpose there.
+// With these privileges, LOCK TABLE follows a view into dist_lock. They serve no other purpose
+// there.
 constexpr const char *locks_query = R"(
     SELECT format('%1$s may lock dist_lock through %2$s, and so can stop all renewals; to close this: '
                   'REVOKE %3$s ON %4$s.%2$s FROM %1$s',
@@ -99,8 +101,9 @@ constexpr const char *locks_query = R"(
                                   to_regclass($1::text || '.dist_lock'), 'UPDATE, DELETE, TRUNCATE')
     GROUP BY grantee, relname ORDER BY 1)";
 
-// Password rotation alternates between a login and a member with a longer name, such as app_clone.
-constexpr const char *rotating_logins_query = R"(
+// Password rotation alternates between a login role and a member with a longer name, such as
+// app_clone.
+constexpr const char *rotating_roles_query = R"(
     SELECT DISTINCT format('the login %1$I cannot renew the leases of its member %2$I; if they '
                            'alternate: ALTER ROLE %2$I SET role = %1$I', p.rolname, c.rolname)
     FROM pg_auth_members AS m JOIN pg_roles AS p ON p.oid = m.roleid
@@ -121,15 +124,15 @@ void Examination::web_roles() {
                  "and these roles";
     else if (!script_version_)
         remedy = "run the current lease-hosted.sql, " + remedy;
-    for (const Row &row : look(web_roles_query, {client_.session().schema()}))
+    for (const Row &row : probe(web_roles_query, {client_.session().schema()}))
         warn("rights", "visitors of a web API can read or block leases as " + *row[0] +
                            "; to close this, as the owner: " + remedy);
 }
 
-void Examination::detours() {
+void Examination::bypasses() {
     for (const std::string &query :
-         {detours_query, std::string(database_owner_query), std::string(locks_query)})
-        for (const Row &row : look(query, {client_.session().schema()}))
+         {bypasses_query, std::string(database_owner_query), std::string(locks_query)})
+        for (const Row &row : probe(query, {client_.session().schema()}))
             warn("rights", *row[0]);
 }
 
@@ -137,18 +140,18 @@ void Examination::views_of_runs() {
     const Session &session = client_.session();
     const std::string update =
         session.is_extension() && !session.has_periods() ? "update the extension to 1.3, or " : "";
-    for (const Row &row : look(open_views_query, {session.schema()}))
+    for (const Row &row : probe(open_views_query, {session.schema()}))
         warn("rights", "PUBLIC may neither call lease_try nor read leases, but may write " +
                            *row[0] + "; to close this, " + update +
                            "grant their rights to each application, and then: REVOKE ALL ON " +
                            *row[0] + " FROM PUBLIC");
     if (session.has_periods())
-        for (const Row &row : look(upserts_query, {session.schema()}))
+        for (const Row &row : probe(upserts_query, {session.schema()}))
             warn("rights", *row[0]);
 }
 
-void Examination::rotating_logins() {
-    for (const Row &row : look(rotating_logins_query))
+void Examination::rotating_roles() {
+    for (const Row &row : probe(rotating_roles_query))
         warn("rights", *row[0]);
 }
 

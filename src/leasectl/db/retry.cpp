@@ -1,0 +1,46 @@
+#include "leasectl/db/retry.hpp"
+
+#include "leasectl/os/exit_status.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace leasectl {
+
+bool is_final(const Response &response) {
+    return response.ok || is_final_error(response.sqlstate) || response.sqlstate == stale_token ||
+           response.sqlstate == not_in_prerequisite_state;
+}
+
+RetryResult retry(Session &session, const std::string &sql, const std::vector<Value> &parameters,
+                  Usec until) {
+    RetryResult result;
+    result.response.error = "the server does not answer";
+    Poller poller;
+    Usec open_at = 0;
+    bool in_flight = false;
+    for (Usec now = boot_now(); now < until; now = boot_now()) {
+        const std::optional<Response> response = session.advance();
+        // The first response may belong to an earlier statement.
+        if (response && (in_flight || response->disconnected)) {
+            result.response = *response;
+            if (is_final(*response))
+                break;
+            result.in_doubt |= std::exchange(in_flight, false) && response->disconnected;
+            session.close();
+        }
+        if (session.state() == Session::State::closed && now >= open_at) {
+            session.open();
+            open_at = now + reconnect_interval;
+        }
+        if (session.state() == Session::State::idle) {
+            in_flight = true;
+            session.send({sql, parameters}, until);
+        }
+        const Usec next = session.state() == Session::State::closed ? open_at : session.deadline();
+        poller.wait({session.poll_fd()}, std::min(next, until));
+    }
+    return result;
+}
+
+} // namespace leasectl

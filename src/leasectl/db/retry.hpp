@@ -1,0 +1,20 @@
+// Retries a statement over new connections until the server has executed it.
+#pragma once
+
+#include "leasectl/db/session.hpp"
+
+namespace leasectl {
+
+struct RetryResult {
+    Response response;     // the success, or the last failure
+    bool in_doubt = false; // a response was lost, so an earlier request may have succeeded
+};
+
+// Returns true after a success, or after a permanent error.
+bool is_final(const Response &response);
+
+// Gives up at `until`, or immediately after a permanent error. The session may be in any state.
+RetryResult retry(Session &session, const std::string &sql, const std::vector<Value> &parameters,
+                  Usec until);
+
+} // namespace leasectl

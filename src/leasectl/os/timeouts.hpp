@@ -1,0 +1,100 @@
+// The timeouts and intervals of leasectl. Those that the client libraries also have are named and
+// explained as in "Timeouts" of doc/internals/libraries.md.
+#pragma once
+
+#include "leasectl/os/clock.hpp"
+
+#include <algorithm>
+
+namespace leasectl {
+
+// Requests
+
+// The connection counts as lost if a statement that should not block takes this long.
+constexpr Usec response_timeout = 10 * second;
+constexpr Usec connect_timeout = 10 * second;
+constexpr Usec wait_slack = 5 * second;
+constexpr Usec cancel_timeout = 2 * second;
+constexpr Usec release_timeout = 5 * second;
+// The queries that explain an error get little time, because the exit status does not need them.
+constexpr Usec advice_timeout = 2 * second;
+// With --watch, this replaces response_timeout for the query of ls, runs and waiters.
+constexpr Usec list_timeout = 30 * second;
+// leasectl watch waits this long in each call of lease_watch.
+constexpr Usec watch_timeout = 30 * second;
+// With this interval, a statement that a pooler has lost is detected within a minute.
+constexpr Usec pooler_check_interval = 35 * second;
+
+// Values that depend on the TTL
+
+constexpr Usec renewal_interval(Usec ttl) {
+    return ttl / 3;
+}
+
+constexpr Usec renewal_timeout(Usec ttl) {
+    return ttl / 6;
+}
+
+constexpr Usec renewal_connect_timeout(Usec ttl) {
+    return std::clamp(renewal_timeout(ttl), 2 * second, connect_timeout);
+}
+
+constexpr Usec attempt_timeout(Usec ttl) {
+    return std::min(ttl, response_timeout);
+}
+
+constexpr Usec in_doubt_timeout(Usec ttl) {
+    return std::min(ttl, 5 * second);
+}
+
+// The time between TERM and KILL.
+constexpr Usec default_grace(Usec ttl) {
+    return std::min(ttl / 4, 2 * second);
+}
+
+// The time between KILL and the expiry. It allows for a late scheduler, clock drift, and requests
+// that the command has already sent.
+constexpr Usec margin(Usec ttl) {
+    return std::clamp(ttl / 50, 20 * millisecond, 500 * millisecond);
+}
+
+// Recording a run
+
+constexpr Usec record_timeout = 60 * minute;
+constexpr Usec record_retry_interval = second;
+// The first request to record a failure is canceled well before the release timeout has passed.
+constexpr Usec failure_record_timeout = 2 * second;
+
+// Outages
+
+constexpr Usec reconnect_interval = 500 * millisecond;
+constexpr Usec min_backoff = 200 * millisecond; // between attempts to renew
+constexpr Usec max_backoff = 30 * second;
+constexpr Usec outage_log_interval = 5 * minute;
+// An outage that lasts this long is logged even if another one was logged recently.
+constexpr Usec outage_log_delay = 30 * second;
+
+// Processes
+
+// No signal reports that a process group has become empty, so leasectl and the guard poll.
+constexpr Usec group_poll_interval = 20 * millisecond;
+constexpr Usec guard_poll_interval = 10 * millisecond;
+// Processes that survive KILL for this long belong to another user or are blocked in the kernel.
+constexpr Usec kill_timeout = second;
+// The guard sends TERM this much later than leasectl, so that the command usually gets only one.
+constexpr Usec guard_term_delay = 100 * millisecond;
+// This long after KILL, only zombies are left in the group. Some containers never reap them.
+constexpr Usec guard_exit_timeout = 10 * second;
+// After leasectl hand-over has reported a loss to its run, it waits this long to be terminated.
+constexpr Usec loss_report_timeout = 10 * second;
+// The timeout of poll() stands still during a suspend, so the portable wait rereads the clock.
+constexpr Usec suspend_check_interval = 100 * millisecond;
+
+// Logging and exiting
+
+// A blocked standard error delays the caller by at most this time.
+constexpr Usec log_write_timeout = 50 * millisecond;
+// Before it exits, leasectl waits this long for queued log lines and for cancel requests.
+constexpr Usec exit_timeout = second;
+
+} // namespace leasectl
