@@ -2,7 +2,7 @@ leasectl(1)
 
 # NAME
 
-leasectl - run commands under leases of a PostgreSQL database, and show leases
+leasectl - run commands under PostgreSQL leases, and manage those leases
 
 # SYNOPSIS
 
@@ -13,351 +13,127 @@ leasectl - run commands under leases of a PostgreSQL database, and show leases
 *leasectl hand-over* _NAME_ _OWNER_ [*--to* _successor_]++
 *leasectl release-all* _OWNER_++
 *leasectl forget* _NAME_ [_KEY_]++
-*leasectl purge* [_NAME_|*--prefix* _text_] *--older-than* _period_ [*--include-last*]++
+*leasectl purge* [_NAME_|*--prefix* _prefix_] *--older-than* _period_ [*--include-last*]++
 *leasectl doctor* [*--json*] [*--conformance* [*--seed* _number_]]++
 *leasectl help* [_subcommand_]
 
 # DESCRIPTION
 
-A lease is a named lock in a PostgreSQL database that has the extension *lease*, or its script for hosted databases.
-An owner holds the lease for its time to live (TTL). If the owner dies, the lease expires after this time.
+A lease is a named lock that expires unless it is renewed within its time to live (TTL). Leases live in a PostgreSQL database that has the *lease* extension or the hosted script.
 
-*leasectl run* takes the lease _NAME_ and runs the command. It renews the lease while the command runs, and releases the lease at the
-end. If the lease is lost or cannot be renewed, *leasectl* ends the command *before* the lease expires. So if several machines start the
-same *leasectl run*, at most one of them runs the command at a time.
-
-The command gets *LEASE_NAME*, *LEASE_OWNER* and *LEASE_TOKEN* in its environment. Each new holder gets a larger token. Pass the token to
-*lease_fence()* in each transaction that writes. *LEASE_TOKENS* has the tokens of all leases, as a JSON object with their names.
-
-# OPTIONS OF RUN
-
-*--ttl* _duration_
-	Time to live of the lease. The default is 30s, and the minimum is 1s. *leasectl* renews the lease after a third of this time. If a machine
-	dies, the next run waits for this time. The command survives an outage of half of it, or a third below 20s.
-
-*--wait* _duration_
-	Waits up to this time for the lease. Runs get the lease in the order in which they began to wait. The default is 0, which does not wait.
-	Only if the database has just recovered, such a run waits until the server grants leases again.
-	With *forever*, the wait has no limit. Behind a pooler, a second connection checks the waiting session every half minute.
-
-*--once-per* _period_, *--once* _key_
-	Does the job once in each period of the database clock, or once for a key of at most 255 bytes. See *RUNS*.
-
-*--zone* _zone_, *--start* _time_
-	A period above an hour needs a time zone, such as Europe/Berlin. Others count in UTC. Days begin at midnight, and weeks on Monday. *--start* moves the
-	beginning, for example by *03:00* or *2d3h*.
-
-*--within* _duration_
-	Latest start after the beginning of the period, which *--start* sets. It also ends the wait. A later start is a conflict. If the key has no
-	attempt, that start prints the times between which it could have run.
-
-*--attempts* _number_
-	Most runs for one period or key. The default is 1, because a retry can repeat effects outside the database.
-
-*--retry-after* _duration_
-	Pause of all machines after a failed attempt has ended, or a lost one has started. An earlier start is a conflict, unless
-	*--wait* covers the pause.
-
-*--timeout* _duration_
-	Ends the command after this time, by TERM and KILL, but not its database queries. The run has failed. So that such a query cannot commit, set
-	*client_connection_check_interval* for the role, or call *lease_run_finish()* at the end of its transaction.
-
-*--keep* _duration_
-	After the run, even a failed one, the lease is _cooling_: no owner gets it until this time has passed since it was acquired.
-
-*--owner* _text_
-	Name of the owner, at most 255 bytes. The default has the host name, the process ID and a random number. Runs with the same _text_ do not
-	share the lease. If one was killed, the others must wait for its TTL.
-
-*--also* _name_
-	Takes this lease together with _NAME_: all or none. During the wait, *leasectl* holds none. If one is lost, it ends the command and
-	releases the others. This option can be repeated, but not used with *--owner*.
-
-*--note* _text_
-	A note of at most 1000 bytes, for example the address of a leader. Other roles can read it in *ls*, *watch* and the view *leases*. It appears
-	and disappears with the holder.
-
-*-E*, *--conflict-exit-code* _number_
-	Exit status in place of 75. Use 0 with a scheduler that would take 75 for a failure.
-
-*--grace* _duration_
-	Time between TERM and KILL. The default is 2s, or a quarter of the TTL if that is less. This time is a part of the
-	TTL, and at most half of it.
-
-*-v*, *--verbose*
-	Reports the grant, failures, the server's warnings at the start of a session, and why the command does not run. On a terminal, *leasectl*
-	always tells why. Figures about the renewals follow at the end, and always after a loss or if less than a third of the TTL was left.
-
-# RUNS
-
-With *--once-per* or *--once*, the database records each attempt. A period begins up to 30 seconds early, for machines whose clock is ahead.
-Its key is fixed before the wait. The command gets *LEASE_RUN_KEY* and *LEASE_RUN_ATTEMPT*.
-
-- Exit status 0 is a success. Later starts for the key exit with 0.
-- Another status is a failure. So is TERM or INT to *leasectl*, as at a reboot. If the command then exits with 0, *leasectl* ends by that signal.
-- A failure, a loss and a hand-over each use an attempt. If attempts are left, a waiting machine or the next start tries again.
-- A program that is missing uses no attempt.
-- The command may call *lease_run_finish()* itself, in the transaction of its writes. That record stays. After a recorded failure, status 0 becomes 1.
-- If the record has to wait, for example for a lock, *leasectl* says so and renews the lease. It gives up with 69 after an hour, or five seconds after a signal.
-- During an outage, *leasectl* tries to record a success until the lease expires, and then exits with 76. For a failure, it tries for five seconds.
-- A start warns of a run that has lasted for two periods and at least an hour, and of a key that an unrelated role has used. Without *--within*, it
-  also names a success whose equally long period overlaps its own.
-- A key that was recorded with another length of period is refused.
-
-# CONNECTION OPTIONS
-
-All commands connect like *psql*(1), with its environment variables, files and connection strings, including several hosts.
-
-*-h*, *--host*=_host_; *-p*, *--port*=_port_; *-U*, *--username*=_user_
-	Server and user.
-
-*-d*, *--dbname*=_database_
-	Database name or connection string.
-
-*-w*, *--no-password*; *-W*, *--password*
-	Never asks for a password; asks for a password before connecting. In the background, *leasectl* asks after *fg*. A signal or the end of
-	*--wait* ends the question.
-
-## Versions
-
-*leasectl* finds the extension, or else the hosted script, in any schema. If an older version lacks a function, *leasectl* names the update
-and exits with 69.
-
-## Outages
-
-During an outage, *run*, *watch* and *--watch* retry, first twice a second and later every 30 seconds. They report the outage in one line,
-and again every five minutes.
-
-## Timeouts
-
-*connect_timeout* is 10 seconds for each host unless you set it. For *run* it is a sixth of the TTL, but at least 2 and at most 10 seconds.
-
-Two settings of the role disturb *leasectl run*. *statement_timeout* ends the wait for a lease, and *leasectl* then waits again at the end
-of the queue. If *idle_session_timeout* is less than a third of the TTL, it ends the session before each renewal. This variable switches
-both off: *PGOPTIONS="-c statement_timeout=0 -c idle_session_timeout=0"*.
-
-# DURATIONS
-
-A duration is a number with a unit: *us*, *ms*, *s* (the default), *min*, *h*, *d* or *w*. *1h30m*, *"5 mins"*, *PT30S* and *00:00:30* work, too.
-A period may also have *months* or *years*. *1M* is ambiguous, and refused.
-
-# SIGNALS AND TERMINAL
-
-The command runs in its own process group, which is in the foreground if *leasectl* is. *leasectl* passes TERM, INT, HUP, QUIT, USR1, USR2
-and TSTP on to this group.
-
-- In a pipe, or in the background of a script, the command gets the terminal only when it tries to use it. A pager or the script may need
-  the terminal.
-- A signal that was ignored when *leasectl* started, for example by *nohup*(1), does not end the wait for a lease.
-- If the command is stopped from the terminal, *leasectl* stops, too, and does not renew the lease. After a long stop the lease is lost.
-- If no shell could continue the command, for example after *ssh -t*, ^Z does not stop it.
-
-# END OF THE COMMAND
-
-When the command has ended, the other processes of its group get the time of *--grace* to finish their work. Then
-come TERM and KILL, with a message. The outcome stays the command's. *leasectl* releases the lease within five seconds.
-
-If renewals fail, *leasectl* ends the whole group before the lease expires. It counts the TTL from the time when it *sent* the last
-successful renewal, on a clock that also runs while the machine is suspended. KILL comes a fiftieth of the TTL before its end, but at least 20
-and at most 500 milliseconds. TERM comes earlier by the time of *--grace*. If the server reports that the lease is lost, *leasectl* sends
-TERM at once.
-
-## Guard process
-
-A second process, *lease-guard*, ends the group if *leasectl* cannot:
-
-- If *leasectl* is killed, the guard sends TERM at once, and KILL after the time of *--grace*.
-- If *leasectl* is stopped or stuck, the guard sends both signals before the lease expires.
-
-*pkill leasectl* does not find the guard, but *pidof /usr/bin/leasectl* finds both processes. If both get KILL, the command continues without a lease.
-
-## Processes that leasectl cannot end
-
-- Processes that have left the group. Examples are *setsid*(1), daemons, and *timeout*(1) in a script without *--foreground*. The command of an
-  inner *leasectl run* is another one, if it ignores TERM.
-- Processes of other users, for example behind *sudo*(8).
-- Work that the command has started elsewhere, such as a query in a database or a job on another host.
-
-Use *lease_fence()* to refuse the writes of such processes.
-
-## Containers
-
-The first process of a container inherits processes whose parents have ended. *leasectl* reaps them, so *docker run* does not need *--init*.
-
-Without a */proc* of its own PID namespace, *leasectl* takes zombies for running processes. Zombies in the group then delay the release
-by twice the time of *--grace* and one second.
-
-# OTHER SYSTEMS THAN LINUX
-
-On macOS and the BSDs, *leasectl* uses portable system calls. These calls are tested only on Linux, in a build with *LEASECTL_PORTABLE=1*.
-They are weaker in these points:
-
-- *Suspend.* After the machine wakes up, *leasectl* needs up to 0.1 seconds to notice that the lease has expired, and the command runs meanwhile.
-  On FreeBSD and NetBSD, the clock may stand still during a suspend. The command then runs until the next renewal finds the loss.
-- *Kill by name.* The guard keeps the name of the program. So *pkill -KILL leasectl* can end both processes, and the command then continues
-  without a lease. Send KILL only to a process ID.
-- *Zombies* in the group can delay the release, as in a container without */proc*.
-- *URG.* On macOS and OpenBSD, *leasectl run* takes each URG for a *hand-over* without an answer, and ends the command.
-- *Warnings* of libpq and of the server at the start of a session go directly to standard error, even without *--verbose*. The same holds on
-  Linux with another C library than glibc.
-
-# ROLLING DEPLOYMENTS
-
-Start the new node with *--wait forever*, without *--keep*. Then send TERM to the old *leasectl*. When its command has ended, the node that has
-waited longest gets the lease at once.
-
-# OTHER COMMANDS
-
-*ls*
-	Lists the leases, or only _NAME_. A lease without a holder shows its last owner. TAKEOVERS counts grants after an expiry, MIN MARGIN is the
-	shortest time left at a renewal, and AGE the time since the last grant. *--json* prints all columns of the view *leases*, with times in
-	ISO 8601 and intervals in seconds. *--watch* repeats the list. On a narrow terminal, *ls* and *runs* leave out columns and shorten values.
-	A pipe gets all.
-
-*runs*
-	Lists the newest 100 runs: running, succeeded, failed, or lost with their lease. *--limit* sets another number, and 0 lists all.
-
-*waiters*
-	Lists the sessions that wait for a lease, in their order, and those that use one at this moment.
-
-*watch*
-	Prints a line for the current holder, and one for each change. *--exec* runs a shell command each time, with *LEASE_NAME*, *LEASE_STATE*
-	(held, free, cooling or expired), *LEASE_TOKEN*, *LEASE_OWNER* and *LEASE_NOTE* in its environment. Several changes during one such command
-	are reported as one. If a holder replaces its note, *watch* reports this within half a minute.
-
-*break*
-	Takes the lease from any holder, or ends the time of *--keep*. It does *not* stop the job, so stop the job first. It waits for
-	transactions that have passed *lease_fence()*.
-
-*reopen*
-	Ends the time of *--keep*, but takes no lease from a holder. It needs the privileges of the role that held the lease last.
-
-*hand-over*
-	Gives the lease of _OWNER_ to the first session that waits for it. _OWNER_ keeps the lease if no session waits, or if this one
-	cannot accept it. For example, it may wait for several leases.
-
-	With *--to*, the owner _successor_ gets the lease. Unless it already waits with the same role, it has to ask for the lease with *lease_try()*.
-	A *leasectl run* that starts later does not accept it, so the lease would be blocked for its TTL.
-
-	The work of _OWNER_ must have stopped, and may continue only after status 1. *A hand-over without an answer is a loss.*
-
-	The command of a run can call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if that succeeds. Without an answer,
-	the call tells the process *LEASECTL_PID* to end the command. In both cases the run exits with 76. With *--also* or *--keep*, just end the
-	command: a hand-over passes only one lease, and ignores *--keep*. With *--once* or *--once-per*, a hand-over uses an attempt, so the successor needs
-	a higher *--attempts* than the default.
-
-*release-all*
-	Releases all leases of _OWNER_, for example after its machine has died, and prints their names. It does *not* stop the work of this owner.
-	Like *hand-over*, it needs the privileges of the role that holds the lease.
-
-*forget*
-	Deletes the runs of _KEY_, by default the newest, so that it runs again. It needs the privileges of the role that ran the key.
-
-*purge*
-	Deletes idle leases and runs that are older than *--older-than*, in batches. With _NAME_, it deletes only the runs of this name.
-	It keeps periods that have not ended, and the last success of each name. *--include-last* deletes that success, too, if the name has no younger run.
-	With _NAME_, a message names the last success if *purge* has kept it despite its age.
-
-	With *--prefix*, it reads and deletes only the leases and runs whose names begin with _text_, which has no wildcards and must not be empty.
-	Run it each minute for names that are used once, such as one for each order. This needs version 1.4 in the database.
-
-*doctor*
-	Checks these points. *settings*, *waiters*, *rights*, *clock* and *purge* appear only with a warning or a hint, and *runs* only if there are runs.
-
-	- *settings*: the settings of *lease* are valid. With a preloaded library, this check needs a superuser.
-	- *durability*: *fsync* and *full_page_writes* are on.
-	- *replication*: if the server has standbys, one is synchronous, or a recovery period follows a failover.
-	- *extension*: it is installed, and not older than its files. The line shows the settings in force.
-	- *recovery*: the server grants leases, and is in no recovery period.
-	- *waiters*: with the hosted script, the server notices a waiting client that has gone.
-	- *rights*: no role of a web API has access, no object opens what an administrator has closed, and alternating logins act as one role.
-	- *margins*: at least a third of the TTL was left at each renewal.
-	- *fences*: no transaction, prepared or not, has fenced or locked a lease for more than a minute.
-	- *expired*: no lease expired more than a minute ago without a new holder.
-	- *runs*: the last run of each job has not failed, been lost, or lasted for two periods and at least an hour.
-	- *clock*: no lease or run has a time in the future.
-	- *purge*: fewer than 100,000 leases or runs are older than 30 days. From a million idle leases of any age, a _hint_ shows the purge of
-	  their commonest prefix. A hint does not change the exit status.
-
-	The warnings of *margins*, *expired* and *runs* end after 7 days.
-
-*doctor --conformance*
-	Tests the promises of the connected node, not of its cluster: holders, tokens, expiry, fences, rollbacks and the clock. Run it before you rely on a hosted service
-	or another engine. It takes some seconds, and prints each promise with *ok*, *broken*, or *skipped* if the version lacks it.
-
-	It uses leases with new names, and deletes their rows at the end, also after a signal. If the role may not delete from _dist_lock_, or
-	the server does not answer for 10 s, it says so and leaves them to *lease_purge()*. A pooler needs nine server connections. *--seed* repeats the order of the calls.
-
-# EXIT STATUS
-
-*run* exits with the status of the command, or with 128 + _n_ if signal _n_ ended the command or the wait. INT ends *leasectl* itself, so
-that a shell ends its script, too. *leasectl* has these statuses of its own:
-
-*64*
-	The command line is not valid, or the server refuses a value, for example because of *lease.max_ttl*. The command was not started.
-
-*69*
-	There was no connection, the database does not have the functions, or the server answered with an error. This is also the status if the
-	server does not answer within 10 seconds after the wait, or within a shorter TTL.
-
-*75*
-	The lease was not available within the time of *--wait*, or the key may not start.
-
-*76*
-	The lease was lost while the command ran. *leasectl* has ended the command, unless it had just ended itself.
-
-*77*
-	The role lacks a privilege. If a GRANT helps, *leasectl* prints the statement.
-
-*124*
-	The time of *--timeout* was over.
-
-*126*, *127*
-	The command cannot be run, or was not found. Pass a line for a shell as *sh -c* '_command_'.
-
-The other commands exit with these statuses:
-
-*0*, *1*
-	Success. The status is 1 if *break*, *reopen*, *hand-over*, *release-all* or *forget* changed nothing. It is also 1 if *doctor* has a warning, or
-	if a promise is broken.
-
-*64*, *69*, *77*
-	As for *run*.
-
-*74*
-	The output could not be written.
+*leasectl run* acquires the lease _NAME_, renews it while the command runs, and then releases it. If the lease is lost or cannot be renewed, *leasectl* terminates the command
+before the lease expires, so only one machine runs it at a time. The other subcommands inspect and manage leases.
 
 # EXAMPLES
 
-On each of five machines, in *crontab*(5):
+Run a report every five minutes, on one of the machines that have this *crontab*(5) line:
 
 ```
 */5 * * * * leasectl run report --once-per 5min -- /usr/local/bin/report
 ```
 
-Run a migration on one node, while the others wait:
+Run a migration on one node while the others wait:
 
 ```
 leasectl run migrate --once v42 --wait 10min -- ./migrate
 ```
 
-Run a leader that tells its address, and tell the other nodes about each new leader:
+Elect a leader, and publish its address:
 
 ```
 leasectl run leader --wait forever --note "$(hostname):8080" -- ./lead
-leasectl watch leader --exec './follow "$LEASE_NOTE"'
 ```
 
-In a command that *leasectl* runs, replace the note:
+For a rolling deployment, start the new node this way, without *--keep*, and send TERM to the old *leasectl*. The first waiter takes over as soon as the old command exits.
 
-; examples/leader/note.sh
-```
-psql -v name="$LEASE_NAME" -v owner="$LEASE_OWNER" <<'END'
-SELECT lease_set_note(:'name', :'owner', 'half done');
-END
-```
+# RUN OPTIONS
 
-Pass the fences of all leases, at the start of a transaction in such a command:
+*--ttl* _duration_
+	The lease's TTL: 30s by default, and at least 1s. *leasectl* renews every third of the TTL. If a machine dies, the next run waits up to one TTL.
+
+*--wait* _duration_
+	Wait this long for the lease, or *forever*. Waiters are served in order. The default is 0, which waits only for a recovery period to end.
+
+*--timeout* _duration_
+	Terminate the command after this time, and count the run as failed. Its database queries can still commit: *doc/jobs.md* shows how to prevent that.
+
+*--grace* _duration_
+	The time between TERM and KILL, which is part of the TTL and at most half of it. The default is 2s or a quarter of the TTL, whichever is less.
+
+*--keep* _duration_
+	After the command exits, even with a failure, leave the lease cooling: nobody can acquire it until this long after it was acquired.
+
+*--note* _text_
+	Publish up to 1000 bytes for as long as the lease is held. Other roles see the note in *ls*, *watch* and the view *leases*.
+
+*--owner* _text_
+	The owner, up to 255 bytes. The default combines the host name, the process ID and a random number. Runs with the same owner still exclude each other, and must wait out the TTL of one that was killed.
+
+*--also* _name_
+	Acquire this lease together with _NAME_, all or none, holding none while waiting. Losing one terminates the command and releases the others. Repeatable, but incompatible with *--owner*.
+
+*-E*, *--conflict-exit-code* _number_
+	Exit with this status instead of 75. Use 0 if your scheduler treats 75 as a failure.
+
+*-v*, *--verbose*
+	Log the acquisition, failures, the server's warnings on connecting, why the command was skipped, and renewal statistics. The reason for a skip always appears on a terminal, and the
+	statistics always appear after a loss or a renewal with less than a third of the TTL left.
+
+## Running a job once
+
+*--once-per* _period_, *--once* _key_
+	Run the job once per period of the database's clock, or once for a key of up to 255 bytes. See *RECORDED RUNS*.
+
+*--zone* _zone_
+	The period's time zone, such as Europe/Berlin. Periods longer than an hour require it, and the others use UTC.
+
+*--start* _time_
+	When each period begins, such as *03:00* or *2d3h*. By default, days begin at midnight and weeks on Monday.
+
+*--within* _duration_
+	Start the job, or wait for it, only this long into the period. A later start exits with 75, and prints the allowed window if the key has had no attempt.
+
+*--attempts* _number_
+	The maximum number of runs per period or key. The default is 1, because a retry can repeat side effects outside the database.
+
+*--retry-after* _duration_
+	Delay a retry on any machine until this long after a failed attempt ended or a lost one started. An earlier start exits with 75, unless *--wait* covers the delay.
+
+# CONNECTION OPTIONS
+
+All subcommands connect like *psql*(1), with the same environment variables, files and connection strings, including multiple hosts.
+
+*-h*, *--host*=_host_; *-p*, *--port*=_port_; *-U*, *--username*=_user_
+	The server and role.
+
+*-d*, *--dbname*=_database_
+	A database name or connection string.
+
+*-w*, *--no-password*; *-W*, *--password*
+	Never prompt for a password, or always prompt. In the background, the prompt waits for *fg*. A signal or the end of *--wait* cancels it.
+
+# DURATIONS
+
+A duration is a number with a unit: *us*, *ms*, *s* (the default), *min*, *h*, *d* or *w*. *1h30m*, *"5 mins"*, *PT30S* and *00:00:30* also work.
+Periods accept *months* and *years* too. *1M* is rejected as ambiguous.
+
+# ENVIRONMENT
+
+*leasectl run* sets these variables for the command:
+
+*LEASE_NAME*, *LEASE_OWNER*, *LEASE_TOKEN*
+	The lease, its owner and its fencing token, which increases with each holder. Pass the token to *lease_fence()* in every transaction that writes.
+
+*LEASE_TOKENS*
+	A JSON object that maps each lease's name to its token.
+
+*LEASE_RUN_KEY*, *LEASE_RUN_ATTEMPT*
+	The key and attempt number, with *--once* or *--once-per*.
+
+*LEASECTL_PID*
+	The process ID of *leasectl*, which *hand-over* uses.
+
+For example, the command can fence all its leases:
 
 ; examples/fencing/all-leases.sh
 ```
@@ -369,6 +145,181 @@ COMMIT;
 END
 ```
 
+It can also replace its note:
+
+; examples/leader/note.sh
+```
+psql -v name="$LEASE_NAME" -v owner="$LEASE_OWNER" <<'END'
+SELECT lease_set_note(:'name', :'owner', 'half done');
+END
+```
+
+# OTHER SUBCOMMANDS
+
+*ls*
+	List all leases, or only _NAME_. A lease without a holder shows its last owner. TAKEOVERS counts acquisitions after an expiry, MIN MARGIN is the least time left at a renewal,
+	and AGE is the time since the last acquisition. *--watch* refreshes the list. *--json* prints every column of the view *leases*, with ISO 8601 times and intervals in seconds.
+
+*runs*
+	List the newest 100 runs as running, succeeded, failed or lost. *--limit* changes the number, and 0 lists all. Like *ls*, it drops columns and shortens values to fit a terminal, but not in a pipe.
+
+*waiters*
+	List the sessions that are waiting for a lease, in queue order, and those using one right now.
+
+*watch*
+	Print the current holder, and then each change. A new note appears within 30 seconds. *--exec* runs a shell command each time, with *LEASE_NAME*, *LEASE_STATE* (held, free, cooling or expired),
+	*LEASE_TOKEN*, *LEASE_OWNER* and *LEASE_NOTE* set. Changes during that command are reported as one.
+
+*break*
+	Force the release of a held or cooling lease, once its fenced transactions have ended. Stop the job first, because *break* does not.
+
+*reopen*
+	Make a cooling lease available, but never take it from a holder. Requires the privileges of the role that last held it.
+
+*release-all*
+	Release and print all leases of _OWNER_, for example after its machine has died. This does not stop its jobs. Requires the privileges of the holder's role.
+
+*hand-over*
+	Pass the lease from _OWNER_ to the first waiter. _OWNER_ keeps it if nobody is waiting or that waiter cannot accept, for example because it wants several leases. Requires the privileges of the holder's role.
+
+	Stop the job first, and resume it only after exit status 1. A hand-over without a response counts as a loss.
+
+	*--to* names the successor, which must already be waiting with the same role, or else call *lease_try()*. A *leasectl run* that starts later does not accept the lease, which then stays blocked for its TTL.
+
+	Under *leasectl run*, call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if it succeeds. If no response arrives, the command is terminated. Either way, the run exits with 76.
+	A hand-over uses an attempt, so raise *--attempts* with *--once* or *--once-per*. It passes only one lease and ignores *--keep*, so with *--also* or *--keep*, simply exit instead.
+
+*forget*
+	Delete the runs of _KEY_, by default the newest key, so that it can run again. Requires the privileges of the role that ran it.
+
+*purge*
+	Delete idle leases and runs older than *--older-than*, in batches, except for unfinished periods and each name's last success. *--include-last* also deletes that success if the name has no newer run.
+
+	With _NAME_, delete only that job's runs, and report an old success that was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Run this form every minute for
+	single-use names, such as one per order. It needs version 1.4 in the database.
+
+*doctor*
+	Run the checks below. *settings*, *waiters*, *rights*, *clock* and *purge* appear only if they find something, and *runs* only if there are runs. Warnings from *margins*, *expired* and *runs* stop after 7 days.
+
+	- *settings*: the *lease* settings are valid. With a preloaded library, this needs a superuser.
+	- *durability*: *fsync* and *full_page_writes* are on.
+	- *replication*: if there are standbys, one is synchronous or a recovery period is configured.
+	- *extension*: it is installed and up to date. Also shows the settings in effect.
+	- *recovery*: the server is not in a recovery period.
+	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
+	- *rights*: web API roles have no access, no object bypasses a revoked privilege, and rotating credentials act as one role.
+	- *margins*: every renewal had at least a third of the TTL left.
+	- *fences*: no transaction, prepared or not, has fenced or locked a lease for over a minute.
+	- *expired*: no lease has stayed expired for over a minute.
+	- *runs*: no job's last run has failed, been lost, or lasted two periods and at least an hour.
+	- *clock*: no lease or run has a timestamp in the future.
+	- *purge*: fewer than 100,000 leases or runs are over 30 days old. At a million idle leases, a hint suggests a prefix to purge, without affecting the exit status.
+
+*doctor --conformance*
+	Test the guarantees for holders, tokens, expiry, fences, rollbacks and the clock before you rely on a managed service or another engine. It takes a few seconds, and tests only the
+	connected node. Each result is *ok*, *broken*, or *skipped* on an older version. *--seed* repeats an earlier order of calls. A pooler needs nine server connections.
+
+	The test leases are deleted afterwards, even after a signal. If the role cannot delete from *dist_lock* or the server is unresponsive for 10 seconds, *doctor* says so and leaves them to *purge*.
+
+# EXIT STATUS
+
+*run* exits with the command's status, or with 128 + _n_ if signal _n_ terminated the command or the wait. After INT, *leasectl* kills itself with INT so that a calling script stops too.
+The other subcommands exit with 0 on success.
+
+*1*
+	*break*, *reopen*, *hand-over*, *release-all* or *forget* changed nothing, or *doctor* found a problem.
+
+*64*
+	The command line is invalid, or the server rejected a value, for example because of *lease.max_ttl*. The command was not started.
+
+*69*
+	The connection failed, the lease functions are missing, or the server returned an error. This includes a server that does not respond within 10 seconds (or a shorter TTL) after the wait.
+
+*74*
+	The output could not be written.
+
+*75*
+	The lease did not become available within *--wait*, or the key may not start.
+
+*76*
+	The lease was lost while the command was running, and the command has been terminated if necessary.
+
+*77*
+	The role lacks a privilege. If a GRANT would help, *leasectl* prints it.
+
+*124*
+	The command exceeded *--timeout*.
+
+*126*, *127*
+	The command could not be executed, or was not found. For shell syntax, use *sh -c*.
+
+# RECORDED RUNS
+
+With *--once* or *--once-per*, the database records each attempt. Exit status 0 is a success, and later starts for that key exit with 0. Any other status is a failure.
+A failure or a lost lease uses an attempt, and a waiting machine or the next start retries if any are left. A missing program uses none.
+
+- Sending TERM or INT to *leasectl*, as a reboot does, fails the run. If the command then exits with 0, *leasectl* kills itself with that signal.
+- The command can record its own outcome with *lease_run_finish()*, which takes precedence. After a recorded failure, exit status 0 becomes 1.
+- If recording is blocked, for example by a lock, *leasectl* says so and keeps renewing. It exits with 69 after an hour, or five seconds after a signal.
+- During an outage, *leasectl* tries to record a failure for five seconds. It tries to record a success until the lease expires, and then exits with 76.
+- A period begins up to 30 seconds early, to allow for fast clocks. The key is determined before the wait, and rejected if it was recorded with a different period length.
+- A start warns about a run that has lasted two periods and at least an hour, and about a key that an unrelated role has used. Without *--within*, it also warns about a success in an overlapping period of the same length.
+
+# CONNECTIONS AND OUTAGES
+
+*leasectl* finds the extension, or else the hosted script, in any schema. If the installed version lacks a function, *leasectl* names the update and exits with 69.
+
+During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* explains how long an outage a command survives.
+Behind a pooler, a waiting run opens a second connection about every half minute to check that its wait is still alive.
+
+*connect_timeout* defaults to 10 seconds per host. For *run*, the default is a sixth of the TTL, between 2 and 10 seconds.
+
+A *statement_timeout* sends a waiting run to the back of the queue, and an *idle_session_timeout* below a third of the TTL forces a reconnect for every renewal. To disable both, set
+*PGOPTIONS="-c statement_timeout=0 -c idle_session_timeout=0"*.
+
+# PROCESS HANDLING
+
+## Stopping the command
+
+The command runs in its own process group. When it exits, the rest of the group gets *--grace* to finish, and then TERM and KILL. This is logged, but does not change the outcome.
+*leasectl* then releases the lease within five seconds.
+
+If the server reports the lease as lost, the group gets TERM immediately. If renewals fail, it gets KILL a fiftieth of the TTL (20 to 500 ms) before the expiry, and TERM *--grace* before that.
+The TTL counts from when the last successful renewal was sent, including any time that the machine was suspended.
+
+A second process, *lease-guard*, meets the same deadline if *leasectl* is stopped or hangs. If *leasectl* is killed, the guard sends TERM immediately, and KILL after *--grace*.
+If both get KILL, the command continues without a lease. *pkill leasectl* does not match the guard, but *pidof /usr/bin/leasectl* does.
+
+*leasectl* cannot stop the following, so use *lease_fence()* to reject their writes:
+
+- Processes that leave the group, such as daemons, *setsid*(1), *timeout*(1) in a script without *--foreground*, or the command of a nested *leasectl run* if it ignores TERM.
+- Other users' processes, for example under *sudo*(8).
+- Anything started elsewhere, such as a database query or a job on another host.
+
+## Signals and the terminal
+
+*leasectl* forwards TERM, INT, HUP, QUIT, USR1, USR2 and TSTP to the command's group, which is in the foreground whenever *leasectl* is.
+
+- In a pipeline or in the background of a script, the command gets the terminal only when it tries to use it, because a pager or the script may need it.
+- Signals that were ignored at startup, for example under *nohup*(1), do not interrupt the wait.
+- ^Z also stops *leasectl* and its renewals, so a long stop loses the lease. It is ignored if no shell could resume the command, as under *ssh -t*.
+
+## Containers
+
+*leasectl* reaps orphaned processes, so *docker run* does not need *--init*. Without a */proc* for its own PID namespace, it mistakes zombies for live processes, which delays the release by twice *--grace* plus one second.
+
+# PORTABILITY
+
+On macOS and the BSDs, *leasectl* uses portable system calls, which are tested only on Linux (*LEASECTL_PORTABLE=1*) and have these limitations:
+
+- After a suspend, the command can run for up to 100 ms on an expired lease. On FreeBSD and NetBSD, whose clock may stop during a suspend, it can run until the next renewal.
+- The guard keeps the program's name, so *pkill -KILL leasectl* can kill both processes. Send KILL only by process ID.
+- Zombies can delay the release, as in a container without */proc*.
+- On macOS and OpenBSD, *run* treats any URG signal as a *hand-over* without a response, and terminates the command.
+- Warnings from libpq and the server while connecting go to standard error even without *--verbose*. This also applies to Linux without glibc.
+
 # SEE ALSO
 
 *psql*(1), *flock*(1), *crontab*(5), *systemd.timer*(5)
+
+The guides *doc/jobs.md*, *doc/leaders.md* and *doc/failover.md* show complete setups, and *doc/reference.md* defines the terms. Debian installs them under /usr/share/doc/leasectl.

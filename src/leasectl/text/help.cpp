@@ -41,7 +41,7 @@ std::string describe(const Syntax &syntax) {
 }
 
 std::string describe_connection() {
-    return describe("Connection options of all commands", common_options);
+    return describe("Connection options", common_options);
 }
 
 } // namespace
@@ -51,15 +51,13 @@ std::string usage() {
     for (const Syntax &syntax : subcommands)
         text += usage_of(syntax);
     return text +
-           entry("leasectl [COMMAND] --help", summary_column,
-                 "shows the options (also: -?, help)") +
-           entry("leasectl --version", summary_column, "shows the version (also: -V)");
+           entry("leasectl [COMMAND] --help", summary_column, "show the options (also: -?, help)") +
+           entry("leasectl --version", summary_column, "show the version (also: -V)");
 }
 
 std::string general_help() {
     std::string text =
-        "leasectl runs commands under leases of a PostgreSQL database, and shows leases.\n\n" +
-        usage();
+        "leasectl runs commands under PostgreSQL leases, and manages those leases.\n\n" + usage();
     for (const Syntax &syntax : subcommands)
         text += describe(syntax);
     return text + describe_connection();
