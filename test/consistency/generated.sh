@@ -5,4 +5,5 @@
 ok 'the hosted script is made from its parts' sql/hosted/generate --check
 ok 'the header of the C++ library is made from its parts' clients/cpp/generate --check
 ok 'pictures are made from what is there' doc/pictures --check
+ok 'doc/leasectl.md is made from the manual page' doc/man-to-markdown --check
 done_testing
