@@ -67,7 +67,7 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 	Publish up to 1000 bytes for as long as the lease is held. Other roles see the note in *ls*, *watch* and the view *leases*.
 
 *--owner* _text_
-	The owner, up to 255 bytes. The default combines the host name, the process ID and a random number. Runs with the same owner still exclude each other, and must wait out the TTL of one that was killed.
+	The owner, up to 255 bytes. The default combines the host name, the process ID and a random number. Unlike SQL callers, two *leasectl* processes with the same owner exclude each other. If one is killed, the next must wait for its lease to expire.
 
 *--also* _name_
 	Acquire this lease together with _NAME_, all or none, holding none while waiting. Losing one terminates the command and releases the others. Repeatable, but incompatible with *--owner*.
@@ -91,13 +91,13 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 	When each period begins, such as *03:00* or *2d3h*. By default, days begin at midnight and weeks on Monday.
 
 *--within* _duration_
-	Start the job, or wait for it, only this long into the period. A later start exits with 75, and prints the allowed window if the key has had no attempt.
+	Start the job, or wait for it, only this long into the period. A later invocation exits with 75, and prints the allowed window if the key has had no attempt.
 
 *--attempts* _number_
 	The maximum number of runs per period or key. The default is 1, because a retry can repeat side effects outside the database.
 
 *--retry-after* _duration_
-	Delay a retry on any machine until this long after a failed attempt ended or a lost one started. An earlier start exits with 75, unless *--wait* covers the delay.
+	Delay a retry on any machine by this long, counted from the end of a failed attempt or from the start of one that lost its lease. An earlier invocation exits with 75, unless *--wait* covers the delay.
 
 # CONNECTION OPTIONS
 
@@ -184,7 +184,7 @@ END
 
 	Stop the job first, and resume it only after exit status 1. A hand-over without a response counts as a loss.
 
-	*--to* names the successor, which must already be waiting with the same role, or else call *lease_try()*. A *leasectl run* that starts later does not accept the lease, which then stays blocked for its TTL.
+	*--to* names the successor, which must use the same role, and must either be waiting already or claim the lease with *lease_try()*. A *leasectl run* that starts later does not accept the lease, which then stays blocked for its TTL.
 
 	Under *leasectl run*, call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if it succeeds. If no response arrives, the command is terminated. Either way, the run exits with 76.
 	A hand-over uses an attempt, so raise *--attempts* with *--once* or *--once-per*. It passes only one lease and ignores *--keep*, so with *--also* or *--keep*, simply exit instead.
@@ -233,13 +233,13 @@ The other subcommands exit with 0 on success.
 	The command line is invalid, or the server rejected a value, for example because of *lease.max_ttl*. The command was not started.
 
 *69*
-	The connection failed, the lease functions are missing, or the server returned an error. This includes a server that does not respond within 10 seconds (or a shorter TTL) after the wait.
+	The connection failed, the lease functions are missing, or the server returned an error. This includes a server that does not respond within 10 seconds (or the TTL, if shorter) after *--wait* has run out.
 
 *74*
 	The output could not be written.
 
 *75*
-	The lease did not become available within *--wait*, or the key may not start.
+	The lease did not become available within *--wait*, or the job is not allowed to start now for this period or key.
 
 *76*
 	The lease was lost while the command was running, and the command has been terminated if necessary.
@@ -263,7 +263,7 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 - If recording is blocked, for example by a lock, *leasectl* says so and keeps renewing. It exits with 69 after an hour, or five seconds after a signal.
 - During an outage, *leasectl* tries to record a failure for five seconds. It tries to record a success until the lease expires, and then exits with 76.
 - A period begins up to 30 seconds early, to allow for fast clocks. The key is determined before the wait, and rejected if it was recorded with a different period length.
-- A start warns about a run that has lasted two periods and at least an hour, and about a key that an unrelated role has used. Without *--within*, it also warns about a success in an overlapping period of the same length.
+- *leasectl* warns about a run that has lasted two periods and at least an hour, and about a key that an unrelated role has used. Without *--within*, it also warns about a success in an overlapping period of the same length.
 
 # CONNECTIONS AND OUTAGES
 
