@@ -70,8 +70,6 @@ $(OUT)/.flags: USED = $(CXX) $(FLAGS) $(DEFINES)
 $(OUT)/.link-flags: USED = $(LINK_FLAGS)
 $(OUT)/.flags $(OUT)/.link-flags: FORCE
 	@mkdir -p $(@D)
-	@# The version among the flags of an earlier build is no reason to compile everything again.
-	@! grep -qs LEASE_VERSION $@ || { sed 's/ -DLEASE_VERSION=[^ ]*//' $@ >$@.tmp && touch -r $@ $@.tmp && mv $@.tmp $@; }
 	@echo '$(USED)' | cmp -s - $@ || echo '$(USED)' >$@
 
 install-leasectl: $(FILES)
