@@ -105,14 +105,15 @@ sub hangs
 	$caller->send($call);
 	ok(eventually($look, "SELECT count(*) = 1 FROM ($query) AS h WHERE pid = $caller->{pid} AND wait_event = '$event' AND blocked_by = '{$blockers}'"),
 		"a call hangs with $event");
-	like($page, qr/^\| `$event` \|/m, "the page explains $event");
+	like($page, qr/^\|[^|]*`$event`[^|]* \|/m, "the page explains $event");
 	$look->must("SELECT pg_terminate_backend($caller->{pid}, 60000)");
 	$other->must('ROLLBACK');
 	return;
 }
 my $renew = q{SELECT lease_renew('nightly-report', 'node-a', '1 h')};
 $job->must($try);
-hangs('SELECT 1', q{CALL lease_acquire('nightly-report', 'node-b', '1 h')}, 'Extension', 0);
+my $in_queue = $look->must('SHOW server_version_num') >= 170_000 ? 'LeaseQueue' : 'Extension';
+hangs('SELECT 1', q{CALL lease_acquire('nightly-report', 'node-b', '1 h')}, $in_queue, 0);
 hangs($fence, $release, 'advisory', 1);
 hangs("BEGIN; $renew", $renew, 'transactionid', 1);
 hangs('BEGIN; LOCK dist_lock', $renew, 'relation', 1);
