@@ -46,18 +46,18 @@ python   sqlalchemy          ?      ?         4      ?     ?      ?        +    
 python   sqlalchemy_psycopg2 ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   django              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
 python   asyncio             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-java     hikari              ?      ?         +      ?     4      ?        3         ?      ?      4         ?
-java     dbcp                ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-java     dbcp_waits          ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       pgxpool_example     ?      ?         4      4     4      4        34        34     ?      34        ?
-go       pgxpool_settings    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       pgxpool_lending     ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       sql_fallback        ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       sql_fallback_pq     ?      ?         ?      ?     4      ?        +         +      ?      ?         ?
-go       sql_pgx             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       sql_pgx4            ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-go       sql_pq              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-node     pg                  ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
+java     hikari              ?      +         +      +     4      +        3         +      +      4         +
+java     dbcp                +      +         +      +     +      +        +         +      ?      ?         ?
+java     dbcp_waits          +      +         +      +     +      +        +         +      ?      ?         ?
+go       pgxpool_example     +      +         4      4     4      4        34        34     +      34        +
+go       pgxpool_settings    +      +         ?      ?     ?      +        +         +      +      +         +
+go       pgxpool_lending     +      +         +      +     +      ?        ?         ?      ?      ?         ?
+go       sql_fallback        +      +         +      +     ?      +        +         +      +      +         +
+go       sql_fallback_pq     +      +         +      +     4      +        +         +      +      +         +
+go       sql_pgx             +      +         +      +     +      ?        ?         ?      ?      ?         ?
+go       sql_pgx4            +      +         +      +     +      ?        ?         ?      ?      ?         ?
+go       sql_pq              +      +         +      +     +      ?        ?         ?      ?      ?         ?
+node     pg                  +      +         ?      ?     ?      +        +         +      +      +         +
 
 # What the application does with its pool
 language pool                busy  _generous _tight readonly _generous closed _generous
@@ -68,17 +68,17 @@ python   sqlalchemy          ?     +         ?      ?        +         ?      +
 python   sqlalchemy_psycopg2 ?     ?         ?      ?        ?         ?      ?
 python   django              ?     ?         ?      ?        ?         ?      ?
 python   asyncio             ?     ?         ?      ?        ?         ?      ?
-java     hikari              ?     3         ?      ?        3         ?      3
-java     dbcp                ?     ?         ?      ?        ?         ?      ?
-java     dbcp_waits          ?     ?         ?      ?        ?         ?      ?
-go       pgxpool_example     ?     3*        ?      4        34        ?      3
-go       pgxpool_settings    ?     ?         ?      ?        ?         ?      ?
-go       pgxpool_lending     ?     ?         ?      ?        ?         ?      ?
-go       sql_fallback        ?     ?         ?      ?        ?         ?      ?
-go       sql_pgx             ?     ?         ?      ?        ?         ?      ?
-go       sql_pgx4            ?     ?         ?      ?        ?         ?      ?
-go       sql_pq              ?     ?         ?      ?        ?         ?      ?
-node     pg                  ?     ?         ?      ?        ?         ?      ?
+java     hikari              +     3         +      +        3         +      3
+java     dbcp                ?     ?         ?      ?        ?         +      +
+java     dbcp_waits          ?     ?         ?      ?        ?         +      +
+go       pgxpool_example     +     3*        +      4        34        +      3
+go       pgxpool_settings    +     +         +      +        +         +      +
+go       pgxpool_lending     ?     ?         ?      +        +         ?      ?
+go       sql_fallback        +     +         +      +        +         +      +
+go       sql_pgx             ?     ?         ?      +        +         +      +
+go       sql_pgx4            ?     ?         ?      +        +         +      +
+go       sql_pq              ?     ?         ?      +        +         +      +
+node     pg                  +     +         +      +        +         +      +
 
 # Pools that have a checkout hook
 language pool                hook  _generous _tight bare  _generous _tight
@@ -88,11 +88,11 @@ python   sqlalchemy          ?     ?         ?      +     ?         ?
 python   sqlalchemy_psycopg2 ?     ?         ?      ?     ?         ?
 python   asyncio             ?     ?         ?      ?     ?         ?
 java     hikari              H     ?         H      H     ?         H
-go       pgxpool_example     3     ?         3      3*    ?         3
-go       pgxpool_veto        3*    ?         3      3     ?         3
-go       pgxpool_settings    ?     ?         ?      ?     ?         ?
+go       pgxpool_example     3     +         3      3*    +         3
+go       pgxpool_veto        3*    +         3      3     +         3
+go       pgxpool_settings    +     +         +      +     +         +
 go       pgxpool_lending     ?     ?         ?      ?     ?         ?
-node     pg                  ?     ?         ?      ?     ?         ?
+node     pg                  +     +         +      +     +         +
 TABLE
 
 our %reasons = (
