@@ -97,9 +97,9 @@ func Waits(most int) Setting { return func(c *config) { c.waits, c.hasWaits = mo
 // pass stdlib.OpenDBFromPool(pool).
 //
 // The library borrows while the CONNECTION LIMIT is tight, which means that less than half of it would be free with the
-// pool fully connected. It also borrows for a minute after connecting has failed or taken a second. Borrowed
-// connections keep their session state and go through the pool's hooks, and a pgxpool's Close waits until held leases
-// are released.
+// pool fully connected. A limit of up to four times the pool's size is also tight while the pool is not fully
+// connected. The library also borrows for a minute after connecting has failed or taken a second. Borrowed connections
+// keep their session state and go through the pool's hooks, and a pgxpool's Close waits until held leases are released.
 //
 // If the pool has a BeforeAcquire, PrepareConn or ResetSession hook, the limit counts as tight only if it leaves no
 // slot next to the pool. The hook must not rely on values in its context. If it panics, the library logs that and stops

@@ -143,8 +143,12 @@ func (p *policy) count(ctx context.Context, s *session) error {
 
 // classify calls a limit tight if less than half of it would be free with the pool fully connected. If the pool has a
 // checkout hook, the limit is tight only if no slot would be free.
+//
+// The count cannot see the connections that idle processes are about to open, and a refused connection fails a request.
+// Until the pool is fully connected, a limit that four such pools would fill is therefore tight too.
 func (p *policy) classify(ctx context.Context, s *session, limit int, pool poolStats) (limitKind, error) {
-	findSpare, isTooLarge, needed := findSpareBelowHalf, pool.size > limit/2, pool.size-pool.open
+	findSpare, needed := findSpareBelowHalf, pool.size-pool.open
+	isTooLarge := pool.size > limit/2 || needed > 0 && 4*pool.size >= limit
 	if p.source.pool.hasHook {
 		findSpare, isTooLarge, needed = findFreeSlots, pool.size >= limit, needed+1
 	}

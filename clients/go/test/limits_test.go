@@ -67,19 +67,44 @@ func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
 
 func TestHeldLeaseMovesToThePoolWhileOthersMakeTheLimitTight(t *testing.T) {
 	test(t, func(s *stage) {
-		pool, others := s.useFallback(8, 3), s.pool("user="+s.database)
+		pool, others := s.useFallback(13, 3), s.pool("user="+s.database)
 		held := s.hold("job", time.Hour)
 		awaitConnections := func(borrowed, own int) {
 			s.until(func() bool { return pool.Stats().InUse == borrowed })
 			s.await("SELECT count(*) = $1"+itsSessions, own)
 		}
 		awaitConnections(0, 1)
-		first, second := must(others.Conn(background)), must(others.Conn(background))
+		var theirs []*sql.Conn
+		for range 4 {
+			theirs = append(theirs, must(others.Conn(background)))
+		}
 		awaitConnections(1, 0)
-		first.Close()
-		second.Close()
+		for _, conn := range theirs {
+			conn.Close()
+		}
 		others.Close()
 		awaitConnections(0, 1)
 		s.is(held.end(nil), nil)
 	}, "pgx/v5")
+}
+
+func TestSmallLimitIsTightUntilThePoolIsFullyConnected(t *testing.T) {
+	t.Parallel()
+	for _, each := range []struct{ limit, connected, borrowed int }{{8, 1, 1}, {8, 2, 0}, {9, 1, 0}} {
+		t.Run(fmt.Sprint(each), func(t *testing.T) {
+			test(t, func(s *stage) {
+				pool := s.useFallback(each.limit, 2)
+				var conns []*sql.Conn
+				for range each.connected {
+					conns = append(conns, must(pool.Conn(background)))
+				}
+				for _, conn := range conns {
+					conn.Close()
+				}
+				held := s.hold("job", time.Hour)
+				s.equal(fmt.Sprint(pool.Stats().InUse), fmt.Sprint(each.borrowed))
+				s.is(held.end(nil), nil)
+			}, "pgx/v5")
+		})
+	}
 }

@@ -123,8 +123,8 @@ class BaseLeases:
         hooks. The hooks run outside any request's context. The library borrows from the pool only
         if the pool is a subclass or proxy, if connecting failed or was slow in the last minute, or
         if a CONNECTION LIMIT is tight, which means that less than half of it would be free with the
-        pool fully connected. For an engine, any limit is tight until it has opened `pool_size`
-        connections.
+        pool fully connected. A limit of up to four times an engine's maximum size is also tight
+        until the engine has opened `pool_size` connections.
         """
         if not isinstance(connections, int) or connections < 1:
             raise ValueError("connections must be a whole number, at least 1")

@@ -113,9 +113,9 @@ def test_waiter_moves_to_the_pool_when_others_have_made_the_limit_tight(
         assert run.result()
 
 
-@pytest.mark.parametrize(("connected", "borrowed"), [(1, 1), (3, 0)])
-def test_limit_is_tight_until_an_engine_has_connected_its_pool(connected, borrowed, role):
-    user = role("limited", 30)
+@pytest.mark.parametrize(("limit", "connected", "borrowed"), [(12, 1, 1), (12, 3, 0), (13, 1, 0)])
+def test_small_limit_is_tight_until_an_engine_is_connected(limit, connected, borrowed, role):
+    user = role("limited", limit)
     engine = sqlalchemy.create_engine(f"{URL}&user={user}", pool_size=3, max_overflow=0)
     for db in [engine.connect() for _ in range(connected)]:
         db.close()

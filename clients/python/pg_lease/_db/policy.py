@@ -135,9 +135,10 @@ class Policy:
         # The count could miss connections of the pool, after a failover or behind a pooler.
         if source.capacity() > limit / 2:
             return True
-        # Idle processes make a shared limit look generous. When their load grows, the server
-        # refuses the connections that their engines open, and each refusal fails a request.
-        if source.passes_refusals and source.count_open() < source.pool_size:
+        # The count cannot see the connections that idle processes are about to open, and a refused
+        # connection fails a request of an engine. So assume that four of them share the limit.
+        is_idle = source.count_open() < source.pool_size
+        if source.passes_refusals and is_idle and 4 * source.capacity() >= limit:
             return True
         unopened = source.capacity() - source.count_open()
         return session.slots_until_half_full(until) < unopened
