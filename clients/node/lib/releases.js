@@ -219,11 +219,12 @@ async function sendAlone(session, { tenure, interval }, owner, until) {
 }
 
 /** @type {Send} The batch function returns NULL when a fence blocks it, so the server logs no error. */
-async function sendAsBatch(session, { tenure: { names }, interval }, owner, until) {
-  const columns = [names, names.map(() => owner), names.map(() => interval)];
+async function sendAsBatch(session, call, owner, until) {
+  const { names } = call.tenure;
+  const columns = [names, names.map(() => owner), names.map(() => call.interval)];
   const results = resultsOf(await session.query(session.sql.releaseEach, columns, until));
-  if (results.includes(undefined)) return undefined;
-  return results.includes('0') ? '0' : '1';
+  if (!results.includes(undefined)) return results.includes('0') ? '0' : '1';
+  call.isInDoubt ||= results.includes('1'); // The next attempt will find that those names are no longer held.
 }
 
 exports.Releases = Releases;

@@ -99,6 +99,23 @@ test('a later transaction of the client does not keep a release from awaiting a 
   assert.equal(await state('slow'), 'free, released');
 });
 
+test('a commit in the middle of the release of two names is no loss', async (t) => {
+  const client = await begin(t);
+  const transaction = { isTransactionActive: true, query: async () => [] }; // as in TypeORM
+  const commitIfHalfReleased = (response) => {
+    if (!response.includes('NULL,1')) return;
+    transaction.isTransactionActive = false;
+    client.query('COMMIT');
+  };
+  const [own] = open(t, { database, stream: () => new Socket().on('data', commitIfHalfReleased) });
+  const lease = await own.acquire(['early', 'late']);
+  await lease.fence(transaction);
+  await client.query("SELECT lease_fence(name, token) FROM leases WHERE name = 'early'");
+  await lease.release();
+  assert.equal(transaction.isTransactionActive, false);
+  await until("SELECT state = 'free' FROM leases WHERE name = 'early'");
+});
+
 test('many fences in one transaction add one listener to the client, until it ends', async (t) => {
   const client = await begin(t);
   const listeners = () => client.connection.listenerCount('readyForQuery');
