@@ -197,21 +197,27 @@ constexpr Duration fence_timeout = 200ms;
 constexpr Duration close_timeout = 5s;
 
 // After connecting has failed, holders try the renewer's connection first for this long.
-constexpr Duration connect_failure_window = 5s;
+constexpr Duration sharing_window = 5s;
 // While waiters poll, one of them checks this often whether the server has spare connections.
-constexpr Duration limit_check_interval = 3s;
+constexpr Duration spare_check_interval = 3s;
 // The caller of a failed job waits this long for the record, which then moves to the background.
 constexpr Duration failure_record_timeout = 5s;
 // A release gets this long if the application never got the lease, or after a record in close().
 constexpr Duration cleanup_timeout = 1s;
+// A release is retried this long after an error, after meeting a fence, or after meeting the
+// caller's own fence, whose commit usually comes next.
+constexpr Duration release_backoff = 100ms, fence_backoff = 30ms, own_fence_backoff = 10ms;
 // The delay between the attempts of a background release doubles up to this value.
 constexpr Duration max_release_delay = 500ms;
+// An acquisition pauses at least this long after a repeated error, and a renewal or record pauses
+// for the shorter time. No retry pauses longer than the maximum.
+constexpr Duration acquire_backoff = 500ms, short_backoff = 200ms, max_backoff = 30s;
 // This applies to statements that have no TTL to go by, such as that of release_all().
 constexpr Duration query_timeout = 5s;
 // A holder waits this long for the renewer's connection, or for permission to wait for a lock.
 constexpr Duration slot_timeout = 1s;
 // A batch waits this long for the previous one, so that a slow statement delays no other calls.
-constexpr Duration gather_timeout = 20ms;
+constexpr Duration slow_batch_delay = 20ms;
 // An exiting process waits this long for its cancel requests.
 constexpr Duration exit_timeout = 1s;
 // After the server has rejected a batch function, the library avoids it for this long.
@@ -2138,7 +2144,7 @@ public:
                 return std::move(*response);
         auto fresh = std::make_unique<Session>();
         if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
-            connect_fails_until_ = now() + connect_failure_window;
+            connect_fails_until_ = now() + sharing_window;
             return is_holder ? with_reserved(request, operation).value_or(failure) : failure;
         }
         connect_fails_until_ = 0s;
@@ -2395,7 +2401,7 @@ private:
     // last of them.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
         const std::shared_ptr<Batch> previous = batch.previous; // A later sender resets the field.
-        await(previous->all_left, lock, now() + gather_timeout, nullptr,
+        await(previous->all_left, lock, now() + slow_batch_delay, nullptr,
               [&] { return previous->callers == 0 || batch.is_full(); });
         if (batch.is_full())
             return;
@@ -2548,7 +2554,7 @@ struct Release {
     bool is_fence_open = false; // The last attempt found fenced_transaction in progress.
     bool is_in_doubt = false;   // An attempt got no response, but may have freed the lease.
     Duration drain_timeout = close_timeout;
-    Duration delay = 60ms; // The next attempt in the background comes after this delay.
+    Duration delay = 2 * fence_backoff; // The next attempt in the background comes after this delay.
     Instant began = now();
 
     // "Not held" proves nothing after an attempt in doubt, which may be what freed the lease.
@@ -2583,7 +2589,7 @@ public:
             if (release.result_of(response) == Release::Result::not_held)
                 return "it was over before the work ended" + release.claim.role_hint(response);
             const bool is_fenced = response.sqlstate == "55P03";
-            const Duration delay = is_fenced ? 30ms : 100ms;
+            const Duration delay = is_fenced ? fence_backoff : release_backoff;
             if (response.is_ok()) {
                 finish(release, response.sent);
             } else if (release.is_fence_open || response.is_permanent() ||
@@ -2640,8 +2646,8 @@ private:
 
     // Chooses the next state of a release whose caller stops waiting after this failure.
     void leave_immediate(Release release, const Response &failure) {
-        if (release.is_fence_open) // The caller usually commits next.
-            release.delay = 10ms;
+        if (release.is_fence_open)
+            release.delay = own_fence_backoff;
         if (failure.sqlstate == "55P03" || failure.kind == Response::Kind::no_slot)
             return postpone(std::move(release), State::deferred);
         warn(release.claim.log, release, failure.message);
@@ -2733,11 +2739,9 @@ private:
             sql = unless_open(sql);
             values.emplace_back(std::to_string(release.fenced_transaction));
         }
-        Response response = session.query(sql, values, request.until, request.interrupt);
+        const Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();
-        if (release.is_fence_open)
-            return locked("its fenced transaction is still open");
-        return response;
+        return release.is_fence_open ? locked("its fenced transaction is still open") : response;
     }
 
     // Returns an error if the record needs another attempt before the lease can be released.
@@ -2945,8 +2949,7 @@ private:
                          "could not renew " + all[0]->claim.title +
                              (all.size() > 1 ? " and others" : "") +
                              ", retrying: " + failure.message);
-        return now() +
-               std::min(backoff_.next_delay(), std::max<Duration>(timeouts.ttl / 10, 200ms));
+        return now() + std::min(backoff_.next_delay(), std::max(timeouts.ttl / 10, short_backoff));
     }
 
     // Groups the leases that are due or almost due. The earliest deadline comes first, and leases
@@ -3026,7 +3029,7 @@ private:
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
             tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
-            tenure.renew_at = now() + 200ms;
+            tenure.renew_at = now() + short_backoff;
             return;
         }
         if (results.count("t") > 0)
@@ -3037,7 +3040,7 @@ private:
     Connections &connections_;
     Clock &clock_;
     Events &events_;
-    Backoff backoff_{200ms, 30s};
+    Backoff backoff_{short_backoff, max_backoff};
     Instant unbatched_until_ = 0s;
     std::atomic<Duration> shortest_ttl_{never}; // This is the shortest TTL in the latest round.
     std::atomic<Duration> slow_timeout_{0s};    // This is twice the duration of the last renewal.
@@ -3095,17 +3098,17 @@ public:
                                           {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
             return response;
-        full_until_ = now() + limit_check_interval;
+        full_until_ = now() + spare_check_interval;
         is_full_ = !response.is_true();
         permits_.resize(min_permits, response.is_true() ? 1 : -1);
         return {};
     }
 
-    // Returns true to one polling waiter per limit check interval while the server is full.
+    // Returns true to one polling waiter per spare check interval while the server is full.
     bool should_check_limit() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
-               full_until_.compare_exchange_strong(due, now() + limit_check_interval);
+               full_until_.compare_exchange_strong(due, now() + spare_check_interval);
     }
 
     // Returns true to the first waiter that has to poll because the server is full.
@@ -3482,7 +3485,7 @@ private:
     Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        Backoff backoff(200ms, claim.timeouts.ttl / 10);
+        Backoff backoff(short_backoff, claim.timeouts.ttl / 10);
         Instant errors_until = never;
         for (int count = 1;; count++) {
             Response response = attempt(tenure, operation, count == 1);
@@ -3737,7 +3740,7 @@ private:
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Slot> position_;
     std::optional<Waits::Permit> permit_;
-    Backoff backoff_{500ms, 30s};
+    Backoff backoff_{acquire_backoff, max_backoff};
     Instant sent_ = 0s; // The TTL counts from this time.
     std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;

@@ -224,7 +224,7 @@ private:
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Slot> position_;
     std::optional<Waits::Permit> permit_;
-    Backoff backoff_{500ms, 30s};
+    Backoff backoff_{acquire_backoff, max_backoff};
     Instant sent_ = 0s; // The TTL counts from this time.
     std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;

@@ -140,7 +140,7 @@ private:
     // last of them.
     static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
         const std::shared_ptr<Batch> previous = batch.previous; // A later sender resets the field.
-        await(previous->all_left, lock, now() + gather_timeout, nullptr,
+        await(previous->all_left, lock, now() + slow_batch_delay, nullptr,
               [&] { return previous->callers == 0 || batch.is_full(); });
         if (batch.is_full())
             return;

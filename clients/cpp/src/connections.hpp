@@ -39,7 +39,7 @@ public:
                 return std::move(*response);
         auto fresh = std::make_unique<Session>();
         if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
-            connect_fails_until_ = now() + connect_failure_window;
+            connect_fails_until_ = now() + sharing_window;
             return is_holder ? with_reserved(request, operation).value_or(failure) : failure;
         }
         connect_fails_until_ = 0s;

@@ -35,7 +35,7 @@ struct Release {
     bool is_fence_open = false; // The last attempt found fenced_transaction in progress.
     bool is_in_doubt = false;   // An attempt got no response, but may have freed the lease.
     Duration drain_timeout = close_timeout;
-    Duration delay = 60ms; // The next attempt in the background comes after this delay.
+    Duration delay = 2 * fence_backoff; // The next attempt in the background comes after this delay.
     Instant began = now();
 
     // "Not held" proves nothing after an attempt in doubt, which may be what freed the lease.
@@ -70,7 +70,7 @@ public:
             if (release.result_of(response) == Release::Result::not_held)
                 return "it was over before the work ended" + release.claim.role_hint(response);
             const bool is_fenced = response.sqlstate == "55P03";
-            const Duration delay = is_fenced ? 30ms : 100ms;
+            const Duration delay = is_fenced ? fence_backoff : release_backoff;
             if (response.is_ok()) {
                 finish(release, response.sent);
             } else if (release.is_fence_open || response.is_permanent() ||
@@ -127,8 +127,8 @@ private:
 
     // Chooses the next state of a release whose caller stops waiting after this failure.
     void leave_immediate(Release release, const Response &failure) {
-        if (release.is_fence_open) // The caller usually commits next.
-            release.delay = 10ms;
+        if (release.is_fence_open)
+            release.delay = own_fence_backoff;
         if (failure.sqlstate == "55P03" || failure.kind == Response::Kind::no_slot)
             return postpone(std::move(release), State::deferred);
         warn(release.claim.log, release, failure.message);
@@ -220,11 +220,9 @@ private:
             sql = unless_open(sql);
             values.emplace_back(std::to_string(release.fenced_transaction));
         }
-        Response response = session.query(sql, values, request.until, request.interrupt);
+        const Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();
-        if (release.is_fence_open)
-            return locked("its fenced transaction is still open");
-        return response;
+        return release.is_fence_open ? locked("its fenced transaction is still open") : response;
     }
 
     // Returns an error if the record needs another attempt before the lease can be released.

@@ -86,8 +86,7 @@ private:
                          "could not renew " + all[0]->claim.title +
                              (all.size() > 1 ? " and others" : "") +
                              ", retrying: " + failure.message);
-        return now() +
-               std::min(backoff_.next_delay(), std::max<Duration>(timeouts.ttl / 10, 200ms));
+        return now() + std::min(backoff_.next_delay(), std::max(timeouts.ttl / 10, short_backoff));
     }
 
     // Groups the leases that are due or almost due. The earliest deadline comes first, and leases
@@ -167,7 +166,7 @@ private:
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
             tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
-            tenure.renew_at = now() + 200ms;
+            tenure.renew_at = now() + short_backoff;
             return;
         }
         if (results.count("t") > 0)
@@ -178,7 +177,7 @@ private:
     Connections &connections_;
     Clock &clock_;
     Events &events_;
-    Backoff backoff_{200ms, 30s};
+    Backoff backoff_{short_backoff, max_backoff};
     Instant unbatched_until_ = 0s;
     std::atomic<Duration> shortest_ttl_{never}; // This is the shortest TTL in the latest round.
     std::atomic<Duration> slow_timeout_{0s};    // This is twice the duration of the last renewal.

@@ -196,7 +196,7 @@ private:
     Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        Backoff backoff(200ms, claim.timeouts.ttl / 10);
+        Backoff backoff(short_backoff, claim.timeouts.ttl / 10);
         Instant errors_until = never;
         for (int count = 1;; count++) {
             Response response = attempt(tenure, operation, count == 1);

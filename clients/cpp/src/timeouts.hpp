@@ -44,21 +44,27 @@ constexpr Duration fence_timeout = 200ms;
 constexpr Duration close_timeout = 5s;
 
 // After connecting has failed, holders try the renewer's connection first for this long.
-constexpr Duration connect_failure_window = 5s;
+constexpr Duration sharing_window = 5s;
 // While waiters poll, one of them checks this often whether the server has spare connections.
-constexpr Duration limit_check_interval = 3s;
+constexpr Duration spare_check_interval = 3s;
 // The caller of a failed job waits this long for the record, which then moves to the background.
 constexpr Duration failure_record_timeout = 5s;
 // A release gets this long if the application never got the lease, or after a record in close().
 constexpr Duration cleanup_timeout = 1s;
+// A release is retried this long after an error, after meeting a fence, or after meeting the
+// caller's own fence, whose commit usually comes next.
+constexpr Duration release_backoff = 100ms, fence_backoff = 30ms, own_fence_backoff = 10ms;
 // The delay between the attempts of a background release doubles up to this value.
 constexpr Duration max_release_delay = 500ms;
+// An acquisition pauses at least this long after a repeated error, and a renewal or record pauses
+// for the shorter time. No retry pauses longer than the maximum.
+constexpr Duration acquire_backoff = 500ms, short_backoff = 200ms, max_backoff = 30s;
 // This applies to statements that have no TTL to go by, such as that of release_all().
 constexpr Duration query_timeout = 5s;
 // A holder waits this long for the renewer's connection, or for permission to wait for a lock.
 constexpr Duration slot_timeout = 1s;
 // A batch waits this long for the previous one, so that a slow statement delays no other calls.
-constexpr Duration gather_timeout = 20ms;
+constexpr Duration slow_batch_delay = 20ms;
 // An exiting process waits this long for its cancel requests.
 constexpr Duration exit_timeout = 1s;
 // After the server has rejected a batch function, the library avoids it for this long.

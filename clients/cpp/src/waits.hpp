@@ -48,17 +48,17 @@ public:
                                           {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
             return response;
-        full_until_ = now() + limit_check_interval;
+        full_until_ = now() + spare_check_interval;
         is_full_ = !response.is_true();
         permits_.resize(min_permits, response.is_true() ? 1 : -1);
         return {};
     }
 
-    // Returns true to one polling waiter per limit check interval while the server is full.
+    // Returns true to one polling waiter per spare check interval while the server is full.
     bool should_check_limit() {
         Instant due = full_until_;
         return is_full_ && now() >= due &&
-               full_until_.compare_exchange_strong(due, now() + limit_check_interval);
+               full_until_.compare_exchange_strong(due, now() + spare_check_interval);
     }
 
     // Returns true to the first waiter that has to poll because the server is full.

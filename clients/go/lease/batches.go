@@ -138,7 +138,7 @@ func (b *batches) withdraw(op *operation) bool {
 func (b *batches) send(next, before *batch, req request) {
 	defer close(next.done)
 	<-before.begun
-	if !b.isFull(next) && !sleep(before.done, now()+maxBatchDelay) {
+	if !b.isFull(next) && !sleep(before.done, now()+slowBatchDelay) {
 		for i := 0; before.callers.Load() > 0 && i < maxBatchSize; i++ {
 			runtime.Gosched()
 		}

@@ -181,7 +181,7 @@ func (p *policy) needsRecount() bool {
 	open := p.source.pool.stats().open
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	return p.kind != noLimit && (p.ageOfLimit() > recountInterval || open > p.openAtCount)
+	return p.kind != noLimit && (p.ageOfLimit() > limitCheckInterval || open > p.openAtCount)
 }
 
 // divideLimit returns the pool's share of the CONNECTION LIMIT, and the number of spare connections next to it.
@@ -204,7 +204,7 @@ func (p *policy) poolFillsLimit() bool {
 	pool := p.source.pool.stats()
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	return pool.isFull() && p.limit <= pool.size && p.ageOfLimit() <= limitCheckInterval
+	return pool.isFull() && p.limit <= pool.size && p.ageOfLimit() <= limitMaxAge
 }
 
 // recoverFromHook turns a panic of the pool's checkout hook into an error, and stops all borrowing. The application

@@ -43,7 +43,7 @@ func (w *roleWatcher) checkFallback(ctx context.Context, pool poolStats) {
 	p := w.source.policy
 	mayBorrow := !w.source.pool.hasHook || p.prefersPool()
 	isBlocked := mayBorrow && pool.isFull()
-	if pool.turnover == w.seen && (w.role == "" || isBlocked || p.ageOfLimit() <= limitCheckInterval) {
+	if pool.turnover == w.seen && (w.role == "" || isBlocked || p.ageOfLimit() <= limitMaxAge) {
 		return
 	}
 	var timeout time.Duration

@@ -123,7 +123,7 @@ func (l *Lease) countFrom(sent instant) {
 	defer l.mutex.Unlock()
 	l.renewedAt = sent
 	if l.check() == nil {
-		l.stopAt, l.renewalErr = add(sent, l.options.usable()), nil
+		l.stopAt, l.renewalErr = add(sent, l.options.timeUntilLoss()), nil
 		l.leases.clock.alarm.set(l.stopAt)
 	}
 	if l.state == stateHeld {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file has all timeouts of the library. doc/internals/libraries.md explains those that all languages share.
+// This file has the timeouts of the library. doc/internals/libraries.md explains those that all languages share.
 
 // These apply to acquiring a lease.
 const (
@@ -19,7 +19,7 @@ const (
 	cancelTimeout          = 2 * time.Second  // A cancelled attempt may still be granted, so its response is awaited this long.
 	deadlineCleanupTimeout = time.Second / 20 // After the caller's deadline, the cleanup moves to the background this soon.
 	cancelCleanupTimeout   = time.Second / 4  // It gets longer after a cancellation, because the process is often about to exit.
-	maxBatchDelay          = time.Second / 50 // A slow statement holds back the next batch for no longer than this.
+	slowBatchDelay         = time.Second / 50 // A slow statement holds back the next batch for no longer than this.
 )
 
 // These apply to renewing, recording and releasing.
@@ -48,8 +48,8 @@ const (
 	fallbackTimeout           = time.Second      // After this, the library borrows instead of connecting, or the reverse.
 	headStart                 = time.Second / 5  // A suspect pool or a recount gets this long to provide a session before the library connects.
 	connectFailureWindow      = time.Minute      // After connecting failed or was slow, the library borrows for this long.
-	limitCheckInterval        = time.Minute      // A call reads the CONNECTION LIMIT again after this.
-	recountInterval           = 10 * time.Second // Under a limit, an idle session counts the open connections this often.
+	limitMaxAge               = time.Minute      // A call reads the CONNECTION LIMIT again after this.
+	limitCheckInterval        = 10 * time.Second // Under a limit, an idle session counts the open connections this often.
 	idleTimeout               = time.Minute      // An idle session is then closed, or becomes suspect if a tenure needs it.
 	unusedIdleTimeout         = 10 * time.Second // An idle session is closed this soon while nothing is held or awaited.
 	batchRetryInterval        = time.Minute      // If the server lacks the batch functions, the library tries them again after this.
@@ -89,8 +89,8 @@ func timeoutsFor(ttl time.Duration) timeouts { return timeouts{ttl, min(ttl/4, 2
 // margin allows for timers that fire late, and for clocks that drift.
 func (t timeouts) margin() time.Duration { return clamp(t.ttl/50, 20*time.Millisecond, time.Second/2) }
 
-// usable is the time from a renewal until the lease counts as lost, unless another renewal succeeds.
-func (t timeouts) usable() time.Duration { return t.ttl - t.margin() - t.grace }
+// timeUntilLoss is the time from a renewal until the lease counts as lost, unless another renewal succeeds.
+func (t timeouts) timeUntilLoss() time.Duration { return t.ttl - t.margin() - t.grace }
 
 // renewalInterval lets one renewal fail without harm.
 func (t timeouts) renewalInterval() time.Duration { return t.ttl / 3 }

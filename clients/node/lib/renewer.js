@@ -98,7 +98,7 @@ class Renewer {
     const batch = this.#entries.get(tenure)?.batch;
     this.#entries.delete(tenure);
     if (this.#entries.size === 0) this.#becomeIdle();
-    return batch && settlesBy(batch, now() + timing.PENDING_RENEWAL_TIMEOUT);
+    return batch && settlesBy(batch, now() + timing.RENEWAL_DRAIN_TIMEOUT);
   }
 
   #becomeIdle() {

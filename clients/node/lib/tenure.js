@@ -97,7 +97,7 @@ class Tenure {
 
   /** When the lease is lost, unless a renewal succeeds first. */
   get deadline() {
-    return this.sent + this.timeouts.untilLoss;
+    return this.sent + this.timeouts.timeUntilLoss;
   }
 
   get signal() {

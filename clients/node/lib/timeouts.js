@@ -1,5 +1,4 @@
-// All timeouts of the library, in milliseconds. Those up to CLOSE_TIMEOUT are the same in every language, and
-// doc/internals/libraries.md gives their reasons.
+// The timeouts of the library, in milliseconds. doc/internals/libraries.md explains those that all languages share.
 'use strict';
 const { interval } = require('./statements.js');
 
@@ -31,7 +30,7 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     /** The margin allows for late timers and for clock drift. */
     margin,
     /** The lease is lost this long after the last successful request was sent. */
-    untilLoss: ttl - margin - grace,
+    timeUntilLoss: ttl - margin - grace,
     renewalInterval: ttl / 3,
     /** The renewal timeout, after which the renewer retries on another connection. */
     renewal: ttl / 6,
@@ -89,7 +88,7 @@ exports.RENEWAL_RETRY_DELAY = 200;
 /** After sending batches for this long, the renewer checks whether more urgent leases are due. */
 exports.RENEWAL_TIME_SLICE = 100;
 /** A release waits this long for a renewal that is in flight, because that renewal locks the row. */
-exports.PENDING_RENEWAL_TIMEOUT = 100;
+exports.RENEWAL_DRAIN_TIMEOUT = 100;
 /** A renewal that no lease needs any more keeps the process alive for at most this long. */
 exports.LAST_RENEWAL_TIMEOUT = 1000;
 /** After the server has refused lease_renew_each, leases are renewed one by one for this long. */

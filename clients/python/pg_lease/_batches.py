@@ -54,7 +54,7 @@ class Batches:
         queue = self._together if is_together else self._alone
         (queue.appendleft if call.is_urgent else queue.append)(call)
         self._add_sender()
-        self._timer.ensure(self._watch, call.since + timeouts.LATE_BATCH_TIMEOUT)
+        self._timer.ensure(self._watch, call.since + timeouts.SLOW_BATCH_DELAY)
 
     def _send_here(self, call: Call) -> bool:
         me = threading.get_ident()
@@ -114,7 +114,7 @@ class Batches:
         calls, single = [], self._alone[0] if self._alone else None
         if self._is_batch_due() and not (single and _precedes(single, self._together[0])):
             calls = [self._together.popleft() for _ in range(min(len(self._together), _MAX_BATCH))]
-            self._batch, self._late_at = calls, clock() + timeouts.LATE_BATCH_TIMEOUT
+            self._batch, self._late_at = calls, clock() + timeouts.SLOW_BATCH_DELAY
         elif single:
             calls = [self._alone.popleft()]
         if calls:
@@ -194,7 +194,7 @@ class Batches:
                     call.leave(self._connections.timeout_error())
         self._add_sender()
         if calls:
-            self._timer.set(self._watch, now + timeouts.LATE_BATCH_TIMEOUT)
+            self._timer.set(self._watch, now + timeouts.SLOW_BATCH_DELAY)
 
 
 def _precedes(call: Call, other: Call) -> bool:

@@ -102,7 +102,7 @@ class _Release:
 
     def start(self, may_block: bool) -> None:
         tenure = self._tenure
-        if tenure.loss_reason and self._began >= tenure.renewed + tenure.timing.loss_timeout:
+        if tenure.loss_reason and self._began >= tenure.renewed + tenure.timing.time_until_loss:
             # The server did not respond to the renewals, so the caller does not wait for it now.
             self._let_caller_go()
             may_block = False
@@ -110,8 +110,8 @@ class _Release:
 
     def _steps(self) -> Steps[None]:
         tenure = self._tenure
-        is_own = tenure.was_held and not tenure.loss_reason and not tenure.is_handed_over
-        record = tenure.run if is_own else None
+        may_record = tenure.was_held and not tenure.loss_reason and not tenure.is_handed_over
+        record = tenure.run if may_record else None
 
         # The caller waits for the record of a success, because the job would otherwise run again.
         if record and record.failure is None and not record.is_finished_by_app:

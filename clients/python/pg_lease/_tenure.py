@@ -195,7 +195,7 @@ class Tenure:
         self.renewed = sent
         if not self.is_lost() and self.state not in STOPPED:
             self.last_error = None
-            self.deadline = sent + self.timing.loss_timeout
+            self.deadline = sent + self.timing.time_until_loss
             self._process.clock.set(self.is_lost, self.deadline)
 
     def hold(self) -> None:

@@ -14,13 +14,13 @@ ACQUIRE_BACKOFF = 0.5  # An acquisition pauses at least this long after a repeat
 MAX_BACKOFF = 30  # No retry pauses longer than this.
 CANCEL_TIMEOUT = 2  # A cancelled attempt may still be granted, so its response is awaited.
 CANCEL_RETRY_INTERVAL = 0.3  # A cancel request can overtake its statement, so it is sent again.
-SLOT_CHECK_INTERVAL = 1  # Polling waiters check this often whether the server has spare slots.
+SPARE_CHECK_INTERVAL = 1  # Polling waiters check this often whether the server has spare slots.
 DEADLOCK_WARNING_DELAY = 10  # A holder that waits this long for another lease may be deadlocked.
 DEADLOCK_CHECK_INTERVAL = 0.5  # Each check visits all leases of the process, so it is paced.
 _MAX_WAIT = 100 * 365 * 86400  # A longer wait counts as unlimited.
 
 # Batches
-LATE_BATCH_TIMEOUT = 0.05  # After this, a batch no longer holds back the next one.
+SLOW_BATCH_DELAY = 0.05  # After this, a batch no longer holds back the next one.
 BATCH_RETRY_INTERVAL = 60  # If the server cannot run batches, calls go alone for this long.
 STALL_TIMEOUT = 1  # Queued calls time out only after the queue has not moved for this long.
 MIN_QUEUE_TIMEOUT = 2  # Even a caller with a shorter wait gets this long to find a connection.
@@ -42,7 +42,7 @@ FALLBACK_TIMEOUT = 1  # After this, the library borrows instead of connecting, o
 CONNECT_FAILURE_WINDOW = 60  # After the pool has stood in for a connect, it is preferred this long.
 REFUSAL_WINDOW = 5  # After connecting has failed, even a full pool is preferred this long.
 SUSPECT_WINDOW = 60  # After a failover, borrowed connections must respond before they are used.
-SHORTAGE_WINDOW = 1  # After a call found no connection, calls share the renewer's for this long.
+SHARING_WINDOW = 1  # After a call found no connection, calls share the renewer's for this long.
 POOL_TIMEOUT = 0.1  # A pool that takes longer than this has no free connection.
 POOL_HEAD_START = 0.2  # A pool that is still connecting looks full, so it gets this long to finish.
 LIMIT_CHECK_INTERVAL = 30  # Other processes change how much of a connection limit is free.
@@ -82,7 +82,7 @@ class Timing:
         # Timers fire late, and clocks drift.
         self.margin: Final = min(max(ttl / 50, 0.02), 0.5)
         # The lease is lost this long after the last successful request was sent.
-        self.loss_timeout: Final = ttl - self.margin - grace
+        self.time_until_loss: Final = ttl - self.margin - grace
         # One renewal may fail without harm.
         self.renewal_interval: Final = ttl / 3
         # Without a response for this long, the renewer retries on another connection.

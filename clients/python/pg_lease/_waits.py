@@ -113,7 +113,7 @@ class Waits:
         with self._lock:
             is_due = self._is_server_full and clock() >= self._next_check
             if is_due:
-                self._next_check = clock() + timeouts.SLOT_CHECK_INTERVAL
+                self._next_check = clock() + timeouts.SPARE_CHECK_INTERVAL
             return is_due
 
     def check_spare_slots(self, timing: Timing, session: Session) -> None:

@@ -287,7 +287,7 @@ class Connections:
     def _share(self, request: _Request) -> bool:
         """Starts a shortage. Gives the request the renewer's connection, or else cancels a wait."""
         with self._lock:
-            self._shortage_until = clock() + timeouts.SHORTAGE_WINDOW
+            self._shortage_until = clock() + timeouts.SHARING_WINDOW
             self._distribute()
             if not request.session and self._waiting:
                 next(reversed(self._waiting)).cancel()

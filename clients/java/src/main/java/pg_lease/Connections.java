@@ -285,7 +285,7 @@ final class Connections {
     opening.whenComplete((session, error) -> {
       synchronized (this) {
         openings.remove(began);
-        refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Timeouts.REFUSAL_WINDOW;
+        refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Timeouts.SHARING_WINDOW;
         if (error != null) {
           handleConnectError(request, Errors.connectionError(error));
         }

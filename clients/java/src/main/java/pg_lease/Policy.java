@@ -168,13 +168,13 @@ final class Policy {
   void handleFallback(boolean wasSlow) {
     history.failedUntil = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
     if (wasSlow) { // Further slow attempts would pile up.
-      history.reconnectAt = Clock.now() + Timeouts.RECONNECT_DELAY;
+      history.reconnectAt = Clock.now() + Timeouts.REFUSAL_WINDOW;
     }
   }
 
   /** Remembers and logs that the server has refused an own connection. */
   void handleRefusal(SQLException error) {
-    history.reconnectAt = Clock.now() + Timeouts.RECONNECT_DELAY;
+    history.reconnectAt = Clock.now() + Timeouts.REFUSAL_WINDOW;
     history.failedUntil = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
     history.refusedUntil = history.failedUntil;
     String reason = "a connection of the library's own failed: " + Errors.oneLine(error);

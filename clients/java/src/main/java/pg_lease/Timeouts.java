@@ -91,7 +91,7 @@ final class Timeouts {
   /** After connecting has failed or was slow, the library prefers the pool for this long. */
   static final long CONNECT_FAILURE_WINDOW = 60 * SECOND;
   /** After connecting was refused or slow, the library borrows this long even from a full pool. */
-  static final long RECONNECT_DELAY = 5 * SECOND;
+  static final long REFUSAL_WINDOW = 5 * SECOND;
   /**
    * Other processes change how much of a connection limit is free. The value is out of step with
    * the renewals of common TTLs, which would otherwise occupy the reserved session at each check.
@@ -109,7 +109,7 @@ final class Timeouts {
   /** The share delay of a statement about runs, which is longer because it can block. */
   static final long RUN_SHARE_DELAY = SECOND;
   /** For this long after connecting has failed, calls use the reserved session immediately. */
-  static final long REFUSAL_WINDOW = SECOND;
+  static final long SHARING_WINDOW = SECOND;
   /** If a pool has not provided a connection within this time, the library asks it again. */
   static final long POOL_RETRY_DELAY = 30 * SECOND;
   /** A session that was used this recently is not checked for a message from the server. */
