@@ -58,7 +58,7 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 	Terminate the command after this time, and count the run as failed. Its database queries can still commit: *doc/jobs.md* shows how to prevent that.
 
 *--grace* _duration_
-	The time between TERM and KILL, which is part of the TTL and at most half of it. The default is 2s or a quarter of the TTL, whichever is less.
+	The time between TERM and KILL. Both come before the lease expires, so it can be at most half of the TTL. The default is 2s or a quarter of the TTL, whichever is less.
 
 *--keep* _duration_
 	After the command exits, even with a failure, leave the lease cooling: nobody can acquire it until this long after it was acquired.
@@ -91,7 +91,7 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 	When each period begins, such as *03:00* or *2d3h*. By default, days begin at midnight and weeks on Monday.
 
 *--within* _duration_
-	Start the job, or wait for it, only this long into the period. A later invocation exits with 75, and prints the allowed window if the key has had no attempt.
+	Do not start the job, or keep waiting to start it, once this much of the period has passed. A later invocation exits with 75, and prints the allowed window if the key has had no attempt.
 
 *--attempts* _number_
 	The maximum number of runs per period or key. The default is 1, because a retry can repeat side effects outside the database.
@@ -182,11 +182,11 @@ END
 *hand-over*
 	Pass the lease from _OWNER_ to the first waiter. _OWNER_ keeps it if nobody is waiting or that waiter cannot accept, for example because it wants several leases. Requires the privileges of the holder's role.
 
-	Stop the job first, and resume it only after exit status 1. A hand-over without a response counts as a loss.
+	Stop the job first, and resume it only if *hand-over* exits with 1, which means that nothing changed. A hand-over without a response counts as a loss.
 
 	*--to* names the successor, which must use the same role, and must either be waiting already or claim the lease with *lease_try()*. A *leasectl run* that starts later does not accept the lease, which then stays blocked for its TTL.
 
-	Under *leasectl run*, call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if it succeeds. If no response arrives, the command is terminated. Either way, the run exits with 76.
+	Under *leasectl run*, call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if it succeeds. If no response arrives, the command is terminated. In both cases, *leasectl run* exits with 76.
 	A hand-over uses an attempt, so raise *--attempts* with *--once* or *--once-per*. It passes only one lease and ignores *--keep*, so with *--also* or *--keep*, simply exit instead.
 
 *forget*
@@ -195,7 +195,7 @@ END
 *purge*
 	Delete idle leases and runs older than *--older-than*, in batches, except for unfinished periods and each name's last success. *--include-last* also deletes that success if the name has no newer run.
 
-	With _NAME_, delete only that job's runs, and report an old success that was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Run this form every minute for
+	With _NAME_, delete only that job's runs, and print a message if its last success was old enough to delete but was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Run this form every minute for
 	single-use names, such as one per order. It needs version 1.4 in the database.
 
 *doctor*
@@ -217,7 +217,7 @@ END
 
 *doctor --conformance*
 	Test the guarantees for holders, tokens, expiry, fences, rollbacks and the clock before you rely on a managed service or another engine. It takes a few seconds, and tests only the
-	connected node. Each result is *ok*, *broken*, or *skipped* on an older version. *--seed* repeats an earlier order of calls. A pooler needs nine server connections.
+	connected node. Each result is *ok*, *broken*, or *skipped* on an older version. *--seed* repeats an earlier order of calls. If you connect through a pooler, it must allow nine server connections.
 
 	The test leases are deleted afterwards, even after a signal. If the role cannot delete from *dist_lock* or the server is unresponsive for 10 seconds, *doctor* says so and leaves them to *purge*.
 
@@ -255,7 +255,7 @@ The other subcommands exit with 0 on success.
 
 # RECORDED RUNS
 
-With *--once* or *--once-per*, the database records each attempt. Exit status 0 is a success, and later starts for that key exit with 0. Any other status is a failure.
+With *--once* or *--once-per*, the database records each attempt. If the command exits with 0, the run has succeeded, and later invocations for that key exit with 0 without running it. Any other status is a failure.
 A failure or a lost lease uses an attempt, and a waiting machine or the next start retries if any are left. A missing program uses none.
 
 - Sending TERM or INT to *leasectl*, as a reboot does, fails the run. If the command then exits with 0, *leasectl* kills itself with that signal.
@@ -267,7 +267,7 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 
 # CONNECTIONS AND OUTAGES
 
-*leasectl* finds the extension, or else the hosted script, in any schema. If the installed version lacks a function, *leasectl* names the update and exits with 69.
+*leasectl* finds the extension, or else the hosted script, in any schema. If the installed version lacks a function, *leasectl* says which update to install, and exits with 69.
 
 During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* explains how long an outage a command survives.
 Behind a pooler, a waiting run opens a second connection about every half minute to check that its wait is still alive.
@@ -287,7 +287,7 @@ The command runs in its own process group. When it exits, the rest of the group 
 If the server reports the lease as lost, the group gets TERM immediately. If renewals fail, it gets KILL a fiftieth of the TTL (20 to 500 ms) before the expiry, and TERM *--grace* before that.
 The TTL counts from when the last successful renewal was sent, including any time that the machine was suspended.
 
-A second process, *lease-guard*, meets the same deadline if *leasectl* is stopped or hangs. If *leasectl* is killed, the guard sends TERM immediately, and KILL after *--grace*.
+A second process, *lease-guard*, sends the same signals at the same times if *leasectl* is suspended or hangs. If *leasectl* is killed, the guard sends TERM immediately, and KILL after *--grace*.
 If both get KILL, the command continues without a lease. *pkill leasectl* does not match the guard, but *pidof /usr/bin/leasectl* does.
 
 *leasectl* cannot stop the following, so use *lease_fence()* to reject their writes:

@@ -4,7 +4,7 @@ SELECT lease_try('report', 'node-a', '30 s');
 CALL lease_acquire('report', 'node-a', '30 s');
 -- the same after SET lock_timeout = '10 s'
 CALL lease_acquire('report', 'node-a', '30 s', '10 s');
--- The lock ends with the session.
+-- no old call: attach the lease, so that it lasts as long as the session instead of 30 s
 SELECT lease_attach('report', 'node-a');
 -- SELECT pg_advisory_unlock(42)
 SELECT lease_release('report', 'node-a');

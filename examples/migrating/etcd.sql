@@ -4,7 +4,7 @@ SELECT lease_try('report', 'node-a', '30 s');
 SELECT lease_attach('report', 'node-a');
 -- the create revision of the key, for fencing
 SELECT lease_token('report', 'node-a') AS token \gset
--- a write in a transaction that compares this revision
+-- a transaction that compares this revision: make this the first statement of your transaction
 SELECT lease_fence('report', :token);
 -- elect --listen, watch
 CALL lease_watch('report', 0);

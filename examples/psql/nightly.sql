@@ -5,7 +5,8 @@ SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try_once_per('nightly-report', :'owner', '10 min', '1 day', 'Europe/Berlin', start => '3 h', attempts => 3) AS token \gset
 \if :{?token}
     BEGIN;
-    -- An error aborts report.sql and the rest of that line, but not this script, because ON_ERROR_STOP applies from the next line on.
+    -- Keep the three commands below on one line. An error then stops report.sql and skips the last command,
+    -- but this script continues, because ON_ERROR_STOP was off when the line began.
     \set ON_ERROR_STOP off
     \set ON_ERROR_STOP on \ir report.sql \set reported true
     \if :{?reported}

@@ -57,7 +57,7 @@ public final class Recipes {
       try (Lease lease = leases.acquire("leader", Duration.ofSeconds(10))) {
         while (true) {
           step.run(lease);
-          lease.sleep(Duration.ofSeconds(1)); // throws Lost at once
+          lease.sleep(Duration.ofSeconds(1)); // throws Lost as soon as the lease is lost
         }
       } catch (SQLException | RuntimeException error) {
         Lost.behind(error).orElseThrow(() -> error); // after a loss, queue again
