@@ -46,7 +46,7 @@ missing_for_suites() {
 }
 
 missing_for_peers() {
-    programs redis-server redis-benchmark:redis-tools etcd:etcd-server \
+    programs redis-server redis-cli:redis-tools etcd:etcd-server \
         protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc pkg-config:pkgconf
     [ -e "${GOCODE:-/usr/share/gocode/src}/go.etcd.io/etcd/etcdserver/etcdserverpb/rpc.proto" ] || echo golang-etcd-server-dev
     local library
