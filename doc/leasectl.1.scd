@@ -58,7 +58,7 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 	Terminate the command after this time, and count the run as failed. Its database queries can still commit: *doc/jobs.md* shows how to prevent that.
 
 *--grace* _duration_
-	The time between TERM and KILL. Both come before the lease expires, so it can be at most half of the TTL. The default is 2s or a quarter of the TTL, whichever is less.
+	The time between TERM and KILL. Both signals are sent before the lease expires, so *--grace* can be at most half of the TTL. The default is 2s or a quarter of the TTL, whichever is less.
 
 *--keep* _duration_
 	After the command exits, even with a failure, leave the lease cooling: nobody can acquire it until this long after it was acquired.
@@ -91,13 +91,13 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 	When each period begins, such as *03:00* or *2d3h*. By default, days begin at midnight and weeks on Monday.
 
 *--within* _duration_
-	Do not start the job, or keep waiting to start it, once this much of the period has passed. A later invocation exits with 75, and prints the allowed window if the key has had no attempt.
+	Once this much of the period has passed, stop waiting and do not start the job. A later invocation exits with 75, and prints the allowed window if the key has had no attempt.
 
 *--attempts* _number_
 	The maximum number of runs per period or key. The default is 1, because a retry can repeat side effects outside the database.
 
 *--retry-after* _duration_
-	Delay a retry on any machine by this long, counted from the end of a failed attempt or from the start of one that lost its lease. An earlier invocation exits with 75, unless *--wait* covers the delay.
+	Delay a retry on any machine by this long, counted from the end of a failed attempt or from the start of one that lost its lease. An invocation during the delay exits with 75, unless *--wait* covers the delay.
 
 # CONNECTION OPTIONS
 
@@ -195,8 +195,8 @@ END
 *purge*
 	Delete idle leases and runs older than *--older-than*, in batches, except for unfinished periods and each name's last success. *--include-last* also deletes that success if the name has no newer run.
 
-	With _NAME_, delete only that job's runs, and print a message if its last success was old enough to delete but was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Run this form every minute for
-	single-use names, such as one per order. It needs version 1.4 in the database.
+	With _NAME_, delete only that job's runs, and print a message if its last success was old enough to delete but was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Use this form for
+	single-use names, such as one per order, and run it every minute if *--older-than* is short. It needs version 1.4 in the database.
 
 *doctor*
 	Run the checks below. *settings*, *waiters*, *rights*, *clock* and *purge* appear only if they find something, and *runs* only if there are runs. Warnings from *margins*, *expired* and *runs* stop after 7 days.
@@ -207,7 +207,7 @@ END
 	- *extension*: it is installed and up to date. Also shows the settings in effect.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
-	- *rights*: web API roles have no access, no object bypasses a revoked privilege, and rotating credentials act as one role.
+	- *rights*: web API roles have no access, no object gives a role access that was revoked, and users that alternate during password rotation act as the same role.
 	- *margins*: every renewal had at least a third of the TTL left.
 	- *fences*: no transaction, prepared or not, has fenced or locked a lease for over a minute.
 	- *expired*: no lease has stayed expired for over a minute.
@@ -269,7 +269,7 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 
 *leasectl* finds the extension, or else the hosted script, in any schema. If the installed version lacks a function, *leasectl* says which update to install, and exits with 69.
 
-During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* explains how long an outage a command survives.
+During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* gives the longest outage that a command can survive.
 Behind a pooler, a waiting run opens a second connection about every half minute to check that its wait is still alive.
 
 *connect_timeout* defaults to 10 seconds per host. For *run*, the default is a sixth of the TTL, between 2 and 10 seconds.
@@ -284,7 +284,7 @@ A *statement_timeout* sends a waiting run to the back of the queue, and an *idle
 The command runs in its own process group. When it exits, the rest of the group gets *--grace* to finish, and then TERM and KILL. This is logged, but does not change the outcome.
 *leasectl* then releases the lease within five seconds.
 
-If the server reports the lease as lost, the group gets TERM immediately. If renewals fail, it gets KILL a fiftieth of the TTL (20 to 500 ms) before the expiry, and TERM *--grace* before that.
+If the server reports the lease as lost, the group gets TERM immediately. If renewals fail, it gets TERM and then, after *--grace*, KILL. KILL is timed to come before the expiry, by a fiftieth of the TTL (20 to 500 ms).
 The TTL counts from when the last successful renewal was sent, including any time that the machine was suspended.
 
 A second process, *lease-guard*, sends the same signals at the same times if *leasectl* is suspended or hangs. If *leasectl* is killed, the guard sends TERM immediately, and KILL after *--grace*.
