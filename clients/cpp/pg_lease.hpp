@@ -2554,7 +2554,7 @@ struct Release {
     bool is_fence_open = false; // The last attempt found fenced_transaction in progress.
     bool is_in_doubt = false;   // An attempt got no response, but may have freed the lease.
     Duration drain_timeout = close_timeout;
-    Duration delay = 2 * fence_backoff; // The next attempt in the background comes after this delay.
+    Duration delay = 2 * fence_backoff; // The next background attempt comes after this delay.
     Instant began = now();
 
     // "Not held" proves nothing after an attempt in doubt, which may be what freed the lease.
@@ -2739,7 +2739,7 @@ private:
             sql = unless_open(sql);
             values.emplace_back(std::to_string(release.fenced_transaction));
         }
-        const Response response = session.query(sql, values, request.until, request.interrupt);
+        Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();
         return release.is_fence_open ? locked("its fenced transaction is still open") : response;
     }

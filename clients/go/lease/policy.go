@@ -145,7 +145,7 @@ func (p *policy) count(ctx context.Context, s *session) error {
 // checkout hook, the limit is tight only if no slot would be free.
 //
 // The count cannot see the connections that idle processes are about to open, and a refused connection fails a request.
-// Until the pool is fully connected, a limit that four such pools would fill is therefore tight too.
+// While the pool is not fully connected, a limit that four such pools would fill is therefore tight too.
 func (p *policy) classify(ctx context.Context, s *session, limit int, pool poolStats) (limitKind, error) {
 	findSpare, needed := findSpareBelowHalf, pool.size-pool.open
 	isTooLarge := pool.size > limit/2 || needed > 0 && 4*pool.size >= limit

@@ -224,7 +224,8 @@ async function sendAsBatch(session, call, owner, until) {
   const columns = [names, names.map(() => owner), names.map(() => call.interval)];
   const results = resultsOf(await session.query(session.sql.releaseEach, columns, until));
   if (!results.includes(undefined)) return results.includes('0') ? '0' : '1';
-  call.isInDoubt ||= results.includes('1'); // The next attempt will find that those names are no longer held.
+  // The next attempt will find that the names that this one has freed are no longer held.
+  call.isInDoubt ||= results.includes('1') && !results.includes('0');
 }
 
 exports.Releases = Releases;

@@ -79,7 +79,7 @@ class Connections:
         self._requests: list[_Request] = []
         # These are the start times of the attempts in progress.
         self._attempts: dict[Route, list[float]] = {route: [] for route in Route}
-        self._shortage_until = 0.0
+        self._sharing_until = 0.0
         self._last_error: Exception | None = None  # The last attempt failed with this.
         self._next_replacement = 0.0
         self._is_counting = False
@@ -203,7 +203,7 @@ class Connections:
         must_connect = is_wait and self._must_connect(purpose)
         if is_renewal:
             spare: float = 0
-        elif clock() < self._shortage_until or (self.is_retired and not is_wait):
+        elif clock() < self._sharing_until or (self.is_retired and not is_wait):
             spare = math.inf if is_wait else 0
         elif must_connect and self._policy.prefers_pool:  # Releases can borrow from the pool.
             spare = self._reserved()
@@ -243,7 +243,7 @@ class Connections:
             routes = self._routes(request)
             is_short = bool(errors) or not routes or self._is_queued_at_pool(request, routes)
             error = errors.get(Route.CONNECT) or errors.get(Route.BORROW)
-            if request.purpose == Purpose.WAIT and (is_short or clock() < self._shortage_until):
+            if request.purpose == Purpose.WAIT and (is_short or clock() < self._sharing_until):
                 raise error or Unconnected("no connection is free, so it is polled")
             if error and len(errors) >= source.can_connect + source.can_borrow and not self._open:
                 raise error
@@ -287,7 +287,7 @@ class Connections:
     def _share(self, request: _Request) -> bool:
         """Starts a shortage. Gives the request the renewer's connection, or else cancels a wait."""
         with self._lock:
-            self._shortage_until = clock() + timeouts.SHARING_WINDOW
+            self._sharing_until = clock() + timeouts.SHARING_WINDOW
             self._distribute()
             if not request.session and self._waiting:
                 next(reversed(self._waiting)).cancel()

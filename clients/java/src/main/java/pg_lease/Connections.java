@@ -60,7 +60,7 @@ final class Connections {
   private final int[] inUse = new int[Purpose.values().length];
   private Session reserved;
   private int tenures; // A tenure counts from its first attempt until its release.
-  private long refusedUntil = Long.MIN_VALUE;
+  private long sharingUntil = Long.MIN_VALUE;
   private long nextPoolCheck = Long.MIN_VALUE;
   private boolean isWatchingBorrowed;
   private boolean isLimitCheckScheduled;
@@ -223,7 +223,7 @@ final class Connections {
   /** Returns whether the source is failing, or has provided no connection for that long. */
   private boolean isSourceStalled(long delay) {
     long now = Clock.now();
-    return isOutdated || now < refusedUntil
+    return isOutdated || now < sharingUntil
         || !openings.isEmpty() && now - openings.getFirst() >= delay;
   }
 
@@ -238,7 +238,7 @@ final class Connections {
     boolean isLast = reserved == null && needsReserved();
     session.mustNotWait =
         isLast && request.purpose == Purpose.RUN && hasNoOtherSession(Purpose.RUN);
-    session.isEssential = isLast && (source.isBorrowing || Clock.now() < refusedUntil);
+    session.isEssential = isLast && (source.isBorrowing || Clock.now() < sharingUntil);
     inUse[request.purpose.ordinal()]++;
     scheduleLimitCheck();
     if (request.purpose == Purpose.WAIT) {
@@ -285,7 +285,7 @@ final class Connections {
     opening.whenComplete((session, error) -> {
       synchronized (this) {
         openings.remove(began);
-        refusedUntil = error == null ? Long.MIN_VALUE : Clock.now() + Timeouts.SHARING_WINDOW;
+        sharingUntil = error == null ? Long.MIN_VALUE : Clock.now() + Timeouts.SHARING_WINDOW;
         if (error != null) {
           handleConnectError(request, Errors.connectionError(error));
         }
