@@ -193,7 +193,7 @@ END
 	Delete the runs of _KEY_, by default the newest key, so that it can run again. Requires the privileges of the role that ran it.
 
 *purge*
-	Delete idle leases and runs older than *--older-than*, in batches, except for unfinished periods and each name's last success. *--include-last* also deletes that success if the name has no newer run.
+	Delete idle leases and runs older than *--older-than*, in batches, except for unfinished periods and each name's last success. *--include-last* also deletes that success, unless the name has a run newer than *--older-than*.
 
 	With _NAME_, delete only that job's runs, and print a message if its last success was old enough to delete but was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Use this form for
 	single-use names, such as one per order, and run it every minute if *--older-than* is short. It needs version 1.4 in the database.
@@ -207,7 +207,7 @@ END
 	- *extension*: it is installed and up to date. Also shows the settings in effect.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
-	- *rights*: web API roles have no access, no object gives a role access that was revoked, and users that alternate during password rotation act as the same role.
+	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role.
 	- *margins*: every renewal had at least a third of the TTL left.
 	- *fences*: no transaction, prepared or not, has fenced or locked a lease for over a minute.
 	- *expired*: no lease has stayed expired for over a minute.
