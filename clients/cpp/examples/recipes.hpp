@@ -25,7 +25,7 @@ inline void lead_group(const pg_lease::Leases &leases, const std::atomic<bool> &
                 for (; !stopping; lease.sleep(1s))
                     lead(lease);
             } catch (const std::exception &) {
-                lease.release(); // throws Lost if a loss has caused the driver's error
+                lease.release(); // throws Lost if losing the lease caused this error
                 throw;
             }
         } catch (const pg_lease::Lost &lost) {

@@ -30,7 +30,7 @@ def be_leader(lead: Step, stopping: Step) -> None:
                     lease.sleep(1)  # raises Lost as soon as the lease is lost
         except Lost as why:
             logging.warning("another process may lead now: %s", why)
-        except NotAcquired:  # stopping() has ended the wait
+        except NotAcquired:  # stopping() ended the wait
             break
 
 

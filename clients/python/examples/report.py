@@ -9,4 +9,4 @@ def report(lease: Lease) -> None:
 
 leases = Leases("dbname=jobs")  # Leases() uses PGHOST, PGDATABASE and so on
 if not leases.run("daily-report", report, once_per="1 day", zone="Europe/Berlin", attempts=3):
-    print("not due, or another process does the job")
+    print("not due, or another process is running the job")

@@ -22,7 +22,7 @@ def pay(order: int) -> HTTPStatus:
         lease.fence(db)
         if not db.execute("SELECT 1 FROM payments WHERE order_id = %s", [order]).fetchone():
             db.execute("INSERT INTO payments VALUES (%s)", [order])
-    return HTTPStatus.OK  # the transaction has committed, and then the lease was released
+    return HTTPStatus.OK  # the transaction committed before the lease was released
 
 
 def transfer(source: int, target: int) -> HTTPStatus:

@@ -28,7 +28,7 @@ class Examples(unittest.TestCase):
     def test_1_job(self) -> None:
         with Leases(DSN).acquire("daily-report"):
             refusal = python("-m", "report").stdout
-        self.assertEqual(refusal, "not due, or another process does the job\n")
+        self.assertEqual(refusal, "not due, or another process is running the job\n")
         self.assertEqual(python("-m", "report").stdout, "page 1\npage 2\npage 3\n")
         self.assertEqual(state("daily-report"), "free, released")
         self.assertEqual(sql("SELECT state FROM lease_runs"), "succeeded")
