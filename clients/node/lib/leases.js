@@ -11,12 +11,14 @@ const { Lease } = require('./lease.js');
 const { runCallback, enclosing } = require('./nesting.js');
 const { checkOptions, checkResult, checkSettings, checkCallback, namesOf } = require('./options.js');
 const { Components } = require('./components.js');
+const { withEarlyRejection } = require('./rejection.js');
 const { Run, hasRunOptions } = require('./runs.js');
 const { isPool, sourceOf } = require('./source.js');
 const { Tenure } = require('./tenure.js');
 const { CLOSE_POLL_INTERVAL, CLOSE_TIMEOUT, timeoutsOf } = require('./timeouts.js');
 
 /** @import * as Api from '../index.js' */
+/** @import { EarlyRejection } from './rejection.js' */
 
 const CLOSED = 'the Leases object is closed';
 
@@ -58,21 +60,22 @@ class Leases {
    * @param {any} options
    * @param {any} [work]
    */
-  async run(names, options = {}, work = undefined) {
+  run(names, options = {}, work = undefined) {
     if (typeof options === 'function' && work === undefined) [options, work] = [{}, options];
-    checkOptions(options, this.#events);
-    checkCallback(work);
-    const tenure = new Tenure(namesOf(names), timeoutsOf(options), this.#events);
-    return await tenure.rejection.race(this.#run(tenure, options, work));
+    return withEarlyRejection(options, (rejection) => this.#run(names, options, work, rejection));
   }
 
   /**
-   * @param {Tenure} tenure
+   * @param {Api.Names} names
    * @param {Api.Options} options
    * @param {Api.Work} callback
+   * @param {EarlyRejection} rejection
    */
-  async #run(tenure, options, callback) {
+  async #run(names, options, callback, rejection) {
+    checkOptions(options, this.#events);
+    checkCallback(callback);
     const called = now();
+    const tenure = new Tenure(namesOf(names), timeoutsOf(options), this.#events, rejection);
     const components = this.#currentComponents();
     const run = hasRunOptions(options) ? new Run(components.records, tenure, options) : undefined;
     /** @type {Promise<void> | undefined} */
@@ -105,25 +108,27 @@ class Leases {
    * @param {Api.AcquireOptions} [options]
    * @returns {Promise<any>}
    */
-  async acquire(names, options = {}) {
-    checkOptions(options, this.#events);
-    if (hasRunOptions(options))
-      throw new TypeError('once and oncePer need run(), which records the outcome of the work');
-    const tenure = new Tenure(namesOf(names), timeoutsOf({ ...options, wait: options.wait ?? Infinity }), this.#events);
-    return await tenure.rejection.race(this.#acquire(tenure, options.signal));
+  acquire(names, options = {}) {
+    return withEarlyRejection(options, (rejection) => this.#acquire(names, options, rejection));
   }
 
   /**
-   * @param {Tenure} tenure
-   * @param {AbortSignal} [signal]
+   * @param {Api.Names} names
+   * @param {Api.AcquireOptions} options
+   * @param {EarlyRejection} rejection
    */
-  async #acquire(tenure, signal) {
+  async #acquire(names, options, rejection) {
+    checkOptions(options, this.#events);
+    if (hasRunOptions(options))
+      throw new TypeError('once and oncePer need run(), which records the outcome of the work');
     const called = now();
+    const timeouts = timeoutsOf({ ...options, wait: options.wait ?? Infinity });
+    const tenure = new Tenure(namesOf(names), timeouts, this.#events, rejection);
     const components = this.#currentComponents();
     /** @type {Promise<void> | undefined} */
     let released;
     const release = () => (released ??= components.release(tenure).then(() => this.#unregister(tenure)));
-    this.#register(tenure, components, signal);
+    this.#register(tenure, components, options.signal);
     try {
       if (!components.hold(tenure, called, await components.acquisition.acquire(tenure)))
         return await release().then(() => null);

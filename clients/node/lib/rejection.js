@@ -6,24 +6,10 @@ const { Alarm, now } = require('./clock.js');
 class EarlyRejection {
   /** Whether the call was rejected before its cleanup had finished. */
   hasHappened = false;
-  /** @type {(error: unknown) => void} */
-  #reject = () => {};
+  /** @type {((error: unknown) => void) | undefined} Rejects the caller's promise, if that is possible. */
+  reject;
   /** @type {Alarm | undefined} */
   #alarm;
-
-  /**
-   * Returns the promise for the caller.
-   *
-   * @template T
-   * @param {Promise<T>} call The whole call, including its cleanup.
-   * @returns {Promise<T>}
-   */
-  race(call) {
-    return new Promise((resolve, reject) => {
-      this.#reject = reject;
-      call.then(resolve, reject);
-    });
-  }
 
   /**
    * Rejects the call after the timeout, unless a rejection is already scheduled.
@@ -32,10 +18,10 @@ class EarlyRejection {
    * @param {number} timeout
    */
   schedule(error, timeout) {
-    if (this.#alarm) return;
+    if (this.#alarm || !this.reject) return;
     this.#alarm = new Alarm(() => {
       this.hasHappened = true;
-      this.#reject(error);
+      this.reject?.(error);
     });
     this.#alarm.set(now() + timeout);
   }
@@ -46,4 +32,22 @@ class EarlyRejection {
   }
 }
 
-exports.EarlyRejection = EarlyRejection;
+/**
+ * Starts a call, and returns the promise for its caller. Only a signal or a failed run leads to an early rejection.
+ * Other calls return their own promise, because a second one would cost a tenth of their CPU time.
+ *
+ * @template T
+ * @param {any} options The caller's options, which `start` has not validated yet.
+ * @param {(rejection: EarlyRejection) => Promise<T>} start Performs the whole call, including its cleanup.
+ * @returns {Promise<T>}
+ */
+function withEarlyRejection(options, start) {
+  const rejection = new EarlyRejection();
+  if ((options?.signal ?? options?.once ?? options?.oncePer) === undefined) return start(rejection);
+  return new Promise((resolve, reject) => {
+    rejection.reject = reject;
+    start(rejection).then(resolve, reject);
+  });
+}
+
+module.exports = { EarlyRejection, withEarlyRejection };

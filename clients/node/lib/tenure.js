@@ -8,7 +8,6 @@ const { hostname } = require('#host').os;
 
 const { Alarm, Stop, now } = require('./clock.js');
 const { Lost, isRolledBack } = require('./errors.js');
-const { EarlyRejection } = require('./rejection.js');
 const { NO_SERVER } = require('./statements.js');
 const { CANCEL_TIMEOUT } = require('./timeouts.js');
 
@@ -59,7 +58,6 @@ class Tenure {
   renewalError = '';
   /** Cancels the acquisition, or signals the callback to stop. */
   stop = new Stop();
-  rejection = new EarlyRejection();
   /** @type {AbortController | undefined} */
   #controller;
   #wasHandedOver = false;
@@ -70,8 +68,9 @@ class Tenure {
    * @param {string[]} names
    * @param {import('./timeouts.js').Timeouts} timeouts
    * @param {import('./events.js').Events} events
+   * @param {import('./rejection.js').EarlyRejection} rejection
    */
-  constructor(names, timeouts, events) {
+  constructor(names, timeouts, events, rejection) {
     this.names = names;
     /** @type {'one' | 'several'} */
     this.kind = this.names.length === 1 ? 'one' : 'several';
@@ -79,6 +78,7 @@ class Tenure {
     this.subject = this.kind === 'one' ? this.names[0] : this.names;
     this.timeouts = timeouts;
     this.events = events;
+    this.rejection = rejection;
   }
 
   /** The names, formatted for a message. */
