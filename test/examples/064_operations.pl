@@ -32,7 +32,7 @@ my %matches = (
 	'`held`, with a'      => sub { $_->{state} eq 'held' && $_->{session_pid} },
 	'`held`, and `remaining` rises' => sub { $_->{state} eq 'held' && $_->{remaining} gt $_->{before}{remaining} },
 	'`held`, and `remaining` only'  => sub { $_->{state} eq 'held' && $_->{remaining} lt $_->{before}{remaining} },
-	'The run of the'      => sub { $_->{run} =~ /^today\|(\d\|succeeded|2\|)/ },
+	'The current period'  => sub { $_->{run} =~ /^today\|(\d\|succeeded|2\|)/ },
 	'`cooling`'           => sub { $_->{state} eq 'cooling' },
 	'an `ends_at`'        => sub { $_->{recovery} },
 	'a `busy` or `fence`' => sub { $_->{waiters} =~ /^(busy|fence)/m },
