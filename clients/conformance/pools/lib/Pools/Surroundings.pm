@@ -147,6 +147,8 @@ our %surroundings = (
 		my $step_down = lead($cell);
 		$cell->pause_in(('begin pause') x ($size - 2))->();
 		$cell->pause(70);    # The library has a minute to notice that the limit is tight, and no event shows when it does.
+		# The pools connect first. Otherwise the library of a process whose pool is full could take the last slot of another pool.
+		$cell->pause_in(('begin pause') x ($size - 1))->();
 		orders($cell);
 		$step_down->();
 		$cell->few_were_refused;

@@ -12,7 +12,7 @@ our @EXPORT_OK = qw(@parts %reasons);
 #   2 3 4   The libraries of 1.2, 1.3 or 1.4 have passed it, so today's library has to pass it.
 #   +       Today's library has to pass it, although no release is known to.
 #   A-Z     The reason why no version passes it.
-#   ?       Its result is reported but not judged. After a letter, it can pass by chance. Alone, it has no recorded result yet.
+#   ?       Its result is reported but not judged, because it can pass by chance, or because the cell is new.
 #   *       CI runs it.
 # A heading that starts with an underscore continues the last full name: `_tight` after `busy` is the column `busy_tight`.
 my $table = <<'TABLE';
@@ -39,67 +39,69 @@ node     pg                  234*  O     234   O       234         4       4    
 
 # Several processes with one role, and failovers
 language pool                shared _generous _tight _idle _burst failover _generous _tight outage _generous _tight
-python   psycopg             ?      ?         4*     4     4      4        3*        3      ?      +         ?
-python   psycopg_subclass    ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-python   psycopg2            ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-python   sqlalchemy          ?      ?         4      ?     ?      ?        +         ?      ?      ?         ?
-python   sqlalchemy_psycopg2 ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-python   django              ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-python   asyncio             ?      ?         ?      ?     ?      ?        ?         ?      ?      ?         ?
-java     hikari              ?      +         +      +     4      +        3         +      +      4         +
-java     dbcp                +      +         +      +     +      +        +         +      ?      ?         ?
-java     dbcp_waits          +      +         +      +     +      +        +         +      ?      ?         ?
+python   psycopg             +      +         4*     4     4      4        3*        3      +      +         +
+python   psycopg_subclass    +      +         +      4     +      B        B         B      B      B         B
+python   psycopg2            +      +         +      S?    S?     +        +         +      +      +         +
+python   sqlalchemy          +      +         4      S?    S?     +        +         +      +      +         +
+python   sqlalchemy_psycopg2 +      +         +      S?    S?     +        +         +      +      +         +
+python   django              +      +         S?     4     S?     +        +         +      +      +         +
+python   asyncio             +      +         +      4     +      +        +         +      +      +         +
+java     hikari              34     +         +      4     4      +        3         +      +      4         +
+java     dbcp                +      +         +      4     +      +        +         +      B      B         B
+java     dbcp_waits          +      +         +      4     +      +        +         +      B      B         B
 go       pgxpool_example     +      +         4      4     4      4        34        34     +      34        +
-go       pgxpool_settings    +      +         ?      ?     ?      +        +         +      +      +         +
-go       pgxpool_lending     +      +         +      +     +      ?        ?         ?      ?      ?         ?
-go       sql_fallback        +      +         +      +     ?      +        +         +      +      +         +
-go       sql_fallback_pq     +      +         +      +     4      +        +         +      +      +         +
-go       sql_pgx             +      +         +      +     +      ?        ?         ?      ?      ?         ?
-go       sql_pgx4            +      +         +      +     +      ?        ?         ?      ?      ?         ?
-go       sql_pq              +      +         +      +     +      ?        ?         ?      ?      ?         ?
-node     pg                  +      +         ?      ?     ?      +        +         +      +      +         +
+go       pgxpool_settings    +      +         S?     S?    S?     +        +         +      +      +         +
+go       pgxpool_lending     +      +         +      4     +      B        B         B      B      B         B
+go       sql_fallback        +      +         +      4     +      +        +         +      +      +         +
+go       sql_fallback_pq     +      +         +      4     4      +        +         +      +      +         +
+go       sql_pgx             +      +         +      4     +      B        B         B      B      B         B
+go       sql_pgx4            +      +         +      4     +      B        B         B      B      B         B
+go       sql_pq              +      +         +      4     +      B        B         B      B      B         B
+node     pg                  +      +         S?     S?    S?     +        +         +      +      +         +
 
 # What the application does with its pool
 language pool                busy  _generous _tight readonly _generous closed _generous
-python   psycopg             ?     3*        ?      4        3         ?      34
-python   psycopg_subclass    ?     ?         ?      ?        ?         ?      ?
-python   psycopg2            ?     ?         ?      ?        ?         ?      ?
-python   sqlalchemy          ?     +         ?      ?        +         ?      +
-python   sqlalchemy_psycopg2 ?     ?         ?      ?        ?         ?      ?
-python   django              ?     ?         ?      ?        ?         ?      ?
-python   asyncio             ?     ?         ?      ?        ?         ?      ?
+python   psycopg             +     3*        +      4        3         +      34
+python   psycopg_subclass    L     L         L      B        B         +      +
+python   psycopg2            +     +         +      +        +         +      +
+python   sqlalchemy          +     +         +      +        +         +      +
+python   sqlalchemy_psycopg2 +     +         +      +        +         +      +
+python   django              +     +         +      +        +         +      +
+python   asyncio             +     +         +      +        +         +      +
 java     hikari              +     3         +      +        3         +      3
-java     dbcp                ?     ?         ?      ?        ?         +      +
-java     dbcp_waits          ?     ?         ?      ?        ?         +      +
+java     dbcp                L     L         L      B        B         +      +
+java     dbcp_waits          L     L         L      B        B         +      +
 go       pgxpool_example     +     3*        +      4        34        +      3
 go       pgxpool_settings    +     +         +      +        +         +      +
-go       pgxpool_lending     ?     ?         ?      +        +         ?      ?
+go       pgxpool_lending     L     L         L      +        +         B      B
 go       sql_fallback        +     +         +      +        +         +      +
-go       sql_pgx             ?     ?         ?      +        +         +      +
-go       sql_pgx4            ?     ?         ?      +        +         +      +
-go       sql_pq              ?     ?         ?      +        +         +      +
+go       sql_pgx             L     L         L      +        +         +      +
+go       sql_pgx4            L     L         L      +        +         +      +
+go       sql_pq              L     L         L      +        +         +      +
 node     pg                  +     +         +      +        +         +      +
 
 # Pools that have a checkout hook
 language pool                hook  _generous _tight bare  _generous _tight
-python   psycopg             34    ?         3      34    ?         3
-python   psycopg_subclass    ?     ?         ?      ?     ?         ?
-python   sqlalchemy          ?     ?         ?      +     ?         ?
-python   sqlalchemy_psycopg2 ?     ?         ?      ?     ?         ?
-python   asyncio             ?     ?         ?      ?     ?         ?
-java     hikari              H     ?         H      H     ?         H
+python   psycopg             34    +         3      34    +         3
+python   psycopg_subclass    H     H         H      H     H         H
+python   sqlalchemy          +     +         +      +     +         +
+python   sqlalchemy_psycopg2 +     +         +      +     +         +
+python   asyncio             +     +         +      +     +         +
+java     hikari              H     H         H      H     H         H
 go       pgxpool_example     3     +         3      3*    +         3
 go       pgxpool_veto        3*    +         3      3     +         3
 go       pgxpool_settings    +     +         +      +     +         +
-go       pgxpool_lending     ?     ?         ?      ?     ?         ?
+go       pgxpool_lending     H     H         H      H     H         H
 node     pg                  +     +         +      +     +         +
 TABLE
 
 our %reasons = (
+	B => 'The library can only borrow from this pool, and so depends on the pool and the state of its connections.',
 	C => 'The library has a copy of the settings, so it cannot learn of a new role.',
 	H => 'The library can only borrow from this pool, and does so outside of the request that the hook needs.',
 	L => 'The library can only borrow from this pool, and the application needs all of its connections.',
-	O => 'The library only opens connections of its own here, and none can be had in time.');
+	O => 'The library only opens connections of its own here, and none can be had in time.',
+	S => 'The pools need every slot of the limit, and a connection of the library can take one before they do.');
 
 # Returns the headings of one part of the table, the full names of its columns, and its cells.
 sub parse_part
