@@ -50,4 +50,5 @@ function withEarlyRejection(options, start) {
   });
 }
 
-module.exports = { EarlyRejection, withEarlyRejection };
+exports.EarlyRejection = EarlyRejection;
+exports.withEarlyRejection = withEarlyRejection;
