@@ -18,6 +18,19 @@ func (s *stage) useFallback(limit, poolSize int, settings ...lease.Setting) *sql
 	return pool
 }
 
+// checkOut takes that many connections from the pool, and returns a function that puts them back.
+func checkOut(pool *sql.DB, count int) (putBack func()) {
+	var conns []*sql.Conn
+	for range count {
+		conns = append(conns, must(pool.Conn(background)))
+	}
+	return func() {
+		for _, conn := range conns {
+			conn.Close()
+		}
+	}
+}
+
 func TestWaitsBesideASmallPoolLogInIfTheLimitHasRoom(t *testing.T) {
 	t.Parallel()
 	for _, poolSize := range []int{2, 0} {
@@ -44,10 +57,7 @@ func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
 	test(t, func(s *stage) {
 		s.exec("CREATE EXTENSION pg_stat_statements")
 		pool, others := s.useFallback(6, 3), s.pool("user="+s.database)
-		var theirs []*sql.Conn
-		for range 3 {
-			theirs = append(theirs, must(others.Conn(background)))
-		}
+		putBack := checkOut(others, 3)
 		held := s.hold("job", time.Hour)
 		waiter := start(func() error { return s.run("job", forever) })
 		s.await(`SELECT sum(calls) > 1 FROM pg_stat_statements JOIN pg_database ON oid = dbid
@@ -55,9 +65,7 @@ func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
 		s.equal(s.query("SELECT count(*) FROM lease_waiters"), "0")
 		s.is(pool.Ping(), nil)
 
-		for _, conn := range theirs {
-			conn.Close()
-		}
+		putBack()
 		others.Close()
 		s.awaitWaiters(1)
 		s.is(held.end(nil), nil)
@@ -74,14 +82,9 @@ func TestHeldLeaseMovesToThePoolWhileOthersMakeTheLimitTight(t *testing.T) {
 			s.await("SELECT count(*) = $1"+itsSessions, own)
 		}
 		awaitConnections(0, 1)
-		var theirs []*sql.Conn
-		for range 4 {
-			theirs = append(theirs, must(others.Conn(background)))
-		}
+		putBack := checkOut(others, 4)
 		awaitConnections(1, 0)
-		for _, conn := range theirs {
-			conn.Close()
-		}
+		putBack()
 		others.Close()
 		awaitConnections(0, 1)
 		s.is(held.end(nil), nil)
@@ -94,13 +97,8 @@ func TestSmallLimitIsTightUntilThePoolIsFullyConnected(t *testing.T) {
 		t.Run(fmt.Sprint(each), func(t *testing.T) {
 			test(t, func(s *stage) {
 				pool := s.useFallback(each.limit, 2)
-				var conns []*sql.Conn
-				for range each.connected {
-					conns = append(conns, must(pool.Conn(background)))
-				}
-				for _, conn := range conns {
-					conn.Close()
-				}
+				putBack := checkOut(pool, each.connected)
+				putBack()
 				held := s.hold("job", time.Hour)
 				s.equal(fmt.Sprint(pool.Stats().InUse), fmt.Sprint(each.borrowed))
 				s.is(held.end(nil), nil)
