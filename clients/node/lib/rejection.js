@@ -2,6 +2,7 @@
 // Invariant: a call never rejects while its callback is running, and no callback starts after the call has rejected.
 'use strict';
 const { Alarm, now } = require('./clock.js');
+const { hasRunOptions } = require('./runs.js');
 
 class EarlyRejection {
   /** Whether the call was rejected before its cleanup had finished. */
@@ -43,7 +44,7 @@ class EarlyRejection {
  */
 function withEarlyRejection(options, start) {
   const rejection = new EarlyRejection();
-  if ((options?.signal ?? options?.once ?? options?.oncePer) === undefined) return start(rejection);
+  if (!options?.signal && !hasRunOptions(options ?? {})) return start(rejection);
   return new Promise((resolve, reject) => {
     rejection.reject = reject;
     start(rejection).then(resolve, reject);
