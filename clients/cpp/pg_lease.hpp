@@ -204,14 +204,20 @@ constexpr Duration spare_check_interval = 3s;
 constexpr Duration failure_record_timeout = 5s;
 // A release gets this long if the application never got the lease, or after a record in close().
 constexpr Duration cleanup_timeout = 1s;
-// A release is retried this long after an error, after meeting a fence, or after meeting the
-// caller's own fence, whose commit usually comes next.
-constexpr Duration release_backoff = 100ms, fence_backoff = 30ms, own_fence_backoff = 10ms;
+// An immediate release is retried this long after an error.
+constexpr Duration release_backoff = 100ms;
+// A release that a fence has blocked is retried after this long.
+constexpr Duration fence_backoff = 30ms;
+// The retry comes sooner behind the caller's own fence, whose commit usually comes next.
+constexpr Duration own_fence_backoff = 10ms;
 // The delay between the attempts of a background release doubles up to this value.
 constexpr Duration max_release_delay = 500ms;
-// An acquisition pauses at least this long after a repeated error, and a renewal or record pauses
-// for the shorter time. No retry pauses longer than the maximum.
-constexpr Duration acquire_backoff = 500ms, short_backoff = 200ms, max_backoff = 30s;
+// An acquisition pauses at least this long after a repeated error.
+constexpr Duration acquire_backoff = 500ms;
+// A renewal or a record pauses at least this long after a repeated error or a locked row.
+constexpr Duration short_backoff = 200ms;
+// No retry pauses longer than this.
+constexpr Duration max_backoff = 30s;
 // This applies to statements that have no TTL to go by, such as that of release_all().
 constexpr Duration query_timeout = 5s;
 // A holder waits this long for the renewer's connection, or for permission to wait for a lock.
@@ -2139,15 +2145,15 @@ public:
         if (checkout.session)
             return operation(*checkout.session);
         const bool is_holder = request.use == Use::holder;
-        if (is_holder && now() < connect_fails_until_.load())
+        if (is_holder && now() < sharing_until_.load())
             if (auto response = with_reserved(request, operation))
                 return std::move(*response);
         auto fresh = std::make_unique<Session>();
         if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
-            connect_fails_until_ = now() + sharing_window;
+            sharing_until_ = now() + sharing_window;
             return is_holder ? with_reserved(request, operation).value_or(failure) : failure;
         }
-        connect_fails_until_ = 0s;
+        sharing_until_ = 0s;
         checkout.session = std::move(fresh);
         return operation(*checkout.session);
     }
@@ -2247,7 +2253,7 @@ private:
     const std::shared_ptr<Source> source_;
     Queue calls_;
     Queue renewals_{1}; // The renewer and holders take turns on the reserved session.
-    std::atomic<Instant> connect_fails_until_{0s};
+    std::atomic<Instant> sharing_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // The oldest comes first.
     Duration idle_timeout_ = idle_timeout;
@@ -2741,7 +2747,9 @@ private:
         }
         Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();
-        return release.is_fence_open ? locked("its fenced transaction is still open") : response;
+        if (release.is_fence_open)
+            return locked("its fenced transaction is still open");
+        return response;
     }
 
     // Returns an error if the record needs another attempt before the lease can be released.

@@ -34,15 +34,15 @@ public:
         if (checkout.session)
             return operation(*checkout.session);
         const bool is_holder = request.use == Use::holder;
-        if (is_holder && now() < connect_fails_until_.load())
+        if (is_holder && now() < sharing_until_.load())
             if (auto response = with_reserved(request, operation))
                 return std::move(*response);
         auto fresh = std::make_unique<Session>();
         if (Response failure = fresh->open(*source_, request); !failure.is_ok()) {
-            connect_fails_until_ = now() + sharing_window;
+            sharing_until_ = now() + sharing_window;
             return is_holder ? with_reserved(request, operation).value_or(failure) : failure;
         }
-        connect_fails_until_ = 0s;
+        sharing_until_ = 0s;
         checkout.session = std::move(fresh);
         return operation(*checkout.session);
     }
@@ -142,7 +142,7 @@ private:
     const std::shared_ptr<Source> source_;
     Queue calls_;
     Queue renewals_{1}; // The renewer and holders take turns on the reserved session.
-    std::atomic<Instant> connect_fails_until_{0s};
+    std::atomic<Instant> sharing_until_{0s};
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // The oldest comes first.
     Duration idle_timeout_ = idle_timeout;

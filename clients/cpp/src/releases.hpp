@@ -222,7 +222,9 @@ private:
         }
         Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();
-        return release.is_fence_open ? locked("its fenced transaction is still open") : response;
+        if (release.is_fence_open)
+            return locked("its fenced transaction is still open");
+        return response;
     }
 
     // Returns an error if the record needs another attempt before the lease can be released.

@@ -51,14 +51,20 @@ constexpr Duration spare_check_interval = 3s;
 constexpr Duration failure_record_timeout = 5s;
 // A release gets this long if the application never got the lease, or after a record in close().
 constexpr Duration cleanup_timeout = 1s;
-// A release is retried this long after an error, after meeting a fence, or after meeting the
-// caller's own fence, whose commit usually comes next.
-constexpr Duration release_backoff = 100ms, fence_backoff = 30ms, own_fence_backoff = 10ms;
+// An immediate release is retried this long after an error.
+constexpr Duration release_backoff = 100ms;
+// A release that a fence has blocked is retried after this long.
+constexpr Duration fence_backoff = 30ms;
+// The retry comes sooner behind the caller's own fence, whose commit usually comes next.
+constexpr Duration own_fence_backoff = 10ms;
 // The delay between the attempts of a background release doubles up to this value.
 constexpr Duration max_release_delay = 500ms;
-// An acquisition pauses at least this long after a repeated error, and a renewal or record pauses
-// for the shorter time. No retry pauses longer than the maximum.
-constexpr Duration acquire_backoff = 500ms, short_backoff = 200ms, max_backoff = 30s;
+// An acquisition pauses at least this long after a repeated error.
+constexpr Duration acquire_backoff = 500ms;
+// A renewal or a record pauses at least this long after a repeated error or a locked row.
+constexpr Duration short_backoff = 200ms;
+// No retry pauses longer than this.
+constexpr Duration max_backoff = 30s;
 // This applies to statements that have no TTL to go by, such as that of release_all().
 constexpr Duration query_timeout = 5s;
 // A holder waits this long for the renewer's connection, or for permission to wait for a lock.
