@@ -186,7 +186,7 @@ END
 
 	*--to* names the successor, which must use the same role, and must either be waiting already or claim the lease with *lease_try()*. A *leasectl run* that starts later does not accept the lease, which then stays blocked for its TTL.
 
-	Under *leasectl run*, call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if it succeeds. If no response arrives, the command is terminated. In both cases, *leasectl run* exits with 76.
+	Under *leasectl run*, call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if it succeeds. If no response arrives, the command is terminated. After a successful or unconfirmed hand-over, *leasectl run* exits with 76.
 	A hand-over uses an attempt, so raise *--attempts* with *--once* or *--once-per*. It passes only one lease and ignores *--keep*, so with *--also* or *--keep*, simply exit instead.
 
 *forget*
