@@ -78,7 +78,7 @@ sub rounds
 # kB.
 sub memory
 {
-	my ($bytes, $contexts) = split /\|/, $session->must(q{SELECT sum(total_bytes), count(*) FROM pg_backend_memory_contexts});
+	my ($bytes, $contexts) = split /\|/, $session->must(q{SELECT sum(used_bytes), count(*) FROM pg_backend_memory_contexts});
 	my ($kb) = slurp_file("/proc/$session->{pid}/status") =~ /^RssAnon:\s+(\d+)/m;
 	return ($bytes, $contexts, $kb);
 }

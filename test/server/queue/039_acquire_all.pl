@@ -258,7 +258,7 @@ for my $level ('READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE')
 
 # A session that calls again and again uses no more memory.
 {
-	my $total = q{SELECT sum(total_bytes) FROM pg_backend_memory_contexts};
+	my $total = q{SELECT sum(used_bytes) FROM pg_backend_memory_contexts};
 	my $many = q{ARRAY['%s1', '%s2', '%s3', '%s4', '%s5', '%s6', '%s7', '%s8']} =~ s/%s/'x' x 200/ger;
 	my $rounds = sub {
 		for (1 .. $_[0])

@@ -108,7 +108,7 @@ sub memory
 	$look->must("SELECT pg_log_backend_memory_contexts($_[0]{pid})");
 	for (1 .. 300)
 	{
-		my @totals = slurp_file($node->logfile, $log) =~ /\[$_[0]{pid}\].*Grand total: (\d+) bytes/g;
+		my @totals = slurp_file($node->logfile, $log) =~ /\[$_[0]{pid}\].*Grand total: .*; (\d+) used/g;
 		if (@totals > ($_[0]{totals} // 0))
 		{
 			$_[0]{totals} = @totals;
@@ -206,7 +206,7 @@ for my $wait (Lease::Node::locks_rows_early($node) ? () : (undef, '1 h'))
 # A session that waits many times uses no more memory.
 {
 	my $one = Lease::Session->connect($node);
-	my $total = q{SELECT sum(total_bytes) FROM pg_backend_memory_contexts};
+	my $total = q{SELECT sum(used_bytes) FROM pg_backend_memory_contexts};
 	my $rounds = sub {
 		for (1 .. $_[0])
 		{
