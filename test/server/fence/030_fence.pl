@@ -157,7 +157,7 @@ for my $ender ('lease_break', 'lease_release')
 			$passed++;
 			$fencer->send($fence);
 		}
-		if ($passed > 40 && !$asked)
+		if ($passed > 40 && $renewals > 10 && !$asked)
 		{
 			$asked = time;
 			$ending->send($ender eq 'lease_break' ? "SELECT lease_break('$name')" : "SELECT lease_release('$name', 'a')");
