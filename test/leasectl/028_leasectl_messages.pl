@@ -17,14 +17,17 @@ my $dir = $node->basedir;
 sub sql { return $node->safe_psql('postgres', $_[0]) }
 sub leasectl { return Lease::Ctl::run($node, @_) }
 
-# The collations of the system have changed, and the server warns each session.
-sql(q{CREATE DATABASE moved TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'und'});
+# The collations of the system have changed, and the server warns each session. Without ICU, the warning is a different one.
+my ($locale, $warning) = sql(q{SELECT count(*) FROM pg_collation WHERE collname = 'und-x-icu'})
+  ? (q{LOCALE_PROVIDER icu ICU_LOCALE 'und'}, 'has a collation version mismatch; DETAIL: ')
+  : (q{LOCALE 'C'}, 'has no actual collation version');
+sql("CREATE DATABASE moved TEMPLATE template0 $locale");
 $node->safe_psql('moved', 'CREATE EXTENSION lease');
 sql(q{UPDATE pg_database SET datcollversion = '1.0' WHERE datname = 'moved'});
 is_deeply([ leasectl('run', '-d', 'moved', 'job', 'true') ], [ 0, '', '' ], 'a collation version mismatch: no message');
 is((leasectl('ls', '-d', 'moved'))[2], '', 'nor from ls');
 my ($status, $out, $err) = leasectl('run', '-v', '-d', 'moved', 'job', 'true');
-like($err, qr/\Aleasectl: WARNING: +database "moved" has a collation version mismatch; DETAIL: .*\n/, 'with --verbose a line');
+like($err, qr/\Aleasectl: WARNING: +database "moved" $warning.*\n/, 'with --verbose a line');
 is_deeply([ grep { !/^leasectl: / } split /\n/, $err ], [], 'all lines are messages of leasectl');
 is((leasectl('run', '-v', '-d', 'moved', 'job', 'sh', '-c', 'echo the command >&2'))[2] =~ /^the command\n/m, 1,
 	'the standard error of the command is as it was');
