@@ -19,6 +19,10 @@ $(BY_LEASECTL):
 	@+$(MAKE) --no-print-directory -f $(TOP)/src/leasectl/leasectl.mk $@
 # Otherwise `make -j install` would build leasectl twice at the same time.
 install-leasectl: leasectl
+# PGXS overwrites the environment's CXXFLAGS, so leasectl would inherit the extension's -fno-exceptions.
+ifeq ($(origin CXXFLAGS),environment)
+$(BY_LEASECTL): export CXXFLAGS := $(CXXFLAGS)
+endif
 ifneq ($(INSTALL_PREFIX),)
 $(BY_LEASECTL): export bindir = $(INSTALL_PREFIX)/bin
 $(BY_LEASECTL): export mandir = $(INSTALL_PREFIX)/share/man
@@ -94,6 +98,8 @@ ifeq ($(wildcard $(PGXS)),)
 $(error no PGXS found by $(PG_CONFIG): install postgresql-server-dev-NN, or say PG_CONFIG=path)
 endif
 include $(PGXS)
+# `make -f` needs this. configure deletes the same line from PGXS if the server is built in its source tree.
+VPATH ?= $(srcdir)
 
 # The folders are those that PostgreSQL's manual names for extension_control_path.
 ifneq ($(INSTALL_PREFIX),)
