@@ -13,10 +13,10 @@ from typing import TypeVar
 from . import _timeouts as timeouts
 from ._batches import Batches
 from ._calls import BatchItem, Call
-from ._clock import Clock, Latch, clock
+from ._clock import Latch, clock
 from ._db.session import CANCELED, CONFLICTS, LOCKED, Session
 from ._errors import Error, Unanswered, Unconnected, for_caller, is_db_error, is_permanent, sqlstate
-from ._log import Backoff, Log
+from ._log import Backoff
 from ._releases import Releases
 from ._renewer import Renewer
 from ._steps import Pause, Step, Steps, run
@@ -39,14 +39,7 @@ class Acquisition:
     """
 
     def __init__(
-        self,
-        tenure: Tenure,
-        batches: Batches,
-        waits: Waits,
-        renewer: Renewer,
-        releases: Releases,
-        timer: Clock,
-        log: Log,
+        self, tenure: Tenure, batches: Batches, waits: Waits, renewer: Renewer, releases: Releases
     ) -> None:
         self.tenure = tenure
         self.done = Latch()
@@ -56,8 +49,6 @@ class Acquisition:
         self._waits = waits
         self._renewer = renewer
         self._releases = releases
-        self._timer = timer
-        self._log = log
         self._began = clock()
         self._until = self._began + tenure.timing.wait
         self._lock = threading.Lock()
@@ -94,14 +85,14 @@ class Acquisition:
         self.is_given_up = True
         self.tenure.fail(error)
         self.tenure.stop()
-        self._timer.set(clean_up, 0)
+        self.tenure.process.timer.set(clean_up, 0)
 
     def _abort(self) -> None:
         """Aborts the current step repeatedly, because a cancel can overtake its statement."""
         step = self._step
         if self.is_given_up and step and not step.is_set and not self.tenure.ended.is_set:
             step.abort()
-            self._timer.set(self._abort, clock() + timeouts.CANCEL_RETRY_INTERVAL)
+            self.tenure.process.timer.set(self._abort, clock() + timeouts.CANCEL_RETRY_INTERVAL)
 
     def _next(self, step: AnyStep) -> AnyStep:
         """Registers the next step, so that `give_up` can abort it."""
@@ -111,7 +102,7 @@ class Acquisition:
         return step
 
     def _steps(self) -> Steps[None]:
-        tenure, backoff = self.tenure, None
+        tenure, log, backoff = self.tenure, self.tenure.process.log, None
         if tenure.timing.wait and not tenure.run:
             self._waits.enter(tenure)
         while True:
@@ -121,7 +112,7 @@ class Acquisition:
                 break
             except Exception as error:
                 if not backoff or (not tenure.last_error and clock() > began + 1):
-                    backoff = Backoff(self._log, "wait for" if tenure.timing.wait else "take")
+                    backoff = Backoff(log, "wait for" if tenure.timing.wait else "take")
                 tenure.last_error, deadline = error, self._retry_deadline(error)
                 if is_permanent(error) or clock() >= deadline or self.is_given_up:
                     self.error = None if self.is_given_up else for_caller(error)
@@ -238,7 +229,7 @@ class Acquisition:
                 self._shortage = None
                 yield self._pause(call.since + timeouts.POLL_INTERVAL)
             elif type(error) is Unconnected and not self.is_given_up:
-                self._shortage = self._shortage or Backoff(self._log, "queue for")
+                self._shortage = self._shortage or Backoff(tenure.process.log, "queue for")
                 self._poll_until = self._shortage.next_attempt(tenure.title, error, math.inf)
             else:
                 raise
@@ -316,7 +307,7 @@ class Acquisition:
         return self._next(call)
 
     def _pause(self, until: float, event: Latch | None = None) -> Pause:
-        return self._next(Pause(self._timer, until, event))
+        return self._next(Pause(self.tenure.process.timer, until, event))
 
     def _queue_timeout(self) -> float:
         """Returns how long a call may queue. A short wait must not make connecting fail."""

@@ -11,12 +11,12 @@ from itertools import chain
 
 from . import _timeouts as timeouts
 from ._calls import BatchItem, Call
-from ._clock import Clock, Latch, clock, run_round
+from ._clock import Latch, clock, run_round
 from ._db.connections import Connections, Purpose
 from ._db.session import Session
 from ._db.statements import BATCH, POLLS, elements
 from ._errors import Unanswered, Unconnected, sqlstate
-from ._workers import Workers
+from ._process import Process
 
 _MAX_BATCH = 64  # This is a transaction's usual share of the server's lock table.
 
@@ -28,13 +28,10 @@ class Batches:
     from the queues, the set of senders and the current batch.
     """
 
-    def __init__(
-        self, connections: Connections, limit: int, timer: Clock, threads: Workers
-    ) -> None:
+    def __init__(self, connections: Connections, limit: int, process: Process) -> None:
         self._connections = connections
         self._limit = limit
-        self._timer = timer
-        self._threads = threads
+        self._process = process
         self._lock = threading.Lock()
         self._together: deque[Call] = deque()
         self._alone: deque[Call] = deque()
@@ -54,7 +51,7 @@ class Batches:
         queue = self._together if is_together else self._alone
         (queue.appendleft if call.is_urgent else queue.append)(call)
         self._add_sender()
-        self._timer.ensure(self._watch, call.since + timeouts.SLOW_BATCH_DELAY)
+        self._process.timer.ensure(self._watch, call.since + timeouts.SLOW_BATCH_DELAY)
 
     def _send_here(self, call: Call) -> bool:
         me = threading.get_ident()
@@ -89,7 +86,7 @@ class Batches:
             return
         with self._lock:
             if not self._is_starting and self._has_capacity():
-                self._threads.submit(self._serve)
+                self._process.threads.submit(self._serve)
                 self._is_starting = True
 
     def _serve(self) -> None:
@@ -194,7 +191,7 @@ class Batches:
                     call.leave(self._connections.timeout_error())
         self._add_sender()
         if calls:
-            self._timer.set(self._watch, now + timeouts.SLOW_BATCH_DELAY)
+            self._process.timer.set(self._watch, now + timeouts.SLOW_BATCH_DELAY)
 
 
 def _precedes(call: Call, other: Call) -> bool:

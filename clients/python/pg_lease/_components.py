@@ -17,21 +17,20 @@ from . import _timeouts as timeouts
 from ._acquisition import Acquisition
 from ._batches import Batches
 from ._calls import Call
-from ._clock import Clock, Job, Latch, clock
+from ._clock import Job, Latch, clock
 from ._db.connections import Connections
 from ._db.session import Session, finish_cancel_requests
 from ._db.sources import Source
 from ._deadlocks import Deadlocks
 from ._errors import Error
-from ._events import Event, Events
-from ._log import Log
+from ._events import OnEvent
+from ._process import Process
 from ._releases import Releases
 from ._renewer import Renewer
 from ._runs import Run
-from ._tenure import IN_USE, Names, Process, Tenure, checked_names
+from ._tenure import IN_USE, Names, Tenure, checked_names
 from ._timeouts import Timing
 from ._waits import Waits
-from ._workers import Workers
 
 _all: set["weakref.ref[Components]"] = set()
 # These threads were holding or awaiting a lease when the exit began.
@@ -50,7 +49,7 @@ def _run_all(jobs: list[Job]) -> None:
 
 
 def _local_components() -> "list[Components]":
-    return [each for ref in _all.copy() if (each := ref()) and each.pid == os.getpid()]
+    return [each for ref in _all.copy() if (each := ref()) and each.process.pid == os.getpid()]
 
 
 class Components:
@@ -61,36 +60,25 @@ class Components:
     """
 
     def __init__(
-        self,
-        source: Source,
-        connections: int,
-        waits: int | None,
-        on_event: Callable[[Event], object] | None,
+        self, source: Source, connections: int, waits: int | None, on_event: OnEvent | None
     ) -> None:
-        self.pid = os.getpid()
         self._origin = source.origin
         self._tenures: dict[Tenure, Acquisition | None] = {}
         self._calls: set[Call] = set()  # These calls belong to no tenure.
-        # This clock only signals losses and times statements out, so that nothing can delay it.
-        alarms = Clock()
-        self._timer = timer = Clock()
-        threads = Workers(timer)
-        self._log = Log(timer, threads)
-        self._events = Events(on_event, self._log) if on_event else None
-        self._process = Process(alarms, threads, self._log, self._events)
+        self.process = process = Process(on_event)
         max_idle = 2 * connections + 1
-        self._connections = Connections(source, self._tenures, max_idle, alarms, timer, threads)
-        self._batches = Batches(self._connections, connections, timer, threads)
-        self._waits = Waits(self._connections, waits, source.pool_size, threads, self._log)
-        self._deadlocks = Deadlocks(source.origin, timer, self._log)
-        self._renewer = Renewer(self._connections, timer, threads, self._log)
-        self.releases = Releases(self._batches, self._connections, self._renewer, timer, self._log)
-        closable = (self._connections, self._renewer, threads, self._events)
-        ends: list[Job] = [self._log.summarize, *(each.close for each in closable if each)]
+        self._connections = Connections(source, self._tenures, max_idle, process)
+        self._batches = Batches(self._connections, connections, process)
+        self._waits = Waits(self._connections, waits, source.pool_size, process)
+        self._deadlocks = Deadlocks(source.origin, process)
+        self._renewer = Renewer(self._connections, process)
+        self.releases = Releases(self._batches, self._connections, self._renewer)
+        closable = (self._connections, self._renewer, process.threads, process.events)
+        ends: list[Job] = [process.log.summarize, *(each.close for each in closable if each)]
         self._has_ended = Latch()
-        ends += [alarms.stop, timer.stop, self._has_ended.set]
+        ends += [process.clock.stop, process.timer.stop, self._has_ended.set]
         self._end = partial(_run_all, ends)
-        weakref.finalize(self, timer.set, self._end, 0).atexit = False
+        weakref.finalize(self, process.timer.set, self._end, 0).atexit = False
         # A program that creates an object for each request must not pile up idle connections.
         for other in _local_components():
             if other._origin == self._origin and not other._tenures:
@@ -104,16 +92,15 @@ class Components:
         them.
         """
         connections = self._connections
-        if self._process.has_other_role or connections.connector.has_changed():
+        if self.process.has_other_role or connections.connector.has_changed():
             connections.is_retired = True
         return connections.is_retired
 
     def prepare(self, name: Names, timing: Timing, run: Run | None, caller: object) -> Acquisition:
-        tenure = Tenure(checked_names(name), timing, run, caller, self._process)
+        tenure = Tenure(checked_names(name), timing, run, caller, self.process)
         if not tenure.names:
             tenure.warn("the list of names is empty, so the work runs without a lease")
-        shared = (self._batches, self._waits, self._renewer, self.releases, self._timer, self._log)
-        return Acquisition(tenure, *shared)
+        return Acquisition(tenure, self._batches, self._waits, self._renewer, self.releases)
 
     def start(self, acquisition: Acquisition, may_block: bool) -> None:
         tenure = acquisition.tenure
@@ -157,7 +144,7 @@ class Components:
         The components end after the last release.
         """
         self.releases.closed_at = clock()
-        self._timer.set(self._give_up, 0)
+        self.process.timer.set(self._give_up, 0)
         for tenure in self.in_use():
             tenure.lose(reason)
 
@@ -168,7 +155,7 @@ class Components:
         waits up to FLUSH_TIMEOUT each for cancel requests, events, the log and the components' end.
         """
         self._wait_for_releases(self.releases.closed_at + timeouts.CLOSE_TIMEOUT)
-        self._timer.set(self._end_if_closed, 0)
+        self.process.timer.set(self._end_if_closed, 0)
         self._has_ended.wait(clock() + timeouts.FLUSH_TIMEOUT * (not self._tenures))
 
     def _give_up(self) -> None:
@@ -183,10 +170,10 @@ class Components:
                     break
                 tenure.ended.wait(min(until, clock() + 0.05))
         finish_cancel_requests(clock() + timeouts.FLUSH_TIMEOUT)
-        if self._events:
-            self._events.flush(clock() + timeouts.FLUSH_TIMEOUT)
+        if self.process.events:
+            self.process.events.flush(clock() + timeouts.FLUSH_TIMEOUT)
         # The log comes last, because a failure of `on_event` is logged.
-        self._log.flush(clock() + timeouts.FLUSH_TIMEOUT)
+        self.process.log.flush(clock() + timeouts.FLUSH_TIMEOUT)
 
     def _forget(self, tenure: Tenure) -> None:
         self._deadlocks.forget(tenure)

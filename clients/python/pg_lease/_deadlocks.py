@@ -6,8 +6,8 @@ Invariant: this only warns, because another thread may yet release the lease tha
 from collections.abc import Iterator
 
 from . import _timeouts as timeouts
-from ._clock import Clock, clock
-from ._log import Log
+from ._clock import clock
+from ._process import Process
 from ._tenure import STOPPED, Tenure
 
 # This maps each name that the process holds to its tenure and to the origin of its Leases object.
@@ -17,10 +17,9 @@ _held: dict[str, tuple[Tenure, object]] = {}
 class Deadlocks:
     """Tracks waiters. Any thread calls it without a lock, and the timer checks a copy."""
 
-    def __init__(self, origin: object, timer: Clock, log: Log) -> None:
+    def __init__(self, origin: object, process: Process) -> None:
         self._origin = origin
-        self._timer = timer
-        self._log = log
+        self._process = process
         self._waiting: dict[Tenure, float] = {}  # Each wait counts as long from this time on.
 
     def note_wait(self, tenure: Tenure) -> None:
@@ -30,7 +29,7 @@ class Deadlocks:
                 tenure.warn(f'a thread or task waits for lease "{name}", which it holds itself')
                 return
         self._waiting[tenure] = at = clock() + timeouts.DEADLOCK_WARNING_DELAY
-        self._timer.ensure(self._check, at)
+        self._process.timer.ensure(self._check, at)
 
     def note_held(self, tenure: Tenure) -> None:
         self._waiting.pop(tenure, None)
@@ -50,9 +49,11 @@ class Deadlocks:
             for tenure in long:
                 is_waiting = self._waiting.pop(tenure, None) and tenure.state not in STOPPED
                 if is_waiting and (held := holders.get(tenure.caller)):
-                    self._log.write(_warning(held, tenure))
+                    self._process.log.write(_warning(held, tenure))
         if later := [at for at in waiting.values() if at > now]:
-            self._timer.set(self._check, max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL))
+            self._process.timer.set(
+                self._check, max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL)
+            )
 
 
 def _holds(tenure: Tenure) -> bool:

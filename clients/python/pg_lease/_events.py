@@ -36,6 +36,9 @@ class Event:
     latency: float
 
 
+OnEvent = Callable[[Event], object]
+
+
 @dataclass(slots=True)
 class History:
     """The leases of one acquisition, and whether their events have ended."""
@@ -50,7 +53,7 @@ class Events:
     Any thread may report an event. The queue is thread-safe, so there is no lock.
     """
 
-    def __init__(self, on_event: Callable[[Event], object], log: Log) -> None:
+    def __init__(self, on_event: OnEvent, log: Log) -> None:
         self._on_event = on_event
         self._log = log
         self._queue: queue.SimpleQueue[Job | None] = queue.SimpleQueue()

@@ -257,13 +257,16 @@ class BaseLease:
             tenure.lose("it may have been handed over: no answer in time")
             disconnect()
 
-        with fence.disconnector(db) as disconnect, tenure.hand_over_timeout(give_up):
+        with fence.disconnector(db) as disconnect:
+            tenure.process.clock.set(give_up, clock() + tenure.timing.attempt_timeout)
             try:
                 yield
             except Exception as error:
                 if tenure.loss_reason and not isinstance(error, Lost):
                     raise self._loss() from error
                 raise
+            finally:
+                tenure.process.clock.clear(give_up)
 
     @contextmanager
     def _handing_over(self) -> Iterator[None]:

@@ -160,7 +160,7 @@ class BaseLeases:
     def _all_components(self) -> list[Components]:
         """Returns the current and retired components of this process."""
         known = {self._by_process.get(os.getpid()), *(ref() for ref in self._retired)}
-        return [components for components in known if components and components.pid == os.getpid()]
+        return [each for each in known if each and each.process.pid == os.getpid()]
 
     def _prepare(
         self, name: Names, timing: Timing, run: Run | None, caller: object

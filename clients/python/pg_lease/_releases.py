@@ -24,7 +24,7 @@ from typing import Literal
 from . import _timeouts as timeouts
 from ._batches import Batches
 from ._calls import BatchItem, Call
-from ._clock import Clock, clock
+from ._clock import clock
 from ._db.connections import Connections
 from ._db.session import CANCELED, LOCKED, Session
 from ._db.statements import RELEASE_EACH, elements
@@ -37,7 +37,7 @@ from ._errors import (
     sqlstate,
     with_detail,
 )
-from ._log import Backoff, Log
+from ._log import Backoff
 from ._renewer import Renewer, changes_of_role
 from ._runs import RUN_IS_OVER, Query, Run
 from ._steps import Pause, Steps, run
@@ -50,14 +50,10 @@ Result = Literal["released", "not held", "unknown"]
 class Releases:
     """Starts releases, from any thread. It has no lock, because each release is independent."""
 
-    def __init__(
-        self, batches: Batches, connections: Connections, renewer: Renewer, timer: Clock, log: Log
-    ) -> None:
+    def __init__(self, batches: Batches, connections: Connections, renewer: Renewer) -> None:
         self.batches = batches
         self.connections = connections
         self.renewer = renewer
-        self.timer = timer
-        self.log = log
         self.closed_at = math.inf
 
     @property
@@ -83,7 +79,7 @@ class Releases:
     def start_soon(self, tenure: Tenure) -> None:
         """Starts the release in the timer thread, for callers that must not take a lock."""
         tenure.stop()
-        self.timer.set(partial(self.start, tenure), 0)
+        tenure.process.timer.set(partial(self.start, tenure), 0)
 
 
 class _Release:
@@ -92,7 +88,7 @@ class _Release:
     def __init__(self, tenure: Tenure, releases: Releases) -> None:
         self._tenure = tenure
         self._releases = releases
-        self._timer = releases.timer
+        self._timer = tenure.process.timer
         self._began = self._sent = clock()
         timeout = timeouts.RELEASE_TIMEOUT if tenure.was_held else timeouts.CANCEL_TIMEOUT
         self._caller_timeout = timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeout
@@ -212,11 +208,11 @@ class _Release:
             is_locked = sqlstate(error) == LOCKED or (lock_warning and sqlstate(error) == CANCELED)
             if is_locked and clock() + lock_pause < deadline():
                 if lock_warning and not pause:
-                    releases.log.warn("lock", lock_warning)
+                    tenure.process.log.warn("lock", lock_warning)
                 retry_at, pause = clock() + lock_pause, lock_pause
                 self._defer(retry_at)
             else:
-                backoff = backoff or Backoff(releases.log, verb, timeouts.RELEASE_BACKOFF)
+                backoff = backoff or Backoff(tenure.process.log, verb, timeouts.RELEASE_BACKOFF)
                 retry_at = backoff.next_attempt(tenure.title, error, deadline())
             is_unwanted = releases.is_closed and retry_at >= tenure.awaited_until
             if is_permanent(error) or retry_at >= deadline() or is_unwanted:

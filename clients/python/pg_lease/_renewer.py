@@ -18,9 +18,9 @@ from ._db.connections import Connections, Purpose
 from ._db.session import Session
 from ._db.statements import NO_WAIT, ONE, OTHER_ROLES, RENEW_EACH, elements
 from ._errors import ONE_ROLE, sqlstate
-from ._log import Backoff, Log
+from ._log import Backoff
+from ._process import Process
 from ._tenure import Tenure
-from ._workers import Workers
 
 _BATCH = 250
 _BATCH_BEFORE_1_2 = 10  # Those servers need one statement for each lease.
@@ -34,11 +34,10 @@ class Renewer:
     the schedule and the replacement alarm, and is never held during a statement.
     """
 
-    def __init__(self, connections: Connections, timer: Clock, threads: Workers, log: Log) -> None:
+    def __init__(self, connections: Connections, process: Process) -> None:
         self._connections = connections
-        self._timer = timer
-        self._threads = threads
-        self._backoff = Backoff(log, "renew", timeouts.RENEWAL_BACKOFF)
+        self._process = process
+        self._backoff = Backoff(process.log, "renew", timeouts.RENEWAL_BACKOFF)
         self._rounds = Clock()  # Rounds have their own thread, because they wait for the server.
         self._lock = threading.Lock()
         self._due: dict[Tenure, float] = {}  # Each tenure's next renewal is due at this time.
@@ -136,7 +135,7 @@ class Renewer:
         shortest = min((each.timing for each in due), key=lambda timing: timing.ttl)
         timeout, sent, end = max(shortest.renewal_timeout, self._min_timeout), clock(), Latch()
         replace = partial(self._replace, session, shortest.renewal_connect_timeout, end)
-        job = partial(self._threads.submit, replace)
+        job = partial(self._process.threads.submit, replace)
         with self._lock:
             self._replace_at(job, sent + timeout)
         try:
@@ -144,7 +143,7 @@ class Renewer:
         finally:
             self._min_timeout = 2 * min(clock() - sent, timeout)
             with self._lock:
-                self._timer.clear(job)
+                self._process.timer.clear(job)
                 self._replacement = None
                 end.set()
         refused = []
@@ -162,7 +161,7 @@ class Renewer:
 
     def _replace_at(self, job: Job, at: float) -> None:
         self._replacement = (job, at)
-        self._timer.set(job, at)
+        self._process.timer.set(job, at)
 
     def _replace(self, unresponsive: Session, timeout: int, end: Latch) -> None:
         """Gets another connection for the next round, and then aborts the batch that timed out."""

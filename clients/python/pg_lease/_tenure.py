@@ -6,26 +6,21 @@ rate. The TTL counts from when the last successful request was sent. A loss is f
 
 import math
 import os
-import random
-import socket
 import threading
-import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal
 from uuid import UUID
 
 from ._calls import Call
-from ._clock import Clock, Job, Latch, clock
+from ._clock import Job, Latch, clock
 from ._db.fence import FencedTransaction
 from ._db.statements import ONE, SEVERAL, Statements, elements
 from ._errors import ONE_ROLE, Error, one_line
-from ._events import Events, History, Kind
-from ._log import Log
+from ._events import History, Kind
+from ._process import Process
 from ._runs import Run
 from ._timeouts import Timing, interval
-from ._workers import Workers
 
 Names = str | Iterable[str]
 
@@ -48,27 +43,6 @@ def checked_names(name: Names) -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
-class Process:
-    """What all tenures of one Leases object share within a process."""
-
-    def __init__(self, alarms: Clock, threads: Workers, log: Log, events: Events | None) -> None:
-        self.pid = os.getpid()
-        self.clock = alarms
-        self.threads = threads
-        self.log = log
-        self.events = events
-        # A fence has shown that the application's connections use another role than ours.
-        self.has_other_role = False
-        self._name = f"{socket.gethostname()}:{self.pid}"
-        # os.urandom releases the GIL so briefly that no other thread gets it, yet all of them
-        # restart their wait for it. A burst of calls would then starve the clock and the renewer.
-        self._random = random.Random()
-
-    def new_owner(self) -> str:
-        """Includes the time, because processes restored from one snapshot share a random state."""
-        return f"{self._name}:{self._random.getrandbits(64) ^ time.time_ns():016x}"
-
-
 # Slots keep attribute access fast, despite the number of attributes.
 @dataclass(slots=True, eq=False, repr=False)
 class Tenure:
@@ -83,7 +57,7 @@ class Tenure:
     timing: Timing
     run: Run | None
     caller: object  # This thread or task requested the lease.
-    _process: Process
+    process: Process
     is_single: bool = field(init=False)
     statements: Statements = field(init=False)
     owner: str = field(init=False)
@@ -126,7 +100,7 @@ class Tenure:
         if self.run and not self.is_single:
             raise ValueError("once and once_per need a single lease")
         self.statements = ONE if self.is_single else SEVERAL
-        self.owner = self._process.new_owner()
+        self.owner = self.process.new_owner()
         self.parameters = {
             "name": self.names[0] if self.is_single else list(self.names),
             "owner": self.owner,
@@ -152,7 +126,7 @@ class Tenure:
     @property
     def is_local(self) -> bool:
         """Is false in a child of fork(), which has a copy of the lease but no renewer."""
-        return self._process.pid == os.getpid()
+        return self.process.pid == os.getpid()
 
     @property
     def is_handing_over(self) -> bool:
@@ -162,7 +136,7 @@ class Tenure:
         return self.fenced is not None and self.fenced.seems_open()
 
     def report(self, kind: Kind, since: float) -> None:
-        if events := self._process.events:
+        if events := self.process.events:
             if kind == "grant":
                 self._history = History(self.tokens)
             if self._history:
@@ -170,7 +144,7 @@ class Tenure:
 
     def warn(self, message: str) -> None:
         """Logs without blocking. The release later waits briefly for the message to be written."""
-        self.notifications.append(self._process.log.write(message))
+        self.notifications.append(self.process.log.write(message))
 
     def is_lost(self) -> bool:
         if not self.loss_reason and clock() >= self.deadline:
@@ -196,7 +170,7 @@ class Tenure:
         if not self.is_lost() and self.state not in STOPPED:
             self.last_error = None
             self.deadline = sent + self.timing.time_until_loss
-            self._process.clock.set(self.is_lost, self.deadline)
+            self.process.clock.set(self.is_lost, self.deadline)
 
     def hold(self) -> None:
         """Enters the held state, unless the caller has just given up."""
@@ -224,7 +198,7 @@ class Tenure:
             if self.state not in STOPPED:  # Another thread may have been faster.
                 self.state = "releasing"
         self.deadline = math.inf
-        self._process.clock.clear(self.is_lost)
+        self.process.clock.clear(self.is_lost)
 
     def end(self) -> None:
         """Enters the ended state, after the last statement. It is safe to repeat."""
@@ -245,7 +219,7 @@ class Tenure:
             message = f"lost {self.title}: {self.loss_reason}"
             if not is_by_outage:
                 self.warn(message)
-            elif written := self._process.log.warn("lose", message):
+            elif written := self.process.log.warn("lose", message):
                 self.notifications.append(written)
             self.report("loss", self.renewed)
             self.lost.set()
@@ -263,11 +237,11 @@ class Tenure:
 
         done = Latch()
         self.notifications.append(done)
-        self._process.threads.submit(job)
+        self.process.threads.submit(job)
 
     def lose_at_fence(self, reason: str) -> None:
         is_role_mismatch = "whose privileges" in reason  # The server's error detail says so.
-        self._process.has_other_role |= is_role_mismatch
+        self.process.has_other_role |= is_role_mismatch
         self.lose(f"{reason}: {ONE_ROLE}" if is_role_mismatch else reason)
 
     def note_refusal(self, reason: str) -> None:
@@ -284,12 +258,3 @@ class Tenure:
         self._handing_over.release()
         if self._refusal:
             self.note_refusal(self._refusal)
-
-    @contextmanager
-    def hand_over_timeout(self, alarm: Job) -> Iterator[None]:
-        """Runs `alarm`, which must not block, if the block exceeds the attempt timeout."""
-        self._process.clock.set(alarm, clock() + self.timing.attempt_timeout)
-        try:
-            yield
-        finally:
-            self._process.clock.clear(alarm)

@@ -15,10 +15,9 @@ from ._calls import Call
 from ._clock import Latch, clock
 from ._db.connections import Connections, Purpose
 from ._db.session import Session
-from ._log import Log
+from ._process import Process
 from ._tenure import Tenure
 from ._timeouts import Timing
-from ._workers import Workers
 
 _MIN_WAITS = 4
 
@@ -42,16 +41,10 @@ class Waits:
     """
 
     def __init__(
-        self,
-        connections: Connections,
-        limit: int | None,
-        pool_size: float,
-        threads: Workers,
-        log: Log,
+        self, connections: Connections, limit: int | None, pool_size: float, process: Process
     ) -> None:
         self._connections = connections
-        self._threads = threads
-        self._log = log
+        self._process = process
         has_pool = 0 < pool_size < math.inf
         self._option = limit
         self._share_of_pool = (int(pool_size) - 1) // 2 if has_pool else None
@@ -105,7 +98,7 @@ class Waits:
                 return True
             if warning and not self._has_warned:
                 self._has_warned = True
-                self._log.write(warning.format(limit=limit))
+                self._process.log.write(warning.format(limit=limit))
         return False
 
     def claim_slot_check(self) -> bool:
@@ -138,7 +131,7 @@ class Waits:
 
     def send(self, call: Call, may_block: bool) -> None:
         """Runs a wait in a worker, because a signal could not interrupt psycopg2 in this thread."""
-        self._threads.submit(partial(self._execute, call))
+        self._process.threads.submit(partial(self._execute, call))
 
     def _execute(self, call: Call) -> None:
         until = call.since + call.queue_timeout

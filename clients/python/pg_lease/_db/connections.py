@@ -14,9 +14,9 @@ from enum import IntEnum
 from functools import partial
 
 from .. import _timeouts as timeouts
-from .._clock import Clock, Latch, clock
+from .._clock import Latch, clock
 from .._errors import Unconnected
-from .._workers import Workers
+from .._process import Process
 from .connector import Connector
 from .policy import Policy, Route
 from .session import Session
@@ -52,25 +52,16 @@ class Connections:
     held while connecting or during a statement.
     """
 
-    def __init__(
-        self,
-        source: Source,
-        tenures: Sized,
-        max_idle: int,
-        alarms: Clock,
-        timer: Clock,
-        threads: Workers,
-    ) -> None:
+    def __init__(self, source: Source, tenures: Sized, max_idle: int, process: Process) -> None:
         """`tenures` are the held or awaited leases. While any exist, one connection is kept."""
         self.is_reserving = False  # The renewer has leases, so it needs a reserved connection.
         self.is_retired = False  # A new connection would have another role than the leases.
         self._source = source
         self._policy = Policy(source)
-        self.connector = Connector(source, self._policy, alarms, threads)
+        self.connector = Connector(source, self._policy, process)
         self._tenures = tenures
         self._max_idle = max_idle
-        self._timer = timer
-        self._threads = threads
+        self._process = process
         self._lock = threading.Lock()
         self._open: weakref.WeakSet[Session] = weakref.WeakSet()
         self._idle: list[Session] = []  # The most recently used session is at the end.
@@ -125,7 +116,7 @@ class Connections:
         """Keeps a session as idle, or closes it if it is broken or the pool may need its slot."""
         is_contended = session.is_borrowed or self._policy.prefers_pool
         if is_contended and self._policy.has_choice:
-            self._timer.ensure(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
+            self._process.timer.ensure(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
         with self._lock:
             self._renewing.discard(session)
             self._waiting.pop(session, None)
@@ -315,7 +306,7 @@ class Connections:
             if is_optional and self._count_own() + recent >= self._policy.spare_slots():
                 return
             attempts.append(now)
-        self._threads.submit(job)
+        self._process.threads.submit(job)
 
     def _add(self, request: _Request, route: Route) -> None:
         """Opens a session, which goes to whichever request is then the most urgent."""
@@ -345,13 +336,13 @@ class Connections:
         for kept in self._idle[-1:]:
             if self.is_retired or not (kept.is_borrowed or self._policy.prefers_pool):
                 return
-            self._timer.set(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
+            self._process.timer.set(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
             with self._lock:
                 own = self._count_own()
             route = self._policy.better_route(kept, own)
             if route and clock() >= self._next_replacement:
                 self._next_replacement = math.inf
-                self._threads.submit(partial(self._replace, kept, route))
+                self._process.threads.submit(partial(self._replace, kept, route))
 
     def _replace(self, kept: Session, route: Route) -> None:
         with suppress(Exception):  # If this fails, the old connection stays.
@@ -376,16 +367,16 @@ class Connections:
     def _maintain(self) -> None:
         if self._idle:
             # This needs a worker, because a pool may block or call a hook.
-            self._threads.submit(self._close_unused)
+            self._process.threads.submit(self._close_unused)
         else:
             self._maintained_at = clock()
         if self._open and not self.is_retired:
             if self._policy.is_count_due and not self._is_counting:
                 self._is_counting = True
-                self._threads.submit(self._count)
+                self._process.threads.submit(self._count)
             if self._policy.is_tight:
                 self._free_slots()
-        self._timer.set(self._maintain, clock() + 1)
+        self._process.timer.set(self._maintain, clock() + 1)
 
     def _count(self) -> None:
         """Counts the server's connections on an idle session, without resetting its idle time."""
@@ -406,7 +397,7 @@ class Connections:
 
     def _free_slots(self) -> None:
         """Moves the renewer and the waiters to the pool, after the limit has become tight."""
-        self._timer.ensure(self._watch_pool, 0)
+        self._process.timer.ensure(self._watch_pool, 0)
         with self._lock:
             waits = [each for each in self._waiting if each.assumes_spare_slots]
             if waits and not self._must_connect(Purpose.WAIT) and not self._source.is_full():

@@ -7,9 +7,9 @@ connection is refused because of the configuration.
 import math
 
 from .. import _timeouts as timeouts
-from .._clock import Clock, clock
+from .._clock import clock
 from .._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
-from .._workers import Workers
+from .._process import Process
 from .policy import Policy, Route
 from .session import Server, Session
 from .sources import CONSTANT_IDENTITY, Identity, Source
@@ -18,12 +18,11 @@ from .sources import CONSTANT_IDENTITY, Identity, Source
 class Connector:
     """Opens sessions. Several workers call it at once, without a lock."""
 
-    def __init__(self, source: Source, policy: Policy, alarms: Clock, threads: Workers) -> None:
+    def __init__(self, source: Source, policy: Policy, process: Process) -> None:
         self.blocks_process = False  # This is copied from the driver of the latest session.
         self._source = source
         self._policy = policy
-        self._clock = alarms
-        self._threads = threads
+        self._process = process
         self._server_of_pool = Server()  # Borrowed sessions share this, which saves a query each.
         self._pool_suspect_until = 0.0
         # This is the source's identity at the first successful connection.
@@ -78,7 +77,7 @@ class Connector:
         try:
             identity = source.identity() if source.can_connect else CONSTANT_IDENTITY
             handle = source.borrow() if route == Route.BORROW else source.connect(timeout)
-            session = Session(handle, route == Route.BORROW, self._clock, self._threads)
+            session = Session(handle, route == Route.BORROW, self._process)
         except Exception as error:
             # A server that refuses a connection responds immediately.
             if not self._first and clock() - began < 1 and source.is_refusal(error):

@@ -12,9 +12,9 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from .. import _timeouts as timeouts
-from .._clock import Clock, Latch, clock
+from .._clock import Latch, clock
 from .._errors import Error, Unanswered, Unsendable, is_db_error, one_line, sqlstate
-from .._workers import Workers
+from .._process import Process
 from . import statements as sql
 from .drivers import Arguments, driver_for, poller
 from .sources import Handle
@@ -60,7 +60,7 @@ class Session:
     deadline and the cancel request, so that neither can hit the session's next user.
     """
 
-    def __init__(self, handle: Handle, is_borrowed: bool, alarms: Clock, threads: Workers) -> None:
+    def __init__(self, handle: Handle, is_borrowed: bool, process: Process) -> None:
         self._db, self._end = handle
         try:
             self.driver = driver_for(self._db)
@@ -76,8 +76,7 @@ class Session:
         self.is_reusable = True
         self.is_outdated = False  # If this is set, all connections to that server are suspect.
         self.idle_since = 0.0
-        self._clock = alarms
-        self._threads = threads
+        self._process = process
         self._lock = threading.Lock()
         self._until: float | None = None  # This is the deadline of the current statement.
         self._cancel_at = math.inf
@@ -149,18 +148,18 @@ class Session:
         """Cancels a statement that takes longer than `timeout`, which keeps the connection."""
         try:
             self._cancel_at = clock() + timeout
-            self._clock.set(self._cancel_if_late, self._cancel_at)
+            self._process.clock.set(self._cancel_if_late, self._cancel_at)
             return self.query(statement, arguments, until)
         finally:
             self._cancel_at = math.inf
-            self._clock.clear(self._cancel_if_late)
+            self._process.clock.clear(self._cancel_if_late)
 
     def shorten_deadline(self, until: float) -> None:
         """Moves the current statement's deadline earlier. Any thread may call it."""
         with self._lock:
             if self._until is not None and until < self._until:
                 self._until = until
-                self._clock.set(self._disconnect_if_late, until)
+                self._process.clock.set(self._disconnect_if_late, until)
 
     def cancel(self) -> None:
         """Asks the server to cancel the current statement. Any thread may call it."""
@@ -190,7 +189,7 @@ class Session:
         sent = clock()
         try:
             self._until = until
-            self._clock.set(self._disconnect_if_late, until)
+            self._process.clock.set(self._disconnect_if_late, until)
             return self.driver.query(request)
         except BaseException as error:
             self._note_failure(error, sent)
@@ -198,7 +197,7 @@ class Session:
         finally:
             with self._lock:
                 self._until = None
-                self._clock.clear(self._disconnect_if_late)
+                self._process.clock.clear(self._disconnect_if_late)
             # A pending cancel request could hit the next statement.
             if self._cancel_request and self.is_reusable:
                 self.is_reusable = self._cancel_request.wait(clock() + timeouts.FLUSH_TIMEOUT)
@@ -236,7 +235,7 @@ class Session:
         if not self._cancel_request or self._cancel_request.is_set:
             done = self._cancel_request = Latch()
             _cancel_requests[done] = os.getpid()
-            self._threads.submit(send)
+            self._process.threads.submit(send)
 
     def _cancel_if_late(self) -> None:
         with self._lock:
