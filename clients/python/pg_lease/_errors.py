@@ -98,21 +98,26 @@ def for_caller(error: BaseException) -> BaseException:
 
 
 @cache
-def _with_error(kind: type[Exception]) -> type[Exception]:
-    def reduce(error: Exception) -> tuple[Any, ...]:
-        """Pickle cannot import this class by its name."""
+def _subclass(kind: type[BaseException], base: type[Error]) -> type[BaseException]:
+    def reduce(error: BaseException) -> tuple[Any, ...]:
+        """Pickles the error with its first class, which has a name that can be imported."""
+        if base is Lost:
+            return (kind, *kind.__reduce__(error)[1:])
         return (mark_as_timeout, (kind(*error.args),))
 
     members = {"__module__": kind.__module__, "__slots__": (), "__reduce__": reduce}
-    return type(kind.__name__, (kind, Error), members)
+    return type(kind.__name__, (kind, base), members)
+
+
+def _add_base(error: Any, base: type) -> None:
+    with suppress(TypeError):  # A class that is written in C cannot be changed.
+        error.__class__ = _subclass(error.__class__, base)
 
 
 def mark_as_timeout(error: Exception) -> Exception:
     """Makes a driver's timeout an instance of Error too, because programs catch either."""
-    kind: Any = type(error)
-    if kind.__module__.startswith("psycopg") and not isinstance(error, Error):
-        with suppress(TypeError):  # A class that is written in C cannot be changed.
-            error.__class__ = _with_error(kind)
+    if type(error).__module__.startswith("psycopg") and not isinstance(error, Error):
+        _add_base(error, Error)
     return error
 
 
@@ -126,22 +131,10 @@ def _can_come_from_loss(error: BaseException) -> bool:
     return type(error).__name__ in ("OperationalError", "InterfaceError")
 
 
-@cache
-def _with_lost(kind: type[BaseException]) -> type[BaseException]:
-    def reduce(error: BaseException) -> tuple[Any, ...]:
-        """Pickles the error with its first class, which has a name that can be imported."""
-        return (kind, *kind.__reduce__(error)[1:])
-
-    members = {"__module__": kind.__module__, "__slots__": (), "__reduce__": reduce}
-    return type(kind.__name__, (kind, Lost), members)
-
-
 def mark_as_loss(error: BaseException) -> None:
     """Makes the error an instance of Lost too, if a loss can cause it.
 
     It keeps its original class as a base, so existing `except` clauses still match.
     """
     if not isinstance(error, Lost) and _can_come_from_loss(error):
-        kind: Any = type(error)
-        with suppress(TypeError):  # A class that is written in C cannot be changed.
-            error.__class__ = _with_lost(kind)
+        _add_base(error, Lost)
