@@ -5,7 +5,7 @@ import sys
 import threading
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Protocol, Self
@@ -37,13 +37,12 @@ class Connection(Protocol):
     def cursor(self) -> Any: ...
 
 
-def _thread_and_task() -> tuple[int, int | None]:
-    task = None
-    if asyncio := sys.modules.get("asyncio"):
-        # This thread has no event loop, or asyncio is still being imported.
-        with suppress(RuntimeError, AttributeError):
-            task = asyncio.current_task()
-    return threading.get_ident(), id(task) if task else None
+def _current_task() -> object:
+    """Returns None outside an event loop, where `current_task()` would raise, which is slow."""
+    asyncio: Any = sys.modules.get("asyncio")
+    # The program may not use asyncio, or another thread may still be importing it.
+    has_loop = hasattr(asyncio, "current_task") and asyncio._get_running_loop()
+    return asyncio.current_task() if has_loop else None
 
 
 class BaseLease:
@@ -147,15 +146,16 @@ class BaseLease:
         self._tenure.lose("it has ended, or belongs to another role")
         return self._loss()
 
-    def _enter(self) -> None:
+    def _enter(self, task: object) -> None:
         """Rejects a block that the lease would not protect. The end of any block releases it."""
         # The end of a nested block would record the success too early.
         if self._tenure.run and self._is_entered:
             raise Error('run() ends a run with once or once_per, so its work must not use "with"')
         if self._is_left:
             raise Error(f"{self._tenure.title} was already released: {ONE_BLOCK}")
-        thread, task = _thread_and_task()
-        if self._block.setdefault("user", (thread, task)) not in ((thread, task), (thread, None)):
+        thread = threading.get_ident()
+        user = (thread, id(task) if task else None)
+        if self._block.setdefault("user", user) not in (user, (thread, None)):
             raise Error(f"{self._tenure.title} is in use by another thread or task: {ONE_BLOCK}")
         self._is_entered = True
 
@@ -297,7 +297,7 @@ class Lease(BaseLease):
     _current = ContextVar("pg_lease.Lease")
 
     def __enter__(self) -> "Lease":
-        self._enter()
+        self._enter(_current_task())
         self._tenure.threads.add(threading.get_ident())
         return self
 

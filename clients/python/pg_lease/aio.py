@@ -32,7 +32,6 @@ from ._leases import (
     not_acquired,
     require_done,
 )
-from ._releases import Releases
 from ._runs import Run
 from ._tenure import Names, Tenure
 from ._timeouts import Seconds, Timing
@@ -72,17 +71,17 @@ class _Inbox:
 _inboxes: WeakKeyDictionary[asyncio.AbstractEventLoop, _Inbox] = WeakKeyDictionary()
 
 
-def _in_loop(job: Job) -> Job:
-    """Returns a function that any thread can call to run the job in the current event loop."""
-    loop = asyncio.get_running_loop()
+def _in_loop(loop: asyncio.AbstractEventLoop, job: Job) -> Job:
+    """Returns a function that any thread can call to run the job in the event loop."""
     inbox = _inboxes.get(loop) or _inboxes.setdefault(loop, _Inbox())
     return functools.partial(inbox.put, loop, job)
 
 
 async def _wait(latch: Latch) -> None:
     if not latch.is_set:
-        future = asyncio.get_running_loop().create_future()
-        latch.then(_in_loop(lambda: None if future.done() else future.set_result(None)))
+        loop = asyncio.get_running_loop()
+        future = loop.create_future()
+        latch.then(_in_loop(loop, lambda: None if future.done() else future.set_result(None)))
         await future
 
 
@@ -112,19 +111,16 @@ class Lease(BaseLease):
     """
 
     _current = ContextVar("pg_lease.aio.Lease")
-
-    def __init__(self, tenure: Tenure, releases: Releases) -> None:
-        super().__init__(tenure, releases)
-        self._task: asyncio.Task[Any] | None = None
-        self._cancels = 0  # This many cancellations were pending when the block began.
-        self._cancelled: asyncio.Task[Any] | None = None
+    _task: "asyncio.Task[Any] | None" = None  # A loss cancels this task.
+    _cancels = 0  # This many cancellations were pending when the block began.
+    _cancelled: "asyncio.Task[Any] | None" = None  # A loss has cancelled this task.
 
     async def __aenter__(self) -> "Lease":
-        self._enter()
-        self._task = asyncio.current_task()
-        assert self._task
-        self._cancels = self._task.cancelling()
-        self._tenure.lost.then(_in_loop(self._cancel))
+        task = asyncio.current_task()
+        self._enter(task)
+        assert task
+        self._task, self._cancels = task, task.cancelling()
+        self._tenure.lost.then(_in_loop(task.get_loop(), self._cancel))
         return self
 
     async def __aexit__(
