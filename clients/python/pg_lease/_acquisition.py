@@ -6,13 +6,12 @@ the server has refused it. A caller that fails or gives up therefore leaves no l
 
 import math
 import threading
-from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 from . import _timeouts as timeouts
 from ._batches import Batches
-from ._calls import BatchItem, Call
+from ._calls import BatchItem, Call, SessionJob, Stage
 from ._clock import Latch, clock
 from ._db.session import CANCELED, CONFLICTS, LOCKED, Session
 from ._errors import Error, Unanswered, Unconnected, for_caller, is_db_error, is_permanent, sqlstate
@@ -170,7 +169,7 @@ class Acquisition:
             else:  # Polls happen on common ticks, so that they share a batch.
                 tick = (clock() // timeouts.POLL_INTERVAL + 1) * timeouts.POLL_INTERVAL
                 yield self._pause(min(tick, self._until))
-                sent = yield from self._try(is_poll=True)
+                sent = yield from self._try("poll")
 
     def _await_front(self) -> Steps[bool]:
         """Waits in the queue inside the process. Returns false if the wait ends first."""
@@ -194,10 +193,10 @@ class Acquisition:
         is_due = not tenure.run or tenure.run.is_due(session, tenure.parameters, until, tenure.warn)
         return "t" if is_due else None
 
-    def _try(self, is_poll: bool = False) -> Steps[float | None]:
+    def _try(self, kind: Literal["attempt", "poll"] = "attempt") -> Steps[float | None]:
         tenure, params, item = self.tenure, self.tenure.parameters, None
         if tenure.is_single and not tenure.may_hold:
-            item = BatchItem(tenure.names[0], tenure.owner, params["ttl"], False, is_poll)
+            item = BatchItem(tenure.names[0], tenure.owner, params["ttl"], kind)
         return self._request_lease(self._call(self._send_attempt, item))
 
     def _send_attempt(self, session: Session) -> str | None:
@@ -260,12 +259,12 @@ class Acquisition:
     def _confirm(self, sent: float) -> Steps[bool]:
         """Starts the run and the renewals after a grant. Returns false if the lease has expired."""
         tenure, timing = self.tenure, self.tenure.timing
-        if tenure.run and not (yield from self._call(self._start_run, is_holding=True)):
+        if tenure.run and not (yield from self._call(self._start_run, stage="holding")):
             return True
         if clock() - sent > timing.renewal_interval:
             # The grant happened at some unknown time during the wait, so a renewal restarts the
             # TTL.
-            renewal = self._call(self._renew, is_holding=True)
+            renewal = self._call(self._renew, stage="holding")
             if not (yield from renewal) or not renewal.sent:
                 tenure.may_hold = False
                 return False
@@ -296,15 +295,10 @@ class Acquisition:
         return None
 
     def _call(
-        self,
-        job: Callable[[Session], str | None],
-        item: BatchItem | None = None,
-        is_holding: bool = False,
+        self, job: SessionJob, item: BatchItem | None = None, stage: Stage = "acquiring"
     ) -> Call:
         timeout = self._queue_timeout() if self.tenure.last_error else math.inf
-        send, timing = self._batches.send, self.tenure.timing
-        call = Call(send, job, timing, timeout, item, is_urgent=is_holding, is_holding=is_holding)
-        return self._next(call)
+        return self._next(Call(self._batches.send, job, self.tenure.timing, timeout, item, stage))
 
     def _pause(self, until: float, event: Latch | None = None) -> Pause:
         return self._next(Pause(self.tenure.process.timer, until, event))

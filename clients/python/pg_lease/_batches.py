@@ -12,7 +12,7 @@ from itertools import chain
 from . import _timeouts as timeouts
 from ._calls import BatchItem, Call
 from ._clock import Latch, clock, run_round
-from ._db.connections import Connections, Purpose
+from ._db.connections import Connections
 from ._db.session import Session
 from ._db.statements import BATCH, POLLS, elements
 from ._errors import Unanswered, Unconnected, sqlstate
@@ -47,7 +47,7 @@ class Batches:
         if may_block and self._send_here(call):
             return
         item = call.item
-        is_together = item and (item.is_poll or call.since >= self._alone_until)
+        is_together = item and (item.kind == "poll" or call.since >= self._alone_until)
         queue = self._together if is_together else self._alone
         (queue.appendleft if call.is_urgent else queue.append)(call)
         self._add_sender()
@@ -121,7 +121,7 @@ class Batches:
     def _execute(self, calls: list[Call]) -> None:
         try:
             timeout = max(call.connect_timeout for call in calls)
-            session = self._connections.check_out(Purpose.CALL, timeout)
+            session = self._connections.check_out("call", timeout)
         except Exception as error:
             run_round([partial(call.leave, error) for call in calls])
             return
@@ -146,7 +146,7 @@ class Batches:
             call: item
             for call in calls
             if (item := call.item)
-            and (has_batches or item.is_poll)
+            and (has_batches or item.kind == "poll")
             and call.begin(session, completion, is_alone=False)
         }
         completed = []
@@ -202,8 +202,8 @@ def _query(session: Session, statement: str, items: dict[Call, BatchItem]) -> di
     """Sends a batch, and returns the results of the calls that need not be sent again alone."""
     if not items:
         return {}
-    releases = {call: item for call, item in items.items() if item.is_release}
-    attempts = {call: item for call, item in items.items() if not item.is_release}
+    releases = {call: item for call, item in items.items() if item.kind == "release"}
+    attempts = {call: item for call, item in items.items() if item.kind != "release"}
     arrays = {
         key: [item[index] for item in group.values()]
         for group, keys in ((releases, "released holder keep"), (attempts, "name owner ttl"))

@@ -6,7 +6,7 @@ Invariant: a call ends exactly once, and if it ends before it was sent, it is ne
 import math
 import threading
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from . import _timeouts as timeouts
 from ._clock import Latch, clock
@@ -15,6 +15,13 @@ from ._errors import Unanswered, Unconnected
 from ._steps import Step, Steps
 from ._timeouts import Timing
 
+# The stage of a call's tenure decides how the call queues and connects:
+# - acquiring: It joins the end of the queue.
+# - holding: The lease can expire, so it goes to the front, and connecting times out sooner.
+# - deferred: Like holding, but it has met a lock, so it joins the end and stalls no other call.
+Stage = Literal["acquiring", "holding", "deferred"]
+SessionJob = Callable[[Session], str | None]
+
 
 class BatchItem(NamedTuple):
     """An attempt or release of one lease, in the form that a batch needs."""
@@ -22,8 +29,7 @@ class BatchItem(NamedTuple):
     name: str
     owner: str
     time: str | None  # This is the TTL of an attempt, or the `keep` of a release.
-    is_release: bool = False
-    is_poll: bool = False
+    kind: Literal["attempt", "poll", "release"]
 
 
 class Call(Step):
@@ -37,29 +43,25 @@ class Call(Step):
     def __init__(
         self,
         send: "Callable[[Call, bool], object]",
-        job: Callable[[Session], str | None],
+        job: SessionJob,
         timing: Timing,
         queue_timeout: float = math.inf,
         item: BatchItem | None = None,
-        *,
-        is_urgent: bool = False,
-        is_holding: bool = False,
+        stage: Stage = "acquiring",
     ) -> None:
         """Prepares a call without sending it.
 
         queue_timeout: Shortens the wait for a connection.
         item: Lets a batch do the same as `job`.
-        is_urgent: Puts the call at the front of the queue.
-        is_holding: The lease is held, so a connect that hangs has to time out sooner.
         """
         super().__init__()
         self.timing = timing
         self.item = item
         self.queue_timeout = queue_timeout
-        self.is_urgent = is_urgent
+        self.is_urgent = stage == "holding"
         # The driver gets an extra second, because libpq can time out up to a second early.
         usual = timeouts.CONNECT_TIMEOUT + 1
-        self.connect_timeout = timing.renewal_connect_timeout if is_holding else usual
+        self.connect_timeout = usual if stage == "acquiring" else timing.renewal_connect_timeout
         self.since = clock()
         self.sent: float | None = None
         self.schema = ""

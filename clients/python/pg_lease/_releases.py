@@ -154,7 +154,9 @@ class _Release:
             result = session.query(statement, {**params, "keep": keep, "token": token}, until)
             return None if result == "f" else result
 
-        item = BatchItem(tenure.names[0], tenure.owner, keep, True) if tenure.is_single else None
+        item = (
+            BatchItem(tenure.names[0], tenure.owner, keep, "release") if tenure.is_single else None
+        )
         call = yield from self._retry("release", query, lambda: deadline, item)
         self._sent = call.sent or self._sent
         return call
@@ -195,7 +197,7 @@ class _Release:
         while True:
             # Releases that wait at a lock must not stall other calls, so they are not urgent.
             send, left = releases.batches.send, deadline() - clock()
-            call = Call(send, job, tenure.timing, left, item, is_urgent=not pause, is_holding=True)
+            call = Call(send, job, tenure.timing, left, item, "deferred" if pause else "holding")
             yield call
             error = call.error
             if not error or sqlstate(error) in RUN_IS_OVER:
@@ -320,6 +322,6 @@ class _Release:
             return changes_of_role(session, [tenure]).get(tenure)
 
         send, timeout = self._releases.batches.send, timeouts.STALL_TIMEOUT
-        call = Call(send, query, tenure.timing, timeout, is_urgent=True, is_holding=True)
+        call = Call(send, query, tenure.timing, timeout, stage="holding")
         yield call
         return call.result

@@ -14,7 +14,7 @@ from itertools import chain, islice
 
 from . import _timeouts as timeouts
 from ._clock import Clock, Job, Latch, clock
-from ._db.connections import Connections, Purpose
+from ._db.connections import Connections
 from ._db.session import Session
 from ._db.statements import NO_WAIT, ONE, OTHER_ROLES, RENEW_EACH, elements
 from ._errors import ONE_ROLE, sqlstate
@@ -109,7 +109,7 @@ class Renewer:
         """Renews the leases that are due. Returns the earliest time of the next round."""
         shortest = min((each.timing for each in tenures), key=lambda timing: timing.ttl)
         try:
-            session = self._connections.check_out(Purpose.RENEWAL, shortest.renewal_connect_timeout)
+            session = self._connections.check_out("renewal", shortest.renewal_connect_timeout)
             try:
                 while self._send_batch(session):
                     pass
@@ -170,7 +170,7 @@ class Renewer:
         while not end.is_set:
             if not spare and self._due:
                 with suppress(Exception):
-                    spare = self._connections.check_out(Purpose.RENEWAL, timeout)
+                    spare = self._connections.check_out("renewal", timeout)
             with self._lock:
                 if not end.is_set and (spare or not self._due):
                     unresponsive.shorten_deadline(clock())

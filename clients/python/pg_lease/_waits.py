@@ -13,7 +13,7 @@ from itertools import islice
 from . import _timeouts as timeouts
 from ._calls import Call
 from ._clock import Latch, clock
-from ._db.connections import Connections, Purpose
+from ._db.connections import Connections
 from ._db.session import Session
 from ._process import Process
 from ._tenure import Tenure
@@ -136,7 +136,7 @@ class Waits:
     def _execute(self, call: Call) -> None:
         until = call.since + call.queue_timeout
         try:
-            session = self._connections.check_out(Purpose.WAIT, call.connect_timeout, until)
+            session = self._connections.check_out("wait", call.connect_timeout, until)
         except Exception as error:
             call.leave(error)
             return

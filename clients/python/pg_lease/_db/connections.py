@@ -10,8 +10,8 @@ import threading
 import weakref
 from collections.abc import Callable, Sized
 from contextlib import suppress
-from enum import IntEnum
 from functools import partial
+from typing import Literal, get_args
 
 from .. import _timeouts as timeouts
 from .._clock import Latch, clock
@@ -22,13 +22,8 @@ from .policy import Policy, Route
 from .session import Session
 from .sources import Source
 
-
-class Purpose(IntEnum):
-    """What a connection is needed for, in order of urgency."""
-
-    RENEWAL = 0
-    CALL = 1
-    WAIT = 2
+# These are the uses of a connection, in order of urgency. An Enum would be slow to look up.
+Purpose = Literal["renewal", "call", "wait"]
 
 
 class _Request:
@@ -84,7 +79,7 @@ class Connections:
         """
         with self._lock:
             is_own = self._idle and not self._idle[-1].is_borrowed
-            session = self._take_idle(Purpose.CALL) if is_own else None
+            session = self._take_idle("call") if is_own else None
         return session if session and self._is_alive(session) else None
 
     def check_out(self, purpose: Purpose, timeout: int, until: float = math.inf) -> Session:
@@ -190,7 +185,7 @@ class Connections:
 
         The caller holds the lock.
         """
-        is_renewal, is_wait = purpose is Purpose.RENEWAL, purpose is Purpose.WAIT
+        is_renewal, is_wait = purpose == "renewal", purpose == "wait"
         must_connect = is_wait and self._must_connect(purpose)
         if is_renewal:
             spare: float = 0
@@ -211,14 +206,16 @@ class Connections:
 
     def _must_connect(self, purpose: Purpose) -> bool:
         """Returns true for a waiter that must not borrow. The caller holds the lock."""
-        if purpose != Purpose.WAIT or not self._policy.has_choice:
+        if purpose != "wait" or not self._policy.has_choice:
             return False
         borrowed = sum(each.is_borrowed for each in self._waiting)
         return borrowed >= self._policy.pool_slots_for_waits()
 
     def _distribute(self) -> None:
         """Gives idle connections to the most urgent requests. The caller holds the lock."""
-        for request in sorted(self._requests, key=lambda request: request.purpose):
+        for request in sorted(
+            self._requests, key=lambda each: get_args(Purpose).index(each.purpose)
+        ):
             request.session = self._take_idle(request.purpose)
             if request.session:
                 self._requests.remove(request)
@@ -234,7 +231,7 @@ class Connections:
             routes = self._routes(request)
             is_short = bool(errors) or not routes or self._is_queued_at_pool(request, routes)
             error = errors.get(Route.CONNECT) or errors.get(Route.BORROW)
-            if request.purpose == Purpose.WAIT and (is_short or clock() < self._sharing_until):
+            if request.purpose == "wait" and (is_short or clock() < self._sharing_until):
                 raise error or Unconnected("no connection is free, so it is polled")
             if error and len(errors) >= source.can_connect + source.can_borrow and not self._open:
                 raise error
@@ -249,7 +246,7 @@ class Connections:
 
     def _routes(self, request: _Request) -> list[Route]:
         """Returns the routes by which to get another connection now, in order of preference."""
-        is_renewal, waited = request.purpose == Purpose.RENEWAL, clock() - request.began
+        is_renewal, waited = request.purpose == "renewal", clock() - request.began
         replaces_unresponsive = is_renewal and bool(self._renewing)
         if self.is_retired and self._open and not replaces_unresponsive:
             return []
@@ -381,7 +378,7 @@ class Connections:
     def _count(self) -> None:
         """Counts the server's connections on an idle session, without resetting its idle time."""
         with self._lock:
-            session = self._take_idle(Purpose.RENEWAL)
+            session = self._take_idle("renewal")
         if session:
             idle_since = session.idle_since
             with suppress(Exception):  # If this fails, the count remains due.
@@ -400,7 +397,7 @@ class Connections:
         self._process.timer.ensure(self._watch_pool, 0)
         with self._lock:
             waits = [each for each in self._waiting if each.assumes_spare_slots]
-            if waits and not self._must_connect(Purpose.WAIT) and not self._source.is_full():
+            if waits and not self._must_connect("wait") and not self._source.is_full():
                 waits[-1].is_reusable = False
                 waits[-1].cancel()
 
