@@ -18,7 +18,7 @@ from ._errors import Error, Unanswered, Unconnected, for_caller, is_db_error, is
 from ._log import Backoff
 from ._releases import Releases
 from ._renewer import Renewer
-from ._steps import Pause, Step, Steps, run
+from ._steps import Pause, Step, Steps, run_steps
 from ._tenure import Tenure
 from ._timeouts import interval
 from ._waits import Waits
@@ -63,7 +63,7 @@ class Acquisition:
 
         When `done` is set, the lease is held, unavailable, or `error` is set.
         """
-        run(self._steps(), may_block)
+        run_steps(self._steps(), may_block)
 
     def give_up(self) -> None:
         """Stops acquiring, unless the lease is already held."""

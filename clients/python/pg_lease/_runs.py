@@ -1,23 +1,21 @@
 """A run: one attempt at a job that should succeed once for each key.
 
-Invariant: the library records a success only if the callback returned while the lease was held.
+Invariant: a run starts only while its lease is held. `_records` records how it ends.
 """
 
 import json
 from collections.abc import Callable
 from datetime import timedelta
+from typing import Literal
 
 from ._db import statements as sql
 from ._db.drivers import Arguments
 from ._db.session import Session
-from ._errors import Error, Unsendable, sqlstate
+from ._errors import Error, sqlstate
 from ._timeouts import Seconds
 
 Period = Seconds | str
-Query = Callable[[str, Arguments], str | None]
 Warn = Callable[[str], None]
-
-RUN_IS_OVER = ("55000", "LEASE")  # The run already has an outcome, or its tenure has ended.
 
 _MAX_DETAIL = 2000  # The server truncates the detail further.
 
@@ -95,35 +93,16 @@ class Run:
             self._overlap = None
         return bool(result)
 
+    @property
+    def outcome(self) -> Literal["success", "failure", "finished by app"]:
+        """How the callback has ended. After `finish()`, a success needs no further record."""
+        if self.failure is not None:
+            return "failure"
+        return "finished by app" if self.is_finished_by_app else "success"
+
     def fail(self, error: BaseException) -> None:
         text = (str(error) or type(error).__name__)[:_MAX_DETAIL].replace("\0", "\\0")
         self.failure = text.encode(errors="backslashreplace").decode()
-
-    def finish(self, query: Query, params: Arguments, may_wait: bool) -> None:
-        """Records the outcome. An error is ignored if the outcome turns out to be recorded."""
-        # The transaction of finish() may be open until the caller has returned.
-        may_wait = may_wait and not self.is_finished_by_app
-        statement = sql.RUN_FINISH if may_wait else sql.RUN_FINISH + sql.NO_WAIT
-        try:
-            query(statement, {**params, "succeeded": self.failure is None, "detail": self.failure})
-        except Exception as error:
-            state = sqlstate(error)
-            if self.failure is None:
-                # The application, or a call that is in doubt, may already have finished the run.
-                if state not in RUN_IS_OVER or self.state(query, params) != "succeeded":
-                    raise
-            elif (state == "22P05" or isinstance(error, Unsendable)) and not self.failure.isascii():
-                self.failure = self.failure.encode("ascii", "backslashreplace").decode()
-                self.finish(query, params, may_wait)
-            elif state != "55000":
-                raise
-
-    def is_locked(self, query: Query, params: Arguments) -> bool:
-        """Returns whether `finish` would fail at the lock of the run's row."""
-        return bool(query(sql.RUN_IS_LOCKED, params))
-
-    def state(self, query: Query, params: Arguments) -> str | None:
-        return query(sql.RUN_STATE, {**params, "key": self.key})
 
     def _query(
         self, session: Session, statement: str, params: Arguments, until: float

@@ -28,12 +28,12 @@ class Step(Latch):
 Steps = Generator[Step, None, T]
 
 
-def run(steps: Steps[None], may_block: bool = False) -> None:
+def run_steps(steps: Steps[None], may_block: bool = False) -> None:
     """Runs steps until one is incomplete. The remaining steps continue in the background."""
     for step in steps:
         step.start(may_block)
         if not step.is_set:
-            step.then(partial(run, steps))
+            step.then(partial(run_steps, steps))
             return
 
 
