@@ -105,12 +105,12 @@ class Acquisition:
         if tenure.timing.wait and not tenure.run:
             self._waits.enter(tenure)
         while True:
-            began = clock()
+            reset_at = clock() + timeouts.BACKOFF_RESET_DELAY
             try:
                 yield from self._attempt()
                 break
             except Exception as error:
-                if not backoff or (not tenure.last_error and clock() > began + 1):
+                if not backoff or (not tenure.last_error and clock() > reset_at):
                     backoff = Backoff(log, "wait for" if tenure.timing.wait else "take")
                 tenure.last_error, deadline = error, self._retry_deadline(error)
                 if is_permanent(error) or clock() >= deadline or self.is_given_up:
@@ -146,7 +146,7 @@ class Acquisition:
         # retry.
         if has_no_response and not self._is_retrying:
             self._is_retrying = True
-            return max(deadline, clock() + 1)
+            return max(deadline, clock() + timeouts.FIRST_RETRY_WINDOW)
         return deadline
 
     def _attempt(self) -> Steps[None]:
@@ -287,7 +287,7 @@ class Acquisition:
     def _renew(self, session: Session) -> str | None:
         tenure, timing = self.tenure, self.tenure.timing
         params = tenure.parameters
-        if session.query(tenure.statements.renew, params, clock() + timing.ttl / 2) == "t":
+        if session.query(tenure.statements.renew, params, clock() + timing.confirm_timeout) == "t":
             return "t"
         # If only some of several leases have expired, the others have to be released.
         statement = tenure.statements.release_for(session.server.features)

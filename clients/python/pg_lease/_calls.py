@@ -59,8 +59,7 @@ class Call(Step):
         self.item = item
         self.queue_timeout = queue_timeout
         self.is_urgent = stage == "holding"
-        # The driver gets an extra second, because libpq can time out up to a second early.
-        usual = timeouts.CONNECT_TIMEOUT + 1
+        usual = timeouts.DRIVER_CONNECT_TIMEOUT
         self.connect_timeout = usual if stage == "acquiring" else timing.renewal_connect_timeout
         self.since = clock()
         self.sent: float | None = None

@@ -14,6 +14,7 @@ from contextvars import Context
 from functools import partial
 
 from ._errors import log
+from ._timeouts import MAX_SLEEP
 
 Job = Callable[[], object]
 
@@ -91,7 +92,7 @@ class Latch:
         gate.acquire()
         self.then(gate.release)
         while (left := until - clock()) > 0:
-            if gate.acquire(timeout=min(left, 1)):
+            if gate.acquire(timeout=min(left, MAX_SLEEP)):
                 return True
         with suppress(ValueError):
             self._jobs.remove(gate.release)
@@ -159,5 +160,5 @@ class Clock:
 
     def _sleep(self, until: float) -> None:
         while (left := until - clock()) > 0:
-            if self._wakeup.acquire(timeout=-1 if left == math.inf else min(left, 1)):
+            if self._wakeup.acquire(timeout=-1 if left == math.inf else min(left, MAX_SLEEP)):
                 return

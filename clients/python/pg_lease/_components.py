@@ -119,7 +119,7 @@ class Components:
 
     def call(self, job: Callable[[Session, float], str | None]) -> str | None:
         """Runs statements that belong to no tenure. The job receives their deadline."""
-        until, timing = clock() + timeouts.RELEASE_TIMEOUT, Timing.checked(30, 0, None, None)
+        until, timing = clock() + timeouts.STATEMENT_TIMEOUT, Timing.checked(30, 0, None, None)
         call = Call(self._batches.send, lambda session: job(session, until), timing)
         try:
             self._connections.catch_up()
@@ -152,11 +152,11 @@ class Components:
         """Blocks because a process that exits next would abandon the background work.
 
         It waits up to CLOSE_TIMEOUT for releases, but not for a lease that is still in use. It then
-        waits up to FLUSH_TIMEOUT each for cancel requests, events, the log and the components' end.
+        waits up to EXIT_TIMEOUT each for cancel requests, events, the log and the components' end.
         """
         self._wait_for_releases(self.releases.closed_at + timeouts.CLOSE_TIMEOUT)
         self.process.timer.set(self._end_if_closed, 0)
-        self._has_ended.wait(clock() + timeouts.FLUSH_TIMEOUT * (not self._tenures))
+        self._has_ended.wait(clock() + timeouts.EXIT_TIMEOUT * (not self._tenures))
 
     def _give_up(self) -> None:
         for acquisition in self._tenures.copy().values():
@@ -168,12 +168,12 @@ class Components:
             while not tenure.ended.is_set and tenure.state not in IN_USE:
                 if clock() >= min(until, tenure.awaited_until):
                     break
-                tenure.ended.wait(min(until, clock() + 0.05))
-        finish_cancel_requests(clock() + timeouts.FLUSH_TIMEOUT)
+                tenure.ended.wait(min(until, clock() + timeouts.CLOSE_POLL_INTERVAL))
+        finish_cancel_requests(clock() + timeouts.EXIT_TIMEOUT)
         if self.process.events:
-            self.process.events.flush(clock() + timeouts.FLUSH_TIMEOUT)
+            self.process.events.flush(clock() + timeouts.EXIT_TIMEOUT)
         # The log comes last, because a failure of `on_event` is logged.
-        self.process.log.flush(clock() + timeouts.FLUSH_TIMEOUT)
+        self.process.log.flush(clock() + timeouts.EXIT_TIMEOUT)
 
     def _forget(self, tenure: Tenure) -> None:
         self._deadlocks.forget(tenure)
@@ -206,10 +206,10 @@ def _release_at_exit() -> None:
                 tenure.fail(SystemExit("the program has exited"))
                 components.releases.start(tenure)
     for tenure in running:
-        tenure.ended.wait(began + timeouts.FLUSH_TIMEOUT)
+        tenure.ended.wait(began + timeouts.EXIT_TIMEOUT)
         for notification in tenure.notifications:
-            notification.wait(began + timeouts.FLUSH_TIMEOUT)
+            notification.wait(began + timeouts.EXIT_TIMEOUT)
     for components in here:
         components._wait_for_releases(began + timeouts.CLOSE_TIMEOUT)
     # Objects that are already gone may have sent some.
-    finish_cancel_requests(began + timeouts.FLUSH_TIMEOUT)
+    finish_cancel_requests(began + timeouts.EXIT_TIMEOUT)

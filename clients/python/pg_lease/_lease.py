@@ -16,7 +16,7 @@ from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP
 from ._errors import Error, Lost, mark_as_loss, one_line, sqlstate, with_detail
 from ._releases import Releases
 from ._tenure import STOPPED, Tenure
-from ._timeouts import Seconds, seconds
+from ._timeouts import MAX_SLEEP, Seconds, seconds
 
 # After these SQLSTATEs, a statement has certainly changed nothing. Other errors can follow a
 # commit.
@@ -334,7 +334,7 @@ class Lease(BaseLease):
         until = clock() + seconds(time)
         self.check()
         while clock() < until:
-            self._tenure.lost.wait(min(until, clock() + 1))
+            self._tenure.lost.wait(min(until, clock() + MAX_SLEEP))
             self.check()
 
     def fence(self, db: Any) -> None:

@@ -389,5 +389,5 @@ class Leases(BaseLeases):
         except BaseException as error:
             if not tenure.release_is_running and tenure.is_local:
                 acquisition.abandon(error)
-                tenure.may_return.wait(clock() + timeouts.CANCEL_TIMEOUT)
+                tenure.may_return.wait(clock() + timeouts.CLEANUP_TIMEOUT)
             raise

@@ -4,7 +4,6 @@ Invariant: log handlers run only in a thread that has no other job, because they
 outage produces only a few lines, however many leases it affects and however often they retry.
 """
 
-import math
 import threading
 from collections import deque
 from functools import partial
@@ -91,7 +90,7 @@ class Backoff:
         """Returns the time of the next attempt.
 
         The first retry is immediate. The pauses then grow, but leave time for several more attempts
-        before `deadline`. They end on a multiple of 100 ms, so that many calls can share a batch.
+        before `deadline`. They end on common ticks, so that many calls can share a batch.
         """
         now = clock()
         if self._since is None:
@@ -99,4 +98,4 @@ class Backoff:
             self._log.warn(self._verb, f"could not {self._verb} {what}: {one_line(error)}")
             return now
         pause = min((now - self._since) / 4, (deadline - now) / 10, timeouts.MAX_BACKOFF)
-        return math.floor((now + max(pause, self._min_pause)) * 10) / 10
+        return (now + max(pause, self._min_pause)) // timeouts.BACKOFF_TICK * timeouts.BACKOFF_TICK

@@ -61,7 +61,7 @@ class Record:
 
     def verify(self) -> Steps[None]:
         """Checks that `finish()` was committed. The release proves that its transaction ended."""
-        read, deadline = partial(self._query, sql.RUN_STATE), clock() + timeouts.RELEASE_TIMEOUT
+        read, deadline = partial(self._query, sql.RUN_STATE), clock() + timeouts.STATEMENT_TIMEOUT
         call = yield from self._release.send("read the run of", read, lambda: deadline)
         if call.result == "lost":
             self._tenure.lose("the end of its run was not recorded: finish() was rolled back")

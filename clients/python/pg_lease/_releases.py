@@ -86,7 +86,7 @@ class Release:
         self.began = clock()
         self._timer = tenure.process.timer
         self._sent = self.began  # The last release statement was sent at this time.
-        timeout = timeouts.RELEASE_TIMEOUT if tenure.was_held else timeouts.CANCEL_TIMEOUT
+        timeout = timeouts.RELEASE_TIMEOUT if tenure.was_held else timeouts.CLEANUP_TIMEOUT
         self._caller_timeout = timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeout
         # "Not held" means a loss, unless the release is in doubt or a success is already recorded.
         self._can_prove_loss = True
@@ -181,11 +181,11 @@ class Release:
             a record that waits for a lock is cancelled.
         """
         tenure, send = self.tenure, self.releases.batches.send
-        backoff, timeout, fence_delay = None, timeouts.RELEASE_TIMEOUT, 0.0
+        backoff, timeout, fence_delay = None, timeouts.STATEMENT_TIMEOUT, 0.0
 
         def job(session: Session) -> str | None:
             now = clock()  # Half of the remaining time is left for a retry on a new connection.
-            until = now + min(timeout, max((deadline() - now) / 2, 1))
+            until = now + min(timeout, max((deadline() - now) / 2, timeouts.MIN_STATEMENT_TIMEOUT))
             try:
                 return query(session, until)
             except Exception as error:
@@ -210,7 +210,7 @@ class Release:
 
             # A lock defers the release. Any other error is retried with the release backoff.
             is_locked = sqlstate(error) == LOCKED or (lock_warning and sqlstate(error) == CANCELED)
-            delay = min(max(2 * fence_delay, timeouts.MIN_LOCK_BACKOFF), timeouts.MAX_LOCK_BACKOFF)
+            delay = min(max(2 * fence_delay, timeouts.FENCE_BACKOFF), timeouts.MAX_FENCE_BACKOFF)
             if is_locked and clock() + delay < deadline():
                 if lock_warning and not fence_delay:
                     tenure.process.log.warn("lock", lock_warning)

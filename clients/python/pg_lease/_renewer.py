@@ -187,7 +187,7 @@ class Renewer:
             self._forget(tenure)
         elif None in results:
             self._locked.add(tenure)
-            self._due[tenure] = clock() + timeouts.RENEWAL_BACKOFF
+            self._due[tenure] = clock() + timeouts.LOCKED_RENEWAL_DELAY
         else:
             tenure.count_from(sent)
             self._locked.discard(tenure)
@@ -199,7 +199,7 @@ class Renewer:
 def _choose(due: dict[Tenure, float], locked: set[Tenure], size: int) -> list[Tenure]:
     """Returns the most urgent leases, then locked ones, then those that will soon be due."""
     now = clock()
-    soon = [t for t, at in due.items() if at <= now + t.timing.ttl / 12 and t not in locked]
+    soon = [t for t, at in due.items() if at <= now + t.timing.renewal_lead and t not in locked]
     soon.sort(key=lambda tenure: tenure.deadline)
     retries = sorted((tenure for tenure in locked if due[tenure] <= now), key=due.__getitem__)
     urgent = (tenure for tenure in soon if due[tenure] <= now)

@@ -12,7 +12,11 @@ WAIT_SLACK = 5  # The response to lease_acquire may arrive this long after the e
 POLL_INTERVAL = 0.1  # Paces a waiter that has no connection, and the calls of `stop`.
 ACQUIRE_BACKOFF = 0.5  # An acquisition pauses at least this long after a repeated error.
 MAX_BACKOFF = 30  # No retry pauses longer than this.
+BACKOFF_TICK = 0.1  # Retry times are rounded down to a multiple of this, so calls share a batch.
+BACKOFF_RESET_DELAY = 1  # An error after this long of normal waiting starts a new outage.
+FIRST_RETRY_WINDOW = 1  # An idle connection may be dead, so a lost response always gets one retry.
 CANCEL_TIMEOUT = 2  # A cancelled attempt may still be granted, so its response is awaited.
+CLEANUP_TIMEOUT = 2  # A caller that gives up waits this long for the release of a late grant.
 CANCEL_RETRY_INTERVAL = 0.3  # A cancel request can overtake its statement, so it is sent again.
 SPARE_CHECK_INTERVAL = 1  # Polling waiters check this often whether the server has spare slots.
 DEADLOCK_WARNING_DELAY = 10  # A holder that waits this long for another lease may be deadlocked.
@@ -26,35 +30,62 @@ STALL_TIMEOUT = 1  # Queued calls time out only after the queue has not moved fo
 MIN_QUEUE_TIMEOUT = 2  # Even a caller with a shorter wait gets this long to find a connection.
 
 # Renewing and releasing
-RENEWAL_BACKOFF = 0.2  # A renewal pauses this long after an error or a locked row.
+RENEWAL_BACKOFF = 0.2  # A renewal pauses at least this long after a repeated error.
+LOCKED_RENEWAL_DELAY = 0.2  # A renewal that skipped a locked row is sent again after this.
 RECORD_TIMEOUT = 3600  # VACUUM FULL can lock the table of runs, and a success must not be lost.
 RELEASE_TIMEOUT = 5  # The caller should not wait long for a lease that expires anyway.
 LOST_RELEASE_TIMEOUT = 1  # After a loss, the server is probably unreachable.
 FENCE_TIMEOUT = 0.2  # The fence that blocks a release may belong to the caller.
 RELEASE_BACKOFF = 0.3  # A release or record pauses at least this long after a repeated error.
-MIN_LOCK_BACKOFF = 0.02  # A release or record that meets a lock first pauses this long.
-MAX_LOCK_BACKOFF = 0.5  # The pause doubles up to this value.
+FENCE_BACKOFF = 0.02  # A release or record that meets a lock first pauses this long.
+MAX_FENCE_BACKOFF = 0.5  # The fence backoff doubles up to this, so a commit is noticed soon.
 COMMIT_POLL_INTERVAL = 0.01  # A deferred release checks the driver's transaction status this often.
 
+# Statements
+STATEMENT_TIMEOUT = 5  # A release, record or release_all() without a response is then in doubt.
+MIN_STATEMENT_TIMEOUT = 1  # Even near its deadline, a release or record gets this long to respond.
+LOCK_TIMEOUT_MS = 10  # A statement that must not wait for a lock uses this, since 0 means forever.
+SERIALIZATION_BACKOFF = 0.001  # The pause grows by this with each serialization failure.
+REUSE_TIMEOUT = 1  # A cancel still pending after this could hit the next user of its connection.
+
 # Connections
-CONNECT_TIMEOUT = 10  # Applies while nothing is held, so nothing can expire.
+CONNECT_TIMEOUT = 10  # Bounds connecting while nothing can expire, and reading the catalogs.
+DRIVER_CONNECT_TIMEOUT = CONNECT_TIMEOUT + 1  # libpq can time out up to a second early.
+CONNECT_RETRY_INTERVAL = 0.2  # A call that failed to connect or borrow tries again after this.
+RECONNECT_DELAY = 1  # Paces optional connects: a fallback after a refusal, or a replacement.
+MAX_REFUSAL_DELAY = 1  # A server rejects wrong settings promptly, so a slower failure is an outage.
+REFUSAL_CHECK_TIMEOUT = 2  # Bounds the extra connect that reads the SQLSTATE of a refusal.
 FALLBACK_TIMEOUT = 1  # After this, the library borrows instead of connecting, or the reverse.
+RENEWAL_FALLBACK_TIMEOUT = 0.2  # A renewal falls back sooner, because its lease can expire.
+SLOW_CONNECT_DELAY = 0.5  # A connect counts as slow if a borrow that began this much later wins.
 CONNECT_FAILURE_WINDOW = 60  # After the pool has stood in for a connect, it is preferred this long.
 REFUSAL_WINDOW = 5  # After connecting has failed, even a full pool is preferred this long.
 SUSPECT_WINDOW = 60  # After a failover, borrowed connections must respond before they are used.
 SHARING_WINDOW = 1  # After a call found no connection, calls share the renewer's for this long.
 POOL_TIMEOUT = 0.1  # A pool that takes longer than this has no free connection.
 POOL_HEAD_START = 0.2  # A pool that is still connecting looks full, so it gets this long to finish.
+POOL_CHECK_INTERVAL = 0.1  # A pool gives no notice when it fills, so the route is checked again.
+POOL_POLL_INTERVAL = 0.005  # psycopg2's pool has no queue, so borrowing from it polls.
+ENGINE_POLL_INTERVAL = 0.01  # A connect polls a full engine until its dialect is initialized.
 LIMIT_CHECK_INTERVAL = 30  # Other processes change how much of a connection limit is free.
 IDLE_TIMEOUT = 60  # Frees connection slots, and avoids connections that a router has dropped.
 TEST_IDLE_TIMEOUT = 1  # DROP DATABASE waits only five seconds for the sessions of a test database.
+IDLE_SWEEP_INTERVAL = 1  # Idle connections are checked against their timeout this often.
+MISSED_SWEEP_DELAY = 6  # Without a sweep for this long, the process was frozen, so a call sweeps.
+FRESH_WINDOW = 0.001  # A connection that was in use this recently needs no check that it is alive.
+KEEPALIVE_DELAY = 30  # A waiter sends nothing, so only TCP keepalives detect a vanished server.
+KEEPALIVE_INTERVAL = 10  # Three unanswered keepalives, this far apart, end the connection.
+TCP_USER_TIMEOUT = 60  # Keepalives pause while data is unacknowledged, so this covers that case.
 
 # Closing and background threads
 CLOSE_TIMEOUT = 5  # An exiting process gives its releases a chance to finish.
+CLOSE_POLL_INTERVAL = 0.05  # close() checks this often whether a release is still worth awaiting.
 CLOSING_RECORD_TIMEOUT = 2  # After close(), a record leaves time for the release that follows it.
-FLUSH_TIMEOUT = 1  # Bounds the wait for the log, events, cancel requests and exiting threads.
+EXIT_TIMEOUT = 1  # Bounds each last wait of close() or an exit: cancels, events, log and threads.
 LOG_INTERVAL = 10  # Warnings of one kind are summarized for this long.
 THREAD_IDLE_TIMEOUT = 5  # A spare worker thread exits after this.
+THREAD_RETRY_DELAY = 0.05  # At the thread limit, starting a worker is retried after this.
+MAX_SLEEP = 1  # Timers stop while the machine is suspended, so no single sleep is longer.
 
 
 def seconds(value: Seconds) -> float:
@@ -85,6 +116,10 @@ class Timing:
         self.time_until_loss: Final = ttl - self.margin - grace
         # One renewal may fail without harm.
         self.renewal_interval: Final = ttl / 3
+        # A renewal may go this much early, to share a batch with others.
+        self.renewal_lead: Final = ttl / 12
+        # The renewal that confirms a grant after a long wait must leave time to use the lease.
+        self.confirm_timeout: Final = ttl / 2
         # Without a response for this long, the renewer retries on another connection.
         self.renewal_timeout: Final = ttl / 6
         # Another statement may occupy the renewer's connection for this long.

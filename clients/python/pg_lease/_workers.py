@@ -87,4 +87,4 @@ class Workers:
         except RuntimeError:  # The process has reached its thread limit for now.
             with self._lock:
                 self._free -= 1
-            self._timer.set(self._count, clock() + 0.05)
+            self._timer.set(self._count, clock() + timeouts.THREAD_RETRY_DELAY)

@@ -150,8 +150,8 @@ def test_failure_is_recorded_quietly_after_the_open_transaction_of_finish(leases
 
 
 def test_commit_ends_the_pause_of_a_release(leases, pooled, monkeypatch):
-    monkeypatch.setattr(_timeouts, "MIN_LOCK_BACKOFF", 100)
-    monkeypatch.setattr(_timeouts, "MAX_LOCK_BACKOFF", 100)
+    monkeypatch.setattr(_timeouts, "FENCE_BACKOFF", 100)
+    monkeypatch.setattr(_timeouts, "MAX_FENCE_BACKOFF", 100)
     leases.run("k", lambda lease: lease.fence(pooled), ttl=600)
     assert state("k") == "held"
     execute(pooled, "COMMIT")

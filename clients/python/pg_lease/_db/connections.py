@@ -111,7 +111,7 @@ class Connections:
         """Keeps a session as idle, or closes it if it is broken or the pool may need its slot."""
         is_contended = session.is_borrowed or self._policy.prefers_pool
         if is_contended and self._policy.has_choice:
-            self._process.timer.ensure(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
+            self._process.timer.ensure(self._watch_pool, clock() + timeouts.POOL_CHECK_INTERVAL)
         with self._lock:
             self._renewing.discard(session)
             self._waiting.pop(session, None)
@@ -169,7 +169,7 @@ class Connections:
 
     def catch_up(self) -> None:
         """Closes expired connections before a call, in case the process was frozen."""
-        if clock() > self._maintained_at + timeouts.IDLE_TIMEOUT / 10:
+        if clock() > self._maintained_at + timeouts.MISSED_SWEEP_DELAY:
             self._close_unused()
 
     def close(self) -> None:
@@ -242,7 +242,7 @@ class Connections:
                 return
             for route in routes:
                 self._attempt(request, route)
-            request.changed.wait(min(deadline, clock() + timeouts.POOL_TIMEOUT))
+            request.changed.wait(min(deadline, clock() + timeouts.POOL_CHECK_INTERVAL))
 
     def _routes(self, request: _Request) -> list[Route]:
         """Returns the routes by which to get another connection now, in order of preference."""
@@ -257,7 +257,7 @@ class Connections:
             return [Route.CONNECT] if own < policy.spare_slots() else []
         first = policy.first_route(own, waited)
         other = Route.BORROW if first == Route.CONNECT else Route.CONNECT
-        timeout = 2 * timeouts.POOL_TIMEOUT if is_renewal else timeouts.FALLBACK_TIMEOUT
+        timeout = timeouts.RENEWAL_FALLBACK_TIMEOUT if is_renewal else timeouts.FALLBACK_TIMEOUT
         if not policy.has_choice or (not request.errors and waited < timeout):
             return [first]
         may_fall_back = is_renewal or policy.may_fall_back(other, own, request.errors)
@@ -289,7 +289,7 @@ class Connections:
                 self._add(request, route)
             except Exception as error:
                 self._last_error = request.errors[route] = error
-                request.not_before[route] = clock() + 2 * timeouts.POOL_TIMEOUT
+                request.not_before[route] = clock() + timeouts.CONNECT_RETRY_INTERVAL
             with self._lock:
                 attempts.remove(now)
             request.changed.set()
@@ -314,7 +314,7 @@ class Connections:
         self._last_error = None
         if route == Route.BORROW:
             oldest = min(self._attempts[Route.CONNECT], default=math.inf)
-            if oldest <= began - timeouts.FALLBACK_TIMEOUT / 2 or Route.CONNECT in request.errors:
+            if oldest <= began - timeouts.SLOW_CONNECT_DELAY or Route.CONNECT in request.errors:
                 policy.note_fallback()
         if is_first_in_pool:
             policy.note_pool_connected()
@@ -333,7 +333,7 @@ class Connections:
         for kept in self._idle[-1:]:
             if self.is_retired or not (kept.is_borrowed or self._policy.prefers_pool):
                 return
-            self._process.timer.set(self._watch_pool, clock() + timeouts.POOL_TIMEOUT)
+            self._process.timer.set(self._watch_pool, clock() + timeouts.POOL_CHECK_INTERVAL)
             with self._lock:
                 own = self._count_own()
             route = self._policy.better_route(kept, own)
@@ -351,12 +351,12 @@ class Connections:
                     self._idle[self._idle.index(kept)] = new
                     self._open.add(new)
             self._close(spare)
-        self._next_replacement = clock() + timeouts.FALLBACK_TIMEOUT
+        self._next_replacement = clock() + timeouts.RECONNECT_DELAY
 
     def _is_alive(self, session: Session) -> bool:
         """Returns false, and closes the session, if the server has ended its connection."""
-        has_just_responded = not session.is_borrowed and clock() < session.idle_since + 0.001
-        if not has_just_responded and session.has_ended:
+        is_fresh = not session.is_borrowed and clock() < session.idle_since + timeouts.FRESH_WINDOW
+        if not is_fresh and session.has_ended:
             session.is_reusable = False
             self.check_in(session)
         return session.is_reusable
@@ -373,7 +373,7 @@ class Connections:
                 self._process.threads.submit(self._count)
             if self._policy.is_tight:
                 self._free_slots()
-        self._process.timer.set(self._maintain, clock() + 1)
+        self._process.timer.set(self._maintain, clock() + timeouts.IDLE_SWEEP_INTERVAL)
 
     def _count(self) -> None:
         """Counts the server's connections on an idle session, without resetting its idle time."""

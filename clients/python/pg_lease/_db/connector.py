@@ -79,8 +79,8 @@ class Connector:
             handle = source.borrow() if route == Route.BORROW else source.connect(timeout)
             session = Session(handle, route == Route.BORROW, self._process)
         except Exception as error:
-            # A server that refuses a connection responds immediately.
-            if not self._first and clock() - began < 1 and source.is_refusal(error):
+            is_prompt = clock() - began < timeouts.MAX_REFUSAL_DELAY
+            if not self._first and is_prompt and source.is_refusal(error):
                 raise
             # The caller receives the driver's error, so it gets the advice.
             if "timeout expired" in str(error):

@@ -66,7 +66,7 @@ class Policy:
             return True
         source = self._source
         is_harmful = source.passes_refusals and source.is_full() and not self._fits_limit(own)
-        return not is_harmful and clock() >= self._refused_at + timeouts.FALLBACK_TIMEOUT
+        return not is_harmful and clock() >= self._refused_at + timeouts.RECONNECT_DELAY
 
     def better_route(self, kept: Session, own: int) -> Route | None:
         """Returns how to replace the connection that is kept for renewals, or None to keep it.

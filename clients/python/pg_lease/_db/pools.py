@@ -211,7 +211,7 @@ class _Psycopg2Pool(_Pool):
             except sys.modules["psycopg2.pool"].PoolError:
                 if self.origin.closed or clock() >= until:
                     raise
-            time.sleep(0.005)
+            time.sleep(timeouts.POOL_POLL_INTERVAL)
 
     def _connect(self, timeout: int) -> Any:
         arguments, options = self.origin._args, self.origin._kwargs
@@ -268,7 +268,7 @@ class _Engine(_Pool):
         # application's threads from using the dialect meanwhile.
         until = clock() + timeout
         while self._is_new() and self.is_full() and clock() < until:
-            time.sleep(0.01)
+            time.sleep(timeouts.ENGINE_POLL_INTERVAL)
         pool = self.origin.pool
         # A recreated pool has the same hooks.
         proxy = (pool if self._is_new() else pool.recreate()).connect()

@@ -92,10 +92,12 @@ class Session:
         """Detects a vanished server within a minute, unless the application has set keepalives."""
         # The socket may not be TCP, or the system may lack these options.
         with suppress(OSError, AttributeError):
+            # The system's default of two hours shows that the application has set nothing.
             if self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) >= 7200:
-                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 30)
-                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10)
-                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
+                set_option = self._socket.setsockopt
+                set_option(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, timeouts.KEEPALIVE_DELAY)
+                set_option(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, timeouts.KEEPALIVE_INTERVAL)
+                set_option(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
 
     def find_schema(self, until: float) -> None:
         result = self.query(sql.FIND_SCHEMA, {}, until)
@@ -140,7 +142,7 @@ class Session:
                 if not is_retryable or clock() + pause >= until:
                     raise
             time.sleep(pause)
-            pause += 0.001
+            pause += timeouts.SERIALIZATION_BACKOFF
 
     def query_or_cancel(
         self, statement: str, arguments: Arguments, until: float, timeout: float
@@ -200,7 +202,7 @@ class Session:
                 self._process.clock.clear(self._disconnect_if_late)
             # A pending cancel request could hit the next statement.
             if self._cancel_request and self.is_reusable:
-                self.is_reusable = self._cancel_request.wait(clock() + timeouts.FLUSH_TIMEOUT)
+                self.is_reusable = self._cancel_request.wait(clock() + timeouts.REUSE_TIMEOUT)
 
     def _note_failure(self, error: BaseException, sent: float) -> None:
         """Raises Unanswered if the connection has ended."""

@@ -12,6 +12,8 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from .. import _timeouts as timeouts
+
 try:
     driver = importlib.import_module("psycopg")
     _parse, make_dsn = driver.conninfo.conninfo_to_dict, driver.conninfo.make_conninfo
@@ -25,10 +27,10 @@ except ImportError as missing:
 
 # With these defaults, a connection ends within a minute after the server has vanished.
 _DEFAULTS = {
-    "keepalives_idle": 30,
-    "keepalives_interval": 10,
+    "keepalives_idle": timeouts.KEEPALIVE_DELAY,
+    "keepalives_interval": timeouts.KEEPALIVE_INTERVAL,
     "keepalives_count": 3,
-    "tcp_user_timeout": 60000,
+    "tcp_user_timeout": 1000 * timeouts.TCP_USER_TIMEOUT,
     "fallback_application_name": "pg_lease",
 }
 _PATHS = ("host", "passfile", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir")

@@ -125,7 +125,8 @@ class Dsn(Source):
             return False
         libpq.PQconnectStart.restype = ctypes.c_void_p
         libpq.PQerrorMessage.restype = ctypes.c_char_p
-        db = ctypes.c_void_p(libpq.PQconnectStart(self._complete(2).encode()))
+        dsn = self._complete(timeouts.REFUSAL_CHECK_TIMEOUT)
+        db = ctypes.c_void_p(libpq.PQconnectStart(dsn.encode()))
         libpq.PQsetErrorVerbosity(db, 3)  # PQERRORS_SQLSTATE
         libpq.PQreset(db)
         message = libpq.PQerrorMessage(db).strip()
