@@ -63,6 +63,7 @@ class Components:
         self, source: Source, connections: int, waits: int | None, on_event: OnEvent | None
     ) -> None:
         self._origin = source.origin
+        # These tenures have not ended. Each has its acquisition until the caller gets the lease.
         self._tenures: dict[Tenure, Acquisition | None] = {}
         self._calls: set[Call] = set()  # These calls belong to no tenure.
         self.process = process = Process(on_event)
@@ -144,7 +145,7 @@ class Components:
         The components end after the last release.
         """
         self.releases.closed_at = clock()
-        self.process.timer.set(self._give_up, 0)
+        self.process.timer.set(self._abort_acquisitions, 0)
         for tenure in self.in_use():
             tenure.lose(reason)
 
@@ -155,20 +156,25 @@ class Components:
         waits up to EXIT_TIMEOUT each for cancel requests, events, the log and the components' end.
         """
         self._wait_for_releases(self.releases.closed_at + timeouts.CLOSE_TIMEOUT)
+        self._flush()
         self.process.timer.set(self._end_if_closed, 0)
-        self._has_ended.wait(clock() + timeouts.EXIT_TIMEOUT * (not self._tenures))
+        if not self._tenures:
+            self._has_ended.wait(clock() + timeouts.EXIT_TIMEOUT)
 
-    def _give_up(self) -> None:
+    def _abort_acquisitions(self) -> None:
         for acquisition in self._tenures.copy().values():
             if acquisition:
                 acquisition.give_up()
 
     def _wait_for_releases(self, until: float) -> None:
+        """Waits for records and immediate and deferred releases, but not retrying ones."""
         for tenure in self._tenures.copy():
             while not tenure.ended.is_set and tenure.state not in IN_USE:
                 if clock() >= min(until, tenure.awaited_until):
                     break
                 tenure.ended.wait(min(until, clock() + timeouts.CLOSE_POLL_INTERVAL))
+
+    def _flush(self) -> None:
         finish_cancel_requests(clock() + timeouts.EXIT_TIMEOUT)
         if self.process.events:
             self.process.events.flush(clock() + timeouts.EXIT_TIMEOUT)
@@ -195,7 +201,7 @@ def _release_at_exit() -> None:
     for components in here:
         for tenure in components._tenures.copy():
             _exiting_threads.update(tenure.threads & others)
-        components._give_up()
+        components._abort_acquisitions()
     running = []
     for components in here:
         for tenure in components.in_use():
@@ -211,5 +217,6 @@ def _release_at_exit() -> None:
             notification.wait(began + timeouts.EXIT_TIMEOUT)
     for components in here:
         components._wait_for_releases(began + timeouts.CLOSE_TIMEOUT)
-    # Objects that are already gone may have sent some.
+        components._flush()
+    # Objects that are already gone may have sent cancel requests too.
     finish_cancel_requests(began + timeouts.EXIT_TIMEOUT)

@@ -51,9 +51,8 @@ class Deadlocks:
                 if is_waiting and (held := holders.get(tenure.caller)):
                     self._process.log.write(_warning(held, tenure))
         if later := [at for at in waiting.values() if at > now]:
-            self._process.timer.set(
-                self._check, max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL)
-            )
+            next_check = max(min(later), now + timeouts.DEADLOCK_CHECK_INTERVAL)
+            self._process.timer.set(self._check, next_check)
 
 
 def _holds(tenure: Tenure) -> bool:

@@ -149,7 +149,8 @@ class Tenure:
     def is_lost(self) -> bool:
         if not self.loss_reason and clock() >= self.deadline:
             last_error = self.last_error
-            self.lose(one_line(last_error) if last_error else "it was not renewed in time", True)
+            reason = one_line(last_error) if last_error else "it was not renewed in time"
+            self.lose(reason, is_by_outage=True)
         return bool(self.loss_reason)
 
     def begin_attempt(self, call: Call) -> None:

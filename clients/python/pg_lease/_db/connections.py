@@ -3,6 +3,9 @@
 Invariant: while a lease is held, the last idle connection is reserved for the renewer. It is the
 one that acquired the lease, so one lease needs one connection, and a full server causes no loss. In
 a shortage, calls share that connection with the renewer, and waiters give theirs up.
+
+`check_out` first looks for an idle connection (`_take_idle`). For a new one, `Policy.first_route`
+chooses between connecting and borrowing, and `_routes` adds the other if that is slow or fails.
 """
 
 import math
@@ -31,6 +34,7 @@ class _Request:
 
     def __init__(self, purpose: Purpose, timeout: int) -> None:
         self.purpose = purpose
+        self.rank = get_args(Purpose).index(purpose)
         self.timeout = timeout
         self.began = clock()
         self.session: Session | None = None
@@ -98,7 +102,7 @@ class Connections:
                 self._requests.append(request)
                 self._distribute()
             try:
-                self._supply(request, began, until)
+                self._await_session(request, began, until)
             except Exception:
                 with self._lock:
                     if not request.session:
@@ -178,6 +182,7 @@ class Connections:
         self._close_idle(self._idle.copy)
 
     def _reserved(self) -> int:
+        """Returns how many idle connections are left to the renewer, which is one or none."""
         return self.is_reserving and not self._renewing
 
     def _take_idle(self, purpose: Purpose) -> Session | None:
@@ -188,14 +193,15 @@ class Connections:
         is_renewal, is_wait = purpose == "renewal", purpose == "wait"
         must_connect = is_wait and self._must_connect(purpose)
         if is_renewal:
-            spare: float = 0
+            leave_idle: float = 0
         elif clock() < self._sharing_until or (self.is_retired and not is_wait):
-            spare = math.inf if is_wait else 0
+            # No new connection is to be had, so calls share the renewer's, and waiters get none.
+            leave_idle = math.inf if is_wait else 0
         elif must_connect and self._policy.prefers_pool:  # Releases can borrow from the pool.
-            spare = self._reserved()
+            leave_idle = self._reserved()
         else:  # Waiters can fill the server, so all but the first leave one for releases.
-            spare = self._reserved() or (is_wait and bool(self._waiting))
-        if len(self._idle) <= spare or (must_connect and self._idle[-1].is_borrowed):
+            leave_idle = self._reserved() or (is_wait and bool(self._waiting))
+        if len(self._idle) <= leave_idle or (must_connect and self._idle[-1].is_borrowed):
             return None
         session = self._idle.pop()
         if is_renewal:
@@ -213,15 +219,13 @@ class Connections:
 
     def _distribute(self) -> None:
         """Gives idle connections to the most urgent requests. The caller holds the lock."""
-        for request in sorted(
-            self._requests, key=lambda each: get_args(Purpose).index(each.purpose)
-        ):
+        for request in sorted(self._requests, key=lambda request: request.rank):
             request.session = self._take_idle(request.purpose)
             if request.session:
                 self._requests.remove(request)
                 request.changed.set()
 
-    def _supply(self, request: _Request, began: float, until: float) -> None:
+    def _await_session(self, request: _Request, began: float, until: float) -> None:
         """Starts attempts until the request has a connection, either a new or a returned one."""
         source, errors = self._source, request.errors
         while True:
@@ -229,16 +233,17 @@ class Connections:
             if request.session:
                 return
             routes = self._routes(request)
-            is_short = bool(errors) or not routes or self._is_queued_at_pool(request, routes)
+            is_shortage = bool(errors) or not routes or self._is_queued_at_pool(request, routes)
             error = errors.get(Route.CONNECT) or errors.get(Route.BORROW)
-            if request.purpose == "wait" and (is_short or clock() < self._sharing_until):
+            if request.purpose == "wait" and (is_shortage or clock() < self._sharing_until):
                 raise error or Unconnected("no connection is free, so it is polled")
-            if error and len(errors) >= source.can_connect + source.can_borrow and not self._open:
+            has_tried_all = len(errors) >= source.can_connect + source.can_borrow
+            if error and has_tried_all and not self._open:  # No connection can be checked in.
                 raise error
             deadline = min(until, began + self.total_timeout(request.timeout))
             if clock() >= deadline:
                 raise self.timeout_error()
-            if is_short and self._share(request):
+            if is_shortage and self._share(request):
                 return
             for route in routes:
                 self._attempt(request, route)
@@ -249,7 +254,7 @@ class Connections:
         is_renewal, waited = request.purpose == "renewal", clock() - request.began
         replaces_unresponsive = is_renewal and bool(self._renewing)
         if self.is_retired and self._open and not replaces_unresponsive:
-            return []
+            return []  # A new connection would have the wrong role.
         policy = self._policy
         with self._lock:
             own, must_connect = self._count_own(), self._must_connect(request.purpose)
@@ -264,12 +269,13 @@ class Connections:
         return [first, other] if may_fall_back else [first]
 
     def _is_queued_at_pool(self, request: _Request, routes: list[Route]) -> bool:
+        """Returns whether the request is waiting for a pool that has no free connection."""
         if routes[0] == Route.CONNECT or clock() < request.began + timeouts.POOL_TIMEOUT:
             return False
         return not self._source.can_connect or self._source.is_full()
 
     def _count_own(self) -> int:
-        """The caller holds the lock."""
+        """Counts the connections that are not borrowed. The caller holds the lock."""
         return sum(not session.is_borrowed for session in self._open)
 
     def _share(self, request: _Request) -> bool:
@@ -296,6 +302,7 @@ class Connections:
 
         attempts, now = self._attempts[route], clock()
         with self._lock:
+            # Each request justifies one attempt, and an attempt that hangs stops counting.
             recent = sum(began > now - request.timeout for began in attempts)
             if recent >= len(self._requests) or now < request.not_before[route]:
                 return
