@@ -100,6 +100,8 @@ class Policy:
 
     @property
     def prefers_pool(self) -> bool:
+        if not self.has_choice:  # Each check-in asks, so this saves reading the clock.
+            return False
         return (self._is_tight or self._has_fallen_back()) and self._pool_can_share()
 
     @property
