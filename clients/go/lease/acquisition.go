@@ -81,7 +81,7 @@ func (a *acquisition) obtainOrAbandon() error {
 	}
 	timeout := deadlineCleanupTimeout
 	if a.ctx.Err() == context.Canceled {
-		timeout = cancelCleanupTimeout
+		timeout = cleanupTimeout
 	}
 	if !sleep(done, now()+timeout) {
 		return err
@@ -203,7 +203,7 @@ func (a *acquisition) retry(step func() error) error {
 		if isFatal || at >= a.until && !isInDoubt {
 			return err
 		}
-		if leavesInDoubt(err) && at-began > time.Second {
+		if leavesInDoubt(err) && at-began > backoffResetDelay {
 			outage.since = 0 // The connection worked until now, so this is a new outage.
 		}
 		retryAt := outage.add("acquire", a.Lease, err, acquireBackoff)

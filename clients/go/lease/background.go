@@ -20,7 +20,7 @@ func (t *tasks) start(task func()) {
 
 func (t *tasks) wait(until instant) {
 	for t.running.Load() > 0 && now() < until {
-		time.Sleep(time.Millisecond)
+		time.Sleep(closePollInterval)
 	}
 }
 

@@ -53,7 +53,7 @@ func (c *connections) checkOut(ctx context.Context) (*session, error) {
 
 // isPoolSuspect reports whether the idle connections of the Fallback may all hang, as they do after some failovers.
 func (c *connections) isPoolSuspect() bool {
-	return c.source.policy != nil && c.wasSuspectWithin(connectFailureWindow)
+	return c.source.policy != nil && c.wasSuspectWithin(suspectWindow)
 }
 
 // rebalance keeps the count of connections current, and moves the session for renewals to where the policy wants it.
@@ -64,7 +64,7 @@ func (c *connections) rebalance() {
 		return
 	}
 	if p.needsRecount() {
-		recount := startCheck(headStart, c.recount)
+		recount := startCheck(recountTimeout, c.recount)
 		c.lastRecount.Store(&recount)
 		return
 	}

@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// afterMaxSleep makes an alarm fire after maxSleep at the latest.
-const afterMaxSleep = never - 1
-
 // The clock signals the loss of each lease whose deadline has passed. It runs in the goroutine of its alarm, and never
 // calls the driver, so it is on time even if the driver hangs.
 type clock struct {

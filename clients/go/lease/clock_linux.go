@@ -16,11 +16,11 @@ type reading struct {
 var lastReading atomic.Pointer[reading]
 
 // now reads a clock that keeps running while the machine is suspended. That takes a system call, so a reading is reused
-// for a millisecond, which is also the largest error. A suspension within that millisecond shows on the wall clock.
+// for clockReuseWindow, which is also the largest error. A suspension within that window shows on the wall clock.
 func now() instant {
 	at := time.Now()
 	if last := lastReading.Load(); last != nil {
-		if passed := at.Sub(last.after); passed < time.Millisecond && at.UnixMilli()-last.after.UnixMilli() <= 1 {
+		if passed := at.Sub(last.after); passed < clockReuseWindow && at.UnixMilli()-last.after.UnixMilli() <= clockReuseWindow.Milliseconds() {
 			return last.boot + passed
 		}
 	}

@@ -29,7 +29,7 @@ func (c *connections) connectOrQueue(ctx context.Context, req request, alsoBorro
 	}()
 	if alsoBorrows {
 		go c.borrowForQueue()
-		sleep(connecting.Done(), now()+headStart)
+		sleep(connecting.Done(), now()+poolHeadStart)
 	}
 	created, err := c.connect(connecting, req)
 	c.dequeue(position)
@@ -111,7 +111,7 @@ func (c *connections) reasonNotToConnect(req request) error {
 			return last.err
 		}
 		if c.source.prefersPool() {
-			delay = tightConnectRetryInterval
+			delay = refusalWindow
 		}
 	}
 	if now()-last.at < delay {

@@ -27,7 +27,7 @@ type connections struct {
 // A request says what a session is needed for, and how long to try to get one.
 type request struct {
 	purpose          purpose
-	began, until     instant       // A request gets at least cancelTimeout, even if until is earlier.
+	began, until     instant       // A request gets at least minQueueTimeout, even if until is earlier.
 	connectTimeout   time.Duration // This applies to each host.
 	isRetry          bool          // The previous statement got no response.
 	mayBeOnlyAttempt bool          // It is the first request of an acquisition, or comes after the end of its wait.
@@ -171,7 +171,7 @@ func (c *connections) get(ctx context.Context, req request) (*session, error) {
 	if req.purpose != forRenewal && c.source.policy != nil {
 		c.source.watcher.watch(ctx)
 	}
-	req.until = max(req.until, now()+cancelTimeout)
+	req.until = max(req.until, now()+minQueueTimeout)
 	for {
 		s, err := c.open(ctx, req)
 		if err == nil {

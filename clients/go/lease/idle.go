@@ -243,7 +243,7 @@ func (ic *idleConnections) closeAndUnlock(condition func(*session) bool) {
 		}
 	}
 	if len(ic.idle) > 0 {
-		ic.sweeper.set(afterMaxSleep)
+		ic.sweeper.set(nextIdleSweep)
 	}
 	ic.mutex.Unlock()
 	for _, s := range borrowed {

@@ -217,7 +217,7 @@ func (l *Leases) Close() {
 	l.log.flush()
 	l.background.wait(until)
 	l.connections().close(l.isClosed.Load())
-	l.background.wait(max(until, now()+renewalDrainTimeout))
+	l.background.wait(max(until, now()+exitTimeout))
 }
 
 // Shutdown signals a loss to every holder, and makes all waiting and later calls fail with ErrClosed. Each lease is

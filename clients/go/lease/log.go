@@ -28,7 +28,7 @@ func newLogger(write func(string), background *tasks) *logger {
 func (l *logger) warn(message string) { l.lines.post(message) }
 
 // warnThrottled writes the first message on a topic immediately, and summarizes those that follow within
-// logSummaryInterval in one more line.
+// logInterval in one more line.
 func (l *logger) warnThrottled(topic string, message error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -39,7 +39,7 @@ func (l *logger) warnThrottled(topic string, message error) {
 	l.warn(message.Error())
 	l.topics[topic] = new(throttled)
 	if len(l.topics) == 1 {
-		time.AfterFunc(logSummaryInterval, l.flush)
+		time.AfterFunc(logInterval, l.flush)
 	}
 }
 

@@ -43,7 +43,7 @@ func (c *connections) openPreferringPool(ctx context.Context, req request) (*ses
 		}
 	case pool.isFull():
 	case c.isUrgent(req): // If connecting has just failed, a checkout is already under way.
-		return c.connectOrQueue(ctx, req, !c.hasConnectFailedWithin(tightConnectRetryInterval))
+		return c.connectOrQueue(ctx, req, !c.hasConnectFailedWithin(refusalWindow))
 	default:
 		if s, err := c.tryBorrow(ctx, req.purpose); err == nil {
 			return s, nil

@@ -18,7 +18,7 @@ type recorder struct {
 func newRecorder() *recorder { return &recorder{retrySlot: make(chan struct{}, 1)} }
 
 func (r *recorder) isLocked() bool { return now() < instant(r.lockedUntil.Load()) }
-func (r *recorder) noteLock()      { r.lockedUntil.Store(int64(now() + 2*recordLockTimeout)) }
+func (r *recorder) noteLock()      { r.lockedUntil.Store(int64(now() + lockedTableWindow)) }
 
 // A record writes the outcome of a run while the lease is still being renewed. One goroutine uses it.
 //
@@ -51,7 +51,7 @@ func (l *Lease) recordFailure(detail string, timeout time.Duration) error {
 	return err
 }
 
-// record retries until the timeout, the lease's expiry or Shutdown, but for at least minRunTimeout.
+// record retries until the timeout, the lease's expiry or Shutdown, but for at least runRetryWindow.
 func (l *Lease) record(failure any, timeout time.Duration) error {
 	r, began := &record{Lease: l, failure: failure}, now()
 	return l.retryForRun("record the run of", func() instant {

@@ -102,7 +102,7 @@ func (l *Lease) releaseAfterFailure(failure error) *ending {
 		return l.releaseHeld(nil)
 	}
 	detail := detailOf(failure)
-	err := l.recordFailure(detail, minRunTimeout)
+	err := l.recordFailure(detail, failureRecordTimeout)
 	if err == nil || isPermanentForRun(err) || l.leases.isClosed.Load() {
 		return l.releaseHeld(err)
 	}
@@ -165,7 +165,7 @@ func (r *release) run() (state releaseState, _ releaseResult) {
 	l := r.lease
 	l.components.renewer.remove(l)
 	began, lateBatch := now(), l.lateBatch
-	r.sent, r.attemptTimeout = began, min(r.timeout, releaseTimeout/2)
+	r.sent, r.attemptTimeout = began, min(r.timeout, releaseAttemptTimeout)
 	switch {
 	case !l.mayHold.Load() && lateBatch == nil || began >= r.expiry:
 		state = releaseDone
@@ -215,7 +215,7 @@ func (r *release) retry(began, deadline, fenceDeadline instant) releaseState {
 		case hasState(err, "55P03"):
 			r.fenceDelay = fenceBackoff.clamp(2 * r.fenceDelay)
 			if err == errLocked {
-				r.fenceDelay = quietFenceBackoff.clamp((now() - began) / 4)
+				r.fenceDelay = ownFenceBackoff.clamp((now() - began) / 4)
 			}
 			if now()+r.fenceDelay > fenceDeadline {
 				return releaseDeferred

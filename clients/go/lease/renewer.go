@@ -122,7 +122,7 @@ func (r *renewer) run() {
 		r.leaveBehind(q)
 	}
 	for due := r.plan(); len(due) > 0; due = r.plan() {
-		until := now() + replanInterval
+		until := now() + renewalTimeSlice
 		for len(due) > 0 {
 			due = r.renewFirst(due)
 			if now() >= until {
@@ -165,7 +165,7 @@ func (r *renewer) plan() (due []*renewal) {
 		return nil
 	}
 	for l, n := range r.held {
-		if n.due <= at || !n.isLocked && n.due-at <= l.options.ttl/12 {
+		if n.due <= at || !n.isLocked && n.due-at <= l.options.earlyRenewalWindow() {
 			n.due = min(n.due, at)
 			due = append(due, n)
 		}
@@ -308,7 +308,7 @@ func (n *renewal) note(result renewalResult, sent instant, responder *server) {
 	l := n.lease
 	if result == postponed {
 		l.noteRenewalError(errPostponed)
-		n.due, n.isLocked = now()+lockedRenewalInterval, true
+		n.due, n.isLocked = now()+lockedRenewalDelay, true
 		return
 	}
 	if result == refused {

@@ -48,9 +48,9 @@ func (w *roleWatcher) checkFallback(ctx context.Context, pool poolStats) {
 	}
 	var timeout time.Duration
 	if !isBlocked {
-		timeout = fallbackTimeout
+		timeout = roleCheckTimeout
 	} else if w.role == "" { // The pool may only look full because it is still connecting.
-		timeout = fallbackTimeout / 10
+		timeout = fullPoolCheckTimeout
 	}
 	w.start(timeout, func() {
 		if !mayBorrow {
@@ -82,7 +82,7 @@ func (w *roleWatcher) checkOnlySource(pool poolStats) {
 	if roles := len(inUse) + 2; roles >= pool.size { // The two are the present role and a new one.
 		return
 	}
-	timeout := fallbackTimeout
+	timeout := roleCheckTimeout
 	if pool.isFull() {
 		timeout = 0
 	}

@@ -143,9 +143,9 @@ func (a *acquisition) startRun() error {
 func (l *Lease) hasOpenRun() bool { return l.RunAttempt > 0 && !l.isFinished.Load() }
 
 // retryForRun retries the start or the record of a run during an outage. The deadline is a function, because renewals
-// extend it. It is never earlier than minRunTimeout from now.
+// extend it. It is never earlier than runRetryWindow from now.
 func (l *Lease) retryForRun(action string, until func() instant, attempt func(deadline func() instant) error) error {
-	earliest := now() + minRunTimeout
+	earliest := now() + runRetryWindow
 	deadline := func() instant { return max(until(), earliest) }
 	var outage outage
 	for {
@@ -156,7 +156,7 @@ func (l *Lease) retryForRun(action string, until func() instant, attempt func(de
 		if hasState(err, "LEASE") {
 			return &lossError{l.Names, oneLine(err), err}
 		}
-		retryAt := outage.add(action, l, err, runBackoff)
+		retryAt := outage.add(action, l, err, recordBackoff)
 		if isPermanentForRun(err) || retryAt >= deadline() {
 			return fmt.Errorf("could not %s lease %s: %w", action, quoteNames(l.Names), detailedError{err})
 		}

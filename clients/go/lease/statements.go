@@ -83,7 +83,7 @@ const (
 
 	// withoutWaiting makes a statement fail instead of waiting for a lock. It is only for servers before 1.2 and for
 	// rare statements, because set_config may make a proxy pin the connection.
-	withoutWaiting = " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"
+	withoutWaiting = " WHERE pg_catalog.set_config('lock_timeout', '" + nowaitLockTimeout + "', true) IS NOT NULL"
 
 	texts1   = "pg_catalog.unnest($1::pg_catalog.text[])"
 	eachName = " FROM " + texts1 + " AS name"

@@ -11,53 +11,70 @@ import (
 const (
 	inDoubtTimeout         = 5 * time.Second  // An attempt in doubt is retried this long after the wait, or for one TTL if that is shorter.
 	waitSlack              = 5 * time.Second  // The response to lease_acquire may arrive this long after the end of the wait.
+	backoffResetDelay      = time.Second      // A connection that fails after this long was working, so a new outage begins.
 	pollInterval           = time.Second / 10 // This paces a waiter that has no connection.
-	waitRetryInterval      = 3 * time.Second  // A waiter that got no connection polls this long before it requests one again.
+	pollIntervalPerWaiter  = time.Millisecond // Without batches, the poll interval is at least this for each waiter, to limit the load.
+	pollingWarningDelay    = time.Second      // A waiter that may still get a connection polls this long before the library warns.
+	spareCheckInterval     = 3 * time.Second  // A waiter that got no connection polls this long before it requests one again.
 	minWaitCheckInterval   = 5 * time.Second  // A waiter checks once per TTL, but no more often than this, that the server still knows it.
-	maxWaitCheckInterval   = 30 * time.Second // It checks at least this often.
+	maxWaitCheckInterval   = 30 * time.Second // Even with a long TTL, a waiter checks this often that the server still knows it.
 	deadlockWarningDelay   = 10 * time.Second // A holder that waits this long for another lease may be deadlocked.
 	cancelTimeout          = 2 * time.Second  // A cancelled attempt may still be granted, so its response is awaited this long.
+	cancelRetryInterval    = time.Second / 50 // A cancel request can overtake its statement, so it is sent again.
 	deadlineCleanupTimeout = time.Second / 20 // After the caller's deadline, the cleanup moves to the background this soon.
-	cancelCleanupTimeout   = time.Second / 4  // It gets longer after a cancellation, because the process is often about to exit.
+	cleanupTimeout         = time.Second / 4  // A cancelled caller waits this long for the cleanup, because its process is often about to exit.
 	slowBatchDelay         = time.Second / 50 // A slow statement holds back the next batch for no longer than this.
 )
 
 // These apply to renewing, recording and releasing.
 const (
-	lockedRenewalInterval = time.Second / 5  // A renewal that skipped a locked row is retried after this.
-	replanInterval        = time.Second / 20 // A busy renewer sorts the leases by urgency this often.
-	renewalDrainTimeout   = time.Second / 10 // A release waits this long for a renewal of its lease that is in flight.
-	recordTimeout         = time.Hour        // VACUUM FULL can lock the table of runs, and a success must not be lost.
-	minRunTimeout         = 5 * time.Second  // The start and the record of a run are retried for at least this long.
-	recordLockTimeout     = 2 * time.Second  // A record waits this long for a lock on the server.
-	recordRetryInterval   = time.Second / 2  // This paces the records while the table of runs is locked.
-	releaseTimeout        = 5 * time.Second  // The caller should not wait long for a lease that expires anyway.
-	lostReleaseTimeout    = time.Second      // After a loss, the server is probably unreachable.
-	fenceTimeout          = time.Second / 5  // The fence that blocks a release may belong to the caller.
-	commitTimeout         = time.Second      // A transaction can keep its fence this long after the driver shows it as ended.
-	rollbackTimeout       = time.Second / 20 // database/sql gets this long to notice that the context of a transaction has ended.
-	closeTimeout          = 5 * time.Second  // An exiting process gives its releases a chance to finish.
+	lockedRenewalDelay    = time.Second / 5    // A renewal that skipped a locked row is retried after this.
+	renewalTimeSlice      = time.Second / 20   // A busy renewer sorts the leases by urgency this often.
+	renewalDrainTimeout   = time.Second / 10   // A release waits this long for a renewal of its lease that is in flight.
+	recordTimeout         = time.Hour          // VACUUM FULL can lock the table of runs, and a success must not be lost.
+	failureRecordTimeout  = 5 * time.Second    // A caller with an error to return should not wait long for its record.
+	runRetryWindow        = 5 * time.Second    // The start and the record of a run are retried at least this long, even after a cancellation or Shutdown.
+	recordLockTimeout     = 2 * time.Second    // A record waits this long for a lock on the server.
+	lockedTableWindow     = 4 * time.Second    // After a record has met a lock, no record occupies a session to wait for one for this long.
+	recordRetryInterval   = time.Second / 2    // This paces the records while the table of runs is locked.
+	releaseTimeout        = 5 * time.Second    // The caller should not wait long for a lease that expires anyway.
+	releaseAttemptTimeout = releaseTimeout / 2 // This leaves an immediate release time to retry on another connection.
+	lostReleaseTimeout    = time.Second        // After a loss, the server is probably unreachable.
+	fenceTimeout          = time.Second / 5    // The fence that blocks a release may belong to the caller.
+	commitTimeout         = time.Second        // A transaction can keep its fence this long after the driver shows it as ended.
+	rollbackTimeout       = time.Second / 20   // database/sql gets this long to notice that the context of a transaction has ended.
+	rollbackPollInterval  = time.Millisecond   // database/sql does not announce a rollback, so a release polls for it.
+	closeTimeout          = 5 * time.Second    // An exiting process gives its releases a chance to finish.
+	exitTimeout           = time.Second / 10   // The connections get this long to close, even if the close timeout has passed.
+	closePollInterval     = time.Millisecond   // Close checks this often whether the background work has finished.
 )
 
 // These apply to connections.
 const (
-	statementTimeout          = 10 * time.Second // This applies to statements whose timeout does not depend on a TTL.
-	connectTimeout            = 10 * time.Second // This applies while nothing is held, so nothing can expire.
-	connectRetryInterval      = time.Second / 2  // A call without a connection then takes that of a waiter, or connects again.
-	tightConnectRetryInterval = 5 * time.Second  // While the library prefers the pool, it waits this long after a failure to connect.
-	fallbackTimeout           = time.Second      // After this, the library borrows instead of connecting, or the reverse.
-	headStart                 = time.Second / 5  // A suspect pool or a recount gets this long to provide a session before the library connects.
-	connectFailureWindow      = time.Minute      // After connecting failed or was slow, the library borrows for this long.
-	limitMaxAge               = time.Minute      // A call reads the CONNECTION LIMIT again after this.
-	limitCheckInterval        = 10 * time.Second // Under a limit, an idle session counts the open connections this often.
-	idleTimeout               = time.Minute      // An idle session is then closed, or becomes suspect if a tenure needs it.
-	unusedIdleTimeout         = 10 * time.Second // An idle session is closed this soon while nothing is held or awaited.
-	batchRetryInterval        = time.Minute      // If the server lacks the batch functions, the library tries them again after this.
+	statementTimeout     = 10 * time.Second // This applies to statements whose timeout does not depend on a TTL.
+	nowaitLockTimeout    = "10ms"           // This is the lock_timeout of a statement that must not wait, because 0 would disable it.
+	connectTimeout       = 10 * time.Second // This applies while nothing is held, so nothing can expire.
+	minQueueTimeout      = 2 * time.Second  // Even a caller with a shorter wait gets this long to find a connection.
+	connectRetryInterval = time.Second / 2  // A call queues this long before it takes the session of a waiter, or connects again.
+	refusalWindow        = 5 * time.Second  // While the library prefers the pool, calls do not connect for this long after connecting has failed.
+	fallbackTimeout      = time.Second      // After this, the library borrows instead of connecting, or the reverse.
+	poolHeadStart        = time.Second / 5  // A suspect pool gets this long to provide a session before a renewal also connects.
+	connectFailureWindow = time.Minute      // After connecting failed or was slow, the library borrows for this long.
+	suspectWindow        = time.Minute      // After a connection has become suspect, those of the Fallback are tested before use for this long.
+	limitMaxAge          = time.Minute      // A call reads the CONNECTION LIMIT again after this.
+	limitCheckInterval   = 10 * time.Second // Under a limit, an idle session counts the open connections this often.
+	recountTimeout       = time.Second / 5  // A count of the connections may have the only session, so calls wait this long for it.
+	roleCheckTimeout     = time.Second      // A call waits this long to learn whether the pool has switched to another role.
+	fullPoolCheckTimeout = time.Second / 10 // A pool that is still connecting looks full, so the first call waits this long for its role.
+	idleTimeout          = time.Minute      // A router may have dropped a session that was idle this long, so it is closed or becomes suspect.
+	unusedIdleTimeout    = 10 * time.Second // An idle session is closed this soon while nothing is held or awaited.
+	batchRetryInterval   = time.Minute      // If the server lacks the batch functions, the library tries them again after this.
 )
 
 const (
-	maxSleep           = time.Second     // Timers stop while the machine is suspended, so no single sleep is longer.
-	logSummaryInterval = 5 * time.Second // Repeated log messages are summarized after this.
+	maxSleep         = time.Second      // Timers stop while the machine is suspended, so no single sleep is longer.
+	clockReuseWindow = time.Millisecond // Reading Linux's boot clock takes a system call, so a reading is reused for this long.
+	logInterval      = 5 * time.Second  // Repeated log messages are summarized after this.
 )
 
 // A backoff is the range of the delay between two attempts.
@@ -66,12 +83,12 @@ type backoff struct{ min, max time.Duration }
 func (b backoff) clamp(delay time.Duration) time.Duration { return clamp(delay, b.min, b.max) }
 
 var (
-	acquireBackoff       = backoff{time.Second / 2, 30 * time.Second}
-	runBackoff           = backoff{time.Second / 2, time.Second}
-	releaseBackoff       = backoff{time.Second / 2, releaseTimeout}
-	fenceBackoff         = backoff{30 * time.Millisecond, time.Second / 2} // Each attempt leaves an error in the server's log.
-	quietFenceBackoff    = backoff{5 * time.Millisecond, time.Second / 2}  // Quiet attempts leave none, so they can be more frequent.
-	serializationBackoff = backoff{time.Millisecond / 4, 10 * time.Millisecond}
+	acquireBackoff       = backoff{time.Second / 2, 30 * time.Second}           // This paces the attempts during an outage.
+	recordBackoff        = backoff{time.Second / 2, time.Second}                // This paces the records of the start and the outcome of a run during an outage.
+	releaseBackoff       = backoff{time.Second / 2, 5 * time.Second}            // This paces a release during an outage.
+	fenceBackoff         = backoff{30 * time.Millisecond, time.Second / 2}      // This paces a release behind a fence, where each attempt leaves an error in the server's log.
+	ownFenceBackoff      = backoff{5 * time.Millisecond, time.Second / 2}       // Attempts behind the caller's own fence log no error, so they can be more frequent.
+	serializationBackoff = backoff{time.Millisecond / 4, 10 * time.Millisecond} // A serialization failure of the hosted script usually passes quickly.
 )
 
 // timeouts derives the values that depend on the TTL. They are the same in leasectl and in all client libraries.
@@ -94,6 +111,9 @@ func (t timeouts) timeUntilLoss() time.Duration { return t.ttl - t.margin() - t.
 
 // renewalInterval lets one renewal fail without harm.
 func (t timeouts) renewalInterval() time.Duration { return t.ttl / 3 }
+
+// earlyRenewalWindow lets a renewal that is due this soon share the statement of one that is due now.
+func (t timeouts) earlyRenewalWindow() time.Duration { return t.ttl / 12 }
 
 // renewalTimeout leaves time to retry a renewal on another connection.
 func (t timeouts) renewalTimeout() time.Duration { return t.ttl / 6 }
@@ -120,6 +140,9 @@ type instant = time.Duration
 
 // never is later than every other instant. As a timeout, it means that there is none.
 const never instant = math.MaxInt64
+
+// nextIdleSweep is an instant so late that an alarm fires after maxSleep, which is therefore the idle sweep interval.
+const nextIdleSweep = never - 1
 
 // add returns from+wait, or never if that would overflow.
 func add(from instant, wait time.Duration) instant {

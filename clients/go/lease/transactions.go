@@ -71,8 +71,8 @@ func (l *Lease) awaitRollback(shouldWait bool) {
 	}
 	runtime.Gosched()
 	// Counting the sleeps keeps a pause of the whole process from using up the timeout.
-	for left := rollbackTimeout; shouldWait && left > 0 && tx.isOpen(); left -= time.Millisecond {
-		time.Sleep(time.Millisecond)
+	for left := rollbackTimeout; shouldWait && left > 0 && tx.isOpen(); left -= rollbackPollInterval {
+		time.Sleep(rollbackPollInterval)
 	}
 }
 

@@ -92,7 +92,7 @@ func (a *acquisition) wait() (grant, error) {
 	polling := w.polling.Add(1)
 	defer w.polling.Add(-1)
 	if !a.components.batches.arePossible(at) {
-		delay = max(delay, time.Duration(polling)*time.Millisecond)
+		delay = max(delay, time.Duration(polling)*pollIntervalPerWaiter)
 	}
 	timer := time.NewTimer(min(delay-at%pollInterval, a.until-at))
 	defer timer.Stop()
@@ -103,7 +103,7 @@ func (a *acquisition) wait() (grant, error) {
 	case growth <- struct{}{}:
 		return a.waitBeyondSlots()
 	case <-timer.C:
-		maySoonWait := growth != nil && at-a.began < time.Second
+		maySoonWait := growth != nil && at-a.began < pollingWarningDelay
 		if slots != nil && len(slots) == cap(slots) && !maySoonWait && !w.hasWarned.Swap(true) {
 			a.leases.log.warn(pollingMessage)
 		}
@@ -124,7 +124,7 @@ func (a *acquisition) waitBeyondSlots() (grant, error) {
 		return grant{}, nil
 	}
 	if !a.hasSpareConnections() {
-		w.fullUntil.Store(int64(now() + waitRetryInterval))
+		w.fullUntil.Store(int64(now() + spareCheckInterval))
 		return grant{}, nil
 	}
 	return a.waitOnServer(freeGrowth)
@@ -167,7 +167,7 @@ func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 		}
 	})
 	if isOutOfConnections(err) || errors.As(err, &notSent{}) && isUnresponsive(err) && waiting.Err() != nil { // The result of the last attempt stands.
-		a.pollUntil = now() + waitRetryInterval
+		a.pollUntil = now() + spareCheckInterval
 		return grant{}, a.ctx.Err()
 	}
 	return got, err
@@ -195,7 +195,7 @@ func (a *acquisition) supervise(statementCtx context.Context, end func(), s *ses
 			isOver, isCancelled = nil, true
 			go lease.cancelWait(statementCtx)
 		case <-s.reclaimed:
-			a.pollUntil = now() + cancelTimeout + waitRetryInterval
+			a.pollUntil = now() + cancelTimeout + spareCheckInterval
 			isCancelled = !s.cancelNatively()
 			if isCancelled {
 				end()
@@ -235,6 +235,6 @@ func (l *Lease) cancelWait(statementCtx context.Context) {
 	defer cancel()
 	for statementCtx.Err() == nil && ctx.Err() == nil {
 		_, _ = l.components.connections.execute(ctx, forCall, l.options.timeouts, l.cancelStatement())
-		sleep(statementCtx.Done(), now()+cancelTimeout/100)
+		sleep(statementCtx.Done(), now()+cancelRetryInterval)
 	}
 }
