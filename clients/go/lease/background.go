@@ -83,11 +83,19 @@ func (c backgroundCheck) isRunning() bool { return c.done != nil && !isClosed(c.
 // await returns when the check has finished or timed out, or when ctx ends.
 func (c backgroundCheck) await(ctx context.Context) {
 	if c.isRunning() {
-		ctx, cancel := context.WithTimeout(ctx, c.awaitedUntil-now())
-		defer cancel()
-		select {
-		case <-c.done:
-		case <-ctx.Done():
-		}
+		receive(ctx, c.done, c.awaitedUntil-now())
 	}
+}
+
+// receive waits until the channel delivers a value or is closed. It returns false if ctx or the timeout ends first.
+func receive[T any](ctx context.Context, from <-chan T, timeout time.Duration) (value T, isReady bool) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case value = <-from:
+		return value, true
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return value, false
 }

@@ -93,13 +93,7 @@ func (b *batches) join(op *operation) bool {
 // cancelTimeout for a batch that has been sent.
 func (b *batches) await(ctx context.Context, op *operation) string {
 	defer op.batch.callers.Add(-1)
-	timer := time.NewTimer(op.timeout)
-	defer timer.Stop()
-	select {
-	case <-op.batch.done:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	receive(ctx, op.batch.done, op.timeout)
 	response, err := "", errTimedOut
 	done := op.batch.done
 	switch {

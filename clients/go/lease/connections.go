@@ -213,13 +213,8 @@ func (c *connections) awaitConnection(ctx context.Context, req request, openErr 
 	} else if mayBorrow && len(position) == 0 && (!c.isBorrowing.Swap(true) || req.purpose == forRenewal) {
 		go c.borrowForQueue() // A renewal does not rely on an earlier checkout, which may hang on a dead connection.
 	}
-	timer := time.NewTimer(min(left, connectRetryInterval))
-	defer timer.Stop()
-	select {
-	case got := <-position:
+	if got, isServed := receive(ctx, position, min(left, connectRetryInterval)); isServed {
 		return got.value, got.err
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 	c.dequeue(position)
 	if req.purpose != forCheck {

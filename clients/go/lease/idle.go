@@ -32,7 +32,7 @@ type idleConnections struct {
 }
 
 // A queuePosition receives a session, or the pool's error.
-type queuePosition chan callResult[*session]
+type queuePosition = chan callResult[*session]
 
 // take returns an idle session, or nil if none suits the request.
 func (ic *idleConnections) take(req request, prefersNew bool) *session {

@@ -208,22 +208,18 @@ func (a *acquisition) supervise(statementCtx context.Context, end func(), s *ses
 // has vanished.
 func (l *Lease) checkWait(statementCtx context.Context, end func()) {
 	interval := clamp(l.options.ttl, minWaitCheckInterval, maxWaitCheckInterval)
-	timer := time.NewTimer(interval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-statementCtx.Done():
+	for delay := interval; ; {
+		if _, hasEnded := receive(context.Background(), statementCtx.Done(), delay); hasEnded {
 			return
-		case <-timer.C:
 		}
 		mayWait, err := l.components.connections.execute(context.Background(), forCheck, timeoutsFor(minWaitCheckInterval), l.mayWaitStatement())
 		switch {
 		case err != nil:
-			timer.Reset(minWaitCheckInterval)
+			delay = minWaitCheckInterval
 		case mayWait == "false":
 			end()
 		default:
-			timer.Reset(interval)
+			delay = interval
 		}
 	}
 }
