@@ -22,7 +22,7 @@ func (c *connections) borrowForQueue() {
 		return
 	}
 	if c.source.policy != nil && c.lastFailure.Load() != nil {
-		c.source.policy.noteConnectFailure()
+		c.source.policy.startFailureWindow()
 	}
 	c.adopt(s)
 }
@@ -76,19 +76,6 @@ func (c *connections) rebalance() {
 	case kept.predatesTightLimit && !isFull && p.limitKind() == tightLimit && p.prefersPool():
 		c.switchToBorrowed()
 	}
-}
-
-func (c *connections) recount() {
-	s := c.take(newRequest(forCheck, defaultTimeouts), false)
-	if s == nil {
-		return
-	}
-	idleSince := s.idleSince
-	_ = c.source.policy.count(context.Background(), s) // After an error, the last count remains in force.
-	if c.tenures.Load() == 0 {
-		s.idleSince = idleSince // Counting would otherwise keep an unused session open forever.
-	}
-	c.put(s)
 }
 
 // switchToOwn replaces the borrowed connection that is reserved for renewals, because the application may need its

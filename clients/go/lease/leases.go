@@ -87,7 +87,8 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 	l := &Leases{clock: newClock(), source: source, calls: config.connections, waits: newWaits(config, source.own != nil)}
 	var seen turnover
 	if config.fallback != nil && source.pool == nil {
-		source.pool, source.policy = originOfPool(config.fallback), &policy{leases: l, source: source, limit: unlimited}
+		source.pool, source.policy = originOfPool(config.fallback), &policy{leases: l, source: source}
+		source.policy.lastCount.Store(&limitCount{limit: unlimited})
 		seen.opened = -1 // No pool has this turnover, so the first call starts a check, which reads the limit.
 	}
 	if source.pool != nil {
