@@ -71,7 +71,7 @@ func (c *connections) rebalance() {
 	kept, isFull := c.oldestIdle(), c.source.pool.stats().isFull()
 	switch {
 	case kept == nil:
-	case kept.isBorrowed && (isFull || !p.prefersPool() && !c.hasConnectFailedWithin(connectFailureWindow)):
+	case kept.isBorrowed && (isFull || !p.prefersPool() && !c.lastFailure.Load().isWithin(connectFailureWindow)):
 		c.switchToOwn()
 	case kept.predatesTightLimit && !isFull && p.limitKind() == tightLimit && p.prefersPool():
 		c.switchToBorrowed()

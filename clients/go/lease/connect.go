@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file opens the library's own connections, and paces the attempts while connecting fails.
+// This file opens the library's own connections, and records the failures by which policy.go paces the attempts.
 
 // A connectFailure records that the server had no free connection slot. With a Fallback, it records any failure to
 // connect.
@@ -14,9 +14,15 @@ type connectFailure struct {
 	at  instant
 }
 
-// connectOrQueue connects for a renewal, but takes any session that is returned or borrowed first. Connecting can take
-// longer than a lease has left, whereas calls occupy all sessions only for a moment.
-func (c *connections) connectOrQueue(ctx context.Context, req request, alsoBorrows bool) (*session, error) {
+// isWithin reports whether there was a failure, and it is more recent than that.
+func (f *connectFailure) isWithin(period time.Duration) bool { return f != nil && now()-f.at < period }
+
+// openOwn connects. A renewal also queues meanwhile, and takes any session that is returned or borrowed first, because
+// connecting can take longer than a lease has left, whereas calls occupy all sessions only for a moment.
+func (c *connections) openOwn(ctx context.Context, req request, chosen choice) (*session, error) {
+	if req.purpose != forRenewal {
+		return c.connect(ctx, req)
+	}
 	connecting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	position, returned := c.enqueueRenewal(), make(chan *session)
@@ -27,7 +33,7 @@ func (c *connections) connectOrQueue(ctx context.Context, req request, alsoBorro
 		}
 		returned <- got.value
 	}()
-	if alsoBorrows {
+	if chosen == borrowAndConnect {
 		go c.borrowForQueue()
 		sleep(connecting.Done(), now()+poolHeadStart)
 	}
@@ -41,12 +47,6 @@ func (c *connections) connectOrQueue(ctx context.Context, req request, alsoBorro
 		c.put(created)
 	}
 	return s, nil
-}
-
-// mustShare reports whether a new session would have the wrong role, while the leases still have a session that
-// responds.
-func (c *connections) mustShare(req request) bool {
-	return c.isRetired.Load() && !req.isRetry && c.hasSessions()
 }
 
 // connect opens an own connection. If the caller stops waiting for it, the connection is kept for the next caller.
@@ -87,40 +87,4 @@ func (c *connections) connect(ctx context.Context, req request) (*session, error
 		c.lastFailure.Store(&connectFailure{err, now()})
 	}
 	return nil, err
-}
-
-// isUrgent reports whether the request is for a renewal that cannot rely on the Fallback.
-func (c *connections) isUrgent(req request) bool {
-	return req.purpose == forRenewal && c.isPoolSuspect()
-}
-
-// reasonNotToConnect returns the error to report instead of connecting now, or nil.
-func (c *connections) reasonNotToConnect(req request) error {
-	if c.isUrgent(req) { // After a failover, a pool can be full of connections that the new server does not count.
-		return nil
-	}
-	if c.source.policy != nil && c.source.policy.poolFillsLimit() {
-		return errPoolHasLimit
-	}
-	last, delay := c.lastFailure.Load(), connectRetryInterval
-	if last == nil {
-		return nil
-	}
-	if req.purpose != forRenewal {
-		if late := c.pendingConnect.Load(); late != nil && !isClosed(*late) {
-			return last.err
-		}
-		if c.source.prefersPool() {
-			delay = refusalWindow
-		}
-	}
-	if now()-last.at < delay {
-		return last.err
-	}
-	return nil
-}
-
-func (c *connections) hasConnectFailedWithin(period time.Duration) bool {
-	last := c.lastFailure.Load()
-	return last != nil && now()-last.at < period
 }

@@ -14,13 +14,13 @@ import (
 type connections struct {
 	*idleConnections
 	source         *source
-	slots          chan struct{} // Each call that has a session occupies a slot. Slots are granted in order of arrival.
-	respondedAt    atomic.Int64  // This is the instant of the latest response to a call.
-	isRetired      atomic.Bool   // New connections would have another role.
-	isBorrowing    atomic.Bool
-	first          atomic.Pointer[server] // The roleWatcher compares the pool's role with that of this first session.
-	lastFailure    atomic.Pointer[connectFailure]
-	pendingConnect atomic.Pointer[chan struct{}] // It is closed when the latest slow connection attempt finishes.
+	slots          chan struct{}                  // Each call that has a session occupies a slot. Slots are granted in order of arrival.
+	respondedAt    atomic.Int64                   // This is the instant of the latest response to a call.
+	isRetired      atomic.Bool                    // New connections would have another role.
+	isBorrowing    atomic.Bool                    // borrowForQueue is waiting for the pool.
+	first          atomic.Pointer[server]         // The roleWatcher compares the pool's role with that of this first session.
+	lastFailure    atomic.Pointer[connectFailure] // A later success does not clear it.
+	pendingConnect atomic.Pointer[chan struct{}]  // It is closed when the latest slow connection attempt finishes.
 	lastRecount    atomic.Pointer[backgroundCheck]
 }
 
@@ -173,42 +173,56 @@ func (c *connections) get(ctx context.Context, req request) (*session, error) {
 	}
 	req.until = max(req.until, now()+minQueueTimeout)
 	for {
-		s, err := c.open(ctx, req)
-		if err == nil {
-			return s, nil
-		}
-		mayQueue := isOutOfConnections(err) || c.source.mayFallBack() && !isPermanent(err)
-		if mayQueue || sqlstate(err) != "" || req.purpose == forRenewal || req.purpose == forRecord {
-			if s := c.take(req, false); s != nil {
-				return s, nil
-			}
-		}
-		if !mayQueue {
-			return nil, notSent{err}
-		}
-		if req.purpose == forWait { // The waiter polls instead.
-			return nil, notSent{errNoConnection}
-		}
-		s, err = c.awaitConnection(ctx, req, err)
-		if s != nil || err != nil {
+		if s, err := c.openOrQueue(ctx, req); s != nil || err != nil {
 			return s, err
 		}
 	}
 }
 
-// prefersNew reports whether a new session is better than an idle one that is suspect or reserved for renewals.
-func (c *connections) prefersNew(req request) bool {
-	mayConnect := c.source.own != nil && (!c.source.prefersPool() || req.purpose == forRenewal && req.isRetry)
-	return !c.isRetired.Load() && (req.purpose == forRecord || mayConnect)
+// openOrQueue carries out the policy's choice. If it returns neither a session nor an error, the request has queued in
+// vain but has time left, and the policy chooses again.
+func (c *connections) openOrQueue(ctx context.Context, req request) (s *session, err error) {
+	switch chosen := c.choose(ctx, req); chosen {
+	case shareExisting:
+		return c.awaitSession(ctx, req, errNoConnection)
+	case queueForPool:
+		return c.awaitSession(ctx, req, errPoolIsFull)
+	case borrowBriefly:
+		s, err = c.tryBorrow(ctx, req.purpose)
+	case borrowFirst:
+		if s, err = c.tryBorrow(ctx, req.purpose); err != nil {
+			s, err = c.openOwn(ctx, req, chosen)
+		}
+	case connectFirst, borrowAndConnect:
+		s, err = c.openOwn(ctx, req, chosen)
+	}
+	switch {
+	case err == nil:
+		return s, nil
+	case isOutOfConnections(err), c.source.mayFallBack() && !isPermanent(err):
+		return c.awaitSession(ctx, req, err)
+	case sqlstate(err) != "", req.purpose == forRenewal, req.purpose == forRecord:
+		// An idle session is worth trying if the server has responded, or if a lease or a run is at stake.
+		if s := c.takeAny(req); s != nil {
+			return s, nil
+		}
+	}
+	return nil, notSent{err}
 }
 
-// awaitConnection queues for a session for up to connectRetryInterval. If it returns neither a session nor an error,
-// the caller should try again.
-func (c *connections) awaitConnection(ctx context.Context, req request, openErr error) (*session, error) {
+// awaitSession takes any idle session, or queues for one for up to connectRetryInterval, and borrows meanwhile if there
+// is a pool. Without a session, it returns timeoutErr if the request has no time left, and otherwise no error.
+func (c *connections) awaitSession(ctx context.Context, req request, timeoutErr error) (*session, error) {
+	if s := c.takeAny(req); s != nil {
+		return s, nil
+	}
+	if req.purpose == forWait { // A waiter polls instead of queueing.
+		return nil, notSent{errNoConnection}
+	}
 	position, hasAny := c.enqueue(req.purpose)
 	left := min(c.timeLeft(req), req.until-now())
 	mayBorrow := c.source.pool != nil && !c.mustShare(req)
-	if c.source.pool == nil && !hasAny {
+	if c.source.pool == nil && !hasAny { // No session can arrive.
 		left = 0
 	} else if mayBorrow && len(position) == 0 && (!c.isBorrowing.Swap(true) || req.purpose == forRenewal) {
 		go c.borrowForQueue() // A renewal does not rely on an earlier checkout, which may hang on a dead connection.
@@ -223,5 +237,5 @@ func (c *connections) awaitConnection(ctx context.Context, req request, openErr 
 	if got, isServed := <-position; isServed || left > connectRetryInterval && ctx.Err() == nil {
 		return got.value, got.err
 	}
-	return nil, notSent{openErr}
+	return nil, notSent{timeoutErr}
 }

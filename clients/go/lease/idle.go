@@ -34,7 +34,11 @@ type idleConnections struct {
 // A queuePosition receives a session, or the pool's error.
 type queuePosition = chan callResult[*session]
 
-// take returns an idle session, or nil if none suits the request.
+// takeAny is take for a request that will get no new session.
+func (ic *idleConnections) takeAny(req request) *session { return ic.take(req, false) }
+
+// take returns an idle session, or nil if none suits the request. With prefersNew, it also passes over a session that
+// is suspect or reserved for renewals.
 func (ic *idleConnections) take(req request, prefersNew bool) *session {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()

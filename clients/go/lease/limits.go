@@ -87,7 +87,7 @@ func (p *policy) needsRecount() bool {
 
 // recount counts on an idle session, if there is one.
 func (c *connections) recount() {
-	s := c.take(newRequest(forCheck, defaultTimeouts), false)
+	s := c.takeAny(newRequest(forCheck, defaultTimeouts))
 	if s == nil {
 		return
 	}

@@ -6,55 +6,106 @@ import (
 	"sync/atomic"
 )
 
-// This file decides whether a new session is an own connection or is borrowed from the application's pool. It follows
-// the table "Choosing a connection" in doc/internals/libraries.md.
+// This file decides whether a new session is an own connection or is borrowed from the application's pool. choose is
+// the table "Choosing a connection" in doc/internals/libraries.md, and connections.openOrQueue carries out its choice.
 
-// open returns a new session, unless that would mean waiting for a full pool. After errNoConnection, the caller queues.
-func (c *connections) open(ctx context.Context, req request) (*session, error) {
-	p := c.source.policy
+// A choice tells how a request gets a session when no idle one suits it.
+type choice int
+
+const (
+	connectFirst     choice = iota // Connect. If that fails or is slow, borrow from the Fallback, if there is one.
+	borrowFirst                    // Borrow. If that fails or is slow, connect.
+	borrowAndConnect               // Give the pool a head start, then connect too, and take the session that comes first.
+	borrowBriefly                  // Borrow for this request alone, and wait no longer than the fallback timeout.
+	queueForPool                   // Queue for a session that is borrowed, or that another call returns.
+	shareExisting                  // Open nothing, and use a session that the library already has. A waiter polls if none is spare.
+)
+
+// choose returns the choice of the first case that matches. reasonNotToConnect can still rule out connecting.
+func (c *connections) choose(ctx context.Context, req request) choice {
+	canOnlyBorrow := c.source.own == nil
 	switch {
 	case c.mustShare(req):
-		return nil, errNoConnection
-	case c.source.own == nil: // The library can only borrow. Most calls do that from the queue.
-		if req.purpose == forWait || req.purpose == forRecord && !c.source.pool.stats().isFull() {
-			return c.tryBorrow(ctx, req.purpose)
-		}
-		return nil, errPoolIsFull
-	case p == nil: // The library has no pool.
-	case p.prefersPool():
-		return c.openPreferringPool(ctx, req)
-	// Many waiters could connect at once before a count shows that the limit has become tight. Calls need one more slot.
-	case req.purpose == forWait && p.limitKind() == generousLimit && !c.limitHasSpare(ctx, req.waitNumber+1):
-		return nil, errNoConnection
-	}
-	return c.openOwn(ctx, req)
-}
+		return shareExisting
 
-// openPreferringPool borrows, unless all connections of the pool are in use, or it provides none in time.
-func (c *connections) openPreferringPool(ctx context.Context, req request) (*session, error) {
-	pool := c.source.pool.stats()
+	// The application passed only a pool. Waiters and records can block, so they want a session to themselves.
+	case canOnlyBorrow && (req.purpose == forWait || req.purpose == forRecord && !c.source.pool.stats().isFull()):
+		return borrowBriefly
+	case canOnlyBorrow:
+		return queueForPool
+
+	// The application passed only settings or a connector.
+	case c.source.pool == nil:
+		return connectFirst
+	}
+
+	// The application also passed a Fallback.
+	prefersPool, pool := c.source.prefersPool(), c.source.pool.stats()
 	switch {
-	case req.purpose == forWait && req.waitNumber > pool.waits(): // The waiters have used up their share of the pool.
-		if !c.limitHasSpare(ctx, req.waitNumber-pool.waits()) {
-			return nil, errNoConnection
-		}
-	case pool.isFull():
-	case c.isUrgent(req): // If connecting has just failed, a checkout is already under way.
-		return c.connectOrQueue(ctx, req, !c.hasConnectFailedWithin(refusalWindow))
-	default:
-		if s, err := c.tryBorrow(ctx, req.purpose); err == nil {
-			return s, nil
-		}
+	case req.purpose == forWait && prefersPool && req.waitNumber > pool.waits():
+		// The waiters have used up their share of the pool.
+		return c.chooseForWaiter(ctx, req.waitNumber-pool.waits())
+	case req.purpose == forWait && !prefersPool && c.source.policy.limitKind() == generousLimit:
+		// Many waiters could connect at once before a count shows that the limit is tight. Calls need one more slot.
+		return c.chooseForWaiter(ctx, req.waitNumber+1)
+	case !prefersPool, pool.isFull():
+		return connectFirst
+	case !c.isUrgent(req):
+		return borrowFirst
+	case c.lastFailure.Load().isWithin(refusalWindow): // The renewal has queued after that failure, so a checkout is under way.
+		return connectFirst
 	}
-	return c.openOwn(ctx, req)
+	return borrowAndConnect
 }
 
-// openOwn connects. If that fails or is slow, the caller queues, and borrows from there.
-func (c *connections) openOwn(ctx context.Context, req request) (*session, error) {
-	if req.purpose == forRenewal {
-		return c.connectOrQueue(ctx, req, false)
+// chooseForWaiter lets a waiter connect only if the CONNECTION LIMIT has that many spare slots.
+func (c *connections) chooseForWaiter(ctx context.Context, needed int) choice {
+	if c.limitHasSpare(ctx, needed) {
+		return connectFirst
 	}
-	return c.connect(ctx, req)
+	return shareExisting
+}
+
+// prefersPool reports whether connecting has recently failed or been slow, or the limit is tight. A pool with only one
+// connection is left to the application.
+func (p *policy) prefersPool() bool {
+	hasReason := p.isInFailureWindow() || p.limitKind() == tightLimit
+	return hasReason && p.source.mayFallBack() && p.source.pool.stats().size > 1
+}
+
+// mustShare reports whether a new session would have the wrong role, while the leases still have one that responds.
+func (c *connections) mustShare(req request) bool {
+	return c.isRetired.Load() && !req.isRetry && c.hasSessions()
+}
+
+// isUrgent reports whether the request is for a renewal that cannot rely on the Fallback.
+func (c *connections) isUrgent(req request) bool {
+	return req.purpose == forRenewal && c.isPoolSuspect()
+}
+
+// reasonNotToConnect returns nil if the request may connect now. Otherwise the request continues as if connecting had
+// failed with that error, which normally means that it queues, and borrows even from a full pool.
+func (c *connections) reasonNotToConnect(req request) error {
+	last, pending := c.lastFailure.Load(), c.pendingConnect.Load()
+	switch {
+	case c.isUrgent(req): // After a failover, a pool can be full of connections that the new server does not count.
+		return nil
+	case c.source.policy != nil && c.source.policy.poolFillsLimit():
+		return errPoolHasLimit
+	case last.isWithin(connectRetryInterval):
+		return last.err
+	case last == nil, req.purpose == forRenewal:
+		return nil
+	case pending != nil && !isClosed(*pending), last.isWithin(refusalWindow) && c.source.prefersPool():
+		return last.err
+	}
+	return nil
+}
+
+// prefersNew reports whether a new session is better than an idle one that is suspect or reserved for renewals.
+func (c *connections) prefersNew(req request) bool {
+	mayConnect := c.source.own != nil && (!c.source.prefersPool() || req.purpose == forRenewal && req.isRetry)
+	return !c.isRetired.Load() && (req.purpose == forRecord || mayConnect)
 }
 
 // A policy tells when the library prefers the pool of Fallback to its own connections. It exists only if the library
@@ -68,13 +119,6 @@ type policy struct {
 	checkedAt   atomic.Int64               // This is the instant at which the library last read the limit, or tried to.
 	lastCount   atomic.Pointer[limitCount] // It is never nil.
 	borrowUntil atomic.Int64               // The connect failure window ends at this instant.
-}
-
-// prefersPool reports whether connecting has recently failed or been slow, or the limit is tight. A pool with only one
-// connection is left to the application.
-func (p *policy) prefersPool() bool {
-	hasReason := p.isInFailureWindow() || p.limitKind() == tightLimit
-	return hasReason && p.source.mayFallBack() && p.source.pool.stats().size > 1
 }
 
 // startFailureWindow makes the library prefer the pool for the connect failure window.
