@@ -47,7 +47,7 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	if loss == nil {
 		l.emit("release", began)
 	}
-	l.endExplicitly(&ending{err: loss, state: releaseDone, result: released})
+	l.noteExplicitEnd(&ending{err: loss, state: releaseDone, result: released})
 	return loss == nil, loss
 }
 

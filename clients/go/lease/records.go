@@ -31,14 +31,6 @@ type record struct {
 	isRetry, isInDoubt, hasWaited bool
 }
 
-// recordSuccess does nothing after Finish, because only the commit of that transaction can then make the run a success.
-func (l *Lease) recordSuccess() error {
-	if !l.hasOpenRun() {
-		return nil
-	}
-	return l.record(nil, recordTimeout)
-}
-
 func detailOf(failure error) string {
 	return strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.2000v", failure), "\x00", ""), "?")
 }
@@ -132,12 +124,9 @@ func (r *record) interpret(ctx context.Context, s *session, err error) error {
 	return err
 }
 
-// checkFinish returns an error if the server says that the transaction of Finish has not committed. Call it only once
-// that transaction has ended.
+// checkFinish returns an error if the server says that the transaction of Finish has not committed. Call it only after
+// Finish, once that transaction has ended.
 func (l *Lease) checkFinish() error {
-	if !l.isFinished.Load() {
-		return nil
-	}
 	isRecorded, _ := l.components.connections.execute(context.Background(), forCall, l.options.timeouts, l.succeededStatement())
 	if isRecorded == "false" {
 		return fmt.Errorf("the run of lease %s is no success: the transaction of Finish has not committed", quoteNames(l.Names))

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// This file ends a lease: it records the outcome of a run, and then takes the release through its states.
+// This file takes a release through the states of "Releasing" in doc/internals/libraries.md.
 
 // A releaseState tells who drives a release. The caller waits only while it is immediate.
 type releaseState int
@@ -29,123 +29,17 @@ const (
 	notHeld                       // The lease had already expired or been broken.
 )
 
-// An ending is what the caller knows about the end of a lease when it stops waiting for the release.
-type ending struct {
-	err        error // This is the loss, or the reason why the run was not recorded.
-	state      releaseState
-	result     releaseResult
-	isExplicit bool // The application called Release or HandOver.
-}
-
-// Release releases a lease from Acquire, or releases the lease of Run before the callback returns. It cancels the
-// lease's context, and Run does not report that as a loss, even if the callback returns the context's error. Release
-// returns an ErrLost if the lease had already been lost. Calling it again is safe, and returns the same result.
-//
-// If the transaction of Fence or Finish is still open, Release returns immediately, and the lease is released in the
-// background once that transaction ends. Release waits up to 200 ms for any other fenced transaction, and up to
-// 5 seconds for an unresponsive server, before it leaves the release to the background.
-//
-// With Once or OncePer, call Finish first, because only the holder can record the outcome of a run.
-func (l *Lease) Release() error {
-	l.endMutex.Lock()
-	defer l.endMutex.Unlock()
-	if l.ended == nil {
-		if l.hasOpenRun() && l.Err() == nil {
-			return errors.New("the lease of a run cannot be released before Finish")
-		}
-		l.endExplicitly(l.recordAndRelease(nil))
-	}
-	return l.ended.err
-}
-
-// endExplicitly completes Release or HandOver. The caller must hold endMutex.
-func (l *Lease) endExplicitly(end *ending) {
-	end.isExplicit = true
-	l.ended = end
-	if l.isFromAcquire {
-		l.leases.unregister(l)
-	}
-}
-
-// endAfterCallback ends the lease of Run, unless the callback has already done so. failure is the callback's error.
-func (l *Lease) endAfterCallback(failure error) *ending {
-	l.endMutex.Lock()
-	defer l.endMutex.Unlock()
-	if l.ended == nil {
-		l.ended = l.recordAndRelease(failure)
-	}
-	return l.ended
-}
-
-// recordAndRelease cancels the lease's context, records the outcome of its run if it has one, and releases it.
-func (l *Lease) recordAndRelease(failure error) *ending {
-	if loss := l.beginRelease("it was released"); loss != nil {
-		return l.release(lostReleaseTimeout, false, loss)
-	}
-	l.awaitRollback(failure != nil || l.isFinished.Load())
-	if failure != nil {
-		return l.releaseAfterFailure(failure)
-	}
-	tx := l.finishTx.Load()
-	hasFinishEnded := tx != nil && !tx.isOpen()
-	end := l.releaseHeld(l.recordSuccess())
-	if end.err == nil && (end.result == released || end.state == releaseDeferred && hasFinishEnded) {
-		end.err = l.checkFinish()
-	}
-	return end
-}
-
-// releaseAfterFailure blocks the caller for a few seconds at most. A record that takes longer continues in the
-// background, and the lease is renewed meanwhile, because only the holder can write the record.
-func (l *Lease) releaseAfterFailure(failure error) *ending {
-	if l.RunAttempt == 0 {
-		return l.releaseHeld(nil)
-	}
-	detail := detailOf(failure)
-	err := l.recordFailure(detail, failureRecordTimeout)
-	if err == nil || isPermanentForRun(err) || l.leases.isClosed.Load() {
-		return l.releaseHeld(err)
-	}
-	l.inBackground(func() { l.releaseHeld(l.recordFailure(detail, recordTimeout)) })
-	return &ending{err: err}
-}
-
-// releaseHeld releases a lease that was still held when the application stopped. Recording its run can have revealed a
-// loss since, which then replaces the release event.
-func (l *Lease) releaseHeld(recordErr error) *ending {
-	isLost := errors.Is(recordErr, ErrLost)
-	end := l.release(releaseTimeout, !isLost, recordErr)
-	if isLost {
-		l.reportLoss(recordErr, "ended", l.lastRenewal())
-	}
-	return end
-}
-
-// release runs the release, and turns the result notHeld into a loss, unless err already is one.
-func (l *Lease) release(timeout time.Duration, emitsEvent bool, err error) *ending {
-	r := release{lease: l, timeout: timeout, keep: l.options.keep, expiry: l.expiresAt(), emitsEvent: emitsEvent}
-	state, result := r.run()
-	if result == notHeld && !errors.Is(err, ErrLost) {
-		loss := &lossError{l.Names, l.explainRefusal(r.responder, "it had ended before the work"), nil}
-		l.reportLoss(loss, "ended", l.lastRenewal())
-		if err == nil {
-			err = loss
-		}
-	}
-	return &ending{err: err, state: state, result: result}
-}
-
 // A release frees all names of one lease on the server. It starts in the caller's goroutine. If it is deferred or
 // retrying, a background goroutine continues with a copy, so it needs no lock. It holds no connection between attempts.
 //
 // If a response is lost, the release is in doubt, and is sent again. "Not held" then counts as unknown, because the
 // first attempt may have been what freed the lease. If nothing gets through, the lease expires.
 type release struct {
-	lease      *Lease
-	timeout    time.Duration // The caller waits this long for an immediate release.
-	keep       time.Duration // This is the value of the option Keep.
-	expiry     instant       // There is nothing left to release after this.
-	emitsEvent bool          // It is false if the lease has had no grant event, or gets a loss event instead.
+	lease            *Lease
+	timeout          time.Duration // The caller waits this long for an immediate release.
+	keep             time.Duration // This is the value of the option Keep.
+	expiry           instant       // There is nothing left to release after this.
+	owesReleaseEvent bool          // It is false if the lease has had no grant event, or gets a loss event instead.
 
 	attemptTimeout time.Duration
 	fenceDelay     time.Duration // This is the latest delay after a fence blocked an attempt, or 0 if none has.
@@ -155,6 +49,10 @@ type release struct {
 	sent           instant // This is when the latest attempt began.
 	responder      *server // The latest attempt went to this server.
 	result         releaseResult
+}
+
+func (l *Lease) newRelease(timeout time.Duration) release {
+	return release{lease: l, timeout: timeout, keep: l.options.keep, expiry: l.expiresAt()}
 }
 
 // errLocked stands for the 55P03 that a quiet attempt does not raise.
@@ -182,7 +80,7 @@ func (r *release) run() (state releaseState, _ releaseResult) {
 		l.inBackground(func() { background.finish(lateBatch) })
 		return state, unknown
 	}
-	if r.emitsEvent && r.result != notHeld {
+	if r.owesReleaseEvent && r.result != notHeld {
 		l.emit("release", r.sent)
 	}
 	return state, r.result
@@ -199,7 +97,7 @@ func (r *release) finish(lateBatch <-chan struct{}) {
 	if r.retry(now(), r.expiry, r.expiry) == releaseDeferred {
 		l.warnOfFailure("release", errors.New("a transaction has used it until its expiry"))
 	}
-	if r.emitsEvent {
+	if r.owesReleaseEvent {
 		l.emit("release", r.sent)
 	}
 }

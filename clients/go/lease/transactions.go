@@ -64,12 +64,13 @@ func (l *Lease) hasOpenFence() bool {
 // goroutine of database/sql has run, and would be mistaken for one that the caller commits after Run. Nothing
 // distinguishes the two in advance, so it only yields, except after a failure or Finish, where the mistake matters
 // most.
-func (l *Lease) awaitRollback(shouldWait bool) {
+func (l *Lease) awaitRollback(failure error) {
 	tx := l.fenced.Load()
 	if tx == nil || !tx.endsWithContext || !tx.isOpen() {
 		return
 	}
 	runtime.Gosched()
+	shouldWait := failure != nil || l.isFinished.Load()
 	// Counting the sleeps keeps a pause of the whole process from using up the timeout.
 	for left := rollbackTimeout; shouldWait && left > 0 && tx.isOpen(); left -= rollbackPollInterval {
 		time.Sleep(rollbackPollInterval)
