@@ -29,6 +29,16 @@ const (
 	notHeld                       // The lease had already expired or been broken.
 )
 
+// An ownFence is the state of the transaction that passed Fence or Finish, as the driver shows it. While its fence is
+// expected to block the release, attempts use a statement that skips a locked lease, so that the server logs no errors.
+type ownFence int
+
+const (
+	ownFenceNone   ownFence = iota // No such transaction was open when the release began, or that statement has failed as unavailable.
+	ownFenceOpen                   // The transaction is still open.
+	ownFenceEnding                 // The transaction has ended in the driver, but can keep its fence until commitDeadline.
+)
+
 // A release frees all names of one lease on the server. It starts in the caller's goroutine. If it is deferred or
 // retrying, a background goroutine continues with a copy, so it needs no lock. It holds no connection between attempts.
 //
@@ -42,8 +52,10 @@ type release struct {
 	owesReleaseEvent bool          // It is false if the lease has had no grant event, or gets a loss event instead.
 
 	attemptTimeout time.Duration
-	fenceDelay     time.Duration // This is the latest delay after a fence blocked an attempt, or 0 if none has.
-	quietUntil     instant       // Until then, a fence is expected, so attempts avoid an error in the server's log.
+	ownFence       ownFence
+	commitDeadline instant       // This is commitTimeout after the release saw the transaction of its own fence end.
+	wasBlocked     bool          // A fence has blocked at least one attempt.
+	fenceDelay     time.Duration // This is the current value of the fence backoff.
 	outage         outage
 	isInDoubt      bool    // An attempt without a response may have released the lease.
 	sent           instant // This is when the latest attempt began.
@@ -55,8 +67,8 @@ func (l *Lease) newRelease(timeout time.Duration) release {
 	return release{lease: l, timeout: timeout, keep: l.options.keep, expiry: l.expiresAt()}
 }
 
-// errLocked stands for the 55P03 that a quiet attempt does not raise.
-var errLocked = stateError{"55P03", "the lease is locked"}
+// errSkipped stands for the 55P03 that the server does not raise when it skips a locked lease.
+var errSkipped = stateError{"55P03", "the lease is locked"}
 
 // run performs the immediate part of the release, and leaves the rest to the background.
 func (r *release) run() (state releaseState, _ releaseResult) {
@@ -65,19 +77,19 @@ func (r *release) run() (state releaseState, _ releaseResult) {
 	began, lateBatch := now(), l.lateBatch
 	r.sent, r.attemptTimeout = began, min(r.timeout, releaseAttemptTimeout)
 	switch {
-	case !l.mayHold.Load() && lateBatch == nil || began >= r.expiry:
+	case !l.mayHold.Load() && lateBatch == nil, began >= r.expiry: // There is nothing to release.
 		state = releaseDone
 	case l.hasOpenFence():
-		state, r.quietUntil = releaseDeferred, never
+		state, r.ownFence = releaseDeferred, ownFenceOpen
 		l.leases.deferredAtFence.Store(l, began)
-	case lateBatch != nil && !isClosed(lateBatch):
+	case lateBatch != nil && !isClosed(lateBatch): // An attempt to acquire is still in flight.
 		state = releaseRetrying
 	default:
 		state = r.retry(began, min(began+r.timeout, r.expiry), began+l.timeoutAtFence())
 	}
 	if state != releaseDone {
 		background := *r
-		l.inBackground(func() { background.finish(lateBatch) })
+		l.inBackground(func() { background.runInBackground(lateBatch) })
 		return state, unknown
 	}
 	if r.owesReleaseEvent && r.result != notHeld {
@@ -86,8 +98,8 @@ func (r *release) run() (state releaseState, _ releaseResult) {
 	return state, r.result
 }
 
-// finish continues a deferred or retrying release until it is done or the lease has expired.
-func (r *release) finish(lateBatch <-chan struct{}) {
+// runInBackground continues a deferred or retrying release until it is done or the lease has expired.
+func (r *release) runInBackground(lateBatch <-chan struct{}) {
 	l := r.lease
 	defer l.leases.deferredAtFence.Delete(l)
 	if lateBatch != nil { // An attempt in that batch could otherwise be granted after the release.
@@ -111,8 +123,9 @@ func (r *release) retry(began, deadline, fenceDeadline instant) releaseState {
 		case err == nil:
 			return releaseDone
 		case hasState(err, "55P03"):
+			r.wasBlocked = true
 			r.fenceDelay = fenceBackoff.clamp(2 * r.fenceDelay)
-			if err == errLocked {
+			if err == errSkipped {
 				r.fenceDelay = ownFenceBackoff.clamp((now() - began) / 4)
 			}
 			if now()+r.fenceDelay > fenceDeadline {
@@ -127,24 +140,28 @@ func (r *release) retry(began, deadline, fenceDeadline instant) releaseState {
 			sleep(nil, min(retryAt, deadline))
 		}
 	}
-	if r.fenceDelay > 0 {
+	if r.wasBlocked {
 		return releaseDeferred
 	}
 	return releaseRetrying
 }
 
+// expectsOwnFence reports whether the transaction that passed Fence or Finish may still block the release.
+func (r *release) expectsOwnFence(at instant) bool {
+	return r.ownFence == ownFenceOpen || r.ownFence == ownFenceEnding && at < r.commitDeadline
+}
+
 // attempt sends the release once, in a batch if others are due, and updates the result.
 func (r *release) attempt(at, deadline instant) (err error) {
 	l, response := r.lease, ""
-	if r.quietUntil == never && !l.hasOpenFence() {
-		r.quietUntil = at + commitTimeout
+	if r.ownFence == ownFenceOpen && !l.hasOpenFence() {
+		r.ownFence, r.commitDeadline = ownFenceEnding, at+commitTimeout
 	}
 	op := &operation{lease: l, isRelease: true, duration: r.keep, timeout: min(r.attemptTimeout, deadline-at),
 		request: request{began: at, until: deadline, connectTimeout: l.options.renewalConnectTimeout()}}
-	isQuiet := at < r.quietUntil
 	alone := func() {
-		if isQuiet && op.isSkipped {
-			err = errLocked
+		if r.expectsOwnFence(at) && op.isSkipped {
+			err = errSkipped
 			return
 		}
 		r.isInDoubt = r.isInDoubt || op.isInDoubt
@@ -156,7 +173,7 @@ func (r *release) attempt(at, deadline instant) (err error) {
 			return err
 		})
 	}
-	if r.fenceDelay > 0 && !isQuiet { // A batch returns NULL both for a fence and for an error.
+	if r.wasBlocked && !r.expectsOwnFence(at) { // A batch returns NULL both for a fence and for an error.
 		alone()
 	} else if batched := l.components.batches.submit(context.Background(), op, alone); batched != "" {
 		response, r.responder = batched, op.batch.server
@@ -169,19 +186,18 @@ func (r *release) attempt(at, deadline instant) (err error) {
 	return err
 }
 
-// send releases the lease without a batch, and returns "true" if all names were held. While the caller's transaction
-// is open, it uses a quiet statement, so that the server does not log an error for every attempt.
+// send releases the lease without a batch, and returns "true" if all names were held.
 func (r *release) send(ctx context.Context, s *session) (string, error) {
 	r.responder = s.server
-	if now() >= r.quietUntil || !s.server.May["lease_release_each"] {
+	if !r.expectsOwnFence(now()) || !s.server.May["lease_release_each"] {
 		return s.execute(ctx, r.attemptTimeout, r.lease.releaseStatement(s.server, r.keep))
 	}
-	response, err := s.execute(ctx, r.attemptTimeout, r.lease.quietReleaseStatement(r.keep))
+	response, err := s.execute(ctx, r.attemptTimeout, r.lease.releaseEachStatement(r.keep))
 	if isFunctionUnavailable(err) {
-		r.quietUntil, err = 0, errLocked
+		r.ownFence, err = ownFenceNone, errSkipped
 	}
 	if strings.Contains(response, "NULL") {
-		err = errLocked
+		err = errSkipped
 	}
 	return strconv.FormatBool(err == nil && !strings.Contains(response, "0")), err
 }

@@ -179,8 +179,8 @@ func (l *Lease) releaseStatement(server *server, keep time.Duration) statement {
 	return query("SELECT "+function+"($1, $2, $3)"+condition, l.Names[0], l.Owner, kept)
 }
 
-// quietReleaseStatement returns an array with 1 or 0 for each name, or NULL where releaseStatement would fail with 55P03.
-func (l *Lease) quietReleaseStatement(keep time.Duration) statement {
+// releaseEachStatement returns an array with 1 or 0 for each name, or NULL where releaseStatement would fail with 55P03.
+func (l *Lease) releaseEachStatement(keep time.Duration) statement {
 	var owners, keeps []string
 	for range l.Names {
 		owners, keeps = append(owners, l.Owner), append(keeps, intervalOrNull(keep))
