@@ -66,7 +66,8 @@ func newConnections(source *source, calls int, background *tasks) *connections {
 // retire closes all sessions except the one that the existing leases need.
 func (c *connections) retire() {
 	c.isRetired.Store(true)
-	c.close(true)
+	c.isClosed.Store(true)
+	c.closeUnneeded()
 }
 
 // execute sends a statement that is safe to retry, and returns the first value of the response.

@@ -17,6 +17,7 @@ type idleConnections struct {
 	background  *tasks
 	calls       int          // This is the maximum number of concurrent calls.
 	tenures     atomic.Int64 // This many leases are held, awaited or being released.
+	isClosed    atomic.Bool  // After Shutdown or a switch of roles, no spare session is kept.
 	sweeper     alarm
 	prefersPool func() bool // While it returns true, no spare session is kept.
 
@@ -28,7 +29,6 @@ type idleConnections struct {
 	waits         map[*session]struct{}
 	queue         []queuePosition // The first one is served next.
 	suspectBefore instant         // A session that has been idle since before this instant may be dead.
-	isClosed      bool
 }
 
 // A queuePosition receives a session, or the pool's error.
@@ -222,11 +222,9 @@ func (ic *idleConnections) endTenure() {
 	ic.closeWhile(ic.isSurplus)
 }
 
-// close closes the idle sessions that no tenure needs. With isFinal, sessions that are returned later are closed too.
-func (ic *idleConnections) close(isFinal bool) {
-	ic.mutex.Lock()
-	ic.isClosed = ic.isClosed || isFinal
-	ic.closeAndUnlock(func(*session) bool { return !ic.isNeeded(len(ic.waits)) })
+// closeUnneeded closes the idle sessions that no tenure needs.
+func (ic *idleConnections) closeUnneeded() {
+	ic.closeWhile(func(*session) bool { return !ic.isNeeded(len(ic.waits)) })
 }
 
 func (ic *idleConnections) closeWhile(condition func(*session) bool) {
@@ -270,7 +268,7 @@ func (ic *idleConnections) isNeeded(waits int) bool {
 func (ic *idleConnections) isSuspect(s *session) bool { return s.idleSince < ic.suspectBefore }
 
 func (ic *idleConnections) isSurplus(s *session) bool {
-	return (s.isBorrowed || ic.isClosed || len(ic.idle)-spareIdle > ic.calls || ic.prefersPool()) && !ic.isNeeded(len(ic.waits))
+	return (s.isBorrowed || ic.isClosed.Load() || len(ic.idle)-spareIdle > ic.calls || ic.prefersPool()) && !ic.isNeeded(len(ic.waits))
 }
 
 func (ic *idleConnections) hasIdledOut(s *session) bool {

@@ -217,7 +217,11 @@ func (l *Leases) Close() {
 	until := now() + closeTimeout
 	l.log.flush()
 	l.background.wait(until)
-	l.connections().close(l.isClosed.Load())
+	c := l.connections()
+	if l.isClosed.Load() {
+		c.isClosed.Store(true)
+	}
+	c.closeUnneeded()
 	l.background.wait(max(until, now()+exitTimeout))
 }
 
