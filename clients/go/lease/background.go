@@ -63,14 +63,14 @@ func (m *mailbox[T]) drain() {
 	m.mutex.Unlock()
 }
 
-// A backgroundCheck is a goroutine whose result callers wait for, but only briefly. The zero value has finished.
+// A backgroundCheck is a goroutine whose result callers wait for, but only briefly. A nil one has finished.
 type backgroundCheck struct {
 	done         chan struct{}
 	awaitedUntil instant // After this, callers continue without the result.
 }
 
-func startCheck(timeout time.Duration, check func()) backgroundCheck {
-	c := backgroundCheck{make(chan struct{}), now() + timeout}
+func startCheck(timeout time.Duration, check func()) *backgroundCheck {
+	c := &backgroundCheck{make(chan struct{}), now() + timeout}
 	go func() {
 		defer close(c.done)
 		check()
@@ -78,10 +78,10 @@ func startCheck(timeout time.Duration, check func()) backgroundCheck {
 	return c
 }
 
-func (c backgroundCheck) isRunning() bool { return c.done != nil && !isClosed(c.done) }
+func (c *backgroundCheck) isRunning() bool { return c != nil && !isClosed(c.done) }
 
 // await returns when the check has finished or timed out, or when ctx ends.
-func (c backgroundCheck) await(ctx context.Context) {
+func (c *backgroundCheck) await(ctx context.Context) {
 	if c.isRunning() {
 		receive(ctx, c.done, c.awaitedUntil-now())
 	}

@@ -64,8 +64,7 @@ func (c *connections) rebalance() {
 		return
 	}
 	if p.needsRecount() {
-		recount := startCheck(recountTimeout, c.recount)
-		c.lastRecount.Store(&recount)
+		c.lastRecount.Store(startCheck(recountTimeout, c.recount))
 		return
 	}
 	kept, isFull := c.oldestIdle(), c.source.pool.stats().isFull()

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"context"
 	"sync"
 	"time"
 )
@@ -81,12 +82,7 @@ func (a *alarm) set(at instant) {
 // sleep waits until that instant. It returns false if done was closed first.
 func sleep(done <-chan struct{}, until instant) bool {
 	for left := until - now(); left > 0 && !isClosed(done); left = until - now() {
-		timer := time.NewTimer(min(left, maxSleep))
-		select {
-		case <-done:
-			timer.Stop()
-		case <-timer.C:
-		}
+		receive(context.Background(), done, min(left, maxSleep))
 	}
 	return !isClosed(done)
 }

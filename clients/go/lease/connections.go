@@ -163,9 +163,7 @@ func (c *connections) with(ctx context.Context, req request, call func(*session)
 // get returns an idle session if a suitable one exists, and otherwise opens a new one. If that is not possible, it
 // queues for a session that is returned or borrowed.
 func (c *connections) get(ctx context.Context, req request) (*session, error) {
-	if recount := c.lastRecount.Load(); recount != nil {
-		recount.await(ctx) // The recount may have the only session, and is quicker than connecting.
-	}
+	c.lastRecount.Load().await(ctx) // A recount may have the only session, and is quicker than connecting.
 	if s := c.take(req, c.prefersNew(req)); s != nil {
 		return s, nil
 	}

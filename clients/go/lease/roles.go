@@ -16,7 +16,7 @@ type roleWatcher struct {
 
 	mutex   sync.Mutex // It guards the fields below, and is never held while the library waits for the server.
 	seen    turnover   // This is the pool's turnover at the end of the last check.
-	check   backgroundCheck
+	check   *backgroundCheck
 	role    string         // With a Fallback, this is the latest role, or "" before the first connection.
 	retired []*connections // Without a Fallback, these are the connections of earlier roles that still have leases.
 }

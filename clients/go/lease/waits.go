@@ -51,14 +51,10 @@ func (w *waits) awaitFront(a *acquisition) (leave func(), err error) {
 	position := queue.PushBack(isFirst)
 	w.mutex.Unlock()
 	if hasOthers {
-		timer := time.NewTimer(a.until - now())
-		defer timer.Stop()
-		select {
-		case <-isFirst:
-		case <-a.ctx.Done():
-			err = a.ctx.Err()
-		case <-timer.C:
-			err = a.notAcquired()
+		if _, isAtFront := receive(a.ctx, isFirst, a.until-now()); !isAtFront {
+			if err = a.ctx.Err(); err == nil {
+				err = a.notAcquired()
+			}
 		}
 	}
 	return func() { w.leave(key, position) }, err
@@ -213,13 +209,11 @@ func (l *Lease) checkWait(statementCtx context.Context, end func()) {
 			return
 		}
 		mayWait, err := l.components.connections.execute(context.Background(), forCheck, timeoutsFor(minWaitCheckInterval), l.mayWaitStatement())
-		switch {
-		case err != nil:
+		delay = interval
+		if err != nil {
 			delay = minWaitCheckInterval
-		case mayWait == "false":
+		} else if mayWait == "false" {
 			end()
-		default:
-			delay = interval
 		}
 	}
 }
