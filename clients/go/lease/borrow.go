@@ -9,7 +9,7 @@ import "context"
 // responded.
 
 // borrowForQueue borrows one connection for whichever caller is first in the queue by then. It runs in its own
-// goroutine.
+// goroutine. If connecting has ever failed, it assumes that this is why, and starts the connect failure window.
 func (c *connections) borrowForQueue() {
 	ctx, cancel := context.WithTimeout(context.Background(), c.source.connectTimeout)
 	defer cancel()
@@ -70,9 +70,11 @@ func (c *connections) rebalance() {
 	kept, isFull := c.oldestIdle(), c.source.pool.stats().isFull()
 	switch {
 	case kept == nil:
-	case kept.isBorrowed && (isFull || !p.prefersPool() && !c.lastFailure.Load().isWithin(connectFailureWindow)):
+	case kept.isBorrowed && (isFull || !c.source.prefersPool() && !c.lastFailure.Load().isWithin(connectFailureWindow)):
+		// The application needs its whole pool, or the reason for borrowing has passed.
 		c.switchToOwn()
-	case kept.predatesTightLimit && !isFull && p.limitKind() == tightLimit && p.prefersPool():
+	case kept.predatesTightLimit && !isFull && p.limitKind() == tightLimit && c.source.prefersPool():
+		// The limit has become tight since this connection was opened.
 		c.switchToBorrowed()
 	}
 }

@@ -68,10 +68,12 @@ func (c *connections) chooseForWaiter(ctx context.Context, needed int) choice {
 
 // prefersPool reports whether connecting has recently failed or been slow, or the limit is tight. A pool with only one
 // connection is left to the application.
-func (p *policy) prefersPool() bool {
-	hasReason := p.isInFailureWindow() || p.limitKind() == tightLimit
-	return hasReason && p.source.mayFallBack() && p.source.pool.stats().size > 1
+func (s *source) prefersPool() bool {
+	return s.mayFallBack() && (s.policy.isInFailureWindow() || s.policy.limitKind() == tightLimit) && s.pool.stats().size > 1
 }
+
+// mayFallBack reports whether the library borrows when connecting fails or is slow.
+func (s *source) mayFallBack() bool { return s.policy != nil && !s.pool.hasPanicked.Load() }
 
 // mustShare reports whether a new session would have the wrong role, while the leases still have one that responds.
 func (c *connections) mustShare(req request) bool {
@@ -108,7 +110,7 @@ func (c *connections) prefersNew(req request) bool {
 	return !c.isRetired.Load() && (req.purpose == forRecord || mayConnect)
 }
 
-// A policy tells when the library prefers the pool of Fallback to its own connections. It exists only if the library
+// A policy has the facts that decide between the pool of Fallback and own connections. It exists only if the library
 // has both. Any goroutine may call its methods, and only its atomic fields change.
 //
 // A checkout hook may need a value from a request's context, and panic or discard connections without it. A pool with

@@ -41,7 +41,7 @@ func (w *roleWatcher) watch(ctx context.Context) {
 // outdated. A pool with a checkout hook is left alone, unless the library borrows from it anyway.
 func (w *roleWatcher) checkFallback(ctx context.Context, pool poolStats) {
 	p := w.source.policy
-	mayBorrow := !w.source.pool.hasHook || p.prefersPool()
+	mayBorrow := !w.source.pool.hasHook || w.source.prefersPool()
 	isBlocked := mayBorrow && pool.isFull()
 	if pool.turnover == w.seen && (w.role == "" || isBlocked || p.ageOfLimit() <= limitMaxAge) {
 		return

@@ -116,11 +116,6 @@ func (s *source) defaultWaits() int {
 	return 1
 }
 
-func (s *source) prefersPool() bool { return s.policy != nil && s.policy.prefersPool() }
-
-// mayFallBack reports whether the library borrows when connecting fails or is slow.
-func (s *source) mayFallBack() bool { return s.policy != nil && !s.pool.hasPanicked.Load() }
-
 // maxStale returns how many connections in a row may have died while idle. The library replaces all of its own after
 // the first failure, but it cannot empty a pool.
 func (s *source) maxStale() int {
