@@ -63,12 +63,10 @@ func (c *connections) rebalance() {
 	if p == nil || c.isRetired.Load() {
 		return
 	}
-	if p.needsRecount() {
-		c.lastRecount.Store(startCheck(recountTimeout, c.recount))
-		return
-	}
 	kept, isFull := c.oldestIdle(), c.source.pool.stats().isFull()
 	switch {
+	case p.needsRecount():
+		c.lastRecount.Store(startCheck(recountTimeout, c.recount))
 	case kept == nil:
 	case kept.isBorrowed && (isFull || !c.source.prefersPool() && !c.lastFailure.Load().isWithin(connectFailureWindow)):
 		// The application needs its whole pool, or the reason for borrowing has passed.
