@@ -662,7 +662,7 @@ private:
 
 // src/statements.hpp
 // The library's SQL, in which "@." stands for the schema of the lease functions.
-// Invariant: no statement depends on search_path or changes the state of its session.
+// Invariant: no statement depends on search_path or changes a setting of its session.
 
 #include <algorithm>
 #include <iomanip> // Programs written for version 1.2 may rely on this include.
@@ -895,7 +895,7 @@ struct Response {
         ok,
         error,
         missing, // The connection broke, or the wait timed out or was interrupted.
-        unsent,  // Connecting failed.
+        unsent,  // Connecting failed, or preparing the statement was interrupted.
         no_slot, // Other calls were using all connections.
     };
     Kind kind = Kind::ok;
@@ -2017,11 +2017,9 @@ public:
     // session stays busy.
     Response query_once(const std::string &sql, const Values &values, Instant until,
                         const Signal *interrupt) {
-        Response response = may_prepare_ && is_worth_preparing(sql)
-                                ? send_frequent(sql, values, until, interrupt)
-                                : send(sql, values, until, interrupt);
+        Response response = send(sql, values, until, interrupt);
         response.server = server;
-        const bool is_interrupted = interrupt != nullptr && interrupt->is_set() && is_busy();
+        const bool is_interrupted = is_set(interrupt) && is_busy();
         if ((response.is_missing() && !is_interrupted) ||
             response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
@@ -2054,49 +2052,60 @@ private:
 
     struct Frequent {
         int uses = 0;
-        std::string prepared_name; // It is empty until the statement is prepared.
+        std::string name; // It is empty until the statement is prepared.
     };
 
+    static bool is_set(const Signal *signal) { return signal != nullptr && signal->is_set(); }
+
     Response send(const std::string &sql, const Values &values, Instant until,
-                  const Signal *interrupt) const {
+                  const Signal *interrupt) {
+        if (may_prepare_ && is_worth_preparing(sql))
+            if (auto response = send_prepared(sql, values, until, interrupt))
+                return std::move(*response);
         return send_query(connection_.get(), qualified(sql, server->schema), values, until,
                           interrupt);
     }
 
-    // Sends a statement that is worth preparing. It prepares only after a successful response, so
-    // that a failure to prepare cannot fail the call.
-    Response send_frequent(const std::string &sql, const Values &values, Instant until,
-                           const Signal *interrupt) {
+    // Returns nothing if the statement has to be sent unprepared. Preparing comes before executing,
+    // because a lease that is already granted could expire while the prepare hangs.
+    std::optional<Response> send_prepared(const std::string &sql, const Values &values,
+                                          Instant until, const Signal *interrupt) {
         Frequent &frequent = frequent_[sql];
-        std::string &name = frequent.prepared_name;
-        if (name.empty()) {
-            Response response = send(sql, values, until, interrupt);
-            if (response.is_ok() && ++frequent.uses == uses_before_preparing)
-                name = prepare(qualified(sql, server->schema), until, interrupt);
-            return response;
+        if (frequent.name.empty()) {
+            if (frequent.uses++ < uses_before_preparing)
+                return std::nullopt;
+            const Response prepared = prepare(frequent, sql, until, interrupt);
+            // An interrupt must not put the other calls of a batch in doubt.
+            if (prepared.is_missing())
+                return is_set(interrupt) ? unsent(prepared.message) : prepared;
+            if (!prepared.is_ok())
+                return std::nullopt;
         }
         Response response = round_trip(connection_.get(), until, interrupt, [&] {
-            return PQsendQueryPrepared(connection_.get(), name.c_str(),
+            return PQsendQueryPrepared(connection_.get(), frequent.name.c_str(),
                                        static_cast<int>(values.size()), pointers(values).data(),
                                        nullptr, nullptr, 0);
         });
         if (response.sqlstate != "26000")
             return response;
         may_prepare_ = false; // A proxy has discarded the prepared statement.
-        return send(sql, values, until, interrupt);
+        return std::nullopt;
     }
 
-    // Returns the name of the prepared statement, or an empty string after a failure. The name is
-    // derived from the SQL, so that clients agree on it if a proxy makes them share a session.
-    std::string prepare(const std::string &text, Instant until, const Signal *interrupt) {
-        const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
-        const Response response = round_trip(connection_.get(), until, interrupt, [&] {
-            return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
+    // Names and prepares a statement. The name is derived from the SQL, so that clients agree on it
+    // if a proxy makes them share a session.
+    Response prepare(Frequent &frequent, const std::string &sql, Instant until,
+                     const Signal *interrupt) {
+        const std::string text = qualified(sql, server->schema);
+        frequent.name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
+        Response response = round_trip(connection_.get(), until, interrupt, [&] {
+            return PQsendPrepare(connection_.get(), frequent.name.c_str(), text.c_str(), 0,
+                                 nullptr);
         });
         if (response.is_missing())
-            close();
+            close(); // Otherwise resume() would mistake this response for that of the statement.
         may_prepare_ = response.is_ok();
-        return response.is_ok() ? name : "";
+        return response;
     }
 
     void close() {

@@ -24,7 +24,7 @@ struct Response {
         ok,
         error,
         missing, // The connection broke, or the wait timed out or was interrupted.
-        unsent,  // Connecting failed.
+        unsent,  // Connecting failed, or preparing the statement was interrupted.
         no_slot, // Other calls were using all connections.
     };
     Kind kind = Kind::ok;

@@ -1,5 +1,5 @@
 // The library's SQL, in which "@." stands for the schema of the lease functions.
-// Invariant: no statement depends on search_path or changes the state of its session.
+// Invariant: no statement depends on search_path or changes a setting of its session.
 #pragma once
 
 #include "options.hpp"

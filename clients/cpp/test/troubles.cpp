@@ -319,6 +319,29 @@ BOOST_AUTO_TEST_CASE(no_statement_is_prepared_behind_pgbouncer) {
     BOOST_CHECK_EQUAL(count_prepared(leases), "0");
 }
 
+// The names of prepared statements start with this.
+constexpr const char *prepared_prefix = "pg_lease_";
+
+BOOST_AUTO_TEST_CASE(a_connection_that_hangs_during_a_prepare_skips_no_job) {
+    const Relay relay;
+    relay.start(std::stoi(PQport(Database().get())), prepared_prefix);
+    const Leases leases(relay.settings());
+    while (!relay.has_hung())
+        BOOST_CHECK(leases.run("job", 5s, nothing));
+}
+
+BOOST_AUTO_TEST_CASE(stop_ends_a_prepare_that_hangs_and_leaves_no_grant) {
+    const Relay relay;
+    relay.start(std::stoi(PQport(Database().get())), prepared_prefix);
+    const Leases leases(relay.settings());
+    const auto jobs = std::async(
+        std::launch::async, [&] { eventually([&] { return !leases.run("job", 600s, nothing); }); });
+    eventually([&] { return relay.has_hung(); });
+    leases.stop();
+    BOOST_CHECK(jobs.wait_for(9s) == std::future_status::ready); // The attempt timeout is 10 s.
+    BOOST_CHECK_NE(column("state", "job"), "held");
+}
+
 BOOST_AUTO_TEST_CASE(a_service_wins_over_the_defaults_of_the_library) {
     const std::string file = "/tmp/services." + std::to_string(getpid());
     std::ofstream(file) << "[latin]\nclient_encoding=LATIN1\n";

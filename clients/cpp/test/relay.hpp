@@ -1,0 +1,69 @@
+// A TCP relay in front of the test's server. It delays the end of each connection by 0.4 s, and can
+// make one connection hang.
+#pragma once
+
+#include "database.hpp"
+
+#include <arpa/inet.h>
+
+class Relay {
+public:
+    // Starts no thread yet, so that the test can still fork.
+    Relay() {
+        socklen_t size = sizeof own_;
+        BOOST_REQUIRE(bind(listener_, reinterpret_cast<sockaddr *>(&own_), size) == 0);
+        getsockname(listener_, reinterpret_cast<sockaddr *>(&own_), &size);
+        listen(listener_, 10);
+    }
+
+    std::string settings() const {
+        return "host=127.0.0.1 port=" + std::to_string(ntohs(own_.sin_port));
+    }
+
+    // The first connection that carries the text `hang_at` forwards nothing from then on.
+    void start(int port, const std::string &hang_at = "") const {
+        hang_->text = hang_at;
+        std::thread([listener = listener_, hang = hang_, port] {
+            for (int near = 0; (near = accept(listener, nullptr, nullptr)) >= 0;)
+                std::thread(pass_on, near, address(port), hang).detach();
+        }).detach();
+    }
+
+    bool has_hung() const { return hang_->has_begun; }
+
+private:
+    struct Hang {
+        std::string text;
+        std::atomic<bool> has_begun{false};
+
+        bool begins_at(std::string_view bytes) {
+            return !text.empty() && bytes.find(text) != std::string_view::npos &&
+                   !has_begun.exchange(true);
+        }
+    };
+
+    static sockaddr_in address(int port) {
+        return {AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}, {}};
+    }
+
+    static void pass_on(int near, sockaddr_in server, const std::shared_ptr<Hang> &hang) {
+        pollfd ends[] = {{near, POLLIN, 0}, {socket(AF_INET, SOCK_STREAM, 0), POLLIN, 0}};
+        bool is_open =
+            connect(ends[1].fd, reinterpret_cast<sockaddr *>(&server), sizeof server) == 0;
+        while (is_open && poll(ends, 2, -1) > 0) {
+            const int from = ends[0].revents != 0 ? 0 : 1;
+            char bytes[8192];
+            const ssize_t count = read(ends[from].fd, bytes, sizeof bytes);
+            if (count > 0 && hang->begins_at(std::string_view(bytes, count)))
+                return; // Both sockets stay open.
+            is_open = count > 0 && send(ends[1 - from].fd, bytes, count, MSG_NOSIGNAL) == count;
+        }
+        std::this_thread::sleep_for(400ms);
+        for (const pollfd &end : ends)
+            close(end.fd);
+    }
+
+    int listener_ = socket(AF_INET, SOCK_STREAM, 0);
+    sockaddr_in own_ = address(0);
+    std::shared_ptr<Hang> hang_ = std::make_shared<Hang>();
+};
