@@ -1963,7 +1963,7 @@ public:
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;
-    // A holder has the renewer's session, and must not wait for locks.
+    // This is true while a holder uses the renewer's session, where it must not wait for locks.
     bool is_for_renewals = false;
 
     bool is_open() const { return connection_ != nullptr; }
@@ -2143,17 +2143,20 @@ public:
     // available: an idle session, a new one, or, for a holder, the renewer's. If connecting has
     // just failed, a holder tries the renewer's session before a new one.
     Response with_session(const Request &request, const Operation &operation) {
-        std::optional<Queue::Slot> slot;
-        if (request.use == Use::renewal) // If a holder is slow to return it, the renewer connects.
-            slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
-        else if (request.use != Use::wait &&
-                 (time_left(request.until, request.interrupt) <= 0s ||
-                  !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
-            return {Response::Kind::no_slot, "", "no connection became free in time", ""};
-        Checkout checkout(*this, request.use);
-        if (checkout.session)
-            return operation(*checkout.session);
         const bool is_holder = request.use == Use::holder;
+        const bool needs_slot = request.use == Use::call || is_holder;
+        std::optional<Queue::Slot> slot;
+        // If a holder is slow to return the reserved session, the renewer goes on and connects.
+        if (request.use == Use::renewal)
+            slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
+        if (needs_slot && (time_left(request.until, request.interrupt) <= 0s ||
+                           !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
+            return {Response::Kind::no_slot, "", "no connection became free in time", ""};
+
+        std::unique_ptr<Session> session = check_out(request.use);
+        const Finally afterwards([&] { check_in(request.use, std::move(session)); });
+        if (session)
+            return operation(*session);
         if (is_holder && now() < sharing_until_.load())
             if (auto response = with_reserved(request, operation))
                 return std::move(*response);
@@ -2163,8 +2166,8 @@ public:
             return is_holder ? with_reserved(request, operation).value_or(failure) : failure;
         }
         sharing_until_ = 0s;
-        checkout.session = std::move(fresh);
-        return operation(*checkout.session);
+        session = std::move(fresh);
+        return operation(*session);
     }
 
     void count_tenures(int change) {
@@ -2181,31 +2184,18 @@ public:
     }
 
 private:
-    // Checks out an idle session, if there is one. The destructor checks in whichever session it
-    // holds by then.
-    struct Checkout : NonCopyable {
-        Checkout(Connections &its_owner, Use its_use)
-            : owner(its_owner), use(its_use), session(owner.take_idle(use)) {}
-        ~Checkout() {
-            const Finally without_exceptions([this] { owner.check_in(use, std::move(session)); });
-        }
-
-        Connections &owner;
-        const Use use;
-        std::unique_ptr<Session> session;
-    };
-
     // Runs the operation on the renewer's session. Returns nothing if that is not available.
     std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
         if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
             now() >= request.until)
             return std::nullopt;
-        const Checkout checkout(*this, Use::renewal);
-        if (!checkout.session)
+        std::unique_ptr<Session> session = check_out(Use::renewal);
+        const Finally afterwards([&] { check_in(Use::renewal, std::move(session)); });
+        if (!session)
             return std::nullopt;
-        checkout.session->is_for_renewals = true;
-        return operation(*checkout.session);
+        session->is_for_renewals = true;
+        return operation(*session);
     }
 
     // Returns how many idle sessions must be left for the renewer.
@@ -2222,7 +2212,8 @@ private:
         return now() + 1s;
     }
 
-    std::unique_ptr<Session> take_idle(Use use) {
+    // Returns the newest idle session, or null. Either way, the caller must call check_in() later.
+    std::unique_ptr<Session> check_out(Use use) {
         std::unique_lock lock(mutex_);
         if (use == Use::renewal)
             renewing_++;
@@ -2260,12 +2251,12 @@ private:
     }
 
     const std::shared_ptr<Source> source_;
-    Queue calls_;
+    Queue calls_;       // This has one slot for each of Limits::connections.
     Queue renewals_{1}; // The renewer and holders take turns on the reserved session.
-    std::atomic<Instant> sharing_until_{0s};
+    std::atomic<Instant> sharing_until_{0s}; // The sharing window ends at this time.
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // The oldest comes first.
-    Duration idle_timeout_ = idle_timeout;
+    Duration idle_timeout_ = idle_timeout;     // close() sets it to zero.
     int tenures_ = 0;
     // This many threads have checked out a session for Use::renewal.
     int renewing_ = 0;

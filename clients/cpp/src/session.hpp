@@ -43,7 +43,7 @@ public:
 
     std::shared_ptr<const Server> server = std::make_shared<Server>();
     Instant idle_since = 0s;
-    // A holder has the renewer's session, and must not wait for locks.
+    // This is true while a holder uses the renewer's session, where it must not wait for locks.
     bool is_for_renewals = false;
 
     bool is_open() const { return connection_ != nullptr; }
