@@ -909,6 +909,7 @@ struct Response {
     bool is_ok() const { return kind == Kind::ok; }
     bool is_missing() const { return kind == Kind::missing; }
     bool is_true() const { return is_ok() && value == "t"; }
+    bool is_locked() const { return sqlstate == "55P03"; }
     // Returns whether a retry would fail in the same way, for example for lack of a privilege.
     // Classes 28 and 3D occur only before the first successful connection.
     bool is_permanent() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }
@@ -2309,19 +2310,14 @@ public:
         Batch batch;
         for (const Claim *const claim : claims)
             batch.calls.push_back(call_for(Kind::release, *claim, request));
-        batch.sender = &batch.calls.front();
-        bool is_refused = false;
+        std::vector<Response> responses;
         const Response failure = connections_.with_session(request, [&](Session &session) {
-            is_refused = !send_batch(session, batch, request);
+            if (send_batch(session, batch, request))
+                for (const Call &call : batch.calls)
+                    responses.push_back(call.response.value_or(locked("a transaction uses it")));
             return Response();
         });
-        if (is_refused)
-            return {};
-        const Response otherwise = failure.is_ok() ? locked("a transaction uses it") : failure;
-        std::vector<Response> responses;
-        for (const Call &call : batch.calls)
-            responses.push_back(call.response.value_or(otherwise));
-        return responses;
+        return failure.is_ok() ? responses : std::vector<Response>(claims.size(), failure);
     }
 
 private:
@@ -2468,7 +2464,7 @@ private:
         add_calls(batch, Kind::release, calls, values);
         const bool has_releases = !calls.empty();
         add_calls(batch, Kind::attempt, calls, values);
-        const bool has_attempts = batch.sender->kind == Kind::attempt;
+        const bool has_attempts = calls.back()->kind == Kind::attempt;
         const Instant sent = now();
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
@@ -2553,14 +2549,14 @@ struct Release {
     Claim claim;
     Instant expiry;
     bool owes_event; // The application has seen the grant, but no release or loss event yet.
-    std::uint64_t fenced_transaction = 0;
-    std::uint64_t acquired_by = 0; // This is the number of a thread.
+    std::uint64_t fenced_transaction = 0; // It is 0 unless fence() or finish() was called.
+    std::uint64_t acquired_by = 0;        // This is the number of the acquiring thread.
     std::optional<FailedRun> failure = std::nullopt;
     State state = State::immediate;
     bool is_fence_open = false; // The last attempt found fenced_transaction in progress.
     bool is_in_doubt = false;   // An attempt got no response, but may have freed the lease.
-    Duration drain_timeout = close_timeout;
-    Duration delay = 2 * fence_backoff; // The next background attempt comes after this delay.
+    Duration drain_timeout = close_timeout; // close() waits this long while it is deferred.
+    Duration delay = 2 * fence_backoff;     // The next background attempt comes after this delay.
     Instant began = now();
 
     // "Not held" proves nothing after an attempt in doubt, which may be what freed the lease.
@@ -2586,7 +2582,8 @@ public:
     ~Releases() { interrupt_.set(); }
 
     // Runs the immediate state, until `until` at the latest, or for the fence timeout behind a
-    // fence. If the lease was not held, returns the reason to report with the loss.
+    // fence. If the lease was not held, returns the reason to report with the loss. After a lost
+    // response, the release is in doubt, and is sent again on another connection.
     std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + fence_timeout);
         for (Use use = Use::call;; use = Use::holder) {
@@ -2594,18 +2591,15 @@ public:
             release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
             if (release.result_of(response) == Release::Result::not_held)
                 return "it was over before the work ended" + release.claim.role_hint(response);
-            const bool is_fenced = response.sqlstate == "55P03";
+            const bool is_fenced = response.is_locked();
             const Duration delay = is_fenced ? fence_backoff : release_backoff;
-            if (response.is_ok()) {
-                finish(release, response.sent);
-            } else if (release.is_fence_open || response.is_permanent() ||
-                       now() + delay >= (is_fenced ? fence_until : until)) {
+            const bool is_out_of_time = now() + delay >= (is_fenced ? fence_until : until);
+            const bool is_final = response.is_ok() || response.is_permanent();
+            if (is_final || release.is_fence_open || is_out_of_time) {
                 leave_immediate(std::move(release), response);
-            } else {
-                std::this_thread::sleep_for(delay);
-                continue;
+                return std::nullopt;
             }
-            return std::nullopt;
+            std::this_thread::sleep_for(delay);
         }
     }
 
@@ -2650,14 +2644,16 @@ private:
         return entry.second.state == State::deferred;
     }
 
-    // Chooses the next state of a release whose caller stops waiting after this failure.
-    void leave_immediate(Release release, const Response &failure) {
+    // Chooses the next state of a release whose caller stops waiting after this response.
+    void leave_immediate(Release release, const Response &response) {
+        if (response.is_ok())
+            return finish(release, response.sent);
         if (release.is_fence_open)
             release.delay = own_fence_backoff;
-        if (failure.sqlstate == "55P03" || failure.kind == Response::Kind::no_slot)
+        if (response.is_locked() || response.kind == Response::Kind::no_slot)
             return postpone(std::move(release), State::deferred);
-        warn(release.claim.log, release, failure.message);
-        if (failure.is_permanent())
+        warn(release.claim.log, release, response.message);
+        if (response.is_permanent())
             return finish(release, release.began);
         postpone(std::move(release), State::retrying);
     }
@@ -2712,7 +2708,7 @@ private:
         if (release.state == State::deferred)
             warn(events_.default_log, release, reason);
         finish(release, release.began);
-        release.expiry = 0s;
+        release.expiry = 0s; // This keeps handle() from scheduling it again.
     }
 
     void finish(Release &release, Instant since) {
@@ -2760,7 +2756,7 @@ private:
         const Values values = {claim.name, claim.token, "f", release.failure->detail};
         const std::string sql = without_waiting(run_statements.finish);
         Response response = session.query(sql, values, request.until, &interrupt_);
-        if (response.is_missing() || (response.sqlstate == "55P03" && now() < last))
+        if (response.is_missing() || (response.is_locked() && now() < last))
             return response;
         release.failure.reset();
         if (!response.is_ok() && response.sqlstate != "55000") // 55000: The run is finished.
@@ -3194,14 +3190,14 @@ public:
     // Stops the renewals and releases the lease. `failure` is the detail of a failed run that is
     // not recorded yet. In that case the renewals continue, and the record and the release follow
     // in the background.
-    void end(const std::shared_ptr<Tenure> &tenure, bool applies_keep,
+    void end(const std::shared_ptr<Tenure> &tenure, std::optional<Duration> keep,
              const std::optional<std::string> &failure) {
         const Uninterrupted no_cancel;
         if (tenure->is_release_called.exchange(true))
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
         const bool is_held = tenure->begin_release();
-        std::shared_ptr<Tenure> renewed;
+        std::shared_ptr<Tenure> renewed; // If it is set, its deleter stops the renewals.
         if (failure && !tenure->is_gone)
             renewed.reset(tenure.get(), [this, tenure](Tenure *) { stop_renewing(tenure); });
         else
@@ -3210,12 +3206,12 @@ public:
         const Instant until = std::min(now() + timeout, tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
                            tenure->acquired_by};
-        if (!applies_keep)
-            release.claim.keep.reset();
+        release.claim.keep = keep;
         if (renewed) {
             release.failure = {*failure, std::move(renewed)};
             releases.postpone(std::move(release), Release::State::deferred);
         } else if (!tenure->is_gone && (is_held || now() < until)) {
+            // A lost lease is released too, unless it has already expired.
             if (const auto loss = releases.release(std::move(release), until))
                 tenure->record_late_loss(*loss);
         }
@@ -3226,7 +3222,8 @@ public:
     }
 
     // Signals the loss of all leases, but leaves their release to their holders. It blocks for up
-    // to one close timeout for deferred releases, and another for on_event.
+    // to one close timeout for deferred releases, and another for on_event. It also writes the
+    // logs, for which there is no timeout.
     void close() {
         closing.set();
         const Tenures held = clock.tenures();
@@ -3434,7 +3431,7 @@ public:
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
             response = retry(tenure, operation, now);
         }
-        if (response.sqlstate == "55P03" && !is_finished_by_job) {
+        if (response.is_locked() && !is_finished_by_job) {
             warn_of_retry(tenure.claim, response);
             return detail;
         }
@@ -3786,13 +3783,13 @@ struct Scope : NonCopyable {
     std::string run_key;
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
-    bool applies_keep = true; // It is false if the job never started.
+    std::optional<Duration> keep = tenure->claim.keep; // It is empty if the job never started.
     // This is the detail of a failed run that still has to be recorded.
     std::optional<std::string> failure;
 
     void end() const {
         if (tenure->is_in_this_process())
-            shared->components().end(tenure, applies_keep, failure);
+            shared->components().end(tenure, keep, failure);
     }
 
     // Returns the statement of finish(). From now on, the job's transaction decides the outcome.
@@ -4080,12 +4077,12 @@ private:
             return false;
         Lease lease(shared, tenure);
         detail::Scope &scope = *lease.scope_;
-        scope.applies_keep = false;
+        scope.keep.reset();
         scope.run_key = *job.key;
         scope.run_attempt = job.start(*tenure);
         if (scope.run_attempt == 0)
             return false;
-        scope.applies_keep = true;
+        scope.keep = tenure->claim.keep;
         const auto fail = [&](const char *detail) {
             scope.failure = job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
         };

@@ -42,19 +42,14 @@ public:
         Batch batch;
         for (const Claim *const claim : claims)
             batch.calls.push_back(call_for(Kind::release, *claim, request));
-        batch.sender = &batch.calls.front();
-        bool is_refused = false;
+        std::vector<Response> responses;
         const Response failure = connections_.with_session(request, [&](Session &session) {
-            is_refused = !send_batch(session, batch, request);
+            if (send_batch(session, batch, request))
+                for (const Call &call : batch.calls)
+                    responses.push_back(call.response.value_or(locked("a transaction uses it")));
             return Response();
         });
-        if (is_refused)
-            return {};
-        const Response otherwise = failure.is_ok() ? locked("a transaction uses it") : failure;
-        std::vector<Response> responses;
-        for (const Call &call : batch.calls)
-            responses.push_back(call.response.value_or(otherwise));
-        return responses;
+        return failure.is_ok() ? responses : std::vector<Response>(claims.size(), failure);
     }
 
 private:
@@ -201,7 +196,7 @@ private:
         add_calls(batch, Kind::release, calls, values);
         const bool has_releases = !calls.empty();
         add_calls(batch, Kind::attempt, calls, values);
-        const bool has_attempts = batch.sender->kind == Kind::attempt;
+        const bool has_attempts = calls.back()->kind == Kind::attempt;
         const Instant sent = now();
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)

@@ -43,14 +43,14 @@ public:
     // Stops the renewals and releases the lease. `failure` is the detail of a failed run that is
     // not recorded yet. In that case the renewals continue, and the record and the release follow
     // in the background.
-    void end(const std::shared_ptr<Tenure> &tenure, bool applies_keep,
+    void end(const std::shared_ptr<Tenure> &tenure, std::optional<Duration> keep,
              const std::optional<std::string> &failure) {
         const Uninterrupted no_cancel;
         if (tenure->is_release_called.exchange(true))
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
         const bool is_held = tenure->begin_release();
-        std::shared_ptr<Tenure> renewed;
+        std::shared_ptr<Tenure> renewed; // If it is set, its deleter stops the renewals.
         if (failure && !tenure->is_gone)
             renewed.reset(tenure.get(), [this, tenure](Tenure *) { stop_renewing(tenure); });
         else
@@ -59,12 +59,12 @@ public:
         const Instant until = std::min(now() + timeout, tenure->expiry());
         Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
                            tenure->acquired_by};
-        if (!applies_keep)
-            release.claim.keep.reset();
+        release.claim.keep = keep;
         if (renewed) {
             release.failure = {*failure, std::move(renewed)};
             releases.postpone(std::move(release), Release::State::deferred);
         } else if (!tenure->is_gone && (is_held || now() < until)) {
+            // A lost lease is released too, unless it has already expired.
             if (const auto loss = releases.release(std::move(release), until))
                 tenure->record_late_loss(*loss);
         }
@@ -75,7 +75,8 @@ public:
     }
 
     // Signals the loss of all leases, but leaves their release to their holders. It blocks for up
-    // to one close timeout for deferred releases, and another for on_event.
+    // to one close timeout for deferred releases, and another for on_event. It also writes the
+    // logs, for which there is no timeout.
     void close() {
         closing.set();
         const Tenures held = clock.tenures();

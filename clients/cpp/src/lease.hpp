@@ -29,13 +29,13 @@ struct Scope : NonCopyable {
     std::string run_key;
     int run_attempt = 0;
     std::atomic<bool> is_finished{false};
-    bool applies_keep = true; // It is false if the job never started.
+    std::optional<Duration> keep = tenure->claim.keep; // It is empty if the job never started.
     // This is the detail of a failed run that still has to be recorded.
     std::optional<std::string> failure;
 
     void end() const {
         if (tenure->is_in_this_process())
-            shared->components().end(tenure, applies_keep, failure);
+            shared->components().end(tenure, keep, failure);
     }
 
     // Returns the statement of finish(). From now on, the job's transaction decides the outcome.

@@ -120,12 +120,12 @@ private:
             return false;
         Lease lease(shared, tenure);
         detail::Scope &scope = *lease.scope_;
-        scope.applies_keep = false;
+        scope.keep.reset();
         scope.run_key = *job.key;
         scope.run_attempt = job.start(*tenure);
         if (scope.run_attempt == 0)
             return false;
-        scope.applies_keep = true;
+        scope.keep = tenure->claim.keep;
         const auto fail = [&](const char *detail) {
             scope.failure = job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
         };

@@ -28,14 +28,14 @@ struct Release {
     Claim claim;
     Instant expiry;
     bool owes_event; // The application has seen the grant, but no release or loss event yet.
-    std::uint64_t fenced_transaction = 0;
-    std::uint64_t acquired_by = 0; // This is the number of a thread.
+    std::uint64_t fenced_transaction = 0; // It is 0 unless fence() or finish() was called.
+    std::uint64_t acquired_by = 0;        // This is the number of the acquiring thread.
     std::optional<FailedRun> failure = std::nullopt;
     State state = State::immediate;
     bool is_fence_open = false; // The last attempt found fenced_transaction in progress.
     bool is_in_doubt = false;   // An attempt got no response, but may have freed the lease.
-    Duration drain_timeout = close_timeout;
-    Duration delay = 2 * fence_backoff; // The next background attempt comes after this delay.
+    Duration drain_timeout = close_timeout; // close() waits this long while it is deferred.
+    Duration delay = 2 * fence_backoff;     // The next background attempt comes after this delay.
     Instant began = now();
 
     // "Not held" proves nothing after an attempt in doubt, which may be what freed the lease.
@@ -61,7 +61,8 @@ public:
     ~Releases() { interrupt_.set(); }
 
     // Runs the immediate state, until `until` at the latest, or for the fence timeout behind a
-    // fence. If the lease was not held, returns the reason to report with the loss.
+    // fence. If the lease was not held, returns the reason to report with the loss. After a lost
+    // response, the release is in doubt, and is sent again on another connection.
     std::optional<std::string> release(Release release, Instant until) {
         const Instant fence_until = std::min(until, now() + fence_timeout);
         for (Use use = Use::call;; use = Use::holder) {
@@ -69,18 +70,15 @@ public:
             release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
             if (release.result_of(response) == Release::Result::not_held)
                 return "it was over before the work ended" + release.claim.role_hint(response);
-            const bool is_fenced = response.sqlstate == "55P03";
+            const bool is_fenced = response.is_locked();
             const Duration delay = is_fenced ? fence_backoff : release_backoff;
-            if (response.is_ok()) {
-                finish(release, response.sent);
-            } else if (release.is_fence_open || response.is_permanent() ||
-                       now() + delay >= (is_fenced ? fence_until : until)) {
+            const bool is_out_of_time = now() + delay >= (is_fenced ? fence_until : until);
+            const bool is_final = response.is_ok() || response.is_permanent();
+            if (is_final || release.is_fence_open || is_out_of_time) {
                 leave_immediate(std::move(release), response);
-            } else {
-                std::this_thread::sleep_for(delay);
-                continue;
+                return std::nullopt;
             }
-            return std::nullopt;
+            std::this_thread::sleep_for(delay);
         }
     }
 
@@ -125,14 +123,16 @@ private:
         return entry.second.state == State::deferred;
     }
 
-    // Chooses the next state of a release whose caller stops waiting after this failure.
-    void leave_immediate(Release release, const Response &failure) {
+    // Chooses the next state of a release whose caller stops waiting after this response.
+    void leave_immediate(Release release, const Response &response) {
+        if (response.is_ok())
+            return finish(release, response.sent);
         if (release.is_fence_open)
             release.delay = own_fence_backoff;
-        if (failure.sqlstate == "55P03" || failure.kind == Response::Kind::no_slot)
+        if (response.is_locked() || response.kind == Response::Kind::no_slot)
             return postpone(std::move(release), State::deferred);
-        warn(release.claim.log, release, failure.message);
-        if (failure.is_permanent())
+        warn(release.claim.log, release, response.message);
+        if (response.is_permanent())
             return finish(release, release.began);
         postpone(std::move(release), State::retrying);
     }
@@ -187,7 +187,7 @@ private:
         if (release.state == State::deferred)
             warn(events_.default_log, release, reason);
         finish(release, release.began);
-        release.expiry = 0s;
+        release.expiry = 0s; // This keeps handle() from scheduling it again.
     }
 
     void finish(Release &release, Instant since) {
@@ -235,7 +235,7 @@ private:
         const Values values = {claim.name, claim.token, "f", release.failure->detail};
         const std::string sql = without_waiting(run_statements.finish);
         Response response = session.query(sql, values, request.until, &interrupt_);
-        if (response.is_missing() || (response.sqlstate == "55P03" && now() < last))
+        if (response.is_missing() || (response.is_locked() && now() < last))
             return response;
         release.failure.reset();
         if (!response.is_ok() && response.sqlstate != "55000") // 55000: The run is finished.

@@ -38,6 +38,7 @@ struct Response {
     bool is_ok() const { return kind == Kind::ok; }
     bool is_missing() const { return kind == Kind::missing; }
     bool is_true() const { return is_ok() && value == "t"; }
+    bool is_locked() const { return sqlstate == "55P03"; }
     // Returns whether a retry would fail in the same way, for example for lack of a privilege.
     // Classes 28 and 3D occur only before the first successful connection.
     bool is_permanent() const { return has_sqlstate({"22", "42", "0A", "28", "3D"}); }

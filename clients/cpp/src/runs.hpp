@@ -137,7 +137,7 @@ public:
                 detail.begin(), detail.end(), [](unsigned char byte) { return byte > 127; }, '?');
             response = retry(tenure, operation, now);
         }
-        if (response.sqlstate == "55P03" && !is_finished_by_job) {
+        if (response.is_locked() && !is_finished_by_job) {
             warn_of_retry(tenure.claim, response);
             return detail;
         }
