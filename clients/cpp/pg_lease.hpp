@@ -676,6 +676,10 @@ inline std::string interval(Duration duration) {
     return std::to_string(duration.count()) + " microseconds";
 }
 
+inline std::optional<std::string> interval_or_null(const std::optional<Duration> &duration) {
+    return duration ? std::make_optional(interval(*duration)) : std::nullopt;
+}
+
 // Replaces "@." by the schema of the functions.
 inline std::string qualified(std::string sql, const std::string &schema) {
     for (std::size_t at = 0; (at = sql.find("@.", at)) != std::string::npos; at += schema.size())
@@ -1175,7 +1179,7 @@ struct Claim {
     const Statements *statements = is_single ? &for_one_lease : &for_several_leases;
     std::string name = is_single ? *names.begin() : array_of(names); // This is $1.
     std::string owner = unique_owner();
-    std::string token; // It is an array for several leases, and empty while it is unknown.
+    std::optional<std::string> token; // It is an array for several leases.
     Timeouts timeouts;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
@@ -1183,7 +1187,7 @@ struct Claim {
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;
-        const std::vector<std::string> numbers = is_single ? std::vector{token} : elements(token);
+        const auto numbers = is_single ? std::vector{*token} : elements(*token);
         for (const std::string &each : names)
             all.emplace(each, std::stoll(numbers.at(all.size())));
         return all;
@@ -1209,14 +1213,8 @@ struct Claim {
     Values for_renewal(Duration ttl) const {
         Values values = {name, owner, interval(ttl)};
         if (is_single)
-            values.push_back(known_token());
+            values.push_back(token);
         return values;
-    }
-    std::optional<std::string> keep_text() const {
-        return keep ? std::make_optional(interval(*keep)) : std::nullopt;
-    }
-    std::optional<std::string> known_token() const {
-        return token.empty() ? std::nullopt : std::make_optional(token);
     }
 };
 
@@ -2337,7 +2335,7 @@ private:
     static Call call_for(Kind kind, const Claim &claim, const Request &request) {
         if (kind == Kind::attempt)
             return {kind, claim.name, claim.owner, interval(claim.timeouts.ttl), never};
-        return {kind, claim.name, claim.owner, claim.keep_text(), request.until};
+        return {kind, claim.name, claim.owner, interval_or_null(claim.keep), request.until};
     }
 
     enum class State { gathering, connecting, sent, done };
@@ -2734,7 +2732,7 @@ private:
                 return error;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
-        Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
+        Values values = {claim.name, claim.owner, interval_or_null(claim.keep), claim.token};
         if (!session.server->has_nowait)
             sql = for_old_server(sql);
         if (release.fenced_transaction != 0) {
@@ -3069,20 +3067,18 @@ public:
         : is_adaptive_(!limit), permits_(limit.value_or(min_permits)) {}
 
     // A waiter's permission to use a connection, and thus to join the server's queue.
-    class Permit : NonCopyable {
+    class Permit : public Queue::Slot {
     public:
-        explicit Permit(Waits &waits) : waits_(waits), slot_(waits.permits_) {}
+        explicit Permit(Waits &waits) : Slot(waits.permits_), waits_(waits) {}
         ~Permit() {
             // Unused permits would let many waiters connect at the same time later.
             if (waits_.is_adaptive_)
                 waits_.permits_.shrink(min_permits);
         }
 
-        bool wait(Instant until, const Signal *interrupt) { return slot_.wait(until, interrupt); }
-
         // If this waiter got the last permit, checks whether the server can take another waiter.
         Response admit_next(Session &session, Instant until, const Signal *interrupt) {
-            if (!waits_.is_adaptive_ || !slot_.is_last() || has_checked_)
+            if (!waits_.is_adaptive_ || !is_last() || has_checked_)
                 return {};
             Response response = waits_.check_limit(session, until, interrupt);
             has_checked_ = response.is_ok();
@@ -3091,7 +3087,6 @@ public:
 
     private:
         Waits &waits_;
-        Queue::Slot slot_;
         bool has_checked_ = false;
     };
 
@@ -3102,21 +3097,20 @@ public:
                                           {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
             return response;
-        full_until_ = now() + spare_check_interval;
-        is_full_ = !response.is_true();
+        next_check_ = response.is_true() ? never : now() + spare_check_interval;
         permits_.resize(min_permits, response.is_true() ? 1 : -1);
         return {};
     }
 
     // Returns true to one polling waiter per spare check interval while the server is full.
     bool should_check_limit() {
-        Instant due = full_until_;
-        return is_full_ && now() >= due &&
-               full_until_.compare_exchange_strong(due, now() + spare_check_interval);
+        Instant due = next_check_;
+        return now() >= due &&
+               next_check_.compare_exchange_strong(due, now() + spare_check_interval);
     }
 
     // Returns true to the first waiter that has to poll because the server is full.
-    bool should_warn() { return is_full_ && !has_warned_.exchange(true); }
+    bool should_warn() { return next_check_.load() != never && !has_warned_.exchange(true); }
 
     // Returns the queue for these names, which exists as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
@@ -3140,8 +3134,7 @@ private:
 
     const bool is_adaptive_;
     Queue permits_;
-    std::atomic<bool> is_full_{false};
-    std::atomic<Instant> full_until_{0s};
+    std::atomic<Instant> next_check_{never}; // It is `never` unless the server is full.
     std::atomic<bool> has_warned_{false};
     std::mutex mutex_;
     std::map<std::set<std::string>, NameQueue> queues_;
@@ -3318,11 +3311,10 @@ public:
 
     Run(Components &components, const Names &names, const Options &options)
         : key(options.once), components_(components), attempts_(std::to_string(options.attempts)),
-          zone_(options.zone), start_(interval(options.start.value_or(0s))) {
+          every_(interval_or_null(options.once_per)), zone_(options.zone),
+          start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
             throw Error("a run needs a single lease", "22023");
-        if (options.once_per)
-            every_ = interval(*options.once_per);
     }
 
     std::optional<std::string> key;
@@ -3511,7 +3503,7 @@ private:
 
     Components &components_;
     const std::string attempts_;
-    std::optional<std::string> every_;
+    const std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
     std::string overlap_;   // This warns of a success in a period that overlaps this one.
@@ -3724,7 +3716,7 @@ private:
     // Releases whatever this owner may hold, and switches to a new owner, because the release can
     // continue in the background.
     void release() {
-        claim_.token.clear(); // The token may belong to an earlier tenure.
+        claim_.token.reset(); // The token may belong to an earlier tenure.
         Release release = {claim_, after(claim_.timeouts.ttl), false};
         release.claim.keep.reset();
         if (now() - cancel_timeout < stop_.set_at()) {

@@ -14,7 +14,7 @@ namespace detail {
 inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char *statement) {
     tenure.check();
     std::string sql = qualified(statement, tenure.claim.server->schema);
-    sql.replace(sql.rfind("$2"), 2, transaction.quote(tenure.claim.token));
+    sql.replace(sql.rfind("$2"), 2, transaction.quote(*tenure.claim.token));
     sql.replace(sql.rfind("$1"), 2, transaction.quote(tenure.claim.name));
     try {
         const pqxx::result result = transaction.exec(sql);

@@ -203,7 +203,7 @@ private:
     // Releases whatever this owner may hold, and switches to a new owner, because the release can
     // continue in the background.
     void release() {
-        claim_.token.clear(); // The token may belong to an earlier tenure.
+        claim_.token.reset(); // The token may belong to an earlier tenure.
         Release release = {claim_, after(claim_.timeouts.ttl), false};
         release.claim.keep.reset();
         if (now() - cancel_timeout < stop_.set_at()) {

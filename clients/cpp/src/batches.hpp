@@ -69,7 +69,7 @@ private:
     static Call call_for(Kind kind, const Claim &claim, const Request &request) {
         if (kind == Kind::attempt)
             return {kind, claim.name, claim.owner, interval(claim.timeouts.ttl), never};
-        return {kind, claim.name, claim.owner, claim.keep_text(), request.until};
+        return {kind, claim.name, claim.owner, interval_or_null(claim.keep), request.until};
     }
 
     enum class State { gathering, connecting, sent, done };

@@ -50,7 +50,7 @@ struct Claim {
     const Statements *statements = is_single ? &for_one_lease : &for_several_leases;
     std::string name = is_single ? *names.begin() : array_of(names); // This is $1.
     std::string owner = unique_owner();
-    std::string token; // It is an array for several leases, and empty while it is unknown.
+    std::optional<std::string> token; // It is an array for several leases.
     Timeouts timeouts;
     std::optional<Duration> keep;
     std::shared_ptr<Log> log;
@@ -58,7 +58,7 @@ struct Claim {
 
     std::map<std::string, std::int64_t> tokens() const {
         std::map<std::string, std::int64_t> all;
-        const std::vector<std::string> numbers = is_single ? std::vector{token} : elements(token);
+        const auto numbers = is_single ? std::vector{*token} : elements(*token);
         for (const std::string &each : names)
             all.emplace(each, std::stoll(numbers.at(all.size())));
         return all;
@@ -84,14 +84,8 @@ struct Claim {
     Values for_renewal(Duration ttl) const {
         Values values = {name, owner, interval(ttl)};
         if (is_single)
-            values.push_back(known_token());
+            values.push_back(token);
         return values;
-    }
-    std::optional<std::string> keep_text() const {
-        return keep ? std::make_optional(interval(*keep)) : std::nullopt;
-    }
-    std::optional<std::string> known_token() const {
-        return token.empty() ? std::nullopt : std::make_optional(token);
     }
 };
 

@@ -213,7 +213,7 @@ private:
                 return error;
         const Claim &claim = release.claim;
         std::string sql = claim.statements->release;
-        Values values = {claim.name, claim.owner, claim.keep_text(), claim.known_token()};
+        Values values = {claim.name, claim.owner, interval_or_null(claim.keep), claim.token};
         if (!session.server->has_nowait)
             sql = for_old_server(sql);
         if (release.fenced_transaction != 0) {

@@ -24,11 +24,10 @@ public:
 
     Run(Components &components, const Names &names, const Options &options)
         : key(options.once), components_(components), attempts_(std::to_string(options.attempts)),
-          zone_(options.zone), start_(interval(options.start.value_or(0s))) {
+          every_(interval_or_null(options.once_per)), zone_(options.zone),
+          start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
             throw Error("a run needs a single lease", "22023");
-        if (options.once_per)
-            every_ = interval(*options.once_per);
     }
 
     std::optional<std::string> key;
@@ -217,7 +216,7 @@ private:
 
     Components &components_;
     const std::string attempts_;
-    std::optional<std::string> every_;
+    const std::optional<std::string> every_;
     const std::optional<std::string> zone_;
     const std::string start_;
     std::string overlap_;   // This warns of a success in a period that overlaps this one.

@@ -16,6 +16,10 @@ inline std::string interval(Duration duration) {
     return std::to_string(duration.count()) + " microseconds";
 }
 
+inline std::optional<std::string> interval_or_null(const std::optional<Duration> &duration) {
+    return duration ? std::make_optional(interval(*duration)) : std::nullopt;
+}
+
 // Replaces "@." by the schema of the functions.
 inline std::string qualified(std::string sql, const std::string &schema) {
     for (std::size_t at = 0; (at = sql.find("@.", at)) != std::string::npos; at += schema.size())

@@ -15,20 +15,18 @@ public:
         : is_adaptive_(!limit), permits_(limit.value_or(min_permits)) {}
 
     // A waiter's permission to use a connection, and thus to join the server's queue.
-    class Permit : NonCopyable {
+    class Permit : public Queue::Slot {
     public:
-        explicit Permit(Waits &waits) : waits_(waits), slot_(waits.permits_) {}
+        explicit Permit(Waits &waits) : Slot(waits.permits_), waits_(waits) {}
         ~Permit() {
             // Unused permits would let many waiters connect at the same time later.
             if (waits_.is_adaptive_)
                 waits_.permits_.shrink(min_permits);
         }
 
-        bool wait(Instant until, const Signal *interrupt) { return slot_.wait(until, interrupt); }
-
         // If this waiter got the last permit, checks whether the server can take another waiter.
         Response admit_next(Session &session, Instant until, const Signal *interrupt) {
-            if (!waits_.is_adaptive_ || !slot_.is_last() || has_checked_)
+            if (!waits_.is_adaptive_ || !is_last() || has_checked_)
                 return {};
             Response response = waits_.check_limit(session, until, interrupt);
             has_checked_ = response.is_ok();
@@ -37,7 +35,6 @@ public:
 
     private:
         Waits &waits_;
-        Queue::Slot slot_;
         bool has_checked_ = false;
     };
 
@@ -48,21 +45,20 @@ public:
                                           {std::to_string(session.process())}, until, interrupt);
         if (!session.is_open() || session.is_busy())
             return response;
-        full_until_ = now() + spare_check_interval;
-        is_full_ = !response.is_true();
+        next_check_ = response.is_true() ? never : now() + spare_check_interval;
         permits_.resize(min_permits, response.is_true() ? 1 : -1);
         return {};
     }
 
     // Returns true to one polling waiter per spare check interval while the server is full.
     bool should_check_limit() {
-        Instant due = full_until_;
-        return is_full_ && now() >= due &&
-               full_until_.compare_exchange_strong(due, now() + spare_check_interval);
+        Instant due = next_check_;
+        return now() >= due &&
+               next_check_.compare_exchange_strong(due, now() + spare_check_interval);
     }
 
     // Returns true to the first waiter that has to poll because the server is full.
-    bool should_warn() { return is_full_ && !has_warned_.exchange(true); }
+    bool should_warn() { return next_check_.load() != never && !has_warned_.exchange(true); }
 
     // Returns the queue for these names, which exists as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
@@ -86,8 +82,7 @@ private:
 
     const bool is_adaptive_;
     Queue permits_;
-    std::atomic<bool> is_full_{false};
-    std::atomic<Instant> full_until_{0s};
+    std::atomic<Instant> next_check_{never}; // It is `never` unless the server is full.
     std::atomic<bool> has_warned_{false};
     std::mutex mutex_;
     std::map<std::set<std::string>, NameQueue> queues_;
