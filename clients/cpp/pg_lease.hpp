@@ -1247,7 +1247,8 @@ using OnEvent = std::function<void(const Event &)>;
 // deliverer_. mutex_ protects logs_ and queue_, and is not held while the application's code runs.
 class Events : NonCopyable {
 public:
-    explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
+    Events(const OnEvent &on_event, const std::atomic<int> &tenure_count)
+        : on_event_(on_event), tenure_count_(tenure_count) {}
     ~Events() {
         drain();
         const std::lock_guard guard(mutex_);
@@ -1259,12 +1260,8 @@ public:
     const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
 
-    // Keeps the thread of starter_ running while a lease is held.
-    void count_tenures(int change) {
-        tenures_ += change;
-        if (change > 0)
-            starter_.schedule(now() + 1s);
-    }
+    // Starts the thread of starter_, which then keeps running while a lease is held.
+    void ensure_starter() { starter_.schedule(now() + 1s); }
 
     void start(std::function<void()> listener) {
         workers->submit(std::move(listener));
@@ -1322,7 +1319,7 @@ private:
             deliverer_.schedule(now());
         if (workers->has_jobs()) // Starting a worker may have failed, so check again soon.
             return now() + 5ms;
-        return tenures_ > 0 ? now() + 1s : never;
+        return tenure_count_ > 0 ? now() + 1s : never;
     }
 
     Instant write_lines() {
@@ -1367,7 +1364,7 @@ private:
     }
 
     const OnEvent &on_event_;
-    std::atomic<int> tenures_{0};
+    const std::atomic<int> &tenure_count_;
     std::mutex mutex_;
     std::condition_variable changed_;
     std::set<std::shared_ptr<Log>> logs_; // These logs have unwritten lines.
@@ -2135,8 +2132,8 @@ using Operation = std::function<Response(Session &)>;
 // the fields below it, and is never held while connecting or running a statement.
 class Connections {
 public:
-    Connections(std::shared_ptr<Source> source, int limit)
-        : source_(std::move(source)), calls_(limit) {}
+    Connections(std::shared_ptr<Source> source, int limit, const std::atomic<int> &tenure_count)
+        : source_(std::move(source)), tenure_count_(tenure_count), calls_(limit) {}
 
     // Runs the operation on a session. After waiting for a slot, it uses the first of these that is
     // available: an idle session, a new one, or, for a holder, the renewer's. If connecting has
@@ -2169,11 +2166,6 @@ public:
         return operation(*session);
     }
 
-    void count_tenures(int change) {
-        const std::lock_guard guard(mutex_);
-        tenures_ += change;
-    }
-
     // From now on, keeps no idle connection except the one reserved for renewals.
     void close() {
         const std::lock_guard guard(mutex_);
@@ -2198,7 +2190,7 @@ private:
     }
 
     // Returns how many idle sessions must be left for the renewer.
-    std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
+    std::size_t reserved() const { return tenure_count_ > 0 && renewing_ == 0 ? 1 : 0; }
 
     // Closes the connections that have reached the idle timeout. Returns when to check again.
     Instant trim() {
@@ -2250,13 +2242,13 @@ private:
     }
 
     const std::shared_ptr<Source> source_;
+    const std::atomic<int> &tenure_count_;
     Queue calls_;       // This has one slot for each of Limits::connections.
     Queue renewals_{1}; // The renewer and holders take turns on the reserved session.
     std::atomic<Instant> sharing_until_{0s}; // The sharing window ends at this time.
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // The oldest comes first.
     Duration idle_timeout_ = idle_timeout;     // close() sets it to zero.
-    int tenures_ = 0;
     // This many threads have checked out a session for Use::renewal.
     int renewing_ = 0;
     Timer timer_{[this] {
@@ -3153,10 +3145,11 @@ namespace pg_lease::detail {
 class Components {
 public:
     Components(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
-        : events(on_event), connections(source, limits.connections), waits(limits.waits),
-          records(std::max(1, limits.connections - 1)) {}
+        : events(on_event, tenure_count), connections(source, limits.connections, tenure_count),
+          waits(limits.waits), records(std::max(1, limits.connections - 1)) {}
 
     const pid_t process = this_process();
+    std::atomic<int> tenure_count{0}; // This many tenures are between begin() and stop_renewing().
     Events events;
     Connections connections;
     Batches batches{connections};
@@ -3171,8 +3164,8 @@ public:
     // Starts to watch and renew a lease that has just been acquired.
     void begin(const std::shared_ptr<Tenure> &tenure) {
         const Uninterrupted no_cancel;
-        connections.count_tenures(1);
-        events.count_tenures(1);
+        tenure_count++;
+        events.ensure_starter();
         events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
@@ -3233,8 +3226,7 @@ public:
 private:
     void stop_renewing(const std::shared_ptr<Tenure> &tenure) {
         clock.remove(tenure);
-        connections.count_tenures(-1);
-        events.count_tenures(-1);
+        tenure_count--;
     }
 
     // Closes idle connections, and lets the threads exit that have nothing left to do.

@@ -13,10 +13,11 @@ namespace pg_lease::detail {
 class Components {
 public:
     Components(const std::shared_ptr<Source> &source, const Limits &limits, const OnEvent &on_event)
-        : events(on_event), connections(source, limits.connections), waits(limits.waits),
-          records(std::max(1, limits.connections - 1)) {}
+        : events(on_event, tenure_count), connections(source, limits.connections, tenure_count),
+          waits(limits.waits), records(std::max(1, limits.connections - 1)) {}
 
     const pid_t process = this_process();
+    std::atomic<int> tenure_count{0}; // This many tenures are between begin() and stop_renewing().
     Events events;
     Connections connections;
     Batches batches{connections};
@@ -31,8 +32,8 @@ public:
     // Starts to watch and renew a lease that has just been acquired.
     void begin(const std::shared_ptr<Tenure> &tenure) {
         const Uninterrupted no_cancel;
-        connections.count_tenures(1);
-        events.count_tenures(1);
+        tenure_count++;
+        events.ensure_starter();
         events.emit("grant", tenure->claim, tenure->claim.began);
         clock.add(tenure);
         renewer.add(*tenure);
@@ -93,8 +94,7 @@ public:
 private:
     void stop_renewing(const std::shared_ptr<Tenure> &tenure) {
         clock.remove(tenure);
-        connections.count_tenures(-1);
-        events.count_tenures(-1);
+        tenure_count--;
     }
 
     // Closes idle connections, and lets the threads exit that have nothing left to do.

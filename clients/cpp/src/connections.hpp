@@ -16,8 +16,8 @@ using Operation = std::function<Response(Session &)>;
 // the fields below it, and is never held while connecting or running a statement.
 class Connections {
 public:
-    Connections(std::shared_ptr<Source> source, int limit)
-        : source_(std::move(source)), calls_(limit) {}
+    Connections(std::shared_ptr<Source> source, int limit, const std::atomic<int> &tenure_count)
+        : source_(std::move(source)), tenure_count_(tenure_count), calls_(limit) {}
 
     // Runs the operation on a session. After waiting for a slot, it uses the first of these that is
     // available: an idle session, a new one, or, for a holder, the renewer's. If connecting has
@@ -50,11 +50,6 @@ public:
         return operation(*session);
     }
 
-    void count_tenures(int change) {
-        const std::lock_guard guard(mutex_);
-        tenures_ += change;
-    }
-
     // From now on, keeps no idle connection except the one reserved for renewals.
     void close() {
         const std::lock_guard guard(mutex_);
@@ -79,7 +74,7 @@ private:
     }
 
     // Returns how many idle sessions must be left for the renewer.
-    std::size_t reserved() const { return tenures_ > 0 && renewing_ == 0 ? 1 : 0; }
+    std::size_t reserved() const { return tenure_count_ > 0 && renewing_ == 0 ? 1 : 0; }
 
     // Closes the connections that have reached the idle timeout. Returns when to check again.
     Instant trim() {
@@ -131,13 +126,13 @@ private:
     }
 
     const std::shared_ptr<Source> source_;
+    const std::atomic<int> &tenure_count_;
     Queue calls_;       // This has one slot for each of Limits::connections.
     Queue renewals_{1}; // The renewer and holders take turns on the reserved session.
     std::atomic<Instant> sharing_until_{0s}; // The sharing window ends at this time.
     std::mutex mutex_;
     std::list<std::unique_ptr<Session>> idle_; // The oldest comes first.
     Duration idle_timeout_ = idle_timeout;     // close() sets it to zero.
-    int tenures_ = 0;
     // This many threads have checked out a session for Use::renewal.
     int renewing_ = 0;
     Timer timer_{[this] {

@@ -24,7 +24,8 @@ using OnEvent = std::function<void(const Event &)>;
 // deliverer_. mutex_ protects logs_ and queue_, and is not held while the application's code runs.
 class Events : NonCopyable {
 public:
-    explicit Events(const OnEvent &on_event) : on_event_(on_event) {}
+    Events(const OnEvent &on_event, const std::atomic<int> &tenure_count)
+        : on_event_(on_event), tenure_count_(tenure_count) {}
     ~Events() {
         drain();
         const std::lock_guard guard(mutex_);
@@ -36,12 +37,8 @@ public:
     const std::shared_ptr<Log> default_log = std::make_shared<Log>(nullptr);
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
 
-    // Keeps the thread of starter_ running while a lease is held.
-    void count_tenures(int change) {
-        tenures_ += change;
-        if (change > 0)
-            starter_.schedule(now() + 1s);
-    }
+    // Starts the thread of starter_, which then keeps running while a lease is held.
+    void ensure_starter() { starter_.schedule(now() + 1s); }
 
     void start(std::function<void()> listener) {
         workers->submit(std::move(listener));
@@ -99,7 +96,7 @@ private:
             deliverer_.schedule(now());
         if (workers->has_jobs()) // Starting a worker may have failed, so check again soon.
             return now() + 5ms;
-        return tenures_ > 0 ? now() + 1s : never;
+        return tenure_count_ > 0 ? now() + 1s : never;
     }
 
     Instant write_lines() {
@@ -144,7 +141,7 @@ private:
     }
 
     const OnEvent &on_event_;
-    std::atomic<int> tenures_{0};
+    const std::atomic<int> &tenure_count_;
     std::mutex mutex_;
     std::condition_variable changed_;
     std::set<std::shared_ptr<Log>> logs_; // These logs have unwritten lines.
