@@ -1796,8 +1796,8 @@ using Connection = std::shared_ptr<PGconn>;
 // Any thread may call connect(). Source needs no lock, because its only mutable field is atomic.
 class Source : public std::enable_shared_from_this<Source> {
 public:
-    Source(std::string settings, Connect connect_with_settings)
-        : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
+    Source(std::string settings, Connect connect_function)
+        : settings_(std::move(settings)), connect_(std::move(connect_function)) {}
 
     struct Result {
         Connection connection; // It is null if connecting failed.
@@ -2889,9 +2889,8 @@ private:
         shortest_ttl_ = never;
         interrupt_.clear_deadline();
         Tenures all = clock_.tenures();
-        all.erase(std::remove_if(all.begin(), all.end(),
-                                 [](const auto &each) { return each->is_gone.load(); }),
-                  all.end());
+        const auto is_gone = [](const auto &tenure) { return tenure->is_gone.load(); };
+        all.erase(std::remove_if(all.begin(), all.end(), is_gone), all.end());
         if (all.empty()) {
             backoff_.reset();
             return never;
@@ -3525,16 +3524,18 @@ public:
     std::shared_ptr<Tenure> acquire(Run *run) {
         std::shared_ptr<Tenure> tenure;
         const Finally unless_granted([&] {
-            if (!tenure)
-                clean_up();
+            if (tenure)
+                return;
+            const Finally last([this] { claim_.log->end_call(); });
+            if (may_be_held_)
+                release();
         });
         if ((run != nullptr && !is_due(*run)) || (may_wait_ && !wait_until_first()))
             return nullptr;
         if (claim_.keep)
             check_keep();
-        if (!attempt_until_granted())
-            return nullptr;
-        tenure = std::make_shared<Tenure>(std::move(claim_), sent_, components_.events);
+        if (const auto sent = attempt_until_granted())
+            tenure = std::make_shared<Tenure>(std::move(claim_), *sent, components_.events);
         return {tenure}; // This must be a copy, because unless_granted still reads it.
     }
 
@@ -3560,13 +3561,14 @@ private:
         retry([&] { return components_.connections.with_session(new_request(), check); });
     }
 
-    bool attempt_until_granted() {
+    // Returns the time from which the TTL counts, or nothing if the caller does not get the lease.
+    std::optional<Instant> attempt_until_granted() {
         for (;;) {
-            retry([this] { return confirmed(attempt()); });
-            if (stop_.is_set())
-                return false;
-            if (may_be_held_ || now() >= until_)
-                return may_be_held_;
+            const Response response = retry([this] { return confirmed(attempt()); });
+            if (may_be_held_ && !stop_.is_set())
+                return response.sent;
+            if (stop_.is_set() || now() >= until_)
+                return std::nullopt;
             watch_for_deadlock();
             if (!permit_)
                 permit_.emplace(components_.waits);
@@ -3690,7 +3692,6 @@ private:
             if (response.value == "f")
                 release(); // Of several leases, some may still be held.
         }
-        sent_ = response.sent;
         return response;
     }
 
@@ -3699,17 +3700,11 @@ private:
             deadlock_watch_ = components_.nesting.watch(claim_);
     }
 
-    void clean_up() {
-        const Finally last([this] { claim_.log->end_call(); });
-        if (may_be_held_)
-            release();
-    }
-
     // Releases whatever this owner may hold, and switches to a new owner, because the release can
     // continue in the background.
     void release() {
         claim_.token.reset(); // The token may belong to an earlier tenure.
-        Release release = {claim_, after(claim_.timeouts.ttl), false};
+        Release release = {claim_, after(claim_.timeouts.ttl), /*owes_event=*/false};
         release.claim.keep.reset();
         if (now() - cancel_timeout < stop_.set_at()) {
             components_.releases.release(std::move(release), now() + cleanup_timeout);
@@ -3730,7 +3725,6 @@ private:
     std::optional<Queue::Slot> position_;
     std::optional<Waits::Permit> permit_;
     Backoff backoff_{acquire_backoff, max_backoff};
-    Instant sent_ = 0s; // The TTL counts from this time.
     std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;
     // The lease has been granted, or an attempt is in doubt.

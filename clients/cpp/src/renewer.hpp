@@ -32,9 +32,8 @@ private:
         shortest_ttl_ = never;
         interrupt_.clear_deadline();
         Tenures all = clock_.tenures();
-        all.erase(std::remove_if(all.begin(), all.end(),
-                                 [](const auto &each) { return each->is_gone.load(); }),
-                  all.end());
+        const auto is_gone = [](const auto &tenure) { return tenure->is_gone.load(); };
+        all.erase(std::remove_if(all.begin(), all.end(), is_gone), all.end());
         if (all.empty()) {
             backoff_.reset();
             return never;

@@ -14,8 +14,8 @@ using Connection = std::shared_ptr<PGconn>;
 // Any thread may call connect(). Source needs no lock, because its only mutable field is atomic.
 class Source : public std::enable_shared_from_this<Source> {
 public:
-    Source(std::string settings, Connect connect_with_settings)
-        : settings_(std::move(settings)), connect_(std::move(connect_with_settings)) {}
+    Source(std::string settings, Connect connect_function)
+        : settings_(std::move(settings)), connect_(std::move(connect_function)) {}
 
     struct Result {
         Connection connection; // It is null if connecting failed.
