@@ -155,6 +155,7 @@ struct Options {
 
 // src/timeouts.hpp
 // The library's timeouts, the clock that measures them, and the backoff between retries.
+// The names are those of doc/internals/libraries.md.
 
 #include <algorithm>
 #include <ctime>
@@ -183,56 +184,129 @@ inline Instant after(Duration duration) {
     return duration > never / 2 ? never : now() + duration;
 }
 
-// These have the names and values of the table in doc/internals/libraries.md, which gives reasons.
-constexpr Duration wait_slack = 5s;
-constexpr Duration poll_interval = 100ms;
-constexpr Duration deadlock_warning_delay = 10s;
-constexpr Duration cancel_timeout = 2s;
-constexpr std::chrono::seconds connect_timeout = 10s;
-constexpr Duration idle_timeout = 10s;
-constexpr Duration record_timeout = 1h;
-constexpr Duration release_timeout = 5s;
-constexpr Duration lost_release_timeout = 1s;
-constexpr Duration fence_timeout = 200ms;
-constexpr Duration close_timeout = 5s;
+// Acquiring
 
-// After connecting has failed, holders try the renewer's connection first for this long.
-constexpr Duration sharing_window = 5s;
+// The response to lease_acquire may arrive this long after the end of the wait.
+constexpr Duration wait_slack = 5s;
+// A waiter that has no connection makes an attempt this often.
+constexpr Duration poll_interval = 100ms;
 // While waiters poll, one of them checks this often whether the server has spare connections.
 constexpr Duration spare_check_interval = 3s;
-// The caller of a failed job waits this long for the record, which then moves to the background.
-constexpr Duration failure_record_timeout = 5s;
-// A release gets this long if the application never got the lease, or after a record in close().
+// A holder that waits this long for another lease may be deadlocked. The warning quotes the value.
+constexpr Duration deadlock_warning_delay = 10s;
+// A cancelled attempt may still be granted, so the library waits this long for its response.
+constexpr Duration cancel_timeout = 2s;
+// A cancel request can overtake its statement, so it is sent again after this long.
+constexpr Duration cancel_retry_interval = 250ms;
+// A caller waits this long for the release of a lease that it may have acquired but will not get.
 constexpr Duration cleanup_timeout = 1s;
+// An acquisition pauses at least this long after a repeated error.
+constexpr Duration acquire_backoff = 500ms;
+// No retry of an acquisition or a renewal pauses longer than this.
+constexpr Duration max_backoff = 30s;
+// If a response is lost after this long, that counts as a new outage, and the backoff starts over.
+constexpr Duration backoff_reset_delay = 1s;
+
+// Batches
+
+// A batch waits this long for the previous one, so that a slow statement delays no other calls.
+constexpr Duration slow_batch_delay = 20ms;
+// A call takes over a batch only if its deadline is this much later, or every new release would.
+constexpr Duration sender_slack = 100ms;
+// If the server lacks or rejects a batch function, calls are sent alone for this long.
+constexpr Duration batch_retry_interval = 1min;
+
+// Renewing and recording
+
+// A renewal or a record pauses at least this long after a repeated error.
+constexpr Duration short_backoff = 200ms;
+// A renewal that has skipped a locked row is retried after this long.
+constexpr Duration locked_renewal_delay = 200ms;
+// VACUUM FULL or an upgrade can lock the table of runs, and an outcome must not be lost.
+constexpr Duration record_timeout = 1h;
+// A caller with an exception to throw waits at most this long for each attempt to record it.
+constexpr Duration failure_record_timeout = 5s;
+// After close(), the record of a failure leaves part of the close timeout for its release.
+constexpr Duration closing_record_timeout = 4s;
+// A statement that must not wait for locks gets this lock_timeout, because zero would disable it.
+constexpr std::chrono::milliseconds nowait_lock_timeout = 10ms;
+
+// Releasing and closing
+
+// The caller should not wait long for a lease that expires anyway.
+constexpr Duration release_timeout = 5s;
+// After a loss, the server is probably unreachable.
+constexpr Duration lost_release_timeout = 1s;
 // An immediate release is retried this long after an error.
 constexpr Duration release_backoff = 100ms;
+// The fence that blocks a release may belong to the caller, who must return before it can commit.
+constexpr Duration fence_timeout = 200ms;
 // A release that a fence has blocked is retried after this long.
 constexpr Duration fence_backoff = 30ms;
 // The retry comes sooner behind the caller's own fence, whose commit usually comes next.
 constexpr Duration own_fence_backoff = 10ms;
-// The delay between the attempts of a background release doubles up to this value.
-constexpr Duration max_release_delay = 500ms;
-// An acquisition pauses at least this long after a repeated error.
-constexpr Duration acquire_backoff = 500ms;
-// A renewal or a record pauses at least this long after a repeated error or a locked row.
-constexpr Duration short_backoff = 200ms;
-// No retry pauses longer than this.
-constexpr Duration max_backoff = 30s;
-// This applies to statements that have no TTL to go by, such as that of release_all().
-constexpr Duration query_timeout = 5s;
-// A holder waits this long for the renewer's connection, or for permission to wait for a lock.
-constexpr Duration slot_timeout = 1s;
-// A batch waits this long for the previous one, so that a slow statement delays no other calls.
-constexpr Duration slow_batch_delay = 20ms;
-// An exiting process waits this long for its cancel requests.
+// The delay of a deferred or retrying release doubles up to this, or jumps to it if connecting
+// fails.
+constexpr Duration max_release_backoff = 500ms;
+// close() waits this long for deferred releases, and as long again for on_event.
+constexpr Duration close_timeout = 5s;
+// A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
 constexpr Duration exit_timeout = 1s;
-// After the server has rejected a batch function, the library avoids it for this long.
-constexpr Duration old_server_window = 1min;
-// A topic gets one line of the log in this time, and an outage gets one in the longer time.
+// Nothing signals the end of a cancel request, so an exiting process checks this often.
+constexpr Duration exit_poll_interval = 1ms;
+
+// Connections
+
+// Connecting may take this long for a caller that holds nothing that could expire.
+constexpr std::chrono::seconds connect_timeout = 10s;
+// A wrong role, password or database is rejected within this time, so a slower failure is an
+// outage.
+constexpr Duration rejection_window = 1s;
+// This applies to statements outside of a tenure, such as that of release_all().
+constexpr Duration statement_timeout = 5s;
+// Other calls get this long to free a slot: the renewer's session for a holder, permission to wait
+// for a lock for a record, or a connection for a waiter whose wait is about to end.
+constexpr Duration slot_timeout = 1s;
+// After connecting has failed, holders try the renewer's connection first for this long.
+constexpr Duration sharing_window = 5s;
+// Closing idle connections frees connection slots, and avoids those that a router has dropped.
+constexpr Duration idle_timeout = 10s;
+// The library checks this often whether the last idle connection is still reserved for renewals.
+constexpr Duration idle_sweep_interval = 1s;
+// After a hand-over has timed out, libpq gets this long to notice that its socket was shut down.
+constexpr Duration disconnect_timeout = 1s;
+// While the socket's buffer is full, the sender checks its deadline this often.
+constexpr std::chrono::milliseconds send_poll_interval = 20ms;
+// TCP keepalive starts after this long, so that a waiter notices a server that has vanished.
+constexpr std::chrono::seconds keepalive_delay = 30s;
+// A keepalive probe without a response is repeated after this long.
+constexpr std::chrono::seconds keepalive_interval = 10s;
+// Keepalive does not cover unacknowledged data, which breaks the connection after this long.
+constexpr std::chrono::milliseconds tcp_user_timeout = 1min;
+
+// Threads, events and the log
+
+// Timers stop while the machine is suspended, so no single sleep is longer than this.
+constexpr Duration max_sleep = 1s;
+// A thread checks this often for a change that cannot wake it: an interrupt, or free memory or
+// threads.
+constexpr Duration check_interval = 100ms;
+// Each check of the deadlines visits all leases, so the clock pauses at least this long.
+constexpr Duration min_clock_interval = 5ms;
+// Starting a thread for an on_lost listener can fail, so it is retried after this long.
+constexpr Duration thread_retry_delay = 5ms;
+// A thread for on_lost listeners waits this long for another, because losses come together.
+constexpr Duration worker_idle_timeout = 100ms;
+// The threads for events stay this long without work, so that not every lease starts new ones.
+constexpr Duration thread_idle_timeout = 1s;
+// Events are collected for this long, because waking a thread for each would cost too much.
+constexpr Duration event_delay = 10ms;
+// A topic gets one line of the log in this time, and further warnings are only counted.
 constexpr Duration log_interval = 5s;
+// A long outage would flood the log, so a retry loop warns only this often.
 constexpr Duration outage_log_interval = 5min;
 
-// The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
+// The timeouts that depend on the TTL.
 struct Timeouts {
     explicit Timeouts(const Options &options)
         : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
@@ -243,15 +317,27 @@ struct Timeouts {
     }
 
     Duration ttl;
-    Duration grace;
+    Duration grace; // The application has this long to stop after a loss.
 
+    // Timers fire late, and clocks drift.
     Duration margin() const { return std::clamp<Duration>(ttl / 50, 20ms, 500ms); }
+    // The lease is lost this long after the last successful request was sent.
+    Duration time_until_loss() const { return ttl - margin() - grace; }
+    // One renewal may fail without harm.
     Duration renewal_interval() const { return ttl / 3; }
+    // A renewal without a response must leave time to retry on another connection.
     Duration renewal_timeout() const { return ttl / 6; }
+    // A lease is renewed up to this much early, so that it can share a statement with others.
+    Duration early_renewal_window() const { return ttl / 12; }
+    // A renewal or a record pauses no longer than this, so that several retries fit into one TTL.
+    Duration max_short_backoff() const { return std::max(ttl / 10, short_backoff); }
+    // A later response to an attempt, a hand-over or a record would be of no use.
     Duration attempt_timeout() const { return std::min<Duration>(ttl, 10s); }
+    // After the end of a wait, the library retries this long to learn the result of an attempt.
     Duration in_doubt_timeout() const { return std::min<Duration>(ttl, 5s); }
 };
 
+// A held lease cannot wait long for one host, and libpq accepts only whole seconds.
 inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
     return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
 }
@@ -260,7 +346,7 @@ inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
 class Backoff {
 public:
     Backoff(Duration min_delay, Duration max_delay)
-        : min_delay_(min_delay), max_delay_(std::max(min_delay, max_delay)) {}
+        : min_delay_(min_delay), max_delay_(max_delay) {}
 
     // Counts a failure, and returns the delay before the next attempt. The first retry is
     // immediate, and later ones wait for a quarter of the time that the outage has lasted.
@@ -390,7 +476,7 @@ inline std::atomic<pid_t> canceling_process{0}; // This process has registered t
 
 inline void finish_canceling() {
     for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
-        std::this_thread::sleep_for(1ms);
+        std::this_thread::sleep_for(exit_poll_interval);
 }
 
 // This is the exit handler. If a static object's destructor cancels a statement afterwards, it
@@ -505,7 +591,7 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
         // The timeout of poll() pauses while the machine is suspended, so each call is short.
         const auto timeout =
-            std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
+            std::chrono::ceil<std::chrono::milliseconds>(std::min(left, max_sleep));
         poll(fds, 2, static_cast<int>(timeout.count()));
         if (fds[0].revents != 0)
             return true;
@@ -514,8 +600,8 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
-// Waits until the condition is true. Returns false after a timeout, or within 100 ms of an
-// interrupt.
+// Waits until the condition is true. Returns false after a timeout, or within the check interval of
+// an interrupt.
 template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
@@ -525,7 +611,7 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
             return false;
         pthread_testcancel();
         const Uninterrupted no_cancel; // The wait is noexcept, so cancelling it would abort.
-        changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
+        changed.wait_for(lock, std::min(left, interrupt != nullptr ? check_interval : max_sleep));
     }
     return true;
 }
@@ -572,7 +658,8 @@ public:
 private:
     void run_jobs() {
         std::unique_lock lock(mutex_);
-        while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
+        while (await(changed_, lock, now() + worker_idle_timeout, nullptr,
+                     [this] { return !jobs_.empty(); })) {
             std::function<void()> job = std::move(jobs_.front());
             jobs_.pop_front();
             free_--;
@@ -645,7 +732,7 @@ private:
         try {
             return step_();
         } catch (const std::exception &) { // Memory may have run out, for example.
-            return now() + 100ms;
+            return now() + check_interval;
         }
     }
 
@@ -664,7 +751,6 @@ private:
 // The library's SQL, in which "@." stands for the schema of the lease functions.
 // Invariant: no statement depends on search_path or changes a setting of its session.
 
-#include <algorithm>
 #include <iomanip> // Programs written for version 1.2 may rely on this include.
 
 namespace pg_lease::detail {
@@ -851,7 +937,9 @@ inline constexpr struct RunStatements {
 // Makes a statement fail instead of waiting for a lock. Its set_config may make a proxy pin the
 // connection.
 inline std::string without_waiting(const std::string &sql) {
-    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+    const std::string timeout = std::to_string(nowait_lock_timeout.count()) + "ms";
+    return sql + " WHERE pg_catalog.set_config('lock_timeout', '" + timeout +
+           "', true) IS NOT NULL";
 }
 
 // Makes a release return no row while transaction $5 is open. Asking libpq instead would need the
@@ -993,7 +1081,7 @@ inline bool flush(PGconn *connection, Instant until) {
         if (now() >= until)
             return false;
         pollfd fd = {PQsocket(connection), POLLOUT, 0};
-        poll(&fd, 1, 20);
+        poll(&fd, 1, static_cast<int>(send_poll_interval.count()));
     }
     return true;
 }
@@ -1261,7 +1349,7 @@ public:
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
 
     // Starts the thread of starter_, which then keeps running while a lease is held.
-    void ensure_starter() { starter_.schedule(now() + 1s); }
+    void ensure_starter() { starter_.schedule(now() + thread_idle_timeout); }
 
     void start(std::function<void()> listener) {
         workers->submit(std::move(listener));
@@ -1306,7 +1394,7 @@ private:
             return false;
         queue_.push_back(std::move(event));
         if (queue_.size() == 1)
-            starter_.schedule(now() + 10ms); // Waking for each event would cost too much.
+            starter_.schedule(now() + event_delay);
         return true;
     }
 
@@ -1318,8 +1406,8 @@ private:
         if (!queue_.empty())
             deliverer_.schedule(now());
         if (workers->has_jobs()) // Starting a worker may have failed, so check again soon.
-            return now() + 5ms;
-        return tenure_count_ > 0 ? now() + 1s : never;
+            return now() + thread_retry_delay;
+        return tenure_count_ > 0 ? now() + thread_idle_timeout : never;
     }
 
     Instant write_lines() {
@@ -1348,7 +1436,7 @@ private:
             lock.lock();
         }
         changed_.notify_all();
-        return now() + 1s; // This keeps the thread alive for the next events.
+        return now() + thread_idle_timeout; // This keeps the thread alive for the next events.
     }
 
     void call(const Event &event) {
@@ -1399,7 +1487,7 @@ public:
     std::atomic<bool> is_release_called{false}; // Only the first release has any effect.
 
     bool is_in_this_process() const { return process_ == this_process(); }
-    Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
+    Instant deadline() const { return counted_from_.load() + claim.timeouts.time_until_loss(); }
     Instant expiry() const { return counted_from_.load() + claim.timeouts.ttl; }
 
     // Returns true in every state but held. It reads the clock itself, so that the result is right
@@ -1514,7 +1602,7 @@ public:
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
         while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
-            changed_.wait_for(lock, 100ms);
+            changed_.wait_for(lock, check_interval);
         unused.swap(listeners_);
         submitted_ = 0;
         return loss_.empty();
@@ -1643,7 +1731,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (is_busy(connection)) {
         cancel_async(connection);
         shutdown(PQsocket(connection), SHUT_RDWR);
-        collect(connection, now() + 1s, nullptr);
+        collect(connection, now() + disconnect_timeout, nullptr);
     }
     const bool is_done = response.is_true() && tenure.on_handed_over(response.sent);
     tenure.is_handing_over = false;
@@ -1695,7 +1783,7 @@ private:
         for (const auto &tenure : tenures())
             if (!tenure->is_lost())
                 next = std::min(next, tenure->deadline());
-        return std::max(next, now() + 5ms);
+        return std::max(next, now() + min_clock_interval);
     }
 
     std::mutex mutex_;
@@ -1847,7 +1935,7 @@ private:
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!has_connected_ && now() - began < 1s) // A rejection comes quickly.
+            if (!has_connected_ && now() - began < rejection_window)
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {
@@ -1866,10 +1954,10 @@ private:
             {"fallback_application_name", "pg_lease"},
             {"client_encoding", "UTF8"},
             {"connect_timeout", std::to_string(timeout.count())},
-            {"keepalives_idle", "30"},
-            {"keepalives_interval", "10"},
+            {"keepalives_idle", std::to_string(keepalive_delay.count())},
+            {"keepalives_interval", std::to_string(keepalive_interval.count())},
             {"keepalives_count", "3"},
-            {"tcp_user_timeout", "60000"}};
+            {"tcp_user_timeout", std::to_string(tcp_user_timeout.count())}};
         const std::set<std::string> given = given_keywords();
         std::vector<const char *> keywords;
         std::vector<const char *> values;
@@ -2031,9 +2119,9 @@ public:
     void abandon() {
         if (!is_busy())
             return;
-        for (int i = 0; i < cancel_requests && is_busy(); i++) {
+        for (int i = 0; i < cancel_timeout / cancel_retry_interval && is_busy(); i++) {
             cancel_async(connection_.get());
-            resume(now() + cancel_timeout / cancel_requests);
+            resume(now() + cancel_retry_interval);
         }
         const bool is_server_responsive = !is_busy();
         close();
@@ -2042,7 +2130,6 @@ public:
     }
 
 private:
-    static constexpr int cancel_requests = 8;
     // Preparing would not pay off in a short program.
     static constexpr int uses_before_preparing = 10;
 
@@ -2200,7 +2287,7 @@ private:
         if (idle_.empty())
             return never;
         idle_.front()->idle_since = now(); // The reserved connection does not time out.
-        return now() + 1s;
+        return now() + idle_sweep_interval;
     }
 
     // Returns the newest idle session, or null. Either way, the caller must call check_in() later.
@@ -2320,8 +2407,7 @@ private:
         Instant until;
         std::optional<Response> response = std::nullopt; // Without one, the call is sent alone.
 
-        // The 100 ms keep each new release from taking over as the sender.
-        bool outlasts(const Call &other) const { return until - 100ms > other.until; }
+        bool outlasts(const Call &other) const { return until - sender_slack > other.until; }
     };
 
     static Call call_for(Kind kind, const Claim &claim, const Request &request) {
@@ -2446,7 +2532,7 @@ private:
     // Fills in the responses of the calls. Returns false if the server rejects the whole batch.
     bool send_batch(Session &session, Batch &batch, const Request &request) {
         if (!session.server->has_batches) {
-            unbatched_until_ = now() + old_server_window;
+            unbatched_until_ = now() + batch_retry_interval;
             return false;
         }
         std::vector<Call *> calls;
@@ -2467,7 +2553,7 @@ private:
         // Behind a pooler, a backend may still run an older extension. A role can also lose its
         // privileges.
         if (response.has_sqlstate({"42883", "42501"}))
-            unbatched_until_ = now() + old_server_window;
+            unbatched_until_ = now() + batch_retry_interval;
         const std::vector<std::string> results = elements(response.value);
         const Response empty = {Response::Kind::ok, "", "", "", {}, sent, session.server};
         for (std::size_t i = 0; i < calls.size(); i++)
@@ -2604,7 +2690,7 @@ public:
 
     // Waits for the deferred releases, up to the close timeout, and then abandons all that remain.
     void drain() {
-        records_until_ = now() + close_timeout - cleanup_timeout; // The release needs time, too.
+        records_until_ = now() + closing_record_timeout;
         std::unique_lock lock(mutex_);
         Duration timeout = 0s;
         for (const auto &entry : pending_)
@@ -2682,11 +2768,11 @@ private:
         if (response.is_ok())
             return finish(release, response.sent);
         if (response.kind == Response::Kind::unsent) // The others would get no connection either.
-            resume_at_ = now() + max_release_delay;
+            resume_at_ = now() + max_release_backoff;
         release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
         if (release.failure && release.state == State::deferred)
             release.expiry = release.failure->renewed->expiry();
-        release.delay = std::min(2 * release.delay, max_release_delay);
+        release.delay = std::min(2 * release.delay, max_release_backoff);
         const Instant next = now() + release.delay;
         if (response.is_permanent() || next >= release.expiry)
             return abandon(release, response.message);
@@ -2942,7 +3028,7 @@ private:
                          "could not renew " + all[0]->claim.title +
                              (all.size() > 1 ? " and others" : "") +
                              ", retrying: " + failure.message);
-        return now() + std::min(backoff_.next_delay(), std::max(timeouts.ttl / 10, short_backoff));
+        return now() + std::min(backoff_.next_delay(), timeouts.max_short_backoff());
     }
 
     // Groups the leases that are due or almost due. The earliest deadline comes first, and leases
@@ -2955,7 +3041,7 @@ private:
             const Instant renew_at = tenure->renew_at;
             const bool was_locked =
                 renew_at != tenure->expiry() - timeouts.ttl + timeouts.renewal_interval();
-            if (renew_at <= time + timeouts.ttl / 12)
+            if (renew_at <= time + timeouts.early_renewal_window())
                 due.insert({{was_locked, tenure->deadline()}, tenure});
         }
         std::vector<Tenures> result;
@@ -2987,7 +3073,7 @@ private:
             session.query(renew_each_statement, values, sent + timeout, &interrupt_);
         // Behind a pooler, a backend may still run the extension from before an update.
         if (response.sqlstate == "42883")
-            unbatched_until_ = now() + old_server_window;
+            unbatched_until_ = now() + batch_retry_interval;
         if (!response.is_ok())
             return response;
         std::size_t next = 0;
@@ -3022,7 +3108,7 @@ private:
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
             tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
-            tenure.renew_at = now() + short_backoff;
+            tenure.renew_at = now() + locked_renewal_delay;
             return;
         }
         if (results.count("t") > 0)
@@ -3428,7 +3514,7 @@ public:
     // release, by which time the job's transaction has normally ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Response state = components_.connections.with_session(
-            Request(Use::call, tenure.claim.timeouts, after(query_timeout)),
+            Request(Use::call, tenure.claim.timeouts, after(statement_timeout)),
             [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
@@ -3473,7 +3559,7 @@ private:
     Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        Backoff backoff(short_backoff, claim.timeouts.ttl / 10);
+        Backoff backoff(short_backoff, claim.timeouts.max_short_backoff());
         Instant errors_until = never;
         for (int count = 1;; count++) {
             Response response = attempt(tenure, operation, count == 1);
@@ -3583,7 +3669,7 @@ private:
             const Instant began = now();
             Response response = step();
             // If the connection broke after a long wait, that is a new outage.
-            if (response.is_ok() || (response.is_missing() && now() > began + 1s))
+            if (response.is_ok() || (response.is_missing() && now() > began + backoff_reset_delay))
                 backoff_.reset();
             if (response.is_ok() || stop_.is_set())
                 return response;
@@ -4024,7 +4110,7 @@ private:
 
     detail::Response query(const std::string &sql, const detail::Values &values) const {
         using namespace detail;
-        const Request request(Use::call, Timeouts(Options()), after(query_timeout));
+        const Request request(Use::call, Timeouts(Options()), after(statement_timeout));
         return shared_->components().connections.with_session(
             request, [&](Session &session) { return session.query(sql, values, request.until); });
     }

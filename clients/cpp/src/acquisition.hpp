@@ -79,7 +79,7 @@ private:
             const Instant began = now();
             Response response = step();
             // If the connection broke after a long wait, that is a new outage.
-            if (response.is_ok() || (response.is_missing() && now() > began + 1s))
+            if (response.is_ok() || (response.is_missing() && now() > began + backoff_reset_delay))
                 backoff_.reset();
             if (response.is_ok() || stop_.is_set())
                 return response;

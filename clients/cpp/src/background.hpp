@@ -40,7 +40,8 @@ public:
 private:
     void run_jobs() {
         std::unique_lock lock(mutex_);
-        while (await(changed_, lock, now() + 100ms, nullptr, [this] { return !jobs_.empty(); })) {
+        while (await(changed_, lock, now() + worker_idle_timeout, nullptr,
+                     [this] { return !jobs_.empty(); })) {
             std::function<void()> job = std::move(jobs_.front());
             jobs_.pop_front();
             free_--;
@@ -113,7 +114,7 @@ private:
         try {
             return step_();
         } catch (const std::exception &) { // Memory may have run out, for example.
-            return now() + 100ms;
+            return now() + check_interval;
         }
     }
 

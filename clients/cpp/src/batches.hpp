@@ -62,8 +62,7 @@ private:
         Instant until;
         std::optional<Response> response = std::nullopt; // Without one, the call is sent alone.
 
-        // The 100 ms keep each new release from taking over as the sender.
-        bool outlasts(const Call &other) const { return until - 100ms > other.until; }
+        bool outlasts(const Call &other) const { return until - sender_slack > other.until; }
     };
 
     static Call call_for(Kind kind, const Claim &claim, const Request &request) {
@@ -188,7 +187,7 @@ private:
     // Fills in the responses of the calls. Returns false if the server rejects the whole batch.
     bool send_batch(Session &session, Batch &batch, const Request &request) {
         if (!session.server->has_batches) {
-            unbatched_until_ = now() + old_server_window;
+            unbatched_until_ = now() + batch_retry_interval;
             return false;
         }
         std::vector<Call *> calls;
@@ -209,7 +208,7 @@ private:
         // Behind a pooler, a backend may still run an older extension. A role can also lose its
         // privileges.
         if (response.has_sqlstate({"42883", "42501"}))
-            unbatched_until_ = now() + old_server_window;
+            unbatched_until_ = now() + batch_retry_interval;
         const std::vector<std::string> results = elements(response.value);
         const Response empty = {Response::Kind::ok, "", "", "", {}, sent, session.server};
         for (std::size_t i = 0; i < calls.size(); i++)

@@ -34,7 +34,7 @@ private:
         for (const auto &tenure : tenures())
             if (!tenure->is_lost())
                 next = std::min(next, tenure->deadline());
-        return std::max(next, now() + 5ms);
+        return std::max(next, now() + min_clock_interval);
     }
 
     std::mutex mutex_;

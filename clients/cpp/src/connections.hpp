@@ -84,7 +84,7 @@ private:
         if (idle_.empty())
             return never;
         idle_.front()->idle_since = now(); // The reserved connection does not time out.
-        return now() + 1s;
+        return now() + idle_sweep_interval;
     }
 
     // Returns the newest idle session, or null. Either way, the caller must call check_in() later.

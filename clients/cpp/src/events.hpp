@@ -38,7 +38,7 @@ public:
     const std::shared_ptr<Workers> workers = std::make_shared<Workers>();
 
     // Starts the thread of starter_, which then keeps running while a lease is held.
-    void ensure_starter() { starter_.schedule(now() + 1s); }
+    void ensure_starter() { starter_.schedule(now() + thread_idle_timeout); }
 
     void start(std::function<void()> listener) {
         workers->submit(std::move(listener));
@@ -83,7 +83,7 @@ private:
             return false;
         queue_.push_back(std::move(event));
         if (queue_.size() == 1)
-            starter_.schedule(now() + 10ms); // Waking for each event would cost too much.
+            starter_.schedule(now() + event_delay);
         return true;
     }
 
@@ -95,8 +95,8 @@ private:
         if (!queue_.empty())
             deliverer_.schedule(now());
         if (workers->has_jobs()) // Starting a worker may have failed, so check again soon.
-            return now() + 5ms;
-        return tenure_count_ > 0 ? now() + 1s : never;
+            return now() + thread_retry_delay;
+        return tenure_count_ > 0 ? now() + thread_idle_timeout : never;
     }
 
     Instant write_lines() {
@@ -125,7 +125,7 @@ private:
             lock.lock();
         }
         changed_.notify_all();
-        return now() + 1s; // This keeps the thread alive for the next events.
+        return now() + thread_idle_timeout; // This keeps the thread alive for the next events.
     }
 
     void call(const Event &event) {

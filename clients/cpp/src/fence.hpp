@@ -68,7 +68,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (is_busy(connection)) {
         cancel_async(connection);
         shutdown(PQsocket(connection), SHUT_RDWR);
-        collect(connection, now() + 1s, nullptr);
+        collect(connection, now() + disconnect_timeout, nullptr);
     }
     const bool is_done = response.is_true() && tenure.on_handed_over(response.sent);
     tenure.is_handing_over = false;

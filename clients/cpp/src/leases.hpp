@@ -89,7 +89,7 @@ private:
 
     detail::Response query(const std::string &sql, const detail::Values &values) const {
         using namespace detail;
-        const Request request(Use::call, Timeouts(Options()), after(query_timeout));
+        const Request request(Use::call, Timeouts(Options()), after(statement_timeout));
         return shared_->components().connections.with_session(
             request, [&](Session &session) { return session.query(sql, values, request.until); });
     }

@@ -93,7 +93,7 @@ public:
 
     // Waits for the deferred releases, up to the close timeout, and then abandons all that remain.
     void drain() {
-        records_until_ = now() + close_timeout - cleanup_timeout; // The release needs time, too.
+        records_until_ = now() + closing_record_timeout;
         std::unique_lock lock(mutex_);
         Duration timeout = 0s;
         for (const auto &entry : pending_)
@@ -171,11 +171,11 @@ private:
         if (response.is_ok())
             return finish(release, response.sent);
         if (response.kind == Response::Kind::unsent) // The others would get no connection either.
-            resume_at_ = now() + max_release_delay;
+            resume_at_ = now() + max_release_backoff;
         release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
         if (release.failure && release.state == State::deferred)
             release.expiry = release.failure->renewed->expiry();
-        release.delay = std::min(2 * release.delay, max_release_delay);
+        release.delay = std::min(2 * release.delay, max_release_backoff);
         const Instant next = now() + release.delay;
         if (response.is_permanent() || next >= release.expiry)
             return abandon(release, response.message);

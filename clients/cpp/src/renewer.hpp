@@ -85,7 +85,7 @@ private:
                          "could not renew " + all[0]->claim.title +
                              (all.size() > 1 ? " and others" : "") +
                              ", retrying: " + failure.message);
-        return now() + std::min(backoff_.next_delay(), std::max(timeouts.ttl / 10, short_backoff));
+        return now() + std::min(backoff_.next_delay(), timeouts.max_short_backoff());
     }
 
     // Groups the leases that are due or almost due. The earliest deadline comes first, and leases
@@ -98,7 +98,7 @@ private:
             const Instant renew_at = tenure->renew_at;
             const bool was_locked =
                 renew_at != tenure->expiry() - timeouts.ttl + timeouts.renewal_interval();
-            if (renew_at <= time + timeouts.ttl / 12)
+            if (renew_at <= time + timeouts.early_renewal_window())
                 due.insert({{was_locked, tenure->deadline()}, tenure});
         }
         std::vector<Tenures> result;
@@ -130,7 +130,7 @@ private:
             session.query(renew_each_statement, values, sent + timeout, &interrupt_);
         // Behind a pooler, a backend may still run the extension from before an update.
         if (response.sqlstate == "42883")
-            unbatched_until_ = now() + old_server_window;
+            unbatched_until_ = now() + batch_retry_interval;
         if (!response.is_ok())
             return response;
         std::size_t next = 0;
@@ -165,7 +165,7 @@ private:
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
             tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
-            tenure.renew_at = now() + short_backoff;
+            tenure.renew_at = now() + locked_renewal_delay;
             return;
         }
         if (results.count("t") > 0)

@@ -118,7 +118,7 @@ inline bool flush(PGconn *connection, Instant until) {
         if (now() >= until)
             return false;
         pollfd fd = {PQsocket(connection), POLLOUT, 0};
-        poll(&fd, 1, 20);
+        poll(&fd, 1, static_cast<int>(send_poll_interval.count()));
     }
     return true;
 }

@@ -150,7 +150,7 @@ public:
     // release, by which time the job's transaction has normally ended.
     void warn_without_success(const Tenure &tenure, Log log) {
         const Response state = components_.connections.with_session(
-            Request(Use::call, tenure.claim.timeouts, after(query_timeout)),
+            Request(Use::call, tenure.claim.timeouts, after(statement_timeout)),
             [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
@@ -195,7 +195,7 @@ private:
     Response retry(const Tenure &tenure, const Operation &operation,
                    const std::function<Instant()> &until) {
         const Claim &claim = tenure.claim;
-        Backoff backoff(short_backoff, claim.timeouts.ttl / 10);
+        Backoff backoff(short_backoff, claim.timeouts.max_short_backoff());
         Instant errors_until = never;
         for (int count = 1;; count++) {
             Response response = attempt(tenure, operation, count == 1);

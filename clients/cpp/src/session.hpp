@@ -115,9 +115,9 @@ public:
     void abandon() {
         if (!is_busy())
             return;
-        for (int i = 0; i < cancel_requests && is_busy(); i++) {
+        for (int i = 0; i < cancel_timeout / cancel_retry_interval && is_busy(); i++) {
             cancel_async(connection_.get());
-            resume(now() + cancel_timeout / cancel_requests);
+            resume(now() + cancel_retry_interval);
         }
         const bool is_server_responsive = !is_busy();
         close();
@@ -126,7 +126,6 @@ public:
     }
 
 private:
-    static constexpr int cancel_requests = 8;
     // Preparing would not pay off in a short program.
     static constexpr int uses_before_preparing = 10;
 

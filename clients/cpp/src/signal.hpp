@@ -85,7 +85,7 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
         pollfd fds[] = {{fd, POLLIN, 0}, {interrupt != nullptr ? interrupt->fd() : -1, POLLIN, 0}};
         // The timeout of poll() pauses while the machine is suspended, so each call is short.
         const auto timeout =
-            std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(left, 1s));
+            std::chrono::ceil<std::chrono::milliseconds>(std::min(left, max_sleep));
         poll(fds, 2, static_cast<int>(timeout.count()));
         if (fds[0].revents != 0)
             return true;
@@ -94,8 +94,8 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
-// Waits until the condition is true. Returns false after a timeout, or within 100 ms of an
-// interrupt.
+// Waits until the condition is true. Returns false after a timeout, or within the check interval of
+// an interrupt.
 template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
@@ -105,7 +105,7 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
             return false;
         pthread_testcancel();
         const Uninterrupted no_cancel; // The wait is noexcept, so cancelling it would abort.
-        changed.wait_for(lock, std::min<Duration>(left, interrupt != nullptr ? 100ms : 1s));
+        changed.wait_for(lock, std::min(left, interrupt != nullptr ? check_interval : max_sleep));
     }
     return true;
 }

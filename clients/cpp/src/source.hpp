@@ -65,7 +65,7 @@ private:
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!has_connected_ && now() - began < 1s) // A rejection comes quickly.
+            if (!has_connected_ && now() - began < rejection_window)
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {
@@ -84,10 +84,10 @@ private:
             {"fallback_application_name", "pg_lease"},
             {"client_encoding", "UTF8"},
             {"connect_timeout", std::to_string(timeout.count())},
-            {"keepalives_idle", "30"},
-            {"keepalives_interval", "10"},
+            {"keepalives_idle", std::to_string(keepalive_delay.count())},
+            {"keepalives_interval", std::to_string(keepalive_interval.count())},
             {"keepalives_count", "3"},
-            {"tcp_user_timeout", "60000"}};
+            {"tcp_user_timeout", std::to_string(tcp_user_timeout.count())}};
         const std::set<std::string> given = given_keywords();
         std::vector<const char *> keywords;
         std::vector<const char *> values;

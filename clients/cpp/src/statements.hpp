@@ -2,9 +2,8 @@
 // Invariant: no statement depends on search_path or changes a setting of its session.
 #pragma once
 
-#include "options.hpp"
+#include "timeouts.hpp"
 
-#include <algorithm>
 #include <iomanip> // Programs written for version 1.2 may rely on this include.
 
 namespace pg_lease::detail {
@@ -191,7 +190,9 @@ inline constexpr struct RunStatements {
 // Makes a statement fail instead of waiting for a lock. Its set_config may make a proxy pin the
 // connection.
 inline std::string without_waiting(const std::string &sql) {
-    return sql + " WHERE pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL";
+    const std::string timeout = std::to_string(nowait_lock_timeout.count()) + "ms";
+    return sql + " WHERE pg_catalog.set_config('lock_timeout', '" + timeout +
+           "', true) IS NOT NULL";
 }
 
 // Makes a release return no row while transaction $5 is open. Asking libpq instead would need the

@@ -23,7 +23,7 @@ public:
     std::atomic<bool> is_release_called{false}; // Only the first release has any effect.
 
     bool is_in_this_process() const { return process_ == this_process(); }
-    Instant deadline() const { return expiry() - claim.timeouts.margin() - claim.timeouts.grace; }
+    Instant deadline() const { return counted_from_.load() + claim.timeouts.time_until_loss(); }
     Instant expiry() const { return counted_from_.load() + claim.timeouts.ttl; }
 
     // Returns true in every state but held. It reads the clock itself, so that the result is right
@@ -138,7 +138,7 @@ public:
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
         while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
-            changed_.wait_for(lock, 100ms);
+            changed_.wait_for(lock, check_interval);
         unused.swap(listeners_);
         submitted_ = 0;
         return loss_.empty();

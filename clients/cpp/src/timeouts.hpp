@@ -1,4 +1,5 @@
 // The library's timeouts, the clock that measures them, and the backoff between retries.
+// The names are those of doc/internals/libraries.md.
 #pragma once
 
 #include "options.hpp"
@@ -30,56 +31,129 @@ inline Instant after(Duration duration) {
     return duration > never / 2 ? never : now() + duration;
 }
 
-// These have the names and values of the table in doc/internals/libraries.md, which gives reasons.
-constexpr Duration wait_slack = 5s;
-constexpr Duration poll_interval = 100ms;
-constexpr Duration deadlock_warning_delay = 10s;
-constexpr Duration cancel_timeout = 2s;
-constexpr std::chrono::seconds connect_timeout = 10s;
-constexpr Duration idle_timeout = 10s;
-constexpr Duration record_timeout = 1h;
-constexpr Duration release_timeout = 5s;
-constexpr Duration lost_release_timeout = 1s;
-constexpr Duration fence_timeout = 200ms;
-constexpr Duration close_timeout = 5s;
+// Acquiring
 
-// After connecting has failed, holders try the renewer's connection first for this long.
-constexpr Duration sharing_window = 5s;
+// The response to lease_acquire may arrive this long after the end of the wait.
+constexpr Duration wait_slack = 5s;
+// A waiter that has no connection makes an attempt this often.
+constexpr Duration poll_interval = 100ms;
 // While waiters poll, one of them checks this often whether the server has spare connections.
 constexpr Duration spare_check_interval = 3s;
-// The caller of a failed job waits this long for the record, which then moves to the background.
-constexpr Duration failure_record_timeout = 5s;
-// A release gets this long if the application never got the lease, or after a record in close().
+// A holder that waits this long for another lease may be deadlocked. The warning quotes the value.
+constexpr Duration deadlock_warning_delay = 10s;
+// A cancelled attempt may still be granted, so the library waits this long for its response.
+constexpr Duration cancel_timeout = 2s;
+// A cancel request can overtake its statement, so it is sent again after this long.
+constexpr Duration cancel_retry_interval = 250ms;
+// A caller waits this long for the release of a lease that it may have acquired but will not get.
 constexpr Duration cleanup_timeout = 1s;
+// An acquisition pauses at least this long after a repeated error.
+constexpr Duration acquire_backoff = 500ms;
+// No retry of an acquisition or a renewal pauses longer than this.
+constexpr Duration max_backoff = 30s;
+// If a response is lost after this long, that counts as a new outage, and the backoff starts over.
+constexpr Duration backoff_reset_delay = 1s;
+
+// Batches
+
+// A batch waits this long for the previous one, so that a slow statement delays no other calls.
+constexpr Duration slow_batch_delay = 20ms;
+// A call takes over a batch only if its deadline is this much later, or every new release would.
+constexpr Duration sender_slack = 100ms;
+// If the server lacks or rejects a batch function, calls are sent alone for this long.
+constexpr Duration batch_retry_interval = 1min;
+
+// Renewing and recording
+
+// A renewal or a record pauses at least this long after a repeated error.
+constexpr Duration short_backoff = 200ms;
+// A renewal that has skipped a locked row is retried after this long.
+constexpr Duration locked_renewal_delay = 200ms;
+// VACUUM FULL or an upgrade can lock the table of runs, and an outcome must not be lost.
+constexpr Duration record_timeout = 1h;
+// A caller with an exception to throw waits at most this long for each attempt to record it.
+constexpr Duration failure_record_timeout = 5s;
+// After close(), the record of a failure leaves part of the close timeout for its release.
+constexpr Duration closing_record_timeout = 4s;
+// A statement that must not wait for locks gets this lock_timeout, because zero would disable it.
+constexpr std::chrono::milliseconds nowait_lock_timeout = 10ms;
+
+// Releasing and closing
+
+// The caller should not wait long for a lease that expires anyway.
+constexpr Duration release_timeout = 5s;
+// After a loss, the server is probably unreachable.
+constexpr Duration lost_release_timeout = 1s;
 // An immediate release is retried this long after an error.
 constexpr Duration release_backoff = 100ms;
+// The fence that blocks a release may belong to the caller, who must return before it can commit.
+constexpr Duration fence_timeout = 200ms;
 // A release that a fence has blocked is retried after this long.
 constexpr Duration fence_backoff = 30ms;
 // The retry comes sooner behind the caller's own fence, whose commit usually comes next.
 constexpr Duration own_fence_backoff = 10ms;
-// The delay between the attempts of a background release doubles up to this value.
-constexpr Duration max_release_delay = 500ms;
-// An acquisition pauses at least this long after a repeated error.
-constexpr Duration acquire_backoff = 500ms;
-// A renewal or a record pauses at least this long after a repeated error or a locked row.
-constexpr Duration short_backoff = 200ms;
-// No retry pauses longer than this.
-constexpr Duration max_backoff = 30s;
-// This applies to statements that have no TTL to go by, such as that of release_all().
-constexpr Duration query_timeout = 5s;
-// A holder waits this long for the renewer's connection, or for permission to wait for a lock.
-constexpr Duration slot_timeout = 1s;
-// A batch waits this long for the previous one, so that a slow statement delays no other calls.
-constexpr Duration slow_batch_delay = 20ms;
-// An exiting process waits this long for its cancel requests.
+// The delay of a deferred or retrying release doubles up to this, or jumps to it if connecting
+// fails.
+constexpr Duration max_release_backoff = 500ms;
+// close() waits this long for deferred releases, and as long again for on_event.
+constexpr Duration close_timeout = 5s;
+// A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
 constexpr Duration exit_timeout = 1s;
-// After the server has rejected a batch function, the library avoids it for this long.
-constexpr Duration old_server_window = 1min;
-// A topic gets one line of the log in this time, and an outage gets one in the longer time.
+// Nothing signals the end of a cancel request, so an exiting process checks this often.
+constexpr Duration exit_poll_interval = 1ms;
+
+// Connections
+
+// Connecting may take this long for a caller that holds nothing that could expire.
+constexpr std::chrono::seconds connect_timeout = 10s;
+// A wrong role, password or database is rejected within this time, so a slower failure is an
+// outage.
+constexpr Duration rejection_window = 1s;
+// This applies to statements outside of a tenure, such as that of release_all().
+constexpr Duration statement_timeout = 5s;
+// Other calls get this long to free a slot: the renewer's session for a holder, permission to wait
+// for a lock for a record, or a connection for a waiter whose wait is about to end.
+constexpr Duration slot_timeout = 1s;
+// After connecting has failed, holders try the renewer's connection first for this long.
+constexpr Duration sharing_window = 5s;
+// Closing idle connections frees connection slots, and avoids those that a router has dropped.
+constexpr Duration idle_timeout = 10s;
+// The library checks this often whether the last idle connection is still reserved for renewals.
+constexpr Duration idle_sweep_interval = 1s;
+// After a hand-over has timed out, libpq gets this long to notice that its socket was shut down.
+constexpr Duration disconnect_timeout = 1s;
+// While the socket's buffer is full, the sender checks its deadline this often.
+constexpr std::chrono::milliseconds send_poll_interval = 20ms;
+// TCP keepalive starts after this long, so that a waiter notices a server that has vanished.
+constexpr std::chrono::seconds keepalive_delay = 30s;
+// A keepalive probe without a response is repeated after this long.
+constexpr std::chrono::seconds keepalive_interval = 10s;
+// Keepalive does not cover unacknowledged data, which breaks the connection after this long.
+constexpr std::chrono::milliseconds tcp_user_timeout = 1min;
+
+// Threads, events and the log
+
+// Timers stop while the machine is suspended, so no single sleep is longer than this.
+constexpr Duration max_sleep = 1s;
+// A thread checks this often for a change that cannot wake it: an interrupt, or free memory or
+// threads.
+constexpr Duration check_interval = 100ms;
+// Each check of the deadlines visits all leases, so the clock pauses at least this long.
+constexpr Duration min_clock_interval = 5ms;
+// Starting a thread for an on_lost listener can fail, so it is retried after this long.
+constexpr Duration thread_retry_delay = 5ms;
+// A thread for on_lost listeners waits this long for another, because losses come together.
+constexpr Duration worker_idle_timeout = 100ms;
+// The threads for events stay this long without work, so that not every lease starts new ones.
+constexpr Duration thread_idle_timeout = 1s;
+// Events are collected for this long, because waking a thread for each would cost too much.
+constexpr Duration event_delay = 10ms;
+// A topic gets one line of the log in this time, and further warnings are only counted.
 constexpr Duration log_interval = 5s;
+// A long outage would flood the log, so a retry loop warns only this often.
 constexpr Duration outage_log_interval = 5min;
 
-// The timeouts that depend on the TTL. All client libraries and leasectl use the same values.
+// The timeouts that depend on the TTL.
 struct Timeouts {
     explicit Timeouts(const Options &options)
         : ttl(options.ttl), grace(options.grace.value_or(std::min<Duration>(2s, ttl / 4))) {
@@ -90,15 +164,27 @@ struct Timeouts {
     }
 
     Duration ttl;
-    Duration grace;
+    Duration grace; // The application has this long to stop after a loss.
 
+    // Timers fire late, and clocks drift.
     Duration margin() const { return std::clamp<Duration>(ttl / 50, 20ms, 500ms); }
+    // The lease is lost this long after the last successful request was sent.
+    Duration time_until_loss() const { return ttl - margin() - grace; }
+    // One renewal may fail without harm.
     Duration renewal_interval() const { return ttl / 3; }
+    // A renewal without a response must leave time to retry on another connection.
     Duration renewal_timeout() const { return ttl / 6; }
+    // A lease is renewed up to this much early, so that it can share a statement with others.
+    Duration early_renewal_window() const { return ttl / 12; }
+    // A renewal or a record pauses no longer than this, so that several retries fit into one TTL.
+    Duration max_short_backoff() const { return std::max(ttl / 10, short_backoff); }
+    // A later response to an attempt, a hand-over or a record would be of no use.
     Duration attempt_timeout() const { return std::min<Duration>(ttl, 10s); }
+    // After the end of a wait, the library retries this long to learn the result of an attempt.
     Duration in_doubt_timeout() const { return std::min<Duration>(ttl, 5s); }
 };
 
+// A held lease cannot wait long for one host, and libpq accepts only whole seconds.
 inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
     return std::clamp(std::chrono::ceil<std::chrono::seconds>(renewal_timeout), 2s, 10s);
 }
@@ -107,7 +193,7 @@ inline std::chrono::seconds renewal_connect_timeout(Duration renewal_timeout) {
 class Backoff {
 public:
     Backoff(Duration min_delay, Duration max_delay)
-        : min_delay_(min_delay), max_delay_(std::max(min_delay, max_delay)) {}
+        : min_delay_(min_delay), max_delay_(max_delay) {}
 
     // Counts a failure, and returns the delay before the next attempt. The first retry is
     // immediate, and later ones wait for a quarter of the time that the outage has lasted.
