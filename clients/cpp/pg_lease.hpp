@@ -2134,45 +2134,36 @@ private:
     static constexpr int uses_before_preparing = 10;
 
     struct Frequent {
-        int uses = 0;
+        std::int64_t uses = 0;
         std::string name; // It is empty until the statement is prepared.
     };
 
     static bool is_set(const Signal *signal) { return signal != nullptr && signal->is_set(); }
 
+    // Sends a statement, as a prepared one if it is frequent. Preparing comes before executing,
+    // because a lease that is already granted could expire while the prepare hangs.
     Response send(const std::string &sql, const Values &values, Instant until,
                   const Signal *interrupt) {
-        if (may_prepare_ && is_worth_preparing(sql))
-            if (auto response = send_prepared(sql, values, until, interrupt))
-                return std::move(*response);
-        return send_query(connection_.get(), qualified(sql, server->schema), values, until,
-                          interrupt);
-    }
-
-    // Returns nothing if the statement has to be sent unprepared. Preparing comes before executing,
-    // because a lease that is already granted could expire while the prepare hangs.
-    std::optional<Response> send_prepared(const std::string &sql, const Values &values,
-                                          Instant until, const Signal *interrupt) {
-        Frequent &frequent = frequent_[sql];
-        if (frequent.name.empty()) {
-            if (frequent.uses++ < uses_before_preparing)
-                return std::nullopt;
-            const Response prepared = prepare(frequent, sql, until, interrupt);
+        Frequent *const frequent =
+            may_prepare_ && is_worth_preparing(sql) ? &frequent_[sql] : nullptr;
+        if (frequent != nullptr && frequent->uses++ == uses_before_preparing) {
+            const Response prepared = prepare(*frequent, sql, until, interrupt);
             // An interrupt must not put the other calls of a batch in doubt.
             if (prepared.is_missing())
                 return is_set(interrupt) ? unsent(prepared.message) : prepared;
-            if (!prepared.is_ok())
-                return std::nullopt;
         }
-        Response response = round_trip(connection_.get(), until, interrupt, [&] {
-            return PQsendQueryPrepared(connection_.get(), frequent.name.c_str(),
-                                       static_cast<int>(values.size()), pointers(values).data(),
-                                       nullptr, nullptr, 0);
-        });
-        if (response.sqlstate != "26000")
-            return response;
-        may_prepare_ = false; // A proxy has discarded the prepared statement.
-        return std::nullopt;
+        if (frequent != nullptr && !frequent->name.empty()) {
+            Response response = round_trip(connection_.get(), until, interrupt, [&] {
+                return PQsendQueryPrepared(connection_.get(), frequent->name.c_str(),
+                                           static_cast<int>(values.size()), pointers(values).data(),
+                                           nullptr, nullptr, 0);
+            });
+            if (response.sqlstate != "26000")
+                return response;
+            may_prepare_ = false; // A proxy has discarded the prepared statement.
+        }
+        return send_query(connection_.get(), qualified(sql, server->schema), values, until,
+                          interrupt);
     }
 
     // Names and prepares a statement. The name is derived from the SQL, so that clients agree on it
@@ -2180,14 +2171,14 @@ private:
     Response prepare(Frequent &frequent, const std::string &sql, Instant until,
                      const Signal *interrupt) {
         const std::string text = qualified(sql, server->schema);
-        frequent.name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
+        const std::string name = "pg_lease_" + std::to_string(std::hash<std::string>()(text));
         Response response = round_trip(connection_.get(), until, interrupt, [&] {
-            return PQsendPrepare(connection_.get(), frequent.name.c_str(), text.c_str(), 0,
-                                 nullptr);
+            return PQsendPrepare(connection_.get(), name.c_str(), text.c_str(), 0, nullptr);
         });
         if (response.is_missing())
             close(); // Otherwise resume() would mistake this response for that of the statement.
         may_prepare_ = response.is_ok();
+        frequent.name = response.is_ok() ? name : "";
         return response;
     }
 
