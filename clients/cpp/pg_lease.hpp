@@ -226,6 +226,8 @@ constexpr Duration locked_renewal_delay = 200ms;
 constexpr Duration record_timeout = 1h;
 // A caller with an exception to throw waits at most this long for each attempt to record it.
 constexpr Duration failure_record_timeout = 5s;
+// A record queues this long for permission to wait for a lock, and is then sent without it.
+constexpr Duration record_slot_timeout = 1s;
 // After close(), the record of a failure leaves part of the close timeout for its release.
 constexpr Duration closing_record_timeout = 4s;
 // A statement that must not wait for locks gets this lock_timeout, because zero would disable it.
@@ -245,8 +247,7 @@ constexpr Duration fence_timeout = 200ms;
 constexpr Duration fence_backoff = 30ms;
 // The retry comes sooner behind the caller's own fence, whose commit usually comes next.
 constexpr Duration own_fence_backoff = 10ms;
-// The delay of a deferred or retrying release doubles up to this, or jumps to it if connecting
-// fails.
+// Background releases double their delay up to this, and all pause this long if connecting fails.
 constexpr Duration max_release_backoff = 500ms;
 // close() waits this long for deferred releases, and as long again for on_event.
 constexpr Duration close_timeout = 5s;
@@ -264,9 +265,10 @@ constexpr std::chrono::seconds connect_timeout = 10s;
 constexpr Duration rejection_window = 1s;
 // This applies to statements outside of a tenure, such as that of release_all().
 constexpr Duration statement_timeout = 5s;
-// Other calls get this long to free a slot: the renewer's session for a holder, permission to wait
-// for a lock for a record, or a connection for a waiter whose wait is about to end.
-constexpr Duration slot_timeout = 1s;
+// Even a waiter whose wait is about to end gets this long to find a connection.
+constexpr Duration min_queue_timeout = 1s;
+// A holder that cannot connect waits this long for its turn on the renewer's connection.
+constexpr Duration reserved_session_timeout = 1s;
 // After connecting has failed, holders try the renewer's connection first for this long.
 constexpr Duration sharing_window = 5s;
 // Closing idle connections frees connection slots, and avoids those that a router has dropped.
@@ -288,9 +290,10 @@ constexpr std::chrono::milliseconds tcp_user_timeout = 1min;
 
 // Timers stop while the machine is suspended, so no single sleep is longer than this.
 constexpr Duration max_sleep = 1s;
-// A thread checks this often for a change that cannot wake it: an interrupt, or free memory or
-// threads.
-constexpr Duration check_interval = 100ms;
+// An interrupt cannot wake a condition variable, so a waiting thread checks for it this often.
+constexpr Duration interrupt_check_interval = 100ms;
+// If memory or threads have run out, a timer's step or a release tries again after this long.
+constexpr Duration resource_retry_delay = 100ms;
 // Each check of the deadlines visits all leases, so the clock pauses at least this long.
 constexpr Duration min_clock_interval = 5ms;
 // Starting a thread for an on_lost listener can fail, so it is retried after this long.
@@ -600,8 +603,7 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
-// Waits until the condition is true. Returns false after a timeout, or within the check interval of
-// an interrupt.
+// Waits until the condition is true. Returns false after a timeout, or soon after an interrupt.
 template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
@@ -611,7 +613,8 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
             return false;
         pthread_testcancel();
         const Uninterrupted no_cancel; // The wait is noexcept, so cancelling it would abort.
-        changed.wait_for(lock, std::min(left, interrupt != nullptr ? check_interval : max_sleep));
+        changed.wait_for(
+            lock, std::min(left, interrupt != nullptr ? interrupt_check_interval : max_sleep));
     }
     return true;
 }
@@ -732,7 +735,7 @@ private:
         try {
             return step_();
         } catch (const std::exception &) { // Memory may have run out, for example.
-            return now() + check_interval;
+            return now() + resource_retry_delay;
         }
     }
 
@@ -1602,7 +1605,7 @@ public:
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
         while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
-            changed_.wait_for(lock, check_interval);
+            changed_.wait_for(lock, resource_retry_delay);
         unused.swap(listeners_);
         submitted_ = 0;
         return loss_.empty();
@@ -2256,7 +2259,8 @@ private:
     // Runs the operation on the renewer's session. Returns nothing if that is not available.
     std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
-        if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
+        if (!slot.wait(std::min(request.until, now() + reserved_session_timeout),
+                       request.interrupt) ||
             now() >= request.until)
             return std::nullopt;
         std::unique_ptr<Session> session = check_out(Use::renewal);
@@ -3537,8 +3541,8 @@ private:
     // sessions do not pile up behind a locked table.
     Response attempt(const Tenure &tenure, const Operation &operation, bool is_first) {
         std::optional<Queue::Slot> slot;
-        may_wait_ =
-            is_first && slot.emplace(components_.records).wait(now() + slot_timeout, nullptr);
+        may_wait_ = is_first &&
+                    slot.emplace(components_.records).wait(now() + record_slot_timeout, nullptr);
         if (!may_wait_)
             slot.reset();
         return components_.connections.with_session({Use::holder, tenure.claim.timeouts, never},
@@ -3680,7 +3684,7 @@ private:
     Instant attempt_deadline() const { return now() + claim_.timeouts.attempt_timeout(); }
 
     Request new_request(Use use = Use::call) const {
-        const Instant until = until_ > now() ? std::max(until_, now() + slot_timeout) : never;
+        const Instant until = until_ > now() ? std::max(until_, now() + min_queue_timeout) : never;
         Request request(use, claim_.timeouts, until, &stop_);
         if (!may_be_held_)
             request.allow_slow_connect();

@@ -99,7 +99,7 @@ private:
     Instant attempt_deadline() const { return now() + claim_.timeouts.attempt_timeout(); }
 
     Request new_request(Use use = Use::call) const {
-        const Instant until = until_ > now() ? std::max(until_, now() + slot_timeout) : never;
+        const Instant until = until_ > now() ? std::max(until_, now() + min_queue_timeout) : never;
         Request request(use, claim_.timeouts, until, &stop_);
         if (!may_be_held_)
             request.allow_slow_connect();

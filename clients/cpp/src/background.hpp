@@ -114,7 +114,7 @@ private:
         try {
             return step_();
         } catch (const std::exception &) { // Memory may have run out, for example.
-            return now() + check_interval;
+            return now() + resource_retry_delay;
         }
     }
 

@@ -62,7 +62,8 @@ private:
     // Runs the operation on the renewer's session. Returns nothing if that is not available.
     std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
-        if (!slot.wait(std::min(request.until, now() + slot_timeout), request.interrupt) ||
+        if (!slot.wait(std::min(request.until, now() + reserved_session_timeout),
+                       request.interrupt) ||
             now() >= request.until)
             return std::nullopt;
         std::unique_ptr<Session> session = check_out(Use::renewal);

@@ -182,8 +182,8 @@ private:
     // sessions do not pile up behind a locked table.
     Response attempt(const Tenure &tenure, const Operation &operation, bool is_first) {
         std::optional<Queue::Slot> slot;
-        may_wait_ =
-            is_first && slot.emplace(components_.records).wait(now() + slot_timeout, nullptr);
+        may_wait_ = is_first &&
+                    slot.emplace(components_.records).wait(now() + record_slot_timeout, nullptr);
         if (!may_wait_)
             slot.reset();
         return components_.connections.with_session({Use::holder, tenure.claim.timeouts, never},

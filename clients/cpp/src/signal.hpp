@@ -94,8 +94,7 @@ inline bool wait_for(int fd, Instant until, const Signal *interrupt) {
     }
 }
 
-// Waits until the condition is true. Returns false after a timeout, or within the check interval of
-// an interrupt.
+// Waits until the condition is true. Returns false after a timeout, or soon after an interrupt.
 template <class Condition>
 bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock, Instant until,
            const Signal *interrupt, const Condition &condition) {
@@ -105,7 +104,8 @@ bool await(std::condition_variable &changed, std::unique_lock<std::mutex> &lock,
             return false;
         pthread_testcancel();
         const Uninterrupted no_cancel; // The wait is noexcept, so cancelling it would abort.
-        changed.wait_for(lock, std::min(left, interrupt != nullptr ? check_interval : max_sleep));
+        changed.wait_for(
+            lock, std::min(left, interrupt != nullptr ? interrupt_check_interval : max_sleep));
     }
     return true;
 }

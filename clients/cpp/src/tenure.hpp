@@ -138,7 +138,7 @@ public:
         changed_.notify_all();
         const std::size_t own = listening_.count(std::this_thread::get_id());
         while (listening_.size() > own || (submitted_ > 0 && events_.workers->ensure_thread()))
-            changed_.wait_for(lock, check_interval);
+            changed_.wait_for(lock, resource_retry_delay);
         unused.swap(listeners_);
         submitted_ = 0;
         return loss_.empty();

@@ -73,6 +73,8 @@ constexpr Duration locked_renewal_delay = 200ms;
 constexpr Duration record_timeout = 1h;
 // A caller with an exception to throw waits at most this long for each attempt to record it.
 constexpr Duration failure_record_timeout = 5s;
+// A record queues this long for permission to wait for a lock, and is then sent without it.
+constexpr Duration record_slot_timeout = 1s;
 // After close(), the record of a failure leaves part of the close timeout for its release.
 constexpr Duration closing_record_timeout = 4s;
 // A statement that must not wait for locks gets this lock_timeout, because zero would disable it.
@@ -92,8 +94,7 @@ constexpr Duration fence_timeout = 200ms;
 constexpr Duration fence_backoff = 30ms;
 // The retry comes sooner behind the caller's own fence, whose commit usually comes next.
 constexpr Duration own_fence_backoff = 10ms;
-// The delay of a deferred or retrying release doubles up to this, or jumps to it if connecting
-// fails.
+// Background releases double their delay up to this, and all pause this long if connecting fails.
 constexpr Duration max_release_backoff = 500ms;
 // close() waits this long for deferred releases, and as long again for on_event.
 constexpr Duration close_timeout = 5s;
@@ -111,9 +112,10 @@ constexpr std::chrono::seconds connect_timeout = 10s;
 constexpr Duration rejection_window = 1s;
 // This applies to statements outside of a tenure, such as that of release_all().
 constexpr Duration statement_timeout = 5s;
-// Other calls get this long to free a slot: the renewer's session for a holder, permission to wait
-// for a lock for a record, or a connection for a waiter whose wait is about to end.
-constexpr Duration slot_timeout = 1s;
+// Even a waiter whose wait is about to end gets this long to find a connection.
+constexpr Duration min_queue_timeout = 1s;
+// A holder that cannot connect waits this long for its turn on the renewer's connection.
+constexpr Duration reserved_session_timeout = 1s;
 // After connecting has failed, holders try the renewer's connection first for this long.
 constexpr Duration sharing_window = 5s;
 // Closing idle connections frees connection slots, and avoids those that a router has dropped.
@@ -135,9 +137,10 @@ constexpr std::chrono::milliseconds tcp_user_timeout = 1min;
 
 // Timers stop while the machine is suspended, so no single sleep is longer than this.
 constexpr Duration max_sleep = 1s;
-// A thread checks this often for a change that cannot wake it: an interrupt, or free memory or
-// threads.
-constexpr Duration check_interval = 100ms;
+// An interrupt cannot wake a condition variable, so a waiting thread checks for it this often.
+constexpr Duration interrupt_check_interval = 100ms;
+// If memory or threads have run out, a timer's step or a release tries again after this long.
+constexpr Duration resource_retry_delay = 100ms;
 // Each check of the deadlines visits all leases, so the clock pauses at least this long.
 constexpr Duration min_clock_interval = 5ms;
 // Starting a thread for an on_lost listener can fail, so it is retried after this long.
