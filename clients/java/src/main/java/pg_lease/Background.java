@@ -15,10 +15,11 @@ import java.util.concurrent.TimeoutException;
 /** Runs tasks that may block on daemon threads, which exit when idle. Any thread may call it. */
 final class Background {
   private static final ThreadPoolExecutor THREADS = new ThreadPoolExecutor(0, Integer.MAX_VALUE,
-      Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new SynchronousQueue<>(), Background::thread);
+      Timeouts.THREAD_IDLE_TIMEOUT, TimeUnit.NANOSECONDS, new SynchronousQueue<>(),
+      Background::thread);
   // Creating a thread can take long, so this executor does it on behalf of the clock's thread.
   private static final ThreadPoolExecutor STARTER = new ThreadPoolExecutor(0, 1,
-      Timeouts.THREAD_IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(),
+      Timeouts.THREAD_IDLE_TIMEOUT, TimeUnit.NANOSECONDS, new LinkedBlockingQueue<>(),
       Background::thread);
 
   private Background() {

@@ -14,7 +14,6 @@ import java.util.function.LongSupplier;
  * <p>Any thread may read the clock. Its lock protects only that comparison.
  */
 final class Clock {
-  private static final long TOLERANCE = 10 * Timeouts.MILLISECOND;
   private static final Clock SYSTEM =
       new Clock(System::nanoTime, System::currentTimeMillis, Clock::uptime);
 
@@ -40,7 +39,8 @@ final class Clock {
 
   long read() {
     long time = awake.getAsLong();
-    if (Math.abs(calendar.getAsLong() * Timeouts.MILLISECOND - time - difference) > TOLERANCE) {
+    long drift = calendar.getAsLong() * Timeouts.MILLISECOND - time - difference;
+    if (Math.abs(drift) > Timeouts.CLOCK_TOLERANCE) {
       compare();
     }
     return time + suspended;
@@ -52,7 +52,7 @@ final class Clock {
     long total = uptime.getAsLong();
     long time = awake.getAsLong();
     suspended = Math.max(suspended, total - time);
-    boolean isExact = time - before < Timeouts.MILLISECOND;
+    boolean isExact = time - before < Timeouts.CLOCK_COMPARISON_TIMEOUT;
     if (isExact) {
       difference = calendar.getAsLong() * Timeouts.MILLISECOND - time;
     }

@@ -442,7 +442,7 @@ final class Connections {
         return false;
       }
       inUse[Purpose.CALL.ordinal()]++;
-      limitCheckDeadline = Clock.now() + Timeouts.SHARE_DELAY;
+      limitCheckDeadline = Clock.now() + Timeouts.LIMIT_CHECK_HEAD_START;
       limitCheck = done;
     }
     long idleSince = free.lastUse;

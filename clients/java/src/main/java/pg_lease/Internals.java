@@ -36,9 +36,9 @@ final class Internals {
   static void keepAlive(Socket socket) {
     try {
       socket.setKeepAlive(true);
-      if (socket.getOption(ExtendedSocketOptions.TCP_KEEPIDLE) > Timeouts.KEEPALIVE_SECONDS) {
-        socket.setOption(ExtendedSocketOptions.TCP_KEEPIDLE, Timeouts.KEEPALIVE_SECONDS);
-        socket.setOption(ExtendedSocketOptions.TCP_KEEPINTERVAL, Timeouts.KEEPALIVE_SECONDS);
+      if (socket.getOption(ExtendedSocketOptions.TCP_KEEPIDLE) > Timeouts.KEEPALIVE_DELAY_SECONDS) {
+        socket.setOption(ExtendedSocketOptions.TCP_KEEPIDLE, Timeouts.KEEPALIVE_DELAY_SECONDS);
+        socket.setOption(ExtendedSocketOptions.TCP_KEEPINTERVAL, Timeouts.KEEPALIVE_DELAY_SECONDS);
         socket.setOption(ExtendedSocketOptions.TCP_KEEPCOUNT, KEEPALIVE_PROBES);
       }
     } catch (IOException expected) {

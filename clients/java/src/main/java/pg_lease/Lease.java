@@ -378,7 +378,7 @@ public final class Lease implements AutoCloseable {
       return;
     }
     try {
-      final long until = Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT;
+      final long until = Clock.now() + Timeouts.ON_LOST_TIMEOUT;
       List<CompletableFuture<?>> reactions = tenure.stop();
       if (run != null && !run.failureRecord.isDone()) {
         tenures.releaseAfter(run.failureRecord, tenure, true);

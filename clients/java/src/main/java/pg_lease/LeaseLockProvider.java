@@ -19,7 +19,7 @@ import net.javacrumbs.shedlock.core.SimpleLock;
  */
 public final class LeaseLockProvider implements LockProvider {
   private static final ThreadLocal<Task> CURRENT = new ThreadLocal<>();
-  private static final Duration MIN_TTL = Duration.ofSeconds(1);
+  private static final Duration MIN_TTL = Duration.ofNanos(Timeouts.MIN_TTL);
 
   private final Leases leases;
   private final boolean isRenewing;

@@ -227,12 +227,13 @@ public final class Leases implements AutoCloseable {
    */
   @Override
   public void close() {
-    final long until = Clock.now() + Timeouts.CLOSE_TIMEOUT;
+    final long began = Clock.now();
+    final long until = began + Timeouts.CLOSE_TIMEOUT;
     waits.close();
     tenures.loseAll("the Leases object was closed");
     Components components = provider.close();
     components.connections.close();
-    tenures.close(until);
+    tenures.close(began + Timeouts.CLOSING_RECORD_TIMEOUT, until);
     components.releases.close();
     Session.CANCELS.finish();
     events.finish(until);
@@ -243,7 +244,7 @@ public final class Leases implements AutoCloseable {
   /** Sends a statement that belongs to no tenure, and retries it for up to 10 seconds. */
   Object execute(String statement, Object... values) throws SQLException, InterruptedException {
     waits.checkOpen();
-    long until = Clock.now() + Timeouts.DEFAULT.attemptTimeout();
+    long until = Clock.now() + Timeouts.STATEMENT_TIMEOUT;
     return provider.current().calls.executeWithRetry(until, Timeouts.DEFAULT, statement, values);
   }
 

@@ -37,7 +37,7 @@ final class Log {
 
     synchronized void warn(String message, Throwable error) {
       if (quiet == null) {
-        quiet = Alarm.at(Clock.now() + Timeouts.LOG_QUIET_PERIOD, this::end);
+        quiet = Alarm.at(Clock.now() + Timeouts.LOG_INTERVAL, this::end);
         Log.warn(message, error);
       } else {
         skipped++;

@@ -67,7 +67,7 @@ final class Pool extends Source {
     suspectUntil = Clock.now() + seconds * Timeouts.SECOND;
     return open(pool -> {
       boolean shouldBorrow = policy.shouldBorrow(pool, false);
-      long until = Clock.now() + Timeouts.RENEWAL_BORROW_TIMEOUT;
+      long until = Clock.now() + Timeouts.POOL_HEAD_START;
       Session session = shouldBorrow ? borrow(pool, until, null) : null;
       if (session == null) {
         session =
@@ -196,7 +196,7 @@ final class Pool extends Source {
   /** Returns the session once it has responded, or closes it after an error. */
   private static Session check(Session borrowed) throws SQLException {
     try {
-      borrowed.lookUp(Clock.now() + Timeouts.DEFAULT.attemptTimeout(), Statements.BACKEND);
+      borrowed.lookUp(Clock.now() + Timeouts.STATEMENT_TIMEOUT, Statements.BACKEND);
       return borrowed;
     } catch (SQLException error) {
       borrowed.disconnect();
@@ -231,7 +231,7 @@ final class Pool extends Source {
     Session session = free == null && mayBorrow ? borrowIfFree() : free;
     try {
       if (session != null && pool != null) {
-        policy.checkLimit(session, pool, Clock.now() + Timeouts.DEFAULT.attemptTimeout());
+        policy.checkLimit(session, pool, Clock.now() + Timeouts.STATEMENT_TIMEOUT);
       }
     } catch (SQLException expected) {
       // The calls report an outage, and the next check follows soon.

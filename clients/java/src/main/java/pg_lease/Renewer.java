@@ -107,7 +107,7 @@ final class Renewer {
         continue;
       }
       updateShortest(entry.tenure);
-      if (entry.dueAt <= now + (entry.isLocked ? 0 : entry.tenure.timeouts.ttl / 12)) {
+      if (entry.dueAt <= now + (entry.isLocked ? 0 : entry.tenure.timeouts.earlyRenewalWindow())) {
         due.add(entry);
       }
     }
@@ -243,7 +243,7 @@ final class Renewer {
 
   private synchronized void retrySoon(Entry entry, String reason) {
     entry.isLocked = true;
-    entry.dueAt = Clock.now() + Timeouts.LOCKED_RETRY_DELAY;
+    entry.dueAt = Clock.now() + Timeouts.LOCKED_RENEWAL_DELAY;
     entry.tenure.renewalError = reason;
   }
 

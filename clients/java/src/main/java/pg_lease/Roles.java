@@ -33,7 +33,7 @@ final class Roles {
 
   /** Returns the reason for one tenure, if its role is the cause. */
   static Optional<String> explainOne(Tenure tenure, boolean includesOwnRole) {
-    long until = Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT;
+    long until = Clock.now() + Timeouts.ROLE_LOOKUP_TIMEOUT;
     try {
       return Optional.ofNullable(Interruption.defer(() -> tenure.components.calls.use(Purpose.CALL,
           until, tenure.timeouts.renewalConnectTimeout(),

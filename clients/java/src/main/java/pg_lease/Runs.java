@@ -74,7 +74,7 @@ final class Runs {
 
   /** Returns false if another process has finished the key, or used its last attempt. */
   boolean start() throws SQLException, InterruptedException {
-    long until = Math.max(tenure.lossDeadline, Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT);
+    long until = Math.max(tenure.lossDeadline, Clock.now() + Timeouts.RUN_TIMEOUT);
     Object number = hasPeriods
         ? executeWithRetry(() -> until, Statements.RUN_START_PER,
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
@@ -122,7 +122,7 @@ final class Runs {
   /** Warns if the callback has rolled back its finish(), or has handed over without one. */
   void warnUnlessRecorded() {
     try {
-      if (!isRecorded(Clock.now() + Timeouts.LOST_RELEASE_TIMEOUT)) {
+      if (!isRecorded(Clock.now() + Timeouts.RUN_TIMEOUT)) {
         Log.warn("the run of " + tenure.title() + " has not succeeded: no finish() was committed",
             null);
       }
@@ -154,7 +154,7 @@ final class Runs {
 
   private void recordFailure(String detail) {
     long until = Clock.now()
-        + (tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : tenure.timeouts.attemptTimeout());
+        + (tenure.isLost() ? Timeouts.RUN_TIMEOUT : tenure.timeouts.attemptTimeout());
     LongSupplier whileHeld = recordDeadline();
     LongSupplier deadline = () -> tenure.isLost() ? until : whileHeld.getAsLong();
     Object[] values = {tenure.subject(), token(), false, detail};

@@ -25,7 +25,7 @@ import pg_lease.Errors.InDoubt;
  */
 final class Session {
   // pgbouncer 1.18 crashes if the sender of a cancel request disconnects too early.
-  static final Exit CANCELS = new Exit(Timeouts.CANCEL_EXIT_TIMEOUT);
+  static final Exit CANCELS = new Exit(Timeouts.EXIT_TIMEOUT);
 
   private static final int PREPARE_AFTER = 50; // Preparing pays off after this many statements.
 
@@ -263,7 +263,7 @@ final class Session {
     // The server ignores a cancel request that arrives before the statement.
     while (!response.isDone() && Clock.now() < until) {
       isFinished = Background.endsBy(requestCancel(), until);
-      Background.endsBy(response, Math.min(until, Clock.now() + Timeouts.CHECK_INTERVAL));
+      Background.endsBy(response, Math.min(until, Clock.now() + Timeouts.CANCEL_RETRY_INTERVAL));
     }
     boolean isCancelled =
         response.handle((value, error) -> Errors.has(error, "57014")).getNow(false);

@@ -132,7 +132,8 @@ abstract class Source {
     settings.setProperty("ApplicationName", "pg_lease");
     // The driver then sends no SET, which suits a pooler.
     settings.setProperty("assumeMinServerVersion", "9.0");
-    settings.setProperty("cancelSignalTimeout", "30"); // The pgbouncer timeout must expire first.
+    settings.setProperty("cancelSignalTimeout",
+        String.valueOf(Timeouts.CANCEL_SIGNAL_TIMEOUT_SECONDS));
     settings.setProperty("connectTimeout", String.valueOf(seconds));
     // This applies only while connecting.
     settings.setProperty("socketTimeout", String.valueOf(seconds));

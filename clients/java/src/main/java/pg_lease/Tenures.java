@@ -97,8 +97,8 @@ final class Tenures {
   }
 
   /** Waits until all tenures have ended, except those that this thread is still using. */
-  void close(long until) {
-    all.forEach(tenure -> tenure.recordDeadline = until - Timeouts.LOST_RELEASE_TIMEOUT);
+  void close(long recordDeadline, long until) {
+    all.forEach(tenure -> tenure.recordDeadline = recordDeadline);
     for (Tenure tenure : all) {
       if (tenure.acquirer != Thread.currentThread() || !tenure.isInUse()) {
         Background.endsBy(tenure.ended, until);

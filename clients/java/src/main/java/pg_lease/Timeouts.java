@@ -14,6 +14,8 @@ final class Timeouts {
   static final long SECOND = 1000 * MILLISECOND;
   /** Stands for no timeout. It is small enough that adding a few such values does not overflow. */
   static final long NEVER = Long.MAX_VALUE / 4;
+  /** A shorter TTL would leave too little time for renewals. */
+  static final long MIN_TTL = SECOND;
   /** The timeouts of a statement that belongs to no lease. */
   static final Timeouts DEFAULT = new Timeouts(Duration.ofMinutes(1), Duration.ZERO, null);
 
@@ -27,6 +29,8 @@ final class Timeouts {
   static final long DEADLOCK_WARNING_DELAY = 10 * SECOND;
   /** A cancelled attempt may still be granted, so the library waits this long for its response. */
   static final long CANCEL_TIMEOUT = 2 * SECOND;
+  /** A cancel request can overtake its statement, so it is sent again this often. */
+  static final long CANCEL_RETRY_INTERVAL = 200 * MILLISECOND;
   /** A thread that reads from a socket cannot notice an interrupt, so the clock checks for it. */
   static final long INTERRUPT_CHECK_INTERVAL = 250 * MILLISECOND;
   /** After an interrupt, the running statement has this long to respond. */
@@ -45,11 +49,11 @@ final class Timeouts {
   // Renewing
 
   /** A renewal that has skipped a locked row is retried after this delay. */
-  static final long LOCKED_RETRY_DELAY = 200 * MILLISECOND;
+  static final long LOCKED_RENEWAL_DELAY = 200 * MILLISECOND;
   /** A release waits this long for a renewal in progress, which has locked the lease's row. */
   static final long RENEWAL_DRAIN_TIMEOUT = 100 * MILLISECOND;
   /** A renewal waits this long for a suspect pool before it opens its own connection. */
-  static final long RENEWAL_BORROW_TIMEOUT = 100 * MILLISECOND;
+  static final long POOL_HEAD_START = 100 * MILLISECOND;
 
   // Recording a run
 
@@ -57,6 +61,10 @@ final class Timeouts {
   static final long RECORD_TIMEOUT = 3600 * SECOND;
   /** A caller with an exception to throw waits this long for the record of the failure. */
   static final long FAILURE_RECORD_TIMEOUT = 5 * SECOND;
+  /** After close(), a record gives up in time to leave a second for its release. */
+  static final long CLOSING_RECORD_TIMEOUT = 4 * SECOND;
+  /** A statement about a run gets this long even if its lease is lost or has ended. */
+  static final long RUN_TIMEOUT = SECOND;
   /** A record occupies a connection for at most this long while the table of runs is locked. */
   static final long RECORD_LOCK_TIMEOUT = 2 * SECOND;
   /** After the table of runs was found locked, records do not wait for locks for this long. */
@@ -68,24 +76,37 @@ final class Timeouts {
   static final long RELEASE_TIMEOUT = 5 * SECOND;
   /** After a loss, the server is probably unreachable. */
   static final long LOST_RELEASE_TIMEOUT = SECOND;
+  /** A release that is sent just before its deadline still gets this long for its response. */
+  static final long MIN_RELEASE_TIMEOUT = SECOND;
+  /** A release waits this long for onLost functions, whose resources the caller may close next. */
+  static final long ON_LOST_TIMEOUT = SECOND;
+  /** The query for the role of a lost lease only improves a message, so it must be brief. */
+  static final long ROLE_LOOKUP_TIMEOUT = SECOND;
   /** The fence that blocks a release may belong to the caller. */
   static final long FENCE_TIMEOUT = 200 * MILLISECOND;
   /** The first delay of a deferred release. It doubles with each attempt. */
   static final long FENCE_BACKOFF = 30 * MILLISECOND;
   /** The first delay behind the caller's own fence, whose commit usually comes next. */
   static final long OWN_FENCE_BACKOFF = 5 * MILLISECOND;
+  /** A deferred release is retried at least this often, so that it follows the commit soon. */
   static final long MAX_FENCE_BACKOFF = 500 * MILLISECOND;
   /** ShedLock's unlock returns after this time, and the release continues in the background. */
   static final long UNLOCK_TIMEOUT = SECOND;
   /** A closing or exiting process gives its releases a chance to finish. */
   static final long CLOSE_TIMEOUT = 5 * SECOND;
   /** A closing or exiting process waits this long for the cancel requests that it has sent. */
-  static final long CANCEL_EXIT_TIMEOUT = SECOND;
+  static final long EXIT_TIMEOUT = SECOND;
 
   // Connections
 
   /** Applies while nothing is held. The driver's setting connectTimeout can raise it. */
   static final int CONNECT_TIMEOUT_SECONDS = 10;
+  /** A statement that belongs to no lease has no TTL to limit the wait for its response. */
+  static final long STATEMENT_TIMEOUT = 10 * SECOND;
+  /** A statement that must not wait for a lock gets this lock_timeout, because 0 disables it. */
+  static final int LOCK_TIMEOUT_MILLISECONDS = 10;
+  /** The driver keeps a cancel request open this long, so that pgbouncer times out first. */
+  static final int CANCEL_SIGNAL_TIMEOUT_SECONDS = 30;
   /** After this time, the library borrows instead of connecting, or the reverse. */
   static final long FALLBACK_TIMEOUT = SECOND;
   /** After connecting has failed or was slow, the library prefers the pool for this long. */
@@ -99,10 +120,13 @@ final class Timeouts {
   static final long LIMIT_CHECK_INTERVAL = 7 * SECOND;
   /** All Leases objects of one pool together check its limit at most this often. */
   static final long MIN_LIMIT_CHECK_INTERVAL = 5 * SECOND;
+  /** Calls wait this long for the session of a limit check, which saves a new connection. */
+  static final long LIMIT_CHECK_HEAD_START = 200 * MILLISECOND;
   /** Frees connection slots, and avoids connections that a router has dropped. */
   static final long IDLE_TIMEOUT = 60 * SECOND;
   /** The idle timeout of a new Leases object, which may exist for only one request. */
   static final long MIN_IDLE_TIMEOUT = 2 * SECOND;
+  /** One sweep this often closes the expired idle sessions, so that none needs its own alarm. */
   static final long IDLE_SWEEP_INTERVAL = SECOND;
   /** A call that gets no other session within this time uses the one reserved for renewals. */
   static final long SHARE_DELAY = 200 * MILLISECOND;
@@ -118,8 +142,8 @@ final class Timeouts {
   static final long ABORT_DELAY = 50 * MILLISECOND;
   /** A port that has not refused a connection within this time counts as open. */
   static final int PORT_CHECK_MILLISECONDS = 200;
-  /** The idle time before the first TCP keepalive probe, and the time between probes. */
-  static final int KEEPALIVE_SECONDS = 10;
+  /** TCP keepalive probes start and repeat after this time, so a waiter notices a dead server. */
+  static final int KEEPALIVE_DELAY_SECONDS = 10;
 
   // Retries and background threads
 
@@ -127,6 +151,7 @@ final class Timeouts {
   static final long BACKOFF = 500 * MILLISECOND;
   /** The shortest delay between the retries of a renewal, a record or another short call. */
   static final long SHORT_BACKOFF = 200 * MILLISECOND;
+  /** No retry waits longer than this, so that the library notices the end of a long outage. */
   static final long MAX_BACKOFF = 30 * SECOND;
   /** A connection that has lasted this long before it failed starts a new backoff. */
   static final long BACKOFF_RESET_DELAY = SECOND;
@@ -134,11 +159,16 @@ final class Timeouts {
   static final long CHECK_INTERVAL = 200 * MILLISECOND;
   /** Java's timers stop while the machine is suspended, so no thread sleeps longer than this. */
   static final long MAX_SLEEP = SECOND;
+  /** If the wall clock and the monotonic clock drift this far apart, the machine may have slept. */
+  static final long CLOCK_TOLERANCE = 10 * MILLISECOND;
+  /** A comparison of the clocks that takes this long is inexact, so it is repeated. */
+  static final long CLOCK_COMPARISON_TIMEOUT = MILLISECOND;
   /** If the system cannot start a thread, the task is retried after this delay. */
   static final long THREAD_RETRY_DELAY = 100 * MILLISECOND;
-  static final int THREAD_IDLE_SECONDS = 15;
+  /** An idle background thread exits after this time, so that an unused library has no threads. */
+  static final long THREAD_IDLE_TIMEOUT = 15 * SECOND;
   /** After a warning, further warnings on the same topic are only counted for this long. */
-  static final long LOG_QUIET_PERIOD = 60 * SECOND;
+  static final long LOG_INTERVAL = 60 * SECOND;
 
   /**
    * The TTL as the application has passed it, which may be longer than {@link #NEVER}.
@@ -155,7 +185,7 @@ final class Timeouts {
     this.ttl = nanoseconds(ttl);
     waitTimeout = nanoseconds(wait);
     this.grace = grace == null ? Math.min(2 * SECOND, this.ttl / 4) : nanoseconds(grace);
-    if (this.ttl < SECOND) {
+    if (this.ttl < MIN_TTL) {
       throw new IllegalArgumentException("the ttl must be at least one second");
     }
     if (waitTimeout < 0) {
@@ -180,6 +210,16 @@ final class Timeouts {
     return ttl / 6;
   }
 
+  /** Returns how early a lease may be renewed, so that it can share a batch with other leases. */
+  long earlyRenewalWindow() {
+    return ttl / 12;
+  }
+
+  /** Returns how long the renewal of a late grant may take, which leaves half of the new TTL. */
+  long grantRenewalTimeout() {
+    return ttl / 2;
+  }
+
   /** Returns the allowance for timers that fire late and for clocks that drift. */
   long margin() {
     return Math.min(Math.max(ttl / 50, 20 * MILLISECOND), 500 * MILLISECOND);
@@ -192,7 +232,7 @@ final class Timeouts {
 
   /** Returns how long the response to an attempt or a hand-over may take. */
   long attemptTimeout() {
-    return Math.min(ttl, 10 * SECOND);
+    return Math.min(ttl, STATEMENT_TIMEOUT);
   }
 
   /** Returns how long to retry after the end of a wait, to learn the result of an attempt. */
