@@ -12,6 +12,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
 import pg_lease.Errors.ConnectionError;
 import pg_lease.Errors.NoFreeConnection;
+import pg_lease.Source.Preference;
 
 /**
  * Hands out sessions to the renewer, the calls and the waiters of one database user.
@@ -159,7 +160,7 @@ final class Connections {
       return false;
     }
     connectingWaiters.add(waiter);
-    Background.start(() -> source.connectPreferringOwn(waiter.seconds))
+    Background.start(() -> source.connect(Preference.OWN, waiter.seconds))
         .whenComplete((session, error) -> {
           if (error != null) {
             fail(waiter, Errors.connectionError(error));
@@ -280,8 +281,8 @@ final class Connections {
   private void open(Request request) {
     Long began = Clock.now();
     openings.addLast(began);
-    CompletableFuture<Session> opening = Background.start(() -> suspectsPool(request)
-        ? source.connectForRenewal(request.seconds) : source.connect(request.seconds));
+    CompletableFuture<Session> opening = Background.start(() -> source.connect(
+        suspectsPool(request) ? Preference.FASTEST : Preference.DEFAULT, request.seconds));
     opening.whenComplete((session, error) -> {
       synchronized (this) {
         openings.remove(began);

@@ -39,13 +39,10 @@ final class Policy {
     }
   }
 
-  /**
-   * Returns whether the next connection should be borrowed.
-   *
-   * @param hasSpare whether the limit is known to have a spare connection for this caller
-   */
-  boolean shouldBorrow(Hikari pool, boolean hasSpare) {
-    return Clock.now() < history.reconnectAt || !hasSpare && prefersPool() && !pool.isFull();
+  /** Returns whether the next connection should be borrowed, by the list above. */
+  boolean shouldBorrow(Hikari pool, Source.Preference preference) {
+    return Clock.now() < history.reconnectAt
+        || preference != Source.Preference.OWN && prefersPool() && !pool.isFull();
   }
 
   /** Returns until when to wait for the pool, before the library connects after all. */
@@ -58,8 +55,9 @@ final class Policy {
     return (history.hasFailedRecently() || history.isLimitTight) && canSharePool();
   }
 
-  boolean isLimitTight() {
-    return history.isLimitTight && canSharePool();
+  /** Returns whether the pool may still open connections under a tight limit. */
+  boolean isSlotNeededBy(Hikari pool) {
+    return history.isLimitTight && canSharePool() && pool.unopened() > 0;
   }
 
   /** Returns whether a CONNECTION LIMIT applies, so that it has to be checked regularly. */
@@ -92,7 +90,8 @@ final class Policy {
   /** Returns whether a borrowed connection should replace this one, because the limit is tight. */
   boolean shouldReplaceOwn(Session own) {
     Hikari pool = hikari;
-    return own.isReplaceable && isLimitTight() && pool != null && !pool.isFull();
+    return own.isReplaceable && history.isLimitTight && canSharePool()
+        && pool != null && !pool.isFull();
   }
 
   /** Returns whether an own connection should replace a borrowed one that the application needs. */
@@ -193,9 +192,10 @@ final class Policy {
     volatile boolean isLimitTight;
     volatile boolean hasConnected;
     volatile String refusal;
-    volatile long reconnectAt = Long.MIN_VALUE; // The library does not connect before this time.
+    volatile long reconnectAt = Long.MIN_VALUE; // The refusal window ends then.
     volatile long failedUntil = Long.MIN_VALUE; // The connect failure window ends then.
-    volatile long refusedUntil = Long.MIN_VALUE; // A refusal is remembered until then.
+    // After a refusal, no own connection replaces a borrowed one before this time.
+    volatile long refusedUntil = Long.MIN_VALUE;
     CompletableFuture<Void> attempt = CompletableFuture.completedFuture(null);
     long attemptDeadline;
     long nextLimitCheck = Long.MIN_VALUE;

@@ -48,56 +48,55 @@ final class Pool extends Source {
   }
 
   @Override
-  Session connect(int seconds) throws SQLException {
-    return open(pool -> borrowOrConnect(pool, seconds, false));
-  }
-
-  @Override
-  Session connectPreferringOwn(int seconds) throws SQLException {
-    return open(pool -> borrowOrConnect(pool, seconds, true));
-  }
-
-  /**
-   * After a failover, all connections of the pool may hang while new ones work. The renewal gets
-   * whichever connection arrives first, even one for another call, so all borrowed connections are
-   * suspect for now.
-   */
-  @Override
-  Session connectForRenewal(int seconds) throws SQLException {
-    suspectUntil = Clock.now() + seconds * Timeouts.SECOND;
-    return open(pool -> {
-      boolean shouldBorrow = policy.shouldBorrow(pool, false);
-      long until = Clock.now() + Timeouts.POOL_HEAD_START;
-      Session session = shouldBorrow ? borrow(pool, until, null) : null;
-      if (session == null) {
-        session =
-            awaitOrBorrow(pool, Background.start(() -> connectOwn(pool, seconds)), seconds, true);
-      }
-      if (session != null && shouldBorrow) {
-        session.isReplaceable = !session.isBorrowed;
-      }
-      return session;
-    });
-  }
-
-  private Session open(Opening opening) throws SQLException {
+  Session connect(Preference preference, int seconds) throws SQLException {
+    if (preference == Preference.FASTEST) {
+      // The renewal may get a connection that was borrowed for another call, so all are suspect.
+      suspectUntil = Clock.now() + seconds * Timeouts.SECOND;
+    }
     findTarget(); // A proxy may have switched to another pool.
     Hikari pool = target.hikari;
-    Session session = pool == null ? null : opening.open(pool);
+    if (pool == null) {
+      return waitForPool();
+    }
+    Session session = preference == Preference.FASTEST
+        ? connectForRenewal(pool, seconds) : borrowOrConnect(pool, preference, seconds);
     if (session == null) {
-      isBorrowing = !(source instanceof PGSimpleDataSource);
-      session = adopt(source.getConnection());
-      return pool == null ? session : checkIfSuspect(session);
+      return checkIfSuspect(waitForPool());
     }
     isBorrowing = session.isBorrowed;
     return session;
   }
 
+  /** Gets a connection as the application would, which blocks for up to the pool's own timeout. */
+  private Session waitForPool() throws SQLException {
+    isBorrowing = !(source instanceof PGSimpleDataSource);
+    return adopt(source.getConnection());
+  }
+
+  /**
+   * Gives a preferred pool only a head start, because after a failover all its connections may hang
+   * while new ones work. Returns null if the library has to wait for the pool.
+   */
+  private Session connectForRenewal(Hikari pool, int seconds) throws SQLException {
+    boolean shouldBorrow = policy.shouldBorrow(pool, Preference.FASTEST);
+    long until = Clock.now() + Timeouts.POOL_HEAD_START;
+    Session session = shouldBorrow ? borrow(pool, until, null) : null;
+    if (session == null) {
+      CompletableFuture<Session> connecting = Background.start(() -> connectOwn(pool, seconds));
+      session = awaitOrBorrow(pool, connecting, seconds, Preference.FASTEST);
+    }
+    if (session != null && shouldBorrow) {
+      session.isReplaceable = !session.isBorrowed;
+    }
+    return session;
+  }
+
   /** Follows the policy. Returns null if the library has to wait for the pool. */
-  private Session borrowOrConnect(Hikari pool, int seconds, boolean hasSpare) throws SQLException {
+  private Session borrowOrConnect(Hikari pool, Preference preference, int seconds)
+      throws SQLException {
     CompletableFuture<Session> connecting = null;
     while (connecting == null) {
-      if (policy.shouldBorrow(pool, hasSpare)) {
+      if (policy.shouldBorrow(pool, preference)) {
         isBorrowing = true;
         Session borrowed = borrow(pool, policy.borrowDeadline(), null);
         if (borrowed != null) {
@@ -106,12 +105,12 @@ final class Pool extends Source {
       }
       connecting = policy.startConnecting(() -> connectOwn(pool, seconds));
     }
-    return awaitOrBorrow(pool, connecting, seconds, hasSpare);
+    return awaitOrBorrow(pool, connecting, seconds, preference);
   }
 
   /** Waits for an own connection, but borrows if it is slow, fails, or is under a tight limit. */
   private Session awaitOrBorrow(Hikari pool, CompletableFuture<Session> connecting, int seconds,
-      boolean hasSpare) throws SQLException {
+      Preference preference) throws SQLException {
     boolean isSlow = !Background.endsBy(connecting, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
     if ((isSlow || connecting.isCompletedExceptionally()) && !pool.isEmpty()) {
       long timeout = isSlow ? seconds * Timeouts.SECOND : Timeouts.FALLBACK_TIMEOUT;
@@ -123,10 +122,10 @@ final class Pool extends Source {
       }
     }
     Session own = await(connecting);
-    if (own == null || hasSpare || !policy.isLimitTight() || pool.unopened() == 0) {
+    if (own == null || preference != Preference.DEFAULT || !policy.isSlotNeededBy(pool)) {
       return own;
     }
-    own.disconnect(); // The pool may need this connection's slot.
+    own.disconnect(); // This comes first, because the pool may need the slot to connect.
     Session borrowed = borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
     return borrowed != null ? borrowed : await(Background.start(() -> connectOwn(pool, seconds)));
   }
@@ -282,11 +281,6 @@ final class Pool extends Source {
     } catch (ReflectiveOperationException absent) {
       return false;
     }
-  }
-
-  /** A way to get a connection for HikariCP. It returns null to wait for the pool instead. */
-  private interface Opening {
-    Session open(Hikari pool) throws SQLException;
   }
 
   /**

@@ -28,21 +28,7 @@ abstract class Source {
   }
 
   /** Connects or borrows, and passes this timeout to the driver where possible. */
-  abstract Session connect(int seconds) throws SQLException;
-
-  /**
-   * Connects like {@link #connect}, but prefers an own connection to a borrowed one.
-   */
-  Session connectPreferringOwn(int seconds) throws SQLException {
-    return connect(seconds);
-  }
-
-  /**
-   * Connects like {@link #connect}, but does not wait long for a pool whose connections hang.
-   */
-  Session connectForRenewal(int seconds) throws SQLException {
-    return connect(seconds);
-  }
+  abstract Session connect(Preference preference, int seconds) throws SQLException;
 
   /** Returns the application's connectTimeout for the driver, in seconds, or 0. */
   int connectTimeout() {
@@ -91,7 +77,7 @@ abstract class Source {
   static Source of(Leases.Connector connector) {
     return new Source(connector, new Policy(null), true) {
       @Override
-      Session connect(int seconds) throws SQLException {
+      Session connect(Preference preference, int seconds) throws SQLException {
         return adopt(connector.connect());
       }
     };
@@ -112,7 +98,7 @@ abstract class Source {
       }
 
       @Override
-      Session connect(int seconds) throws SQLException {
+      Session connect(Preference preference, int seconds) throws SQLException {
         Properties settings = settings(new Properties(), user, password, seconds);
         return Session.of(driver.connect(url, settings), false);
       }
@@ -147,5 +133,15 @@ abstract class Source {
       settings.setProperty("password", password);
     }
     return settings;
+  }
+
+  /** Which connection a caller wants, if the source can both connect and borrow. */
+  enum Preference {
+    /** The policy decides. */
+    DEFAULT,
+    /** A waiter wants an own connection, because the limit is known to have a slot for it. */
+    OWN,
+    /** A renewal takes whichever comes first, because the pool's connections may all hang. */
+    FASTEST
   }
 }

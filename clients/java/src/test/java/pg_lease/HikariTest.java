@@ -160,7 +160,7 @@ final class HikariTest extends Fixture {
     sql("CREATE ROLE standby LOGIN CONNECTION LIMIT 60");
     pool.setJdbcUrl(url("jobs", "standby"));
     Pool source = new Pool(pool);
-    Session waiting = source.connect(10);
+    Session waiting = source.connect(Source.Preference.DEFAULT, 10);
     closing(waiting::disconnect);
     source.checkLimit(null);
     assertFalse(pool.isRunning());
