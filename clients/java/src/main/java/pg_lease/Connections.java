@@ -33,6 +33,7 @@ import pg_lease.Source.Preference;
 final class Connections {
   final Source source;
   final Policy policy;
+  final Idle idle;
   final int connectSeconds; // The driver gets this timeout while nothing is held.
   final long connectTimeout; // A call waits this long for a session.
   // The statements are null until a session has found the installation.
@@ -40,16 +41,10 @@ final class Connections {
   volatile boolean isRenewing;
   volatile long lastUse = Long.MIN_VALUE; // A call last finished with a session at this time.
 
-  private final long created = Clock.now();
   private final Object user;
-  private final Object idleKey;
-  private volatile long maxIdle;
-  // The latest idle session is closed at this time.
-  private volatile long idleUntil = Long.MIN_VALUE;
+  private final LimitCheck limitCheck;
   private volatile boolean isPoolSuspect; // A session has broken since the last successful renewal.
   private volatile boolean isOutdated;
-  private volatile CompletableFuture<Void> limitCheck = CompletableFuture.completedFuture(null);
-  private volatile long limitCheckDeadline = Long.MIN_VALUE;
 
   // These fields are guarded by this object.
   private final Deque<Request> requests = new ArrayDeque<>();
@@ -64,7 +59,6 @@ final class Connections {
   private long sharingUntil = Long.MIN_VALUE;
   private long nextPoolCheck = Long.MIN_VALUE;
   private boolean isWatchingBorrowed;
-  private boolean isLimitCheckScheduled;
 
   Connections(Source source, int connections) {
     this.source = source;
@@ -74,8 +68,9 @@ final class Connections {
     // The call times out before the driver, so that its error can name the cause.
     connectSeconds = seconds + 1;
     user = source.user();
-    idleKey = Arrays.asList(source.identity, user);
-    maxIdle = 2L * connections; // Waiters may leave as many idle sessions as calls.
+    // Waiters may leave as many idle sessions as calls.
+    idle = new Idle(Arrays.asList(source.identity, user), 2L * connections);
+    limitCheck = new LimitCheck(this);
   }
 
   boolean isOutdated() {
@@ -126,9 +121,9 @@ final class Connections {
   }
 
   private Session take(Request request, long until) throws ConnectionError, InterruptedException {
-    if (!limitCheck.isDone()) {
+    if (!limitCheck.done.isDone()) {
       // The check is about to free its session, which saves a new connection.
-      Background.await(limitCheck, Math.min(limitCheckDeadline, until));
+      Background.await(limitCheck.done, Math.min(limitCheck.headStartUntil, until));
     }
     boolean connects = request.purpose == Purpose.WAIT && connectForWaiter(request);
     long deadline = connects ? Clock.now() + connectTimeout : until;
@@ -195,7 +190,7 @@ final class Connections {
     boolean mayTakeReserved = request.purpose == Purpose.RENEWAL || !needsReserved();
     Session session = mayTakeReserved ? takeReserved() : null;
     if (session == null && !isOutdated()) {
-      session = Idle.take(idleKey);
+      session = idle.take();
     }
     if (session == null && hasNoOtherSession(request.purpose)) {
       session = takeReserved();
@@ -241,7 +236,7 @@ final class Connections {
         isLast && request.purpose == Purpose.RUN && hasNoOtherSession(Purpose.RUN);
     session.isEssential = isLast && (source.isBorrowing || Clock.now() < sharingUntil);
     inUse[request.purpose.ordinal()]++;
-    scheduleLimitCheck();
+    limitCheck.schedule();
     if (request.purpose == Purpose.WAIT) {
       waiterSessions.add(session);
     }
@@ -274,7 +269,7 @@ final class Connections {
 
   /** Returns whether this is a renewal whose session has broken, or hangs in a limit check. */
   private boolean suspectsPool(Request request) {
-    return request.purpose == Purpose.RENEWAL && (isPoolSuspect || !limitCheck.isDone());
+    return request.purpose == Purpose.RENEWAL && (isPoolSuspect || !limitCheck.done.isDone());
   }
 
   /** Connects in another thread, because Spring may give this one its open transaction. */
@@ -313,11 +308,11 @@ final class Connections {
   }
 
   /** Takes back a session that was used for that purpose, which is null for a new session. */
-  private void giveBack(Session session, Purpose purpose) {
+  void giveBack(Session session, Purpose purpose) {
     Session spare = assignOrReserve(session, purpose);
     if (session.isBroken) { // The other sessions are now suspect.
       isPoolSuspect = true;
-      Idle.close(idleKey);
+      idle.disconnectAll();
       dropReserved(true);
     }
     if (spare != null && !leaveIdle(spare)) {
@@ -326,16 +321,8 @@ final class Connections {
   }
 
   private boolean leaveIdle(Session session) {
-    if (session.isUnusable || session.isBorrowed || isOutdated || policy.prefersPool()) {
-      return false;
-    }
-    long now = Clock.now();
-    // A new Leases object may exist for only one request, so its connections close sooner.
-    long idleTimeout =
-        Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
-    long until = Math.min(session.lastUse + idleTimeout, session.retireAt);
-    idleUntil = until;
-    return now < until && Idle.put(idleKey, session, maxIdle, until);
+    return !session.isUnusable && !session.isBorrowed && !isOutdated && !policy.prefersPool()
+        && idle.offer(session);
   }
 
   /** Assigns a session to the first request, or reserves it. Returns a spare session, or null. */
@@ -398,64 +385,31 @@ final class Connections {
     }
   }
 
-  /** Other processes can fill or free a CONNECTION LIMIT at any time. */
-  private synchronized void scheduleLimitCheck() {
-    if (!isLimitCheckScheduled && policy.hasLimit()) {
-      isLimitCheckScheduled = true;
-      Alarm.at(Clock.now() + Timeouts.LIMIT_CHECK_INTERVAL, () -> Background.run(this::checkLimit));
-    }
-  }
-
-  /** Checks the limit. If the pool is now preferred, gives up the library's own connections. */
-  private void checkLimit() {
-    boolean isInUse;
-    synchronized (this) {
-      isLimitCheckScheduled = false;
-      isInUse = tenures > 0;
-      if (isOutdated() || !isInUse && maxIdle == 0) {
-        return;
-      }
-    }
-    if (policy.claimLimitCheck() && !checkLimitOnFreeSession()
-        && (isInUse || policy.prefersPool())) {
-      source.checkLimit(null);
-    }
-    if (policy.prefersPool()) {
-      Idle.close(idleKey);
-      Session borrowed = shouldReplaceReserved() ? source.borrowIfFree() : null;
-      if (borrowed != null) {
-        giveBack(borrowed, null);
-      }
-    }
-    if (isInUse || Clock.now() < idleUntil) {
-      scheduleLimitCheck();
-    }
-  }
-
-  /** Returns false if no session is free. */
-  private boolean checkLimitOnFreeSession() {
-    CompletableFuture<Void> done = new CompletableFuture<>();
-    Session free;
-    synchronized (this) {
-      Session idle = Idle.take(idleKey);
-      free = idle == null ? takeReserved() : idle;
-      if (free == null) {
-        return false;
-      }
+  /** Takes an idle session or the reserved one for a call. Returns null instead of waiting. */
+  synchronized Session takeIfFree() {
+    Session idleSession = idle.take();
+    Session free = idleSession == null ? takeReserved() : idleSession;
+    if (free != null) {
       inUse[Purpose.CALL.ordinal()]++;
-      limitCheckDeadline = Clock.now() + Timeouts.LIMIT_CHECK_HEAD_START;
-      limitCheck = done;
     }
-    long idleSince = free.lastUse;
-    source.checkLimit(free);
-    free.lastUse = idleSince; // The checks must not keep an idle connection open.
-    giveBack(free, Purpose.CALL);
-    done.complete(null);
-    return true;
+    return free;
+  }
+
+  /** Closes the idle connections, and borrows a replacement for an own reserved one if it can. */
+  void switchToPool() {
+    idle.disconnectAll();
+    Session borrowed = shouldReplaceReserved() ? source.borrowIfFree() : null;
+    if (borrowed != null) {
+      giveBack(borrowed, null);
+    }
   }
 
   private synchronized boolean shouldReplaceReserved() {
     return reserved != null && policy.shouldReplaceOwn(reserved);
+  }
+
+  synchronized boolean hasTenures() {
+    return tenures > 0;
   }
 
   /** Counts tenures that begin or end. No session stays reserved after the last one. */
@@ -502,8 +456,8 @@ final class Connections {
 
   /** Keeps no idle sessions from now on. Callbacks that still run can release their leases. */
   void close() {
-    maxIdle = 0;
-    Idle.close(idleKey);
+    idle.capacity = 0;
+    idle.disconnectAll();
   }
 
   enum Purpose {

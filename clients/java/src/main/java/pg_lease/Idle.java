@@ -8,38 +8,54 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * The idle sessions of the process, by source and user. Leases objects share them, so that an
- * object per request does not fill the server.
+ * The idle sessions of one source and user. All Idle objects for the same source and user share
+ * their sessions, so that a Leases object per request does not fill the server.
  *
- * <p>Any thread may call it. The lock of the class protects all fields, and is not held while a
- * session is closed.
+ * <p>Any thread may call it. The lock of the class protects the static fields, and is not held
+ * while a session is closed.
  */
 final class Idle {
   // The most recently used session comes first.
   private static final Map<Object, Deque<Session>> SESSIONS = new HashMap<>();
   private static boolean isSweepScheduled;
 
-  private Idle() {
+  volatile long capacity; // The capacity is 0 after Connections.close().
+  volatile long lastCloseAt = Long.MIN_VALUE; // The latest idle session is closed at this time.
+
+  private final long created = Clock.now();
+  private final Object key;
+
+  Idle(Object key, long capacity) {
+    this.key = key;
+    this.capacity = capacity;
   }
 
   /** Returns the session that was used last, or null. */
-  static synchronized Session take(Object key) {
-    Deque<Session> sessions = SESSIONS.get(key);
-    Session session = sessions == null ? null : sessions.peekFirst();
-    // After a pause of the process, a call can find a session that the sweep should have closed.
-    return session == null || session.closeAt <= Clock.now() ? null : sessions.pollFirst();
+  Session take() {
+    synchronized (Idle.class) {
+      Deque<Session> sessions = SESSIONS.get(key);
+      Session session = sessions == null ? null : sessions.peekFirst();
+      // After a pause of the process, a call can find a session that the sweep should have closed.
+      return session == null || session.closeAt <= Clock.now() ? null : sessions.pollFirst();
+    }
   }
 
-  /** Keeps a session until that time. Returns false if the key has enough of them. */
-  static synchronized boolean put(Object key, Session session, long maxIdle, long until) {
-    Deque<Session> sessions = SESSIONS.computeIfAbsent(key, absent -> new ArrayDeque<>());
-    scheduleSweep();
-    session.closeAt = until;
-    return sessions.size() < maxIdle && sessions.offerFirst(session);
+  /** Keeps a session until its idle timeout. Returns false if it is too old, or one too many. */
+  boolean offer(Session session) {
+    long now = Clock.now();
+    // A new Leases object may exist for only one request, so its connections close sooner.
+    long idleTimeout =
+        Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
+    session.closeAt = Math.min(session.lastUse + idleTimeout, session.retireAt);
+    lastCloseAt = session.closeAt;
+    synchronized (Idle.class) {
+      Deque<Session> sessions = SESSIONS.computeIfAbsent(key, absent -> new ArrayDeque<>());
+      scheduleSweep();
+      return now < session.closeAt && sessions.size() < capacity && sessions.offerFirst(session);
+    }
   }
 
-  /** Closes the idle sessions of a key. */
-  static void close(Object key) {
+  void disconnectAll() {
     Deque<Session> sessions;
     synchronized (Idle.class) {
       sessions = SESSIONS.remove(key);

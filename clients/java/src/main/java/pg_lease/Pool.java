@@ -223,24 +223,6 @@ final class Pool extends Source {
   }
 
   @Override
-  void checkLimit(Session free) {
-    Hikari pool = target.hikari;
-    // Under a generous limit, a check must not start the pool, make it grow, or join its queue.
-    boolean mayBorrow = policy.prefersPool() || pool != null && pool.hasIdleConnection();
-    Session session = free == null && mayBorrow ? borrowIfFree() : free;
-    try {
-      if (session != null && pool != null) {
-        policy.checkLimit(session, pool, Clock.now() + Timeouts.STATEMENT_TIMEOUT);
-      }
-    } catch (SQLException expected) {
-      // The calls report an outage, and the next check follows soon.
-    }
-    if (free == null && session != null) {
-      session.disconnect();
-    }
-  }
-
-  @Override
   Session borrowIfFree() {
     Hikari pool = target.hikari;
     Session borrowed = pool == null || pool.isFull()

@@ -35,14 +35,6 @@ abstract class Source {
     return 0;
   }
 
-  /**
-   * Checks whether the CONNECTION LIMIT is tight. After an error, the previous result stands.
-   *
-   * @param free a session for the check, or null to borrow one
-   */
-  void checkLimit(Session free) {
-  }
-
   /** Returns a borrowed connection that has just responded, or null if the pool has none free. */
   Session borrowIfFree() {
     return null;
