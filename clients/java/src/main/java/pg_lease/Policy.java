@@ -52,7 +52,9 @@ final class Policy {
 
   /** Returns whether an own connection could use up a slot that the application needs. */
   boolean prefersPool() {
-    return (history.hasFailedRecently() || history.isLimitTight) && canSharePool();
+    // Every call passes through here, so the clock is read only if there is a pool to prefer.
+    return hikari != null
+        && (history.hasFailedRecently() || history.isLimitTight) && canSharePool();
   }
 
   /** Returns whether the pool may still open connections under a tight limit. */
