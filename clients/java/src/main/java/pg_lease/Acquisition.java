@@ -96,10 +96,10 @@ final class Acquisition {
   private void releasePossibleGrant(boolean isInterrupted) {
     tenure.stop();
     if (isInterrupted) {
-      tenures.releaseAfter(CompletableFuture.completedFuture(null), tenure, false);
+      tenures.releaseAfter(CompletableFuture.completedFuture(null), tenure, /* wasUsed= */ false);
       Background.endsBy(tenure.ended, Clock.now() + cleanupTimeout);
     } else {
-      tenures.release(tenure, false);
+      tenures.release(tenure, /* wasUsed= */ false);
     }
   }
 

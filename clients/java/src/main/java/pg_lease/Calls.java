@@ -76,7 +76,7 @@ final class Calls {
   }
 
   /** Sleeps until that time. Returns false as soon as the deadline comes before it. */
-  private static boolean sleep(long until, LongSupplier deadline) throws InterruptedException {
+  static boolean sleep(long until, LongSupplier deadline) throws InterruptedException {
     while (until < deadline.getAsLong()) {
       long left = until - Clock.now();
       if (left <= 0) {

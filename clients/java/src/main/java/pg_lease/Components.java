@@ -20,7 +20,7 @@ final class Components {
     records = new Records(calls);
     batches = new Batches(connections, calls, maxConnections);
     renewer = new Renewer(connections);
-    releases = new Releases(batches);
+    releases = new Releases();
   }
 
   /**

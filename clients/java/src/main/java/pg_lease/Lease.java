@@ -381,9 +381,9 @@ public final class Lease implements AutoCloseable {
       final long until = Clock.now() + Timeouts.ON_LOST_TIMEOUT;
       List<CompletableFuture<?>> reactions = tenure.stop();
       if (run != null && !run.failureRecord.isDone()) {
-        tenures.releaseAfter(run.failureRecord, tenure, true);
+        tenures.releaseAfter(run.failureRecord, tenure, /* wasUsed= */ true);
       } else if (!tenure.isHandedOver) {
-        tenures.release(tenure, run == null || run.attempt > 0);
+        tenures.release(tenure, /* wasUsed= */ run == null || run.attempt > 0);
       }
       // The application may close what these functions use as soon as this method returns.
       reactions.forEach(reaction -> Background.endsBy(reaction, until));

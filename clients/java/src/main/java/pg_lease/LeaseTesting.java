@@ -55,6 +55,6 @@ public final class LeaseTesting {
       throw new IllegalStateException("this Leases object does not hold \"" + name + "\"");
     }
     tenure.lose(REASON);
-    leases.tenures.release(tenure, false);
+    leases.tenures.release(tenure, /* wasUsed= */ false);
   }
 }

@@ -222,8 +222,8 @@ public final class Leases implements AutoCloseable {
    * holds a lease is notified of a loss, but its lease stays held until that code finishes.
    *
    * <p>This blocks for up to 5 seconds, so that jobs in other threads can stop, and so that their
-   * releases and events are not abandoned when the process exits. It closes the library's
-   * connections, but leaves your pool open.
+   * releases and events are not abandoned when the process exits. Pending cancel requests can add
+   * another second. It closes the library's connections, but leaves your pool open.
    */
   @Override
   public void close() {
@@ -233,6 +233,7 @@ public final class Leases implements AutoCloseable {
     tenures.loseAll("the Leases object was closed");
     Components components = provider.close();
     components.connections.close();
+    // The waits below share one deadline, except that cancel requests get the exit timeout.
     tenures.close(began + Timeouts.CLOSING_RECORD_TIMEOUT, until);
     components.releases.close();
     Session.CANCELS.finish();

@@ -5,7 +5,6 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import pg_lease.Errors.InDoubt;
 import pg_lease.Errors.NoFreeConnection;
@@ -27,13 +26,8 @@ final class Releases {
   /** The releases that delay the exit of the process, which may come right after a commit. */
   static final Exit PENDING = new Exit(Timeouts.CLOSE_TIMEOUT);
 
-  private final Batches batches;
   private final Background.Serial background = new Background.Serial(Integer.MAX_VALUE);
   private volatile boolean isClosed;
-
-  Releases(Batches batches) {
-    this.batches = batches;
-  }
 
   /**
    * Releases whatever the tenure's owner holds. Returns when the release is done, or when it has
@@ -48,7 +42,7 @@ final class Releases {
     long timeout = tenure.isLost() ? Timeouts.LOST_RELEASE_TIMEOUT : Timeouts.RELEASE_TIMEOUT;
     long until = Math.min(release.began + timeout, release.expiry);
     while (release.attempt(until) == State.IMMEDIATE && release.retryAt < until) {
-      Interruption.defer(release::sleepUntilRetry);
+      Interruption.defer(() -> Calls.sleep(release.retryAt, () -> until));
     }
     // Another thread's fence may end soon, but the caller's own cannot end while the caller waits.
     boolean waitsForFence = release.state == State.DEFERRED && !release.isInOwnFence;
@@ -60,7 +54,7 @@ final class Releases {
 
   /** Releases, in the background, a lease that was granted after its caller had left. */
   void releaseLater(Tenure tenure) {
-    Release release = new Release(tenure, false, Timeouts.NEVER, () -> { });
+    Release release = new Release(tenure, /* wasUsed= */ false, Timeouts.NEVER, () -> { });
     PENDING.waitFor(release.done);
     release.continueInBackground();
   }
@@ -81,6 +75,7 @@ final class Releases {
     DONE
   }
 
+  /** A result is unknown if no response came, or if "not held" followed a lost response. */
   private enum Result {
     RELEASED, NOT_HELD, UNKNOWN
   }
@@ -101,8 +96,8 @@ final class Releases {
     private volatile boolean isInOwnFence;
     // These names are still held. Only a release behind its own fence can be partial.
     private List<String> remaining;
-    private boolean wasAnyNotHeld;
-    private boolean isInDoubt;
+    private boolean wasAnyNotHeld; // An earlier response has reported a name as not held.
+    private boolean isInDoubt; // The response to an earlier attempt was lost.
     private long retryAt = began;
     private long fenceBackoff;
 
@@ -124,6 +119,7 @@ final class Releases {
         return finish(Result.UNKNOWN, began);
       }
       try {
+        Batches batches = tenure.components.batches;
         Response response = Interruption.defer(() -> batches.execute(call(remaining.get(0), until),
             session -> sendAlone(session, responseDeadline(until, Clock.now()))));
         return finish(resultOf((Boolean) response.value()), response.sent());
@@ -137,6 +133,7 @@ final class Releases {
       isInDoubt = isInDoubt || error instanceof InDoubt;
       tenure.isBehindOwnFence = isFenced && isInOwnFence;
       if (isFenced || error instanceof NoFreeConnection) {
+        // The server may well be reachable, so an exiting process waits for this release.
         PENDING.waitFor(done);
       }
       if (isFenced) {
@@ -145,11 +142,6 @@ final class Releases {
       retryAt = backoff.next("release " + tenure.title(), error, expiry);
       state = state == State.IMMEDIATE ? State.IMMEDIATE : State.RETRYING;
       return Errors.isPermanent(error) ? finish(Result.UNKNOWN, began) : state;
-    }
-
-    private Void sleepUntilRetry() throws InterruptedException {
-      TimeUnit.NANOSECONDS.sleep(retryAt - Clock.now());
-      return null;
     }
 
     private State retryAfterFenceBackoff(State next) {
@@ -162,8 +154,9 @@ final class Releases {
     /** Schedules the next attempt, unless the release is done. */
     void continueInBackground() {
       state = state == State.IMMEDIATE ? State.RETRYING : state;
+      // A batch can release some names but not others, which only the holder's own fence permits.
       if (state == State.DEFERRED && retryAt < expiry && (tenure.isSingle() || isInOwnFence)
-          && batches.isSupported()) {
+          && tenure.components.batches.isSupported()) {
         Alarm.at(retryAt, this::retryInBatch);
       } else if (state != State.DONE) {
         Alarm.at(retryAt, () -> background.run(this::retryAlone));
@@ -174,7 +167,7 @@ final class Releases {
     private void retryInBatch() {
       long until = Math.min(Clock.now() + Timeouts.RELEASE_TIMEOUT, expiry);
       List<Batches.Call> calls = remaining.stream().map(name -> call(name, until)).toList();
-      batches.submit(calls).thenRun(() -> handleBatch(calls));
+      tenure.components.batches.submit(calls).thenRun(() -> handleBatch(calls));
     }
 
     /** Runs in the thread that sends the batches, so it must not block. */
@@ -196,7 +189,7 @@ final class Releases {
       tenure.isBehindOwnFence = isFenced && isInOwnFence
           && Internals.showsTransaction(fenced.connection());
       if (remaining.isEmpty()) {
-        background.run(() -> finish(resultOf(true), calls.get(0).sent));
+        background.run(() -> finish(resultOf(/* wasHeld= */ true), calls.get(0).sent));
       } else {
         // If the whole batch has failed, the release is retried alone to learn the reason.
         retryAfterFenceBackoff(isFenced ? State.DEFERRED : State.RETRYING);

@@ -53,8 +53,9 @@ final class Tenures {
 
   /** Stops the renewals and releases the lease. */
   void release(Tenure tenure, boolean wasUsed) {
-    forget(tenure);
-    tenure.components.releases.release(tenure, wasUsed, () -> leave(tenure));
+    forgetNames(tenure);
+    tenure.components.renewer.remove(tenure);
+    tenure.components.releases.release(tenure, wasUsed, () -> end(tenure));
   }
 
   /** Releases the lease in the background after a step, and keeps renewing it until then. */
@@ -71,20 +72,17 @@ final class Tenures {
 
   /** Ends a tenure that needs no release. */
   void remove(Tenure tenure) {
-    forget(tenure);
-    leave(tenure);
-  }
-
-  private void forget(Tenure tenure) {
     forgetNames(tenure);
     tenure.components.renewer.remove(tenure);
+    end(tenure);
   }
 
   private void forgetNames(Tenure tenure) {
     tenure.names.forEach(name -> held.remove(name, tenure));
   }
 
-  private void leave(Tenure tenure) {
+  /** Marks the tenure as ended, which close() waits for, and frees its reserved session. */
+  private void end(Tenure tenure) {
     if (tenure.ended.complete(null)) {
       all.remove(tenure);
       tenure.components.connections.addTenures(-1);
@@ -96,7 +94,10 @@ final class Tenures {
     all.stream().filter(Tenure::isInUse).forEach(tenure -> tenure.lose(reason));
   }
 
-  /** Waits until all tenures have ended, except those that this thread is still using. */
+  /**
+   * Waits until all tenures have ended, except those that this thread is still using. The releases
+   * that are still retrying at the deadline then give up.
+   */
   void close(long recordDeadline, long until) {
     all.forEach(tenure -> tenure.recordDeadline = recordDeadline);
     for (Tenure tenure : all) {
