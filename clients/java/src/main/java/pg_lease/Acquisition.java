@@ -64,12 +64,14 @@ final class Acquisition {
     tenures.add(tenure, provider.current());
     connections = tenure.components.connections;
     try {
-      if (run != null && !query(Purpose.RUN, run::isDue)) {
+      if (run != null
+          && !query(Purpose.RUN, session -> run.isDue(session, responseDeadline(Clock.now())))) {
         return false;
       }
       if (tenure.keep != null) {
-        query(Purpose.CALL, (session, deadline) -> session.execute(deadline, Statements.CHECK_KEEP,
-            tenure.names.get(0), tenure.owner, Statements.interval(tenure.keep)));
+        query(Purpose.CALL, session -> session.execute(responseDeadline(Clock.now()),
+            Statements.CHECK_KEEP, tenure.names.get(0), tenure.owner,
+            Statements.interval(tenure.keep)));
       }
       if (timeouts.waitTimeout > 0) {
         joinQueue();
@@ -104,12 +106,12 @@ final class Acquisition {
   }
 
   /** Sends statements that change nothing, and retries them after the same errors as a wait. */
-  private <T> T query(Purpose purpose, Query<T> statements)
+  private <T> T query(Purpose purpose, Connections.Use<T> statements)
       throws SQLException, InterruptedException {
     Connections.Use<T> use = session -> {
       try {
         session.isInterruptible = true;
-        return statements.on(session, responseDeadline(Clock.now()));
+        return statements.on(session);
       } catch (SQLException error) {
         if (session.mustNotWait && Errors.has(error, Errors.LOCKED)) {
           // Retry for as long as another session would have waited for the lock.
@@ -125,7 +127,8 @@ final class Acquisition {
   /** Switches to the pool's current user, whose transactions will have to pass the fence. */
   private void followUser() {
     if (connections.isOutdated()) {
-      tenures.move(tenure, provider.current());
+      tenures.add(tenure, provider.current());
+      connections.addTenures(-1); // The tenure now counts for the new user.
       connections = tenure.components.connections;
     }
   }
@@ -398,10 +401,5 @@ final class Acquisition {
       session.isInterruptible = true;
       return session.execute(deadline, statement, values).value();
     });
-  }
-
-  /** Statements whose responses must arrive by a deadline. */
-  private interface Query<T> {
-    T on(Session session, long deadline) throws SQLException;
   }
 }

@@ -2,8 +2,9 @@ package pg_lease;
 
 /** Paces the retries of a failing call, and logs its first error. One thread uses it at a time. */
 final class Backoff {
+  int errors; // This counts the errors since the last reset.
+
   private final long minDelay;
-  private int errors;
   private long since;
 
   Backoff(long minDelay) {

@@ -13,6 +13,9 @@ import pg_lease.Errors.ConnectionError;
  * thread may call it, and blocks while it waits for a slot, a session and the server.
  */
 final class Calls {
+  // Until this time, Records assumes that the table of runs is still locked.
+  volatile long runsLockedUntil = Long.MIN_VALUE;
+
   private final Connections connections;
   private final Semaphore slots;
 

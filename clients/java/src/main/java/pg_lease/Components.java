@@ -9,18 +9,15 @@ package pg_lease;
 final class Components {
   final Connections connections;
   final Calls calls;
-  final Records records;
   final Batches batches;
   final Renewer renewer;
-  final Releases releases;
+  final Releases releases = new Releases();
 
   private Components(Source source, int maxConnections) {
     connections = new Connections(source, maxConnections);
     calls = new Calls(connections, maxConnections);
-    records = new Records(calls);
     batches = new Batches(connections, calls, maxConnections);
     renewer = new Renewer(connections);
-    releases = new Releases();
   }
 
   /**

@@ -11,15 +11,9 @@ import javax.sql.DataSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
 /** Reads the settings and the state of a HikariDataSource, and connects in the same way. */
-final class Hikari {
+record Hikari(DataSource pool) {
   private static final String POOL = "com.zaxxer.hikari.HikariDataSource";
   private static final String DRIVER = "com.zaxxer.hikari.util.DriverDataSource";
-
-  private final DataSource pool;
-
-  private Hikari(DataSource pool) {
-    this.pool = pool;
-  }
 
   /** Returns null for any other class. A subclass might choose the database or the password. */
   static Hikari of(Object pool) {

@@ -19,7 +19,6 @@ import net.javacrumbs.shedlock.core.SimpleLock;
  */
 public final class LeaseLockProvider implements LockProvider {
   private static final ThreadLocal<Task> CURRENT = new ThreadLocal<>();
-  private static final Duration MIN_TTL = Duration.ofNanos(Timeouts.MIN_TTL);
 
   private final Leases leases;
   private final boolean isRenewing;
@@ -77,7 +76,7 @@ public final class LeaseLockProvider implements LockProvider {
   }
 
   private static Duration ttl(Duration lockAtMostFor) {
-    return lockAtMostFor.compareTo(MIN_TTL) < 0 ? MIN_TTL : lockAtMostFor;
+    return lockAtMostFor.compareTo(Timeouts.MIN_TTL) < 0 ? Timeouts.MIN_TTL : lockAtMostFor;
   }
 
   private final class Task {

@@ -91,7 +91,7 @@ final class Runs {
 
   private Object executeWithRetry(LongSupplier deadline, String statement, Object... values)
       throws SQLException, InterruptedException {
-    return tenure.components.records.executeWithRetry(tenure, deadline, statement, values);
+    return new Records(tenure, deadline).executeWithRetry(statement, values);
   }
 
   /** Returns the deadline for a record: an hour from now, unless expiry or close() comes first. */
@@ -160,7 +160,7 @@ final class Runs {
     Object[] values = {tenure.subject(), token(), false, detail};
     try {
       Interruption.defer(() -> isFinishedByCaller
-          ? tenure.components.records.executeOnce(tenure, until, Statements.RUN_FINISH, values)
+          ? new Records(tenure, () -> until).executeOnce(true, Statements.RUN_FINISH, values)
           : executeWithRetry(deadline, Statements.RUN_FINISH, values));
     } catch (SQLException error) {
       String plain = detail.replaceAll("\\P{ASCII}", "?");

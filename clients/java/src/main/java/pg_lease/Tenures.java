@@ -14,17 +14,11 @@ final class Tenures {
   private final Set<Tenure> all = ConcurrentHashMap.newKeySet();
   private final Map<String, Tenure> held = new ConcurrentHashMap<>();
 
+  /** Adds a tenure. Before the grant, it may be added again with another user's components. */
   void add(Tenure tenure, Components components) {
     tenure.components = components;
     all.add(tenure);
     components.connections.addTenures(1);
-  }
-
-  /** Moves a tenure that has not been granted yet to the components of another user. */
-  void move(Tenure tenure, Components components) {
-    Components earlier = tenure.components;
-    add(tenure, components);
-    earlier.connections.addTenures(-1);
   }
 
   /** Starts the deadline and the renewals of a lease that was requested at that time. */

@@ -15,7 +15,7 @@ final class Timeouts {
   /** Stands for no timeout. It is small enough that adding a few such values does not overflow. */
   static final long NEVER = Long.MAX_VALUE / 4;
   /** A shorter TTL would leave too little time for renewals. */
-  static final long MIN_TTL = SECOND;
+  static final Duration MIN_TTL = Duration.ofSeconds(1);
   /** The timeouts of a statement that belongs to no lease. */
   static final Timeouts DEFAULT = new Timeouts(Duration.ofMinutes(1), Duration.ZERO, null);
 
@@ -185,7 +185,7 @@ final class Timeouts {
     this.ttl = nanoseconds(ttl);
     waitTimeout = nanoseconds(wait);
     this.grace = grace == null ? Math.min(2 * SECOND, this.ttl / 4) : nanoseconds(grace);
-    if (this.ttl < MIN_TTL) {
+    if (ttl.compareTo(MIN_TTL) < 0) {
       throw new IllegalArgumentException("the ttl must be at least one second");
     }
     if (waitTimeout < 0) {
