@@ -1,10 +1,10 @@
 package pg_lease;
 
 import java.sql.SQLException;
-import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Deque;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -38,7 +38,7 @@ final class Connections {
   final long connectTimeout; // A call waits this long for a session.
   // The statements are null until a session has found the installation.
   final AtomicReference<Statements> statements = new AtomicReference<>();
-  volatile boolean isRenewing;
+  volatile boolean isRenewing; // The renewer has at least one lease.
   volatile long lastUse = Long.MIN_VALUE; // A call last finished with a session at this time.
 
   private final Object user;
@@ -47,16 +47,16 @@ final class Connections {
   private volatile boolean isOutdated;
 
   // These fields are guarded by this object.
-  private final Deque<Request> requests = new ArrayDeque<>();
+  private final List<Request> requests = new ArrayList<>(); // Renewals come first.
   // Each pending request to the source is listed with its start time.
-  private final Deque<Long> openings = new ArrayDeque<>();
+  private final List<Long> openings = new ArrayList<>();
   // These waiters accept only the connection that is being opened for them.
   private final Set<Request> connectingWaiters = new HashSet<>();
   private final Set<Session> waiterSessions = new HashSet<>();
   private final int[] inUse = new int[Purpose.values().length];
   private Session reserved;
   private int tenures; // A tenure counts from its first attempt until its release.
-  private long sharingUntil = Long.MIN_VALUE;
+  private long sharingUntil = Long.MIN_VALUE; // The sharing window ends at this time.
   private long nextPoolCheck = Long.MIN_VALUE;
   private boolean isWatchingBorrowed;
 
@@ -128,7 +128,7 @@ final class Connections {
     boolean connects = request.purpose == Purpose.WAIT && connectForWaiter(request);
     long deadline = connects ? Clock.now() + connectTimeout : until;
     try {
-      for (offer(request, true); !request.result.isDone(); offer(request, false)) {
+      for (offer(request); !request.result.isDone(); offer(request)) {
         long now = Clock.now();
         if (now >= deadline) {
           fail(request, shortage());
@@ -160,7 +160,7 @@ final class Connections {
           if (error != null) {
             fail(waiter, Errors.connectionError(error));
           } else if (assignIfAwaited(waiter, session)) {
-            dropReserved(false);
+            freeReservedIfUnneeded();
           } else {
             giveBack(session, null);
           }
@@ -183,7 +183,7 @@ final class Connections {
   }
 
   /** Serves a request if a session is free. Otherwise the request waits in the queue. */
-  private synchronized void offer(Request request, boolean isNew) {
+  private synchronized void offer(Request request) {
     if (request.result.isDone() || connectingWaiters.contains(request)) {
       return;
     }
@@ -197,15 +197,13 @@ final class Connections {
     }
     if (session != null) {
       assign(request, session);
-    } else if (isNew && request.purpose == Purpose.RENEWAL) {
-      requests.addFirst(request);
-      openFor(request);
-    } else if (isNew) {
-      requests.addLast(request);
+    } else if (!requests.contains(request)) {
+      requests.add(request.purpose == Purpose.RENEWAL ? 0 : requests.size(), request);
       openFor(request);
     }
   }
 
+  /** Returns whether the renewer has leases, and is not using a session at the moment. */
   private boolean needsReserved() {
     return isRenewing && inUse(Purpose.RENEWAL) == 0;
   }
@@ -220,7 +218,7 @@ final class Connections {
   private boolean isSourceStalled(long delay) {
     long now = Clock.now();
     return isOutdated || now < sharingUntil
-        || !openings.isEmpty() && now - openings.getFirst() >= delay;
+        || !openings.isEmpty() && now - openings.get(0) >= delay;
   }
 
   private Session takeReserved() {
@@ -275,7 +273,7 @@ final class Connections {
   /** Connects in another thread, because Spring may give this one its open transaction. */
   private void open(Request request) {
     Long began = Clock.now();
-    openings.addLast(began);
+    openings.add(began);
     CompletableFuture<Session> opening = Background.start(() -> source.connect(
         suspectsPool(request) ? Preference.FASTEST : Preference.DEFAULT, request.seconds));
     opening.whenComplete((session, error) -> {
@@ -294,7 +292,7 @@ final class Connections {
 
   /** Fails a request whose connection has failed, unless another session can serve it. */
   private void handleConnectError(Request request, ConnectionError error) {
-    offer(request, false);
+    offer(request);
     if (Errors.isRefusal(error.getCause()) && Arrays.stream(inUse).sum() > inUse(Purpose.WAIT)) {
       request.refusal = error;
     } else {
@@ -313,11 +311,18 @@ final class Connections {
     if (session.isBroken) { // The other sessions are now suspect.
       isPoolSuspect = true;
       idle.disconnectAll();
-      dropReserved(true);
+      Session suspect = takeReservedUnlessRenewing();
+      if (suspect != null) {
+        suspect.disconnect();
+      }
     }
     if (spare != null && !leaveIdle(spare)) {
       spare.disconnect();
     }
+  }
+
+  private synchronized Session takeReservedUnlessRenewing() {
+    return isRenewing ? null : takeReserved();
   }
 
   private boolean leaveIdle(Session session) {
@@ -337,6 +342,7 @@ final class Connections {
       }
       return session;
     }
+    // A waiter or a run could block on the renewer's only session, but a short call cannot.
     boolean isForRenewer = reserved == null && needsReserved();
     for (Request request : requests) {
       if (!isForRenewer || request.purpose == Purpose.RENEWAL || request.purpose == Purpose.CALL
@@ -345,6 +351,7 @@ final class Connections {
         return null;
       }
     }
+    // An own connection replaces a borrowed one, and under a tight limit the reverse can apply.
     boolean replacesReserved = reserved != null && !isOutdated
         && (session.isBorrowed ? policy.shouldReplaceOwn(reserved) : reserved.isBorrowed);
     if (!replacesReserved && (reserved != null || tenures <= inUse(Purpose.WAIT))) {
@@ -418,19 +425,17 @@ final class Connections {
       tenures += delta;
     }
     if (delta < 0) {
-      dropReserved(false);
+      freeReservedIfUnneeded();
     }
   }
 
-  private void dropReserved(boolean isSuspect) {
+  /** Gives up the reserved session if each remaining tenure is a waiter with its own session. */
+  private void freeReservedIfUnneeded() {
     Session session;
     synchronized (this) {
-      boolean isNeeded = isSuspect ? isRenewing : tenures > inUse(Purpose.WAIT);
-      session = isNeeded ? null : takeReserved();
+      session = tenures > inUse(Purpose.WAIT) ? null : takeReserved();
     }
-    if (session != null && isSuspect) {
-      session.disconnect();
-    } else if (session != null) {
+    if (session != null) {
       giveBack(session, null);
     }
   }

@@ -2,6 +2,7 @@ package pg_lease;
 
 import java.sql.SQLException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * Checks a CONNECTION LIMIT regularly, because other processes can fill or free it at any time. If
@@ -9,9 +10,9 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Invariant: a check opens no own connection. It uses a free session, or borrows one.
  *
- * <p>An alarm starts each check on a background thread. The lock of the {@link Connections}
- * protects isScheduled and the start of a check, so that a renewal which finds the reserved session
- * missing also sees that a check is running.
+ * <p>An alarm starts each check on a background thread. A check takes its session and sets
+ * {@link #done} under the lock of the {@link Connections}, so that a renewal which finds the
+ * reserved session missing also sees that a check is running.
  */
 final class LimitCheck {
   // This future is incomplete while a check occupies an idle session or the reserved one.
@@ -20,29 +21,25 @@ final class LimitCheck {
 
   private final Connections connections;
   private final Policy policy;
-  private boolean isScheduled;
+  private final AtomicBoolean isScheduled = new AtomicBoolean();
 
   LimitCheck(Connections connections) {
     this.connections = connections;
     policy = connections.policy;
   }
 
-  /** Schedules a check if a limit applies. The caller must hold the lock of the Connections. */
+  /** Schedules a check if a limit applies. Every call passes through here, from any thread. */
   void schedule() {
-    if (!isScheduled && policy.hasLimit()) {
-      isScheduled = true;
+    if (!isScheduled.get() && policy.hasLimit() && isScheduled.compareAndSet(false, true)) {
       Alarm.at(Clock.now() + Timeouts.LIMIT_CHECK_INTERVAL, () -> Background.run(this::run));
     }
   }
 
   private void run() {
-    boolean isInUse;
-    synchronized (connections) {
-      isScheduled = false;
-      isInUse = connections.hasTenures();
-      if (connections.isOutdated() || !isInUse && connections.idle.capacity == 0) {
-        return;
-      }
+    isScheduled.set(false);
+    boolean isInUse = connections.hasTenures();
+    if (connections.isOutdated() || !isInUse && connections.idle.capacity == 0) {
+      return;
     }
     if (policy.claimLimitCheck() && !checkOnFreeSession()) {
       // Under a generous limit, a check must not start the pool, make it grow, or join its queue.
@@ -59,9 +56,7 @@ final class LimitCheck {
       connections.switchToPool();
     }
     if (isInUse || Clock.now() < connections.idle.lastCloseAt) {
-      synchronized (connections) {
-        schedule();
-      }
+      schedule();
     }
   }
 
