@@ -57,12 +57,8 @@ final class Internals {
   }
 
   /** Cancels the statement of a connection that the driver has closed after an error. */
-  static void cancelClosed(PGConnection driver) {
-    try {
-      call(call(driver, "getQueryExecutor"), "sendQueryCancel");
-    } catch (ReflectiveOperationException | RuntimeException expected) {
-      // The statement continues until the server notices that its client is gone.
-    }
+  static void cancelClosed(PGConnection driver) throws ReflectiveOperationException {
+    call(call(driver, "getQueryExecutor"), "sendQueryCancel");
   }
 
   /**

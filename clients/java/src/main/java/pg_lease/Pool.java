@@ -55,22 +55,18 @@ final class Pool extends Source {
     }
     findTarget(); // A proxy may have switched to another pool.
     Hikari pool = target.hikari;
-    if (pool == null) {
-      return waitForPool();
+    Session session = null;
+    if (pool != null) {
+      session = preference == Preference.FASTEST
+          ? connectForRenewal(pool, seconds) : borrowOrConnect(pool, preference, seconds);
     }
-    Session session = preference == Preference.FASTEST
-        ? connectForRenewal(pool, seconds) : borrowOrConnect(pool, preference, seconds);
-    if (session == null) {
-      return checkIfSuspect(waitForPool());
+    if (session == null) { // The library waits for the pool, as the application would.
+      isBorrowing = !(source instanceof PGSimpleDataSource);
+      session = adopt(source.getConnection());
+      return pool == null ? session : checkIfSuspect(session);
     }
     isBorrowing = session.isBorrowed;
     return session;
-  }
-
-  /** Gets a connection as the application would, which blocks for up to the pool's own timeout. */
-  private Session waitForPool() throws SQLException {
-    isBorrowing = !(source instanceof PGSimpleDataSource);
-    return adopt(source.getConnection());
   }
 
   /**

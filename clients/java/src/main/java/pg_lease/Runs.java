@@ -76,22 +76,18 @@ final class Runs {
   boolean start() throws SQLException, InterruptedException {
     long until = Math.max(tenure.lossDeadline, Clock.now() + Timeouts.RUN_TIMEOUT);
     Object number = hasPeriods
-        ? executeWithRetry(() -> until, Statements.RUN_START_PER,
+        ? new Records(tenure, () -> until).executeWithRetry(Statements.RUN_START_PER,
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
-        : executeWithRetry(() -> until, Statements.RUN_START,
+        : new Records(tenure, () -> until).executeWithRetry(Statements.RUN_START,
             tenure.subject(), tenure.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
     if (number == null && hasPeriods) { // An unrelated role may have run the key during the wait.
-      handleCheck(executeWithRetry(() -> until, Statements.RUN_CHECK, valuesOfCheck()));
+      handleCheck(new Records(tenure, () -> until)
+          .executeWithRetry(Statements.RUN_CHECK, valuesOfCheck()));
     } else if (overlap != null) {
       Log.warn(overlap.toString(), null);
     }
     return number != null;
-  }
-
-  private Object executeWithRetry(LongSupplier deadline, String statement, Object... values)
-      throws SQLException, InterruptedException {
-    return new Records(tenure, deadline).executeWithRetry(statement, values);
   }
 
   /** Returns the deadline for a record: an hour from now, unless expiry or close() comes first. */
@@ -107,7 +103,7 @@ final class Runs {
   void succeed() throws SQLException {
     LongSupplier deadline = recordDeadline();
     try {
-      Interruption.defer(() -> executeWithRetry(deadline, Statements.RUN_FINISH,
+      Interruption.defer(() -> new Records(tenure, deadline).executeWithRetry(Statements.RUN_FINISH,
           tenure.subject(), token(), true, null));
     } catch (SQLException error) {
       // Both errors also occur if an earlier attempt has succeeded, but its response was lost.
@@ -132,8 +128,8 @@ final class Runs {
   }
 
   private boolean isRecorded(long until) throws SQLException {
-    return "succeeded".equals(Interruption.defer(
-        () -> executeWithRetry(() -> until, Statements.RUN_STATE, tenure.subject(), key, token())));
+    return "succeeded".equals(Interruption.defer(() -> new Records(tenure, () -> until)
+        .executeWithRetry(Statements.RUN_STATE, tenure.subject(), key, token())));
   }
 
   private long token() {
@@ -161,7 +157,7 @@ final class Runs {
     try {
       Interruption.defer(() -> isFinishedByCaller
           ? new Records(tenure, () -> until).executeOnce(true, Statements.RUN_FINISH, values)
-          : executeWithRetry(deadline, Statements.RUN_FINISH, values));
+          : new Records(tenure, deadline).executeWithRetry(Statements.RUN_FINISH, values));
     } catch (SQLException error) {
       String plain = detail.replaceAll("\\P{ASCII}", "?");
       // The run is already finished, or the callback's open transaction will decide its outcome.

@@ -299,6 +299,10 @@ final class Session {
     }
   }
 
+  /**
+   * Sends a cancel request in the background. Callers ignore its failure, after which the statement
+   * continues until the server notices that its client is gone.
+   */
   private CompletableFuture<Void> requestCancel() {
     CompletableFuture<Void> request = Background.start(() -> {
       try {
