@@ -35,7 +35,8 @@ final class LimitCheck {
     }
   }
 
-  private void run() {
+  /** Checks the limit now, and schedules the next check while the library has connections. */
+  void run() {
     isScheduled.set(false);
     boolean isInUse = connections.hasTenures();
     if (connections.isOutdated() || !isInUse && connections.idle.capacity == 0) {

@@ -162,7 +162,10 @@ final class HikariTest extends Fixture {
     Pool source = new Pool(pool);
     Session waiting = source.connect(Source.Preference.DEFAULT, 10);
     closing(waiting::disconnect);
-    source.checkLimit(null);
+    Connections connections = new Connections(source, 1);
+    connections.addTenures(1);
+    new LimitCheck(connections).run();
+    connections.outdate(); // This stops further checks.
     assertFalse(pool.isRunning());
   }
 
