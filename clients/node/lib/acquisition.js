@@ -5,9 +5,8 @@ const { Call } = require('./batches.js');
 const { now, sleep } = require('./clock.js');
 const { NoAnswer, Outage, isPermanent, isAuthError, isRefusal } = require('./errors.js');
 const { watchForDeadlock } = require('./nesting.js');
-const { interval } = require('./statements.js');
 const { columnsOf } = require('./tenure.js');
-const { BACKOFF_RESET_DELAY, IN_DOUBT_TIMEOUT } = require('./timeouts.js');
+const { BACKOFF_RESET_DELAY, IN_DOUBT_TIMEOUT, interval } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 

@@ -6,9 +6,7 @@ const { performance } = require('#host').perfHooks;
 const { clearTimeout, setTimeout } = require('#host').timers;
 
 const { inBackground } = require('./context.js');
-const { MAX_TIMER_DELAY } = require('./timeouts.js');
-
-const UPTIME_RESOLUTION = 10; // os.uptime() advances in steps of this many milliseconds.
+const { MAX_SLEEP, UPTIME_RESOLUTION } = require('./timeouts.js');
 
 const hasUptime = process.platform === 'linux';
 const uptimeAtZero = hasUptime ? -performance.now() + uptime() * 1000 : 0;
@@ -37,7 +35,7 @@ let timerAt = Infinity;
 function startTimer(at) {
   const time = now();
   clearTimeout(timer);
-  timerAt = Math.min(at, time + MAX_TIMER_DELAY);
+  timerAt = Math.min(at, time + MAX_SLEEP);
   timer = inBackground(() => setTimeout(fire, Math.max(Math.ceil(timerAt - time), 1)));
 }
 

@@ -1,7 +1,7 @@
 // Defines the library's errors, classifies those of the driver, and paces the retries during an outage.
 'use strict';
 const { now } = require('./clock.js');
-const { OUTAGE_BACKOFF } = require('./timeouts.js');
+const { BACKOFF, MAX_BACKOFF } = require('./timeouts.js');
 
 /** @type {WeakSet<object>} Errors of a driver or framework that were caused by a loss. */
 const causedByLoss = new WeakSet();
@@ -137,7 +137,7 @@ class Outage {
    * @param {{logThrottled: (topic: string, line: string) => void}} events
    * @param {number} minBackoff
    */
-  constructor(events, minBackoff = OUTAGE_BACKOFF.min) {
+  constructor(events, minBackoff = BACKOFF) {
     this.#events = events;
     this.#minBackoff = minBackoff;
   }
@@ -158,7 +158,7 @@ class Outage {
       this.#events.logThrottled(`${verb} ${summaryOf(error)}`, `could not ${verb} ${title}: ${summaryOf(error)}`);
       return time;
     }
-    const delay = Math.min((time - this.#since) / 4, (deadline - time) / 10, OUTAGE_BACKOFF.max);
+    const delay = Math.min((time - this.#since) / 4, (deadline - time) / 10, MAX_BACKOFF);
     return time + Math.max(delay, this.#minBackoff);
   }
 

@@ -6,7 +6,7 @@ const { setImmediate, setTimeout } = require('#host').timers;
 const { now } = require('./clock.js');
 const { inBackground } = require('./context.js');
 const { summaryOf } = require('./errors.js');
-const { EVENT_TIME_SLICE, LOG_THROTTLE_WINDOW } = require('./timeouts.js');
+const { EVENT_TIME_SLICE, LOG_INTERVAL } = require('./timeouts.js');
 
 /** @import { LeaseEvent, LeasesOptions } from '../index.js' */
 
@@ -63,7 +63,7 @@ class Events {
       this.#repeats.delete(topic);
       if (repeats.count > 0) this.log(repeats.line + (repeats.count > 1 ? ` (${repeats.count - 1} more like it)` : ''));
     };
-    inBackground(() => setTimeout(logRepeats, LOG_THROTTLE_WINDOW).unref());
+    inBackground(() => setTimeout(logRepeats, LOG_INTERVAL).unref());
   }
 
   /**

@@ -25,7 +25,7 @@ class Records {
   }
 
   close() {
-    this.#timeout = timing.RECORD_TIMEOUT_AFTER_CLOSE;
+    this.#timeout = timing.CLOSING_RECORD_TIMEOUT;
     for (const deadline of this.#deadlines) deadline.set(Math.min(deadline.at, now() + this.#timeout));
   }
 
@@ -84,7 +84,7 @@ class Records {
         return await session.query(sql[statement], [subject, ...values], until, stop);
       } catch (/** @type {any} */ error) {
         if (error instanceof NoAnswer || (error?.code === '55P03' && !isNowait))
-          this.#nowaitUntil = now() + timing.RECORD_NOWAIT_WINDOW;
+          this.#nowaitUntil = now() + timing.LOCKED_TABLE_WINDOW;
         throw error;
       }
     });

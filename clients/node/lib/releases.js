@@ -7,7 +7,6 @@ const { inBackground } = require('./context.js');
 const { Outage, isPermanent, isRolledBack } = require('./errors.js');
 const { hasOpenFence } = require('./fence.js');
 const { warnOfOldFence } = require('./nesting.js');
-const { interval } = require('./statements.js');
 const timing = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
@@ -17,7 +16,7 @@ class Release {
   /** @type {'immediate' | 'deferred' | 'retrying' | 'done'} */
   state = 'immediate';
   began = now();
-  #fenceDelay = timing.FENCE_BACKOFF.min;
+  #fenceBackoff = timing.FENCE_BACKOFF;
   #hasWarned = false;
   /** @type {Outage | undefined} */
   #outage;
@@ -34,7 +33,7 @@ class Release {
     this.tenure = tenure;
     /** The tenure may get a new owner while this release continues in the background. */
     this.owner = tenure.owner;
-    this.call = new Call(tenure, interval(keep), resumeCaller);
+    this.call = new Call(tenure, timing.interval(keep), resumeCaller);
     this.timeout = tenure.loss ? timing.LOST_RELEASE_TIMEOUT : timing.RELEASE_TIMEOUT;
     this.expiry = Math.min(tenure.expiry, this.began + tenure.timeouts.ttl);
     this.resumeCaller = resumeCaller;
@@ -50,10 +49,10 @@ class Release {
 
   /** Waits for a fenced transaction. Returns false if the lease expires before the next attempt. */
   async awaitFence() {
-    const until = now() + this.#fenceDelay;
+    const until = now() + this.#fenceBackoff;
     if (until >= this.expiry) return false;
     this.#isFenced = true;
-    this.#fenceDelay = Math.min(2 * this.#fenceDelay, timing.FENCE_BACKOFF.max);
+    this.#fenceBackoff = Math.min(2 * this.#fenceBackoff, timing.MAX_FENCE_BACKOFF);
     if (hasOpenFence(this.tenure)) {
       this.#enter('deferred'); // The caller cannot commit until it has been resumed.
       if (!this.#hasWarned) this.#hasWarned = warnOfOldFence(this.tenure, this.began);
@@ -163,8 +162,7 @@ class Releases {
     const timeouts = { renewalConnect: Math.min(tenure.timeouts.renewalConnect, timeout), attempt: timeout };
     await this.#connections.use({ timeouts, mayHold: true, until: expiry }, async (session, until) => {
       call.noteSending(session, now());
-      // Just before the expiry, a shorter timeout would drop a healthy connection.
-      const deadline = Math.max(until, call.sent + timing.LOST_RELEASE_TIMEOUT);
+      const deadline = Math.max(until, call.sent + timing.MIN_RELEASE_ATTEMPT_TIMEOUT);
       const send = session.sql.hasBatches && hasOpenFence(tenure) ? sendAsBatch : sendAlone;
       try {
         call.result = await send(session, call, owner, deadline);

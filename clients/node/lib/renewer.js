@@ -13,7 +13,6 @@ const timing = require('./timeouts.js');
 /** @typedef {{tenure: Tenure, dueAt: number, isLocked: boolean, batch?: Promise<unknown>}} Entry */
 
 const MAX_BATCH_SIZE = 250;
-const EARLY_FRACTION = 1 / 12; // A lease may be renewed this much of its TTL early, to join a batch.
 
 /**
  * Callers add and remove leases from any task. One background task at a time sends the renewals: #isBusy gives that
@@ -43,7 +42,7 @@ class Renewer {
    */
   constructor(connections, events) {
     this.#connections = connections;
-    this.#outage = new Outage(events, timing.RENEWAL_RETRY_DELAY);
+    this.#outage = new Outage(events, timing.RENEWAL_BACKOFF);
     connections.renewer = this;
   }
 
@@ -86,7 +85,7 @@ class Renewer {
       return this.#session?.shortenDeadline(now() + Math.max(tenure.timeouts.renewal, this.#adaptiveTimeout));
     // This reserves the session of the grant, because the server may have no spare connections.
     this.#session ??= this.#connections.takeIdle();
-    this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.timeouts.ttl * EARLY_FRACTION));
+    this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.timeouts.earlyRenewal));
   }
 
   /**
@@ -131,9 +130,10 @@ class Renewer {
   }
 
   /**
-   * How long the event loop was blocked. Leases are renewed that much earlier, in case it happens again.
+   * Renews leases until none is due, and then sets the alarm for the next round.
    *
-   * @param {number} delay
+   * @param {number} delay How long the event loop was blocked. Leases are renewed that much earlier, in case it happens
+   * again.
    */
   async #renewDue(delay) {
     this.#isBusy = true;
@@ -146,7 +146,7 @@ class Renewer {
         delay = Math.min(delay, now() - began);
       }
       const time = now();
-      next = this.#min(({ tenure, dueAt }) => Math.min(dueAt, time + tenure.timeouts.ttl * EARLY_FRACTION));
+      next = this.#min(({ tenure, dueAt }) => Math.min(dueAt, time + tenure.timeouts.earlyRenewal));
     } catch (error) {
       next = this.#retryAt(error);
     }
@@ -165,7 +165,7 @@ class Renewer {
     const time = now() + delay;
     if (this.#min(({ dueAt }) => dueAt) > time) return [];
     return [...this.#entries.values()]
-      .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.timeouts.ttl * EARLY_FRACTION))
+      .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.timeouts.earlyRenewal))
       .sort((a, b) => rank(a) - rank(b) || urgency(a) - urgency(b));
   }
 
@@ -221,7 +221,7 @@ class Renewer {
       if (error.code === '40001' && now() < until) return this.#query(session, entries, isUnbatched, until);
       if (isUnbatched && /^(55P03|22)/.test(error.code)) return columns[0].map(() => null);
       // Behind a pooler, a server process may still have version 1.1 of the extension loaded.
-      if (['42883', '42501'].includes(error.code)) this.#unbatchedUntil = now() + timing.UNBATCHED_RENEWAL_WINDOW;
+      if (['42883', '42501'].includes(error.code)) this.#unbatchedUntil = now() + timing.BATCH_RETRY_INTERVAL;
       throw error;
     }
   }
@@ -237,7 +237,7 @@ class Renewer {
     entry.batch = undefined;
     if (!this.#entries.has(tenure)) return;
     entry.isLocked = results.includes(null);
-    entry.dueAt = entry.isLocked ? now() + timing.RENEWAL_RETRY_DELAY : sent + tenure.timeouts.renewalInterval;
+    entry.dueAt = entry.isLocked ? now() + timing.LOCKED_RENEWAL_DELAY : sent + tenure.timeouts.renewalInterval;
     // During a hand-over, only the result of that call shows whether a refusal is a loss.
     if (results.includes('f') && !tenure.isHandingOver) tenure.loseByRefusal('it has expired or was broken', role);
     if (entry.isLocked) tenure.renewalError = 'its row is locked, or the server refuses its ttl';

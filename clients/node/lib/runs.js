@@ -5,8 +5,7 @@ const { inspect } = require('#host').util;
 
 const { now } = require('./clock.js');
 const { summaryOf } = require('./errors.js');
-const { interval } = require('./statements.js');
-const { RELEASE_TIMEOUT } = require('./timeouts.js');
+const { FAILURE_RECORD_TIMEOUT, interval } = require('./timeouts.js');
 
 /** @import { Options } from '../index.js' */
 /** @import { Stop } from './clock.js' */
@@ -99,8 +98,8 @@ class Run {
   }
 
   /**
-   * Runs the callback, and records its outcome. The caller waits for the record of a failure only up to the release
-   * timeout.
+   * Runs the callback, and records its outcome. The caller waits for the record of a failure only up to the failure
+   * record timeout.
    *
    * @param {() => unknown} callback
    */
@@ -111,7 +110,7 @@ class Run {
     } catch (error) {
       if (tenure.isOver) throw error;
       tenure.startRelease(); // The application has stopped, but renewals continue until the failure is recorded.
-      tenure.rejection.schedule(error, RELEASE_TIMEOUT);
+      tenure.rejection.schedule(error, FAILURE_RECORD_TIMEOUT);
       await this.#recordFailure(detailOf(error));
       throw error;
     }

@@ -8,7 +8,7 @@ const { Alarm, now, settlesBy, sleep } = require('./clock.js');
 const driver = require('./driver.js');
 const { NoAnswer } = require('./errors.js');
 const { FIND_SCHEMA, NO_SERVER, statementsOf } = require('./statements.js');
-const { BLOCKED_LOOP_DELAY, CANCEL_RETRY_DELAY, CANCEL_TIMEOUT, DISCONNECT_TIMEOUT } = require('./timeouts.js');
+const { BLOCKED_LOOP_DELAY, CANCEL_RETRY_INTERVAL, CANCEL_TIMEOUT, DISCONNECT_TIMEOUT } = require('./timeouts.js');
 
 /** @import { Stop } from './clock.js' */
 /** @typedef {(string | null)[][]} Rows */
@@ -198,7 +198,7 @@ class Session {
     // The cancel request is repeated, because one that overtakes the statement has no effect.
     do {
       await (this.#cancelling = driver.cancel(this.#client, this.#source.settings));
-      if (this.#reject) await sleep(now() + CANCEL_RETRY_DELAY);
+      if (this.#reject) await sleep(now() + CANCEL_RETRY_INTERVAL);
     } while (this.#reject && now() < until);
   }
 }

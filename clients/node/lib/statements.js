@@ -2,6 +2,7 @@
 // Invariant: no statement depends on search_path or leaves a setting behind, and all values are parameters. No
 // statement returns void, which Prisma cannot read.
 'use strict';
+const { NOWAIT_LOCK_TIMEOUT } = require('./timeouts.js');
 
 const IS = 'OPERATOR(pg_catalog.=)';
 const TEXT = 'pg_catalog.text';
@@ -44,14 +45,6 @@ const HAS_SPARE_CONNECTIONS = `SELECT 1 FROM pg_catalog.pg_roles AS r, pg_catalo
 const IN_TRANSACTION =
   'SELECT 1 WHERE pg_catalog.transaction_timestamp() OPERATOR(pg_catalog.<>) pg_catalog.statement_timestamp()';
 
-/** @param {number | undefined} time A duration in milliseconds. */
-function interval(time) {
-  if (time === undefined || time === Infinity) return null;
-  const seconds = time / 1000;
-  // Whole seconds skip toFixed(), which is slow.
-  return `${Number.isInteger(seconds) ? seconds : seconds.toFixed(6)} s`;
-}
-
 const SPECIAL = /["\\]/g;
 
 /** @param {string | null} text */
@@ -76,7 +69,8 @@ function table(types) {
  *
  * @param {string} call
  */
-const nowait = (call) => `CASE WHEN pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL THEN ${call} END`;
+const nowait = (call) =>
+  `CASE WHEN pg_catalog.set_config('lock_timeout', '${NOWAIT_LOCK_TIMEOUT}ms', true) IS NOT NULL THEN ${call} END`;
 
 /**
  * @param {string} schema quoted
@@ -163,4 +157,4 @@ function statementsOf(schema, functions) {
 /** A placeholder until a session has found the schema. */
 const NO_SERVER = statementsOf('public', []);
 
-module.exports = { FIND_SCHEMA, HAS_SPARE_CONNECTIONS, IN_TRANSACTION, NO_SERVER, array, interval, statementsOf };
+module.exports = { FIND_SCHEMA, HAS_SPARE_CONNECTIONS, IN_TRANSACTION, NO_SERVER, array, statementsOf };

@@ -1,6 +1,17 @@
 // The timeouts of the library, in milliseconds. doc/internals/libraries.md explains those that all languages share.
 'use strict';
-const { interval } = require('./statements.js');
+
+/**
+ * Formats a duration as an SQL interval.
+ *
+ * @param {number | undefined} time
+ */
+function interval(time) {
+  if (time === undefined || time === Infinity) return null;
+  const seconds = time / 1000;
+  // Whole seconds skip toFixed(), which is slow.
+  return `${Number.isInteger(seconds) ? seconds : seconds.toFixed(6)} s`;
+}
 
 /**
  * @param {unknown} value
@@ -26,23 +37,28 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     ttlInterval: interval(ttl),
     wait,
     keep,
+    /** The application has this long to stop after a loss. */
     grace,
     /** The margin allows for late timers and for clock drift. */
     margin,
     /** The lease is lost this long after the last successful request was sent. */
     timeUntilLoss: ttl - margin - grace,
+    /** At this interval, one renewal may fail without harm. */
     renewalInterval: ttl / 3,
+    /** A lease may be renewed this early to join a batch, and the renewer wakes at least this often. */
+    earlyRenewal: ttl / 12,
     /** The renewal timeout, after which the renewer retries on another connection. */
     renewal: ttl / 6,
-    /** The attempt timeout, which also applies to a hand-over. */
+    /** A later response to an attempt, a hand-over or a statement of a run would be of no use. */
     attempt: Math.min(ttl, 10_000),
-    /** The connect timeout while a lease is held, rounded up to whole seconds. */
+    /** A held lease cannot wait long for a connection, so this is the renewal timeout in whole seconds. */
     renewalConnect: Math.ceil(Math.min(Math.max(ttl / 6000, 2), 10)) * 1000,
   };
 }
 
 /** @typedef {ReturnType<typeof timeoutsOf>} Timeouts */
 
+exports.interval = interval;
 exports.timeoutsOf = timeoutsOf;
 
 /** After the end of a wait, an attempt that is in doubt is retried for this long, or for the TTL if that is shorter. */
@@ -51,40 +67,52 @@ exports.IN_DOUBT_TIMEOUT = 5000;
 exports.WAIT_SLACK = 5000;
 /** A waiter without a connection makes an attempt this often. */
 exports.POLL_INTERVAL = 100;
-/** The warning about a possible deadlock quotes this value. */
+/** A holder or a fence that waits this long may be deadlocked, which two warnings report as "10 s". */
 exports.DEADLOCK_WARNING_DELAY = 10_000;
-/** The library waits this long for the response to a cancelled statement. An aborted call rejects after it. */
+/** A cancelled attempt may still be granted, so the library and an aborted caller wait this long for its response. */
 exports.CANCEL_TIMEOUT = 2000;
-/** Connecting may take this long for a call that holds no lease. */
+/** Connecting may take this long for a call that holds no lease, because nothing can expire. */
 exports.CONNECT_TIMEOUT = 10_000;
 /** Idle connections are closed after the same time as in pg.Pool. */
 exports.IDLE_TIMEOUT = 10_000;
-/** The record of a run is retried for this long. */
+/** A record is retried for this long, because VACUUM FULL can lock the table of runs. */
 exports.RECORD_TIMEOUT = 3_600_000;
-/** The caller waits this long for a release, and for the record of a failure. */
+/** A caller with an error to throw waits only this long for its record and the release. */
+exports.FAILURE_RECORD_TIMEOUT = 5000;
+/** The caller waits only this long for a release, because the lease expires anyway. */
 exports.RELEASE_TIMEOUT = 5000;
-/** The caller waits this long for the release of a lost lease. */
+/** The caller waits this long for the release of a lost lease, because the server is probably unreachable. */
 exports.LOST_RELEASE_TIMEOUT = 1000;
 /** The caller waits this long for a release that a fence blocks, because the fence may be its own. */
 exports.FENCE_TIMEOUT = 200;
-/** close() and end() wait this long for callbacks, releases and events. */
+/** close() and end() wait this long for work in progress, which an exiting process would abandon. */
 exports.CLOSE_TIMEOUT = 5000;
 
 // Retries
 
-/** The delay between two retries during an outage stays within these bounds. */
-exports.OUTAGE_BACKOFF = { min: 500, max: 30_000 };
+/** An acquisition, a record or a release pauses at least this long after a repeated error. */
+exports.BACKOFF = 500;
+/** The pause grows with an outage only up to this value, so that the end of the outage is noticed. */
+exports.MAX_BACKOFF = 30_000;
 /** An attempt that loses its connection after this long had reached the server, so the backoff starts over. */
 exports.BACKOFF_RESET_DELAY = 1000;
-/** The delay between two attempts of a deferred release doubles within these bounds. */
-exports.FENCE_BACKOFF = { min: 30, max: 500 };
+/** A release that a fence blocks first pauses this long, because most transactions are short. */
+exports.FENCE_BACKOFF = 30;
+/** The fence backoff doubles only up to this value, so that the release follows the commit closely. */
+exports.MAX_FENCE_BACKOFF = 500;
+/** Even just before the expiry, a release may take this long, because a timeout drops the connection. */
+exports.MIN_RELEASE_ATTEMPT_TIMEOUT = 1000;
+/** A statement that must not wait for a lock uses this lock_timeout, because 0 would mean no limit. */
+exports.NOWAIT_LOCK_TIMEOUT = 10;
 /** A deferred release asks the driver this often whether the fenced transaction has ended. */
 exports.COMMIT_POLL_INTERVAL = 5;
 
 // Renewals
 
-/** A renewal is retried this long after a locked row or a repeated error. */
-exports.RENEWAL_RETRY_DELAY = 200;
+/** After a repeated error, the renewer pauses at least this long, which is short because its leases are expiring. */
+exports.RENEWAL_BACKOFF = 200;
+/** A renewal that has skipped a locked row is retried after this long. */
+exports.LOCKED_RENEWAL_DELAY = 200;
 /** After sending batches for this long, the renewer checks whether more urgent leases are due. */
 exports.RENEWAL_TIME_SLICE = 100;
 /** A release waits this long for a renewal that is in flight, because that renewal locks the row. */
@@ -92,18 +120,18 @@ exports.RENEWAL_DRAIN_TIMEOUT = 100;
 /** A renewal that no lease needs any more keeps the process alive for at most this long. */
 exports.LAST_RENEWAL_TIMEOUT = 1000;
 /** After the server has refused lease_renew_each, leases are renewed one by one for this long. */
-exports.UNBATCHED_RENEWAL_WINDOW = 60_000;
+exports.BATCH_RETRY_INTERVAL = 60_000;
 
 // Records of runs
 
-/** This is the close timeout minus the cancel timeout, so that close() also sees the release. */
-exports.RECORD_TIMEOUT_AFTER_CLOSE = 3000;
+/** After close(), a record gets the close timeout minus the cancel timeout, which leaves time for the release. */
+exports.CLOSING_RECORD_TIMEOUT = 3000;
 /** A record that takes this long is reported in the log. */
 exports.RECORD_WARNING_DELAY = 2000;
-/** The delay between two retries of a record stays below a tenth of this. */
+/** The delay between two retries of a record is at most a tenth of this, because its caller is waiting. */
 exports.RECORD_BACKOFF_HORIZON = 20_000;
 /** After a record has run into a lock, records wait in this process instead of on the server for this long. */
-exports.RECORD_NOWAIT_WINDOW = 60_000;
+exports.LOCKED_TABLE_WINDOW = 60_000;
 
 // Connections
 
@@ -114,14 +142,16 @@ exports.SPARE_CHECK_INTERVAL = 1000;
 /** TCP keepalive starts after this long, so that a waiter notices a server that has vanished. */
 exports.KEEPALIVE_DELAY = 30_000;
 /** A cancel request is sent again after this long, because one that overtakes its statement has no effect. */
-exports.CANCEL_RETRY_DELAY = 100;
-/** A connection that has not closed after this long is destroyed. */
+exports.CANCEL_RETRY_INTERVAL = 100;
+/** A connection that has not closed after this long is destroyed, so that an unresponsive server cannot block close(). */
 exports.DISCONNECT_TIMEOUT = 1000;
 
 // The event loop
 
 /** Timers stand still while the machine is suspended, so the clock is read at least this often. */
-exports.MAX_TIMER_DELAY = 1000;
+exports.MAX_SLEEP = 1000;
+/** os.uptime() advances in steps of this size, so a shorter suspension of the machine cannot be measured. */
+exports.UPTIME_RESOLUTION = 10;
 /** An alarm that fires this late shows that the event loop was blocked. */
 exports.BLOCKED_LOOP_DELAY = 100;
 /** close() and end() check this often whether the background work has finished. */
@@ -129,4 +159,4 @@ exports.CLOSE_POLL_INTERVAL = 10;
 /** Delivering events may take this long in one iteration of the event loop. */
 exports.EVENT_TIME_SLICE = 2;
 /** Log messages on the same topic are combined for this long. */
-exports.LOG_THROTTLE_WINDOW = 5000;
+exports.LOG_INTERVAL = 5000;

@@ -3,8 +3,8 @@
 'use strict';
 const { now, sleep } = require('./clock.js');
 const { Slots } = require('./slots.js');
-const { HAS_SPARE_CONNECTIONS, interval } = require('./statements.js');
-const { POLL_INTERVAL, SPARE_CHECK_INTERVAL, WAIT_SLACK } = require('./timeouts.js');
+const { HAS_SPARE_CONNECTIONS } = require('./statements.js');
+const { POLL_INTERVAL, SPARE_CHECK_INTERVAL, WAIT_SLACK, interval } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 
