@@ -1,4 +1,4 @@
-// Creates the components that acquire, renew and release leases as one database user, and disconnects them.
+// Creates the components that acquire, renew and release leases as one database user.
 // Invariant: a call stays with the components that it started with, because only the role that acquired a lease can
 // renew and release it.
 'use strict';
@@ -54,13 +54,6 @@ class Components {
     const renewal = this.renewer.remove(tenure);
     if (!tenure.mayHold) return Promise.resolve(tenure.end(now()));
     return renewal ? renewal.then(() => this.releases.release(tenure, keep)) : this.releases.release(tenure, keep);
-  }
-
-  /** @param {boolean} isClosed */
-  disconnect(isClosed) {
-    this.connections.keepsIdle = !isClosed;
-    this.releases.isClosed = isClosed;
-    return this.connections.closeIdle();
   }
 }
 

@@ -26,19 +26,19 @@ class Connections {
   hasConnected = false;
   /** Whether the server supported batches when the last session was opened. */
   hasBatches = true;
-  /** After close(), sessions are closed instead of becoming idle. */
-  keepsIdle = true;
+  /** After close(), sessions are closed instead of becoming idle, and releases give up instead of waiting long. */
+  isClosed = false;
   /** Whether the pool has switched to another user, so that a new session would have the wrong role. */
   hasOldUser = false;
   /** @type {import('./renewer.js').Renewer | undefined} */
   renewer;
   /** @type {Set<Session>} The sessions that are waiting in the server's queue, oldest first. */
   waiting = new Set();
+  idle = new IdleSessions();
   #source;
   #events;
   #slots;
   #runSlots;
-  #idle = new IdleSessions();
   /** The number of calls that have a session or are connecting. */
   #active = 0;
   /** Calls without a session wait here until another call or a round of renewals ends. It never has a free slot. */
@@ -84,7 +84,7 @@ class Connections {
     try {
       for (let isLastAttempt = false, end = 0; ;) {
         /** @type {Session} */
-        const session = this.takeIdle() ?? (await this.#openOrShare(caller));
+        const session = this.idle.take() ?? (await this.#openOrShare(caller));
         const isReused = session.idleSince > 0 || session.isShared;
         end ||= Math.min(until, now() + timeouts.attempt);
         try {
@@ -162,7 +162,7 @@ class Connections {
   async #share({ timeouts, stop, until = Infinity }) {
     const end = Math.min(until, now() + timeouts.attempt);
     for (;;) {
-      const session = this.takeIdle() ?? this.renewer?.checkOut();
+      const session = this.idle.take() ?? this.renewer?.checkOut();
       const mayBecomeFree = this.#active > 1 || this.renewer?.hasSession;
       if (session || !mayBecomeFree || now() >= end) return session;
       this.#active--;
@@ -201,11 +201,6 @@ class Connections {
     return true;
   }
 
-  /** Returns an idle session, if there is one. */
-  takeIdle() {
-    return this.#idle.take();
-  }
-
   /**
    * Opens a session. A caller that holds a lease gets a short timeout, so that it can retry before the lease expires.
    * Other callers allow time for a suspended server to start, even behind a pooler.
@@ -220,7 +215,7 @@ class Connections {
     try {
       await session.connect(Math.min(until, now() + connectTimeout), stop, mayHold ? 0 : until);
       this.hasConnected = true;
-      this.#idle.noteConnect(session.address);
+      this.idle.noteConnect(session.address);
       await session.findSchema(Math.min(until, now() + queryTimeout), stop);
       this.hasBatches = session.sql.hasBatches;
       return session;
@@ -240,16 +235,18 @@ class Connections {
   checkIn(session, error) {
     if (error && (!isRefusal(error) || STALE_SESSION_CODES.includes(error.code))) {
       session.isUsable = false;
-      void this.closeIdle();
+      void this.idle.close();
     }
     if (session.isShared) this.renewer?.checkIn(session);
     else if (session.isUsable && this.renewer?.needsSession) this.renewer.adopt(session);
-    else if (session.isUsable && this.keepsIdle) this.#idle.put(session);
+    else if (session.isUsable && !this.isClosed) this.idle.put(session);
     else void session.close();
   }
 
-  closeIdle() {
-    return this.#idle.close();
+  /** Closes the idle sessions now, and all others when they are checked in. */
+  close() {
+    this.isClosed = true;
+    return this.idle.close();
   }
 }
 

@@ -14,6 +14,7 @@ const MAX_OTHER_INSTANCES = 4;
 /** @type {Set<IdleSessions>} The instances in this process that may have sessions, oldest first. */
 const instances = new Set();
 
+/** Any task may take a session, and returns it through Connections.checkIn(). A timer closes the unused ones. */
 class IdleSessions {
   /** @type {Session[]} Ordered by idle time, longest first. */
   #sessions = [];

@@ -152,10 +152,12 @@ class Leases {
     return this.#currentComponents().releases.releaseAll(owner);
   }
 
+  /** Waits only for those calls that have rejected early, because the application can await the others itself. */
   async end() {
     await this.#disconnectAfter(() => [...this.#tenures.keys()].some(({ rejection }) => rejection.hasHappened));
   }
 
+  /** Tells all holders and waiters to stop, and blocks for up to the close timeout plus the disconnect timeout. */
   async close() {
     this.#isClosed = true;
     for (const tenure of this.#tenures.keys()) {
@@ -166,6 +168,7 @@ class Leases {
     // A callback that calls close() is waiting for it, so close() must not wait for that callback.
     const callers = enclosing().filter((tenure) => this.#tenures.has(tenure)).length;
     await this.#disconnectAfter(() => this.#tenures.size > callers);
+    // Only a lease from acquire() has `onLoss`. One from run() is still released when its callback returns.
     for (const { title, isInUse, onLoss } of this.#tenures.keys())
       if (onLoss && isInUse)
         this.#events.logThrottled('left', `close() leaves ${title} to expire, because release() was not called`);
@@ -173,7 +176,7 @@ class Leases {
 
   /**
    * Waits up to the close timeout for calls, releases, events and cancel requests, because a process that exits would
-   * abandon them. It then closes the idle connections.
+   * abandon them. It then closes the idle connections, which can take up to the disconnect timeout.
    *
    * @param {() => boolean} hasActiveCalls
    */
@@ -182,7 +185,8 @@ class Leases {
     const isReleasing = () => this.#components.some(({ releases }) => releases.pending > 0);
     const isBusy = () => hasActiveCalls() || isReleasing() || this.#events.isBusy || isCancelling();
     while (isBusy() && now() < until) await sleep(now() + CLOSE_POLL_INTERVAL);
-    await Promise.all(this.#components.map((components) => components.disconnect(this.#isClosed)));
+    if (this.#isClosed) await Promise.all(this.#components.map(({ connections }) => connections.close()));
+    else await Promise.all(this.#components.map(({ connections }) => connections.idle.close()));
   }
 
   /** Switches to new components when the pool's user changes, because the application's fences will use that role. */
@@ -196,7 +200,7 @@ class Leases {
     for (const components of earlier) {
       components.connections.hasOldUser = true;
       if (withCalls.has(components) || components.releases.pending > 0) this.#components.push(components);
-      else void components.disconnect(true);
+      else void components.connections.close();
     }
     return current;
   }
@@ -211,7 +215,7 @@ class Leases {
     signal?.throwIfAborted();
     if (!signal) return void this.#tenures.set(tenure, { components });
     const abort = () => tenure.abort(signal.reason);
-    setMaxListeners(0, signal); // many leases may share it
+    setMaxListeners(0, signal); // Many calls may share one signal.
     signal.addEventListener('abort', abort);
     this.#tenures.set(tenure, { components, removeListener: () => signal.removeEventListener('abort', abort) });
   }

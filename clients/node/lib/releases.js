@@ -100,8 +100,6 @@ class Release {
 class Releases {
   /** The number of releases that are not done yet. */
   pending = 0;
-  /** After close(), a lease whose release would have to wait is left to expire. */
-  isClosed = false;
   #connections;
   #batches;
 
@@ -138,8 +136,8 @@ class Releases {
         await (hasCaller ? this.#attempt(release) : inBackground(() => this.#attempt(release)));
         break;
       } catch (error) {
-        if (isBlockedByFence(error) && !this.isClosed && (await release.awaitFence())) continue;
-        if (!(await release.backOff(error, this.isClosed))) break;
+        if (isBlockedByFence(error) && !this.#connections.isClosed && (await release.awaitFence())) continue;
+        if (!(await release.backOff(error, this.#connections.isClosed))) break;
       }
     }
     release.finish();

@@ -84,7 +84,7 @@ class Renewer {
     if (this.#isBusy)
       return this.#session?.shortenDeadline(now() + Math.max(tenure.timeouts.renewal, this.#adaptiveTimeout));
     // This reserves the session of the grant, because the server may have no spare connections.
-    this.#session ??= this.#connections.takeIdle();
+    this.#session ??= this.#connections.idle.take();
     this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.timeouts.earlyRenewal));
   }
 
@@ -172,7 +172,7 @@ class Renewer {
   /** @param {Entry[]} due */
   async #renewRound(due) {
     if (!this.#session?.isUsable) this.#returnSession();
-    const session = (this.#session ??= this.#connections.takeIdle() ?? (await this.#connect()));
+    const session = (this.#session ??= this.#connections.idle.take() ?? (await this.#connect()));
     const timeout = this.#timeout;
     const end = now() + timing.RENEWAL_TIME_SLICE;
     do {

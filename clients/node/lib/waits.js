@@ -156,7 +156,7 @@ class Waits {
     const { timeouts, stop } = tenure;
     let session;
     try {
-      session = connections.takeIdle() ?? (await this.#connect({ timeouts, stop, until: until + WAIT_SLACK }));
+      session = connections.idle.take() ?? (await this.#connect({ timeouts, stop, until: until + WAIT_SLACK }));
     } catch (error) {
       stop.throwIfSet();
       const isGranted = await attempt(); // This throws during an outage.
