@@ -96,17 +96,14 @@ class Acquisition {
   async #attempt(tenure) {
     const { timeouts, stop } = tenure;
     stop.throwIfSet();
-    /** @type {Call} */
-    const { result, sent, isInDoubt, error } = await new Promise((resolve) => {
-      const call = new Call(tenure, timeouts.ttlInterval, resolve);
-      // A batch that has been sent cannot be cancelled, because it also carries other calls.
-      stop.interrupt = () => call.sent === Infinity && resolve(call);
-      this.#batches.add('attempts', call);
-    });
+    const call = new Call(tenure, timeouts.ttlInterval);
+    // A batch that has been sent cannot be cancelled, because it also carries other calls.
+    stop.interrupt = () => call.sent === Infinity && call.end?.();
+    await this.#batches.add('attempts', call);
     stop.interrupt = undefined;
-    if (result) return tenure.noteResult(result === '0' ? [] : [result], sent);
-    tenure.mayHold ||= isInDoubt;
-    if (error) throw error;
+    if (call.result) return tenure.noteResult(call.result === '0' ? [] : [call.result], call.sent);
+    tenure.mayHold ||= call.isInDoubt;
+    if (call.error) throw call.error;
     stop.throwIfSet();
     return await this.#connections.use(tenure, (session, until) =>
       tenure.claim(session, until).catch((error) => {

@@ -28,16 +28,16 @@ class Call {
   role = '';
   /** @type {import('node:async_hooks').AsyncResource | undefined} The async context that queued the call. */
   context;
+  /** @type {(() => void) | undefined} Resumes the task that has queued the call. */
+  end;
 
   /**
    * @param {Tenure} tenure
    * @param {string | null} interval The TTL of an attempt, or the `keep` of a release.
-   * @param {(call: Call) => void} end
    */
-  constructor(tenure, interval, end) {
+  constructor(tenure, interval) {
     this.tenure = tenure;
     this.interval = interval;
-    this.end = end;
   }
 
   /**
@@ -68,13 +68,15 @@ class Batches {
    *
    * @param {'attempts' | 'releases'} kind
    * @param {Call} call
+   * @returns {Promise<void> | undefined} Resolves when the call has ended.
    */
   add(kind, call) {
     const { timeouts, names } = call.tenure;
-    if (names.length > 1 || !this.#connections.hasBatches) return call.end(call);
+    if (names.length > 1 || !this.#connections.hasBatches) return undefined;
     const queue = this.#queues.get(timeouts.attempt) ?? this.#newQueue(timeouts);
     call.context = new AsyncResource('pg-lease');
     queue[kind].push(call);
+    return new Promise((resolve) => (call.end = resolve));
   }
 
   /** @param {Tenure['timeouts']} timeouts */
@@ -145,7 +147,7 @@ const sizeOf = ({ releases, attempts }) => releases.length + attempts.length;
 const callsOf = ({ releases, attempts }) => releases.concat(attempts);
 
 /** @param {Queue} batch */
-const endCalls = (batch) => callsOf(batch).forEach((call) => call.end(call));
+const endCalls = (batch) => callsOf(batch).forEach((call) => call.end?.());
 
 /** @param {Call[]} calls */
 const columnsOf = (calls) => [

@@ -13,7 +13,13 @@ const { CONNECT_TIMEOUT, SHARING_WINDOW } = require('./timeouts.js');
 
 /** @import { Stop } from './clock.js' */
 /** @typedef {{renewalConnect: number, attempt: number}} CallTimeouts */
-/** @typedef {{timeouts: CallTimeouts, mayHold?: boolean, stop?: Stop, until?: number}} Caller */
+/**
+ * @typedef {object} Caller
+ * @property {CallTimeouts} timeouts
+ * @property {boolean} [mayHold] Whether a lease could expire during the call, which makes the call urgent.
+ * @property {Stop} [stop]
+ * @property {number} [until] The deadline of the whole call, including its wait for a session.
+ */
 
 const CONNECT_TIMED_OUT = 'no answer in time to the login: connectionTimeoutMillis of pg sets a longer limit';
 const ROLE_DROPPED = '42704';
@@ -94,8 +100,9 @@ class Connections {
         } catch (/** @type {any} */ error) {
           this.checkIn(session, error);
           if (error?.code === '40001' && now() < end) continue;
-          const isDead = error instanceof NoAnswer || (isReused && (!isRefusal(error) || error.code === ROLE_DROPPED));
-          if (!isDead || isLastAttempt || stop?.isSet || now() >= until) throw error;
+          const isBroken = !isRefusal(error) || error.code === ROLE_DROPPED;
+          const needsNewSession = error instanceof NoAnswer || (isReused && isBroken);
+          if (!needsNewSession || isLastAttempt || stop?.isSet || now() >= until) throw error;
           isLastAttempt = true;
           end = 0;
         }
@@ -134,10 +141,9 @@ class Connections {
    * a last resort takes the connection slot of a waiter.
    *
    * @param {Caller} caller
-   * @param {boolean} mayEndWait
    * @returns {Promise<Session>}
    */
-  async #openOrShare(caller, mayEndWait = true) {
+  async #openOrShare(caller, { mayEndWait = true } = {}) {
     const preferred = (this.isSharing || this.hasOldUser) && (await this.#share(caller));
     if (preferred) return preferred;
     try {
@@ -149,7 +155,7 @@ class Connections {
         this.noteConnectFailure(error);
         return shared;
       }
-      if (mayEndWait && (await this.freeConnectionSlot(error))) return this.#openOrShare(caller, false);
+      if (mayEndWait && (await this.freeConnectionSlot(error))) return this.#openOrShare(caller, { mayEndWait: false });
       throw error;
     }
   }

@@ -20,9 +20,10 @@ class Release {
   #hasWarned = false;
   /** @type {Outage | undefined} */
   #outage;
-  #isFenced;
+  /** @type {'deferred' | 'retrying'} The state in which the release continues if the caller's wait times out. */
+  #stateAfterTimeout;
   /** Resumes the caller after the fence timeout or the release timeout. */
-  #alarm = new Alarm(() => this.#enter(this.#isFenced ? 'deferred' : 'retrying'));
+  #alarm = new Alarm(() => this.#enter(this.#stateAfterTimeout));
 
   /**
    * @param {Tenure} tenure
@@ -33,12 +34,12 @@ class Release {
     this.tenure = tenure;
     /** The tenure may get a new owner while this release continues in the background. */
     this.owner = tenure.owner;
-    this.call = new Call(tenure, timing.interval(keep), resumeCaller);
+    this.call = new Call(tenure, timing.interval(keep));
     this.timeout = tenure.loss ? timing.LOST_RELEASE_TIMEOUT : timing.RELEASE_TIMEOUT;
     this.expiry = Math.min(tenure.expiry, this.began + tenure.timeouts.ttl);
     this.resumeCaller = resumeCaller;
-    this.#isFenced = hasOpenFence(tenure);
-    this.#alarm.set(this.began + (this.#isFenced ? timing.FENCE_TIMEOUT : this.timeout));
+    this.#stateAfterTimeout = hasOpenFence(tenure) ? 'deferred' : 'retrying';
+    this.#alarm.set(this.began + (this.#stateAfterTimeout === 'deferred' ? timing.FENCE_TIMEOUT : this.timeout));
   }
 
   /** After a lost response, "not held" counts as unknown, because the first attempt may have freed the lease. */
@@ -47,11 +48,31 @@ class Release {
     return this.call.result === '0' && !this.call.isInDoubt ? 'not held' : 'unknown';
   }
 
-  /** Waits for a fenced transaction. Returns false if the lease expires before the next attempt. */
-  async awaitFence() {
+  /**
+   * Waits after a failed attempt. Returns false if there should be no further attempt, so that the lease expires.
+   *
+   * @param {unknown} error
+   * @param {{isClosed: boolean}} connections
+   */
+  async awaitRetry(error, { isClosed }) {
+    if (isBlockedByFence(error) && !isClosed && now() + this.#fenceBackoff < this.expiry) {
+      await this.#awaitFence();
+      return true;
+    }
+    this.#outage ??= new Outage(this.tenure.events);
+    const next = this.#outage.retryAt('release', this.tenure.title, error, this.expiry); // This logs the first error.
+    if (isPermanent(error) || isBlockedByFence(error)) return false;
+    // Attempts after the release timeout neither keep the process alive nor outlast close().
+    const isLate = next >= this.began + this.timeout;
+    if (isLate && isClosed) return false;
+    await (isLate ? sleepUnref : sleep)(Math.min(next, this.expiry));
+    return true;
+  }
+
+  /** Waits for the fence backoff, or until the driver shows that the fenced transaction has ended. */
+  async #awaitFence() {
     const until = now() + this.#fenceBackoff;
-    if (until >= this.expiry) return false;
-    this.#isFenced = true;
+    this.#stateAfterTimeout = 'deferred';
     this.#fenceBackoff = Math.min(2 * this.#fenceBackoff, timing.MAX_FENCE_BACKOFF);
     if (hasOpenFence(this.tenure)) {
       this.#enter('deferred'); // The caller cannot commit until it has been resumed.
@@ -61,22 +82,6 @@ class Release {
       this.#alarm.set(this.began + timing.FENCE_TIMEOUT);
       await sleep(until);
     }
-    return true;
-  }
-
-  /**
-   * Logs the error and waits for the next attempt. Returns false if there should be none.
-   *
-   * @param {any} error
-   * @param {boolean} isClosed
-   */
-  async backOff(error, isClosed) {
-    this.#outage ??= new Outage(this.tenure.events);
-    const next = this.#outage.retryAt('release', this.tenure.title, error, this.expiry);
-    const isInTime = next < this.began + this.timeout; // Later attempts do not keep the process alive.
-    if (isPermanent(error) || isBlockedByFence(error) || (isClosed && !isInTime)) return false;
-    await (isInTime ? sleep : sleepUnref)(Math.min(next, this.expiry));
-    return true;
   }
 
   /** Reports a lease that was not held as lost, if the application had it and is still waiting for the result. */
@@ -124,7 +129,8 @@ class Releases {
   }
 
   /**
-   * Makes attempts until the server responds, the error is permanent, or the lease has expired.
+   * Makes attempts until the server responds, the error is permanent, or the lease has expired. If a response is lost,
+   * the call is in doubt and is sent again.
    *
    * @param {Release} release
    */
@@ -136,8 +142,7 @@ class Releases {
         await (hasCaller ? this.#attempt(release) : inBackground(() => this.#attempt(release)));
         break;
       } catch (error) {
-        if (isBlockedByFence(error) && !this.#connections.isClosed && (await release.awaitFence())) continue;
-        if (!(await release.backOff(error, this.#connections.isClosed))) break;
+        if (!(await release.awaitRetry(error, this.#connections))) break;
       }
     }
     release.finish();
@@ -151,10 +156,7 @@ class Releases {
    */
   async #attempt({ tenure, call, owner, timeout, expiry }) {
     call.error = undefined;
-    await new Promise((end) => {
-      call.end = end;
-      this.#batches.add('releases', call);
-    });
+    await this.#batches.add('releases', call);
     if (call.error) throw call.error;
     if (call.result) return;
     const timeouts = { renewalConnect: Math.min(tenure.timeouts.renewalConnect, timeout), attempt: timeout };
