@@ -45,7 +45,7 @@ function fire() {
     if (alarm.at > time) continue;
     const delay = time - alarm.at;
     alarm.clear();
-    alarm.action(delay);
+    alarm.action?.(delay);
   }
   let next = Infinity;
   for (const alarm of alarms) next = Math.min(next, alarm.at);
@@ -59,6 +59,7 @@ class Alarm {
 
   /** @param {(delay: number) => void} action Receives how late the alarm has fired. It must not throw. */
   constructor(action) {
+    /** @type {typeof action | undefined} */
     this.action = action;
   }
 
@@ -74,6 +75,16 @@ class Alarm {
     this.at = Infinity;
     alarms.delete(this);
     if (alarms.size === 0) timer?.unref();
+  }
+
+  /**
+   * Clears the alarm for good, and drops its action. When V8 resizes a long-lived Set, the old table keeps its entries
+   * alive until a full garbage collection. Everything that the action refers to would move to the old generation with
+   * them, which for releases costs a fifth of the library's CPU time under load.
+   */
+  dispose() {
+    this.clear();
+    this.action = undefined;
   }
 }
 

@@ -90,7 +90,7 @@ class Release {
     if (this.result === 'not held' && this.state === 'immediate' && tenure.state !== 'acquiring')
       tenure.loseByRefusal('it had ended before the work', call.role);
     tenure.end(call.result ? call.sent : this.began);
-    this.#alarm.clear();
+    this.#alarm.dispose();
     this.#enter('done');
   }
 
