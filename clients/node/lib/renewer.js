@@ -85,7 +85,7 @@ class Renewer {
       return this.#session?.shortenDeadline(now() + Math.max(tenure.timeouts.renewal, this.#adaptiveTimeout));
     // This reserves the session of the grant, because the server may have no spare connections.
     this.#session ??= this.#connections.idle.take();
-    this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.timeouts.earlyRenewal));
+    this.#alarm.set(Math.min(this.#alarm.at, sent + tenure.timeouts.earlyRenewalWindow));
   }
 
   /**
@@ -146,7 +146,7 @@ class Renewer {
         delay = Math.min(delay, now() - began);
       }
       const time = now();
-      next = this.#min(({ tenure, dueAt }) => Math.min(dueAt, time + tenure.timeouts.earlyRenewal));
+      next = this.#min(({ tenure, dueAt }) => Math.min(dueAt, time + tenure.timeouts.earlyRenewalWindow));
     } catch (error) {
       next = this.#retryAt(error);
     }
@@ -165,7 +165,7 @@ class Renewer {
     const time = now() + delay;
     if (this.#min(({ dueAt }) => dueAt) > time) return [];
     return [...this.#entries.values()]
-      .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.timeouts.earlyRenewal))
+      .filter(({ tenure, dueAt, isLocked }) => dueAt <= time + (isLocked ? 0 : tenure.timeouts.earlyRenewalWindow))
       .sort((a, b) => rank(a) - rank(b) || urgency(a) - urgency(b));
   }
 

@@ -46,7 +46,7 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     /** At this interval, one renewal may fail without harm. */
     renewalInterval: ttl / 3,
     /** A lease may be renewed this early to join a batch, and the renewer wakes at least this often. */
-    earlyRenewal: ttl / 12,
+    earlyRenewalWindow: ttl / 12,
     /** The renewal timeout, after which the renewer retries on another connection. */
     renewal: ttl / 6,
     /** A later response to an attempt, a hand-over or a statement of a run would be of no use. */
@@ -101,7 +101,7 @@ exports.FENCE_BACKOFF = 30;
 /** The fence backoff doubles only up to this value, so that the release follows the commit closely. */
 exports.MAX_FENCE_BACKOFF = 500;
 /** Even just before the expiry, a release may take this long, because a timeout drops the connection. */
-exports.MIN_RELEASE_ATTEMPT_TIMEOUT = 1000;
+exports.MIN_RELEASE_TIMEOUT = 1000;
 /** A statement that must not wait for a lock uses this lock_timeout, because 0 would mean no limit. */
 exports.NOWAIT_LOCK_TIMEOUT = 10;
 /** A deferred release asks the driver this often whether the fenced transaction has ended. */
