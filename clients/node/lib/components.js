@@ -32,13 +32,12 @@ class Components {
    * Starts to renew a lease that was granted, or throws if the caller has aborted. Returns `isGranted`.
    *
    * @param {Tenure} tenure
-   * @param {number} called
    * @param {boolean} isGranted
    */
-  hold(tenure, called, isGranted) {
+  hold(tenure, isGranted) {
     tenure.stop.throwIfSet();
     if (!isGranted) return false;
-    tenure.events.emit('grant', tenure, called);
+    tenure.events.emit('grant', tenure, tenure.called);
     this.renewer.add(tenure);
     return true;
   }

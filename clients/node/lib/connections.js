@@ -5,7 +5,7 @@
 // leases but no session gets the next session that is checked in.
 'use strict';
 const { now } = require('./clock.js');
-const { NoAnswer, isOutOfConnections, isRefusal, summaryOf } = require('./errors.js');
+const { NoAnswer, isRefusal, summaryOf } = require('./errors.js');
 const { IdleSessions } = require('./idle.js');
 const { Session } = require('./session.js');
 const { Slots } = require('./slots.js');
@@ -22,6 +22,7 @@ const { CONNECT_TIMEOUT, SHARING_WINDOW } = require('./timeouts.js');
  */
 
 const CONNECT_TIMED_OUT = 'no answer in time to the login: connectionTimeoutMillis of pg sets a longer limit';
+const TOO_MANY_CONNECTIONS = '53300';
 const ROLE_DROPPED = '42704';
 /** The server is a standby, the functions have moved to another schema, or the session's role was dropped. */
 const STALE_SESSION_CODES = ['25006', '42883', '3F000', ROLE_DROPPED];
@@ -41,14 +42,14 @@ class Connections {
   /** @type {Set<Session>} The sessions that are waiting in the server's queue, oldest first. */
   waiting = new Set();
   idle = new IdleSessions();
+  /** Calls without a session wait here until another call or a round of renewals ends. It never has a free slot. */
+  sharers = new Slots(0);
   #source;
   #events;
   #slots;
   #runSlots;
   /** The number of calls that have a session or are connecting. */
   #active = 0;
-  /** Calls without a session wait here until another call or a round of renewals ends. It never has a free slot. */
-  #sharers = new Slots(0);
   #sharingUntil = 0;
   #lastConnectError = '';
 
@@ -112,7 +113,7 @@ class Connections {
       throw error;
     } finally {
       this.#active--;
-      this.wakeSharers();
+      this.sharers.wakeAll();
       this.#slots.release();
     }
   }
@@ -172,14 +173,10 @@ class Connections {
       const mayBecomeFree = this.#active > 1 || this.renewer?.hasSession;
       if (session || !mayBecomeFree || now() >= end) return session;
       this.#active--;
-      await this.#sharers.wait(end, stop);
+      await this.sharers.wait(end, stop);
       this.#active++;
       stop?.throwIfSet();
     }
-  }
-
-  wakeSharers() {
-    this.#sharers.wakeAll();
   }
 
   /** @param {unknown} error The reason why connecting failed. */
@@ -195,11 +192,11 @@ class Connections {
    * If the server is out of connections, closes the session of the newest waiter, which then polls. Returns whether it
    * closed one.
    *
-   * @param {unknown} error The reason why connecting failed.
+   * @param {any} error The reason why connecting failed.
    */
   async freeConnectionSlot(error) {
     const session = [...this.waiting].pop();
-    if (!session || !isOutOfConnections(error)) return false;
+    if (!session || error?.code !== TOO_MANY_CONNECTIONS) return false;
     this.waiting.delete(session);
     this.noteConnectFailure(error);
     await session.interrupt(error);

@@ -90,13 +90,6 @@ const isRefusal = (error) => Boolean(error?.severity) && !/^(08|57P|25P0[34])/.t
 const isAuthError = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test(error?.message);
 
 /**
- * Returns whether the server, database or role has reached its connection limit.
- *
- * @param {any} error
- */
-const isOutOfConnections = (error) => error?.code === '53300';
-
-/**
  * Returns whether the same call would fail again.
  *
  * @param {any} error
@@ -173,7 +166,6 @@ exports.Outage = Outage;
 exports.afterLoss = afterLoss;
 exports.causesOf = causesOf;
 exports.isPermanent = isPermanent;
-exports.isOutOfConnections = isOutOfConnections;
 exports.isAuthError = isAuthError;
 exports.isRefusal = isRefusal;
 exports.isRolledBack = isRolledBack;

@@ -21,8 +21,8 @@ class IdleSessions {
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   #address = '';
-  #connects = 0;
-  #connectsAtEviction = Infinity;
+  /** @type {'never' | 'evicted' | 'exempt'} Whether another instance has closed these sessions in noteConnect(). */
+  #eviction = 'never';
 
   /** Returns the most recently used session, if there is one. */
   take() {
@@ -54,11 +54,11 @@ class IdleSessions {
    */
   noteConnect(address) {
     this.#address = address;
-    this.#connects++;
+    if (this.#eviction === 'evicted') this.#eviction = 'exempt';
     const others = [...instances].filter((other) => other !== this && other.#address === address);
-    const evictable = others.filter((other) => other.#connects <= other.#connectsAtEviction);
+    const evictable = others.filter((other) => other.#eviction !== 'exempt');
     for (const other of evictable.slice(0, -MAX_OTHER_INSTANCES)) {
-      other.#connectsAtEviction = other.#connects;
+      other.#eviction = 'evicted';
       void other.close();
     }
   }

@@ -74,7 +74,6 @@ class Leases {
   async #run(names, options, callback, rejection) {
     checkOptions(options, this.#events);
     checkCallback(callback);
-    const called = now();
     const tenure = new Tenure(namesOf(names), timeoutsOf(options), this.#events, rejection);
     const components = this.#currentComponents();
     const run = hasRunOptions(options) ? new Run(components.records, tenure, options) : undefined;
@@ -84,7 +83,7 @@ class Leases {
     this.#register(tenure, components, options.signal);
     try {
       try {
-        if (!components.hold(tenure, called, await components.acquisition.acquire(tenure, run))) return false;
+        if (!components.hold(tenure, await components.acquisition.acquire(tenure, run))) return false;
         if (run && !(await run.start())) return false;
         tenure.deliver();
         const lease = new Lease(tenure, run, release);
@@ -121,7 +120,6 @@ class Leases {
     checkOptions(options, this.#events);
     if (hasRunOptions(options))
       throw new TypeError('once and oncePer need run(), which records the outcome of the work');
-    const called = now();
     const timeouts = timeoutsOf({ ...options, wait: options.wait ?? Infinity });
     const tenure = new Tenure(namesOf(names), timeouts, this.#events, rejection);
     const components = this.#currentComponents();
@@ -130,7 +128,7 @@ class Leases {
     const release = () => (released ??= components.release(tenure).then(() => this.#unregister(tenure)));
     this.#register(tenure, components, options.signal);
     try {
-      if (!components.hold(tenure, called, await components.acquisition.acquire(tenure)))
+      if (!components.hold(tenure, await components.acquisition.acquire(tenure)))
         return await release().then(() => null);
     } catch (error) {
       await release();

@@ -73,22 +73,21 @@ class Records {
    * @param {unknown[]} values The parameters that follow the lease name.
    * @param {Stop} [stop]
    */
-  async query({ subject, timeouts, mayHold }, statement, values, stop, isNowait = false) {
-    const rows = await this.#connections.useForRun({ timeouts, mayHold, stop }, async (session, until) => {
+  query({ subject, timeouts, mayHold }, statement, values, stop, { isNowait = false } = {}) {
+    return this.#connections.useForRun({ timeouts, mayHold, stop }, async (session, until) => {
       const mayWait = !isNowait && !session.isShared && !(mayHold && now() < this.#nowaitUntil);
       const sql = mayWait ? session.sql.runs : session.sql.runsNowait;
       try {
         // The state query cannot avoid waiting for a lock, so the check runs first and fails on that lock.
         if (!mayWait && statement === 'state')
           await session.query(sql.check, [subject, values[0], 1, null, null, '0'], until, stop);
-        return await session.query(sql[statement], [subject, ...values], until, stop);
+        return (await session.query(sql[statement], [subject, ...values], until, stop))[0];
       } catch (/** @type {any} */ error) {
         if (error instanceof NoAnswer || (error?.code === '55P03' && !isNowait))
           this.#nowaitUntil = now() + timing.LOCKED_TABLE_WINDOW;
         throw error;
       }
     });
-    return rows[0];
   }
 }
 

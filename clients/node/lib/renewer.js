@@ -153,7 +153,7 @@ class Renewer {
     this.#isBusy = false;
     if (this.#entries.size > 0) this.#alarm.set(next);
     else this.#becomeIdle();
-    this.#connections.wakeSharers();
+    this.#connections.sharers.wakeAll();
   }
 
   /**

@@ -172,7 +172,7 @@ class Run {
   async #sendFailure(detail, stop) {
     const values = [this.#tenure.tokens[0], false, detail];
     try {
-      await this.#records.query(this.#tenure, 'finish', values, stop, this.isFinishedByCallback);
+      await this.#records.query(this.#tenure, 'finish', values, stop, { isNowait: this.isFinishedByCallback });
     } catch (/** @type {any} */ error) {
       // The run was finished by an attempt whose response was lost, or by the callback in a transaction that may still
       // be open.

@@ -27,6 +27,8 @@ function newOwner() {
 
 /** The caller's task, the renewer and the clock all update a tenure. The event loop runs them one at a time. */
 class Tenure {
+  /** When the application called run() or acquire(). */
+  called = now();
   owner = newOwner();
   /**
    * The states of doc/internals/libraries.md. A tenure that was never held stays in 'acquiring', even while a late
