@@ -16,6 +16,7 @@ class Release {
   /** @type {'immediate' | 'deferred' | 'retrying' | 'done'} */
   state = 'immediate';
   began = now();
+  /** @type {number} */
   #fenceBackoff = timing.FENCE_BACKOFF;
   #hasWarned = false;
   /** @type {Outage | undefined} */
