@@ -39,7 +39,7 @@ class Acquisition {
    */
   async acquire(tenure, run) {
     const { stop, timeouts } = tenure;
-    const until = now() + timeouts.wait;
+    const until = tenure.called + timeouts.wait;
     const warning = timeouts.wait > 0 ? watchForDeadlock(tenure) : undefined;
     let isChecked = !run && timeouts.keep === undefined;
     let leaveQueue, outage, inDoubtDeadline;

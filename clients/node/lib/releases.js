@@ -137,7 +137,7 @@ class Releases {
    */
   async #run(release) {
     this.pending++;
-    while (now() < release.expiry) {
+    for (let time = release.began; time < release.expiry; time = now()) {
       try {
         const hasCaller = release.state === 'immediate' && !release.tenure.rejection.hasHappened;
         await (hasCaller ? this.#attempt(release) : inBackground(() => this.#attempt(release)));

@@ -45,10 +45,15 @@ const HAS_SPARE_CONNECTIONS = `SELECT 1 FROM pg_catalog.pg_roles AS r, pg_catalo
 const IN_TRANSACTION =
   'SELECT 1 WHERE pg_catalog.transaction_timestamp() OPERATOR(pg_catalog.<>) pg_catalog.statement_timestamp()';
 
-const SPECIAL = /["\\]/g;
+/**
+ * Escapes quotes and backslashes. It tests for them first, because replace() is slow even if nothing matches.
+ *
+ * @param {string} text
+ */
+const escaped = (text) => (/["\\]/.test(text) ? text.replace(/["\\]/g, '\\$&') : text);
 
 /** @param {string | null} text */
-const element = (text) => (text === null ? 'NULL' : `"${String(text).replace(SPECIAL, '\\$&')}"`);
+const element = (text) => (text === null ? 'NULL' : `"${escaped(String(text))}"`);
 
 /** @param {(string | null)[]} texts Formats an array literal, much faster than pg would. */
 const array = (texts) => `{${texts.map(element)}}`;

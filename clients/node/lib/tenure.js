@@ -237,7 +237,7 @@ class Tenure {
   startRelease() {
     if (now() >= this.#deadline.at) this.#loseByClock();
     if (this.isInUse) this.state = 'releasing';
-    this.#deadline.clear();
+    this.#deadline.dispose();
   }
 
   /** @param {number} sent When the release was sent. */
