@@ -254,7 +254,7 @@ constexpr Duration close_timeout = 5s;
 // A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
 constexpr Duration exit_timeout = 1s;
 // Nothing signals the end of a cancel request, so an exiting process checks this often.
-constexpr Duration exit_poll_interval = 1ms;
+constexpr Duration close_poll_interval = 1ms;
 
 // Connections
 
@@ -262,7 +262,7 @@ constexpr Duration exit_poll_interval = 1ms;
 constexpr std::chrono::seconds connect_timeout = 10s;
 // A wrong role, password or database is rejected within this time, so a slower failure is an
 // outage.
-constexpr Duration rejection_window = 1s;
+constexpr Duration max_refusal_delay = 1s;
 // This applies to statements outside of a tenure, such as that of release_all().
 constexpr Duration statement_timeout = 5s;
 // Even a waiter whose wait is about to end gets this long to find a connection.
@@ -479,7 +479,7 @@ inline std::atomic<pid_t> canceling_process{0}; // This process has registered t
 
 inline void finish_canceling() {
     for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
-        std::this_thread::sleep_for(exit_poll_interval);
+        std::this_thread::sleep_for(close_poll_interval);
 }
 
 // This is the exit handler. If a static object's destructor cancels a statement afterwards, it
@@ -1938,7 +1938,7 @@ private:
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!has_connected_ && now() - began < rejection_window)
+            if (!has_connected_ && now() - began < max_refusal_delay)
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {

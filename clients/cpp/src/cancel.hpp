@@ -15,7 +15,7 @@ inline std::atomic<pid_t> canceling_process{0}; // This process has registered t
 
 inline void finish_canceling() {
     for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
-        std::this_thread::sleep_for(exit_poll_interval);
+        std::this_thread::sleep_for(close_poll_interval);
 }
 
 // This is the exit handler. If a static object's destructor cancels a statement afterwards, it

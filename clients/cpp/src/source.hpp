@@ -65,7 +65,7 @@ private:
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
                 failure.message += " (the setting connect_timeout allows more time)";
-            if (!has_connected_ && now() - began < rejection_window)
+            if (!has_connected_ && now() - began < max_refusal_delay)
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
         } catch (const std::exception &error) {

@@ -101,7 +101,7 @@ constexpr Duration close_timeout = 5s;
 // A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
 constexpr Duration exit_timeout = 1s;
 // Nothing signals the end of a cancel request, so an exiting process checks this often.
-constexpr Duration exit_poll_interval = 1ms;
+constexpr Duration close_poll_interval = 1ms;
 
 // Connections
 
@@ -109,7 +109,7 @@ constexpr Duration exit_poll_interval = 1ms;
 constexpr std::chrono::seconds connect_timeout = 10s;
 // A wrong role, password or database is rejected within this time, so a slower failure is an
 // outage.
-constexpr Duration rejection_window = 1s;
+constexpr Duration max_refusal_delay = 1s;
 // This applies to statements outside of a tenure, such as that of release_all().
 constexpr Duration statement_timeout = 5s;
 // Even a waiter whose wait is about to end gets this long to find a connection.

@@ -163,7 +163,7 @@ class Releases {
     const timeouts = { renewalConnect: Math.min(tenure.timeouts.renewalConnect, timeout), attempt: timeout };
     await this.#connections.use({ timeouts, mayHold: true, until: expiry }, async (session, until) => {
       call.noteSending(session, now());
-      const deadline = Math.max(until, call.sent + timing.MIN_RELEASE_TIMEOUT);
+      const deadline = Math.max(until, call.sent + timing.MIN_STATEMENT_TIMEOUT);
       const send = session.sql.hasBatches && hasOpenFence(tenure) ? sendAsBatch : sendAlone;
       try {
         call.result = await send(session, call, owner, deadline);

@@ -101,7 +101,7 @@ exports.FENCE_BACKOFF = 30;
 /** The fence backoff doubles only up to this value, so that the release follows the commit closely. */
 exports.MAX_FENCE_BACKOFF = 500;
 /** Even just before the expiry, a release may take this long, because a timeout drops the connection. */
-exports.MIN_RELEASE_TIMEOUT = 1000;
+exports.MIN_STATEMENT_TIMEOUT = 1000;
 /** A statement that must not wait for a lock uses this lock_timeout, because 0 would mean no limit. */
 exports.NOWAIT_LOCK_TIMEOUT = 10;
 /** A deferred release asks the driver this often whether the fenced transaction has ended. */

@@ -199,7 +199,7 @@ class Renewer:
 def _choose(due: dict[Tenure, float], locked: set[Tenure], size: int) -> list[Tenure]:
     """Returns the most urgent leases, then locked ones, then those that will soon be due."""
     now = clock()
-    soon = [t for t, at in due.items() if at <= now + t.timing.renewal_lead and t not in locked]
+    soon = [t for t in due if due[t] <= now + t.timing.early_renewal_window and t not in locked]
     soon.sort(key=lambda tenure: tenure.deadline)
     retries = sorted((tenure for tenure in locked if due[tenure] <= now), key=due.__getitem__)
     urgent = (tenure for tenure in soon if due[tenure] <= now)

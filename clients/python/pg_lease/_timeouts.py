@@ -44,7 +44,7 @@ COMMIT_POLL_INTERVAL = 0.01  # A deferred release checks the driver's transactio
 # Statements
 STATEMENT_TIMEOUT = 5  # A release, record or release_all() without a response is then in doubt.
 MIN_STATEMENT_TIMEOUT = 1  # Even near its deadline, a release or record gets this long to respond.
-LOCK_TIMEOUT_MS = 10  # A statement that must not wait for a lock uses this, since 0 means forever.
+NOWAIT_LOCK_TIMEOUT_MS = 10  # A statement that must not wait uses this, since 0 means forever.
 SERIALIZATION_BACKOFF = 0.001  # The pause grows by this with each serialization failure.
 REUSE_TIMEOUT = 1  # A cancel still pending after this could hit the next user of its connection.
 
@@ -63,7 +63,7 @@ REFUSAL_WINDOW = 5  # After connecting has failed, even a full pool is preferred
 SUSPECT_WINDOW = 60  # After a failover, borrowed connections must respond before they are used.
 SHARING_WINDOW = 1  # After a call found no connection, calls share the renewer's for this long.
 POOL_TIMEOUT = 0.1  # A pool that takes longer than this has no free connection.
-POOL_HEAD_START = 0.2  # A pool that is still connecting looks full, so it gets this long to finish.
+FULL_POOL_CHECK_TIMEOUT = 0.2  # A pool that is still connecting looks full, so it gets this long.
 POOL_CHECK_INTERVAL = 0.1  # A pool gives no notice when it fills, so the route is checked again.
 POOL_POLL_INTERVAL = 0.005  # psycopg2's pool has no queue, so borrowing from it polls.
 ENGINE_POLL_INTERVAL = 0.01  # A connect polls a full engine until its dialect is initialized.
@@ -117,7 +117,7 @@ class Timing:
         # One renewal may fail without harm.
         self.renewal_interval: Final = ttl / 3
         # A renewal may go this much early, to share a batch with others.
-        self.renewal_lead: Final = ttl / 12
+        self.early_renewal_window: Final = ttl / 12
         # The renewal that confirms a grant after a long wait must leave time to use the lease.
         self.confirm_timeout: Final = ttl / 2
         # Without a response for this long, the renewer retries on another connection.

@@ -55,7 +55,7 @@ class Policy:
         if self.prefers_pool and not self._source.is_full():
             return Route.BORROW
         # The pool looks full, but may still be opening the connection that reads the limit.
-        if self._limit is None and waited < timeouts.POOL_HEAD_START:
+        if self._limit is None and waited < timeouts.FULL_POOL_CHECK_TIMEOUT:
             return Route.BORROW
         # All of the pool's connections are in use, or nothing speaks against an own connection.
         return Route.CONNECT if self._fits_limit(own) else Route.BORROW

@@ -8,7 +8,7 @@ from collections.abc import Container
 from functools import cache
 from typing import NamedTuple
 
-from .._timeouts import LOCK_TIMEOUT_MS
+from .._timeouts import NOWAIT_LOCK_TIMEOUT_MS
 
 # Older servers lack these functions, which are grouped by the feature that needs them.
 FEATURES = {
@@ -68,7 +68,9 @@ HAS_SPARE_SLOTS = (
 
 # This suffix keeps a statement from waiting for a lock. It is used sparingly, because RDS Proxy
 # pins the connection after set_config.
-NO_WAIT = f" WHERE pg_catalog.set_config('lock_timeout', '{LOCK_TIMEOUT_MS}ms', true) IS NOT NULL"
+NO_WAIT = (
+    f" WHERE pg_catalog.set_config('lock_timeout', '{NOWAIT_LOCK_TIMEOUT_MS}ms', true) IS NOT NULL"
+)
 
 _TTL = "%(ttl)s::pg_catalog.interval"
 _WAIT = "%(wait)s::pg_catalog.interval"

@@ -380,7 +380,7 @@ final class Acquisition {
     if (isGranted && Clock.now() - sent > timeouts.renewalInterval()) {
       // The grant may be almost as old as the request, so a renewal restarts the TTL.
       sent = Clock.now();
-      isGranted = (Boolean) executeOnce(sent + timeouts.grantRenewalTimeout(), Statements.RENEW,
+      isGranted = (Boolean) executeOnce(sent + timeouts.confirmTimeout(), Statements.RENEW,
           tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
     }
     if (isGranted) {

@@ -231,7 +231,7 @@ final class Releases {
     }
 
     private long responseDeadline(long until, long sent) {
-      return Math.max(until, sent + Timeouts.MIN_RELEASE_TIMEOUT);
+      return Math.max(until, sent + Timeouts.MIN_STATEMENT_TIMEOUT);
     }
 
     private Response sendAlone(Session session, long until) throws SQLException {

@@ -134,7 +134,7 @@ final class Statements {
   // This is only for servers before 1.2 and for rare statements, because RDS Proxy pins a
   // connection that calls it.
   private static final String LOCK_TIMEOUT =
-      "pg_catalog.set_config('lock_timeout', '" + Timeouts.LOCK_TIMEOUT_MILLISECONDS + "ms', true)";
+      "pg_catalog.set_config('lock_timeout', '" + Timeouts.NOWAIT_LOCK_TIMEOUT_MS + "ms', true)";
   private static final String NO_WAIT = " WHERE " + LOCK_TIMEOUT + " IS NOT NULL";
   // This precedes a statement in the same transaction, so it also covers the tables of a view.
   static final String LIMIT_LOCKS = "SELECT " + LOCK_TIMEOUT + "; ";

@@ -77,7 +77,7 @@ final class Timeouts {
   /** After a loss, the server is probably unreachable. */
   static final long LOST_RELEASE_TIMEOUT = SECOND;
   /** A release that is sent just before its deadline still gets this long for its response. */
-  static final long MIN_RELEASE_TIMEOUT = SECOND;
+  static final long MIN_STATEMENT_TIMEOUT = SECOND;
   /** A release waits this long for onLost functions, whose resources the caller may close next. */
   static final long ON_LOST_TIMEOUT = SECOND;
   /** The query for the role of a lost lease only improves a message, so it must be brief. */
@@ -104,7 +104,7 @@ final class Timeouts {
   /** A statement that belongs to no lease has no TTL to limit the wait for its response. */
   static final long STATEMENT_TIMEOUT = 10 * SECOND;
   /** A statement that must not wait for a lock gets this lock_timeout, because 0 disables it. */
-  static final int LOCK_TIMEOUT_MILLISECONDS = 10;
+  static final int NOWAIT_LOCK_TIMEOUT_MS = 10;
   /** The driver keeps a cancel request open this long, so that pgbouncer times out first. */
   static final int CANCEL_SIGNAL_TIMEOUT_SECONDS = 30;
   /** After this time, the library borrows instead of connecting, or the reverse. */
@@ -216,7 +216,7 @@ final class Timeouts {
   }
 
   /** Returns how long the renewal of a late grant may take, which leaves half of the new TTL. */
-  long grantRenewalTimeout() {
+  long confirmTimeout() {
     return ttl / 2;
   }
 
