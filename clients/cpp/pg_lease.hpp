@@ -228,8 +228,6 @@ constexpr Duration record_timeout = 1h;
 constexpr Duration failure_record_timeout = 5s;
 // A record queues this long for permission to wait for a lock, and is then sent without it.
 constexpr Duration record_slot_timeout = 1s;
-// After close(), the record of a failure leaves part of the close timeout for its release.
-constexpr Duration closing_record_timeout = 4s;
 // A statement that must not wait for locks gets this lock_timeout, because zero would disable it.
 constexpr std::chrono::milliseconds nowait_lock_timeout = 10ms;
 
@@ -251,6 +249,8 @@ constexpr Duration own_fence_backoff = 10ms;
 constexpr Duration max_release_backoff = 500ms;
 // close() waits this long for deferred releases, and as long again for on_event.
 constexpr Duration close_timeout = 5s;
+// After close(), the record of a failure leaves part of the close timeout for its release.
+constexpr Duration closing_record_timeout = close_timeout - 1s;
 // A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
 constexpr Duration exit_timeout = 1s;
 // Nothing signals the end of a cancel request, so an exiting process checks this often.
@@ -2101,7 +2101,7 @@ public:
 
     // Sends a statement once. It closes the connection after a timeout, and after errors that a new
     // connection may avoid by reaching another server, schema or role. After an interrupt, the
-    // session stays busy.
+    // session stays busy, unless it was still preparing the statement, which closes it.
     Response query_once(const std::string &sql, const Values &values, Instant until,
                         const Signal *interrupt) {
         Response response = send(sql, values, until, interrupt);
@@ -2609,6 +2609,7 @@ struct FailedRun {
 
 // One release. It belongs to the caller's thread while it is immediate, and then to Releases.
 struct Release {
+    // Once it is in the background, a release stays deferred or retrying until it is done.
     enum class State {
         immediate, // The caller waits for the response.
         deferred,  // A fence or other calls are in the way, so close() waits for the release.
@@ -4092,8 +4093,9 @@ public:
     void stop() const noexcept { shared_->stop.set(); }
 
     // Cancels all waiters, and signals the loss of every held lease. Each lease stays held on the
-    // server until its Lease is released or destroyed. Blocks for up to 5 s for background
-    // releases, and up to 5 s more for on_event. Later attempts to acquire a lease throw Error.
+    // server until its Lease is released or destroyed. Blocks for up to 5 s for deferred
+    // releases, such as those behind a fence, and up to 5 s more for on_event, and then writes any
+    // pending warnings. Later attempts to acquire a lease throw Error.
     void close() const {
         shared_->is_closed = true;
         stop();

@@ -17,6 +17,7 @@ struct FailedRun {
 
 // One release. It belongs to the caller's thread while it is immediate, and then to Releases.
 struct Release {
+    // Once it is in the background, a release stays deferred or retrying until it is done.
     enum class State {
         immediate, // The caller waits for the response.
         deferred,  // A fence or other calls are in the way, so close() waits for the release.

@@ -94,7 +94,7 @@ public:
 
     // Sends a statement once. It closes the connection after a timeout, and after errors that a new
     // connection may avoid by reaching another server, schema or role. After an interrupt, the
-    // session stays busy.
+    // session stays busy, unless it was still preparing the statement, which closes it.
     Response query_once(const std::string &sql, const Values &values, Instant until,
                         const Signal *interrupt) {
         Response response = send(sql, values, until, interrupt);

@@ -75,8 +75,6 @@ constexpr Duration record_timeout = 1h;
 constexpr Duration failure_record_timeout = 5s;
 // A record queues this long for permission to wait for a lock, and is then sent without it.
 constexpr Duration record_slot_timeout = 1s;
-// After close(), the record of a failure leaves part of the close timeout for its release.
-constexpr Duration closing_record_timeout = 4s;
 // A statement that must not wait for locks gets this lock_timeout, because zero would disable it.
 constexpr std::chrono::milliseconds nowait_lock_timeout = 10ms;
 
@@ -98,6 +96,8 @@ constexpr Duration own_fence_backoff = 10ms;
 constexpr Duration max_release_backoff = 500ms;
 // close() waits this long for deferred releases, and as long again for on_event.
 constexpr Duration close_timeout = 5s;
+// After close(), the record of a failure leaves part of the close timeout for its release.
+constexpr Duration closing_record_timeout = close_timeout - 1s;
 // A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
 constexpr Duration exit_timeout = 1s;
 // Nothing signals the end of a cancel request, so an exiting process checks this often.

@@ -245,7 +245,7 @@ func (ic *idleConnections) closeAndUnlock(condition func(*session) bool) {
 		}
 	}
 	if len(ic.idle) > 0 {
-		ic.sweeper.set(nextIdleSweep)
+		ic.sweeper.set(afterMaxSleep)
 	}
 	ic.mutex.Unlock()
 	for _, s := range borrowed {

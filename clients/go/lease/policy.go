@@ -6,14 +6,24 @@ import (
 	"sync/atomic"
 )
 
-// This file decides whether a new session is an own connection or is borrowed from the application's pool. choose is
-// the table "Choosing a connection" in doc/internals/libraries.md, and connections.openOrQueue carries out its choice.
+// This file decides whether a new session is an own connection or is borrowed from the application's pool. It
+// implements "Choosing a connection" in doc/internals/libraries.md, and connections.openOrQueue carries out the choice.
+//
+// With only a pool, the library always borrows, and without a pool it never does. With a Fallback, a call that finds no
+// suitable idle session borrows in three cases:
+//
+//  1. The library prefers the pool, because the limit is tight or connecting has recently failed or been slow, and the
+//     pool is not full. choose returns borrowFirst.
+//  2. reasonNotToConnect rules out connecting, because the pool alone fills the limit or connecting has just failed.
+//  3. The call connects, and that fails or exceeds the fallback timeout.
+//
+// In the last two cases, connections.awaitSession borrows, and waits even for a full pool.
 
 // A choice tells how a request gets a session when no idle one suits it.
 type choice int
 
 const (
-	connectFirst     choice = iota // Connect. If that fails or is slow, borrow from the Fallback, if there is one.
+	connectFirst     choice = iota // Connect. If that is ruled out, fails or is slow, borrow from any Fallback.
 	borrowFirst                    // Borrow. If that fails or is slow, connect.
 	borrowAndConnect               // Give the pool a head start, then connect too, and take the session that comes first.
 	borrowBriefly                  // Borrow for this request alone, and wait no longer than the fallback timeout.

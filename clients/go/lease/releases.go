@@ -151,7 +151,8 @@ func (r *release) expectsOwnFence(at instant) bool {
 	return r.ownFence == ownFenceOpen || r.ownFence == ownFenceEnding && at < r.commitDeadline
 }
 
-// attempt sends the release once, in a batch if others are due, and updates the result.
+// attempt sends the release, in a batch if others are due, and updates the result. If the batch gives no result, the
+// release is sent alone, and connections.call repeats that if the connection turns out to be dead.
 func (r *release) attempt(at, deadline instant) (err error) {
 	l, response := r.lease, ""
 	if r.ownFence == ownFenceOpen && !l.hasOpenFence() {

@@ -28,25 +28,25 @@ const (
 
 // These apply to renewing, recording and releasing.
 const (
-	lockedRenewalDelay    = time.Second / 5    // A renewal that skipped a locked row is retried after this.
-	renewalTimeSlice      = time.Second / 20   // A busy renewer sorts the leases by urgency this often.
-	renewalDrainTimeout   = time.Second / 10   // A release waits this long for a renewal of its lease that is in flight.
-	recordTimeout         = time.Hour          // VACUUM FULL can lock the table of runs, and a success must not be lost.
-	failureRecordTimeout  = 5 * time.Second    // A caller with an error to return should not wait long for its record.
-	runRetryWindow        = 5 * time.Second    // The start and the record of a run are retried at least this long, even after a cancellation or Shutdown.
-	recordLockTimeout     = 2 * time.Second    // A record waits this long for a lock on the server.
-	lockedTableWindow     = 4 * time.Second    // After a record has met a lock, no record occupies a session to wait for one for this long.
-	recordRetryInterval   = time.Second / 2    // This paces the records while the table of runs is locked.
-	releaseTimeout        = 5 * time.Second    // The caller should not wait long for a lease that expires anyway.
-	releaseAttemptTimeout = releaseTimeout / 2 // This leaves an immediate release time to retry on another connection.
-	lostReleaseTimeout    = time.Second        // After a loss, the server is probably unreachable.
-	fenceTimeout          = time.Second / 5    // The fence that blocks a release may belong to the caller.
-	commitTimeout         = time.Second        // A transaction can keep its fence this long after the driver shows it as ended.
-	rollbackTimeout       = time.Second / 20   // database/sql gets this long to notice that the context of a transaction has ended.
-	rollbackPollInterval  = time.Millisecond   // database/sql does not announce a rollback, so a release polls for it.
-	closeTimeout          = 5 * time.Second    // An exiting process gives its releases a chance to finish.
-	exitTimeout           = time.Second / 10   // The connections get this long to close, even if the close timeout has passed.
-	closePollInterval     = time.Millisecond   // Close checks this often whether the background work has finished.
+	lockedRenewalDelay    = time.Second / 5       // A renewal that skipped a locked row is retried after this.
+	renewalTimeSlice      = time.Second / 20      // A busy renewer sorts the leases by urgency this often.
+	renewalDrainTimeout   = time.Second / 10      // A release waits this long for a renewal of its lease that is in flight.
+	recordTimeout         = time.Hour             // VACUUM FULL can lock the table of runs, and a success must not be lost.
+	failureRecordTimeout  = 5 * time.Second       // A caller with an error to return should not wait long for its record.
+	runRetryWindow        = 5 * time.Second       // The start and the record of a run are retried at least this long, even after a cancellation or Shutdown.
+	recordLockTimeout     = 2 * time.Second       // A record waits this long for a lock on the server.
+	lockedTableWindow     = 2 * recordLockTimeout // After a record has met a lock, no record occupies a session to wait for one for this long.
+	recordRetryInterval   = time.Second / 2       // This paces the records while the table of runs is locked.
+	releaseTimeout        = 5 * time.Second       // The caller should not wait long for a lease that expires anyway.
+	releaseAttemptTimeout = releaseTimeout / 2    // This leaves an immediate release time to retry on another connection.
+	lostReleaseTimeout    = time.Second           // After a loss, the server is probably unreachable.
+	fenceTimeout          = time.Second / 5       // The fence that blocks a release may belong to the caller.
+	commitTimeout         = time.Second           // A transaction can keep its fence this long after the driver shows it as ended.
+	rollbackTimeout       = time.Second / 20      // database/sql gets this long to notice that the context of a transaction has ended.
+	rollbackPollInterval  = time.Millisecond      // database/sql does not announce a rollback, so a release polls for it.
+	closeTimeout          = 5 * time.Second       // An exiting process gives its releases a chance to finish.
+	exitTimeout           = time.Second / 10      // The connections get this long to close, even if the close timeout has passed.
+	closePollInterval     = time.Millisecond      // Close checks this often whether the background work has finished.
 )
 
 // These apply to connections.
@@ -141,8 +141,8 @@ type instant = time.Duration
 // never is later than every other instant. As a timeout, it means that there is none.
 const never instant = math.MaxInt64
 
-// nextIdleSweep is an instant so late that an alarm fires after maxSleep, which is therefore the idle sweep interval.
-const nextIdleSweep = never - 1
+// afterMaxSleep is an instant so late that an alarm fires after maxSleep, which is therefore the idle sweep interval.
+const afterMaxSleep = never - 1
 
 // add returns from+wait, or never if that would overflow.
 func add(from instant, wait time.Duration) instant {

@@ -161,6 +161,7 @@ class Releases {
     if (call.error) throw call.error;
     if (call.result) return;
     const timeouts = { renewalConnect: Math.min(tenure.timeouts.renewalConnect, timeout), attempt: timeout };
+    // If the connection turns out to be dead, use() calls this function again with another one.
     await this.#connections.use({ timeouts, mayHold: true, until: expiry }, async (session, until) => {
       call.noteSending(session, now());
       const deadline = Math.max(until, call.sent + timing.MIN_STATEMENT_TIMEOUT);

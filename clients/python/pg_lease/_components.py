@@ -170,7 +170,7 @@ class Components:
         """Waits for records and immediate and deferred releases, but not retrying ones."""
         for tenure in self._tenures.copy():
             while not tenure.ended.is_set and tenure.state not in IN_USE:
-                if clock() >= min(until, tenure.awaited_until):
+                if clock() >= min(until, tenure.close_waits_until):
                     break
                 tenure.ended.wait(min(until, clock() + timeouts.CLOSE_POLL_INTERVAL))
 

@@ -358,8 +358,9 @@ class Leases(BaseLeases):
     def close(self) -> None:
         """Rejects new calls, fails waiting calls with Error, and signals a loss to all holders.
 
-        It waits up to five seconds for background releases. A lease stays held until the code that
-        uses it has stopped. After the last release, the object has no threads or connections left.
+        It waits up to five seconds for background releases, and up to a second each for cancel
+        requests, events, the log and its threads. A lease stays held until the code that uses it
+        has stopped. After the last release, the object has no threads or connections left.
         """
         self._close()
 

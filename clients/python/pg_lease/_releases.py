@@ -90,7 +90,7 @@ class Release:
         self._caller_timeout = timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeout
         # "Not held" means a loss, unless the release is in doubt or a success is already recorded.
         self._can_prove_loss = True
-        tenure.releases += 1
+        tenure.releases += 1  # A release that a signal has interrupted is started again.
 
     def start(self, may_block: bool) -> None:
         tenure = self.tenure
@@ -137,7 +137,7 @@ class Release:
         self._timer.set(self._let_caller_return, self.began + self._caller_timeout)
         is_lost = self.tenure.loss_reason
         timeout = timeouts.LOST_RELEASE_TIMEOUT if is_lost else timeouts.RELEASE_TIMEOUT
-        self.tenure.awaited_until = self.began + timeout
+        self.tenure.close_waits_until = self.began + timeout
 
     def _release(self) -> Steps[Call | None]:
         """Sends the release, and returns the last call, or None if there is nothing to release."""
@@ -220,7 +220,7 @@ class Release:
                 backoff = backoff or Backoff(tenure.process.log, verb, timeouts.RELEASE_BACKOFF)
                 retry_at = backoff.next_attempt(tenure.title, error, deadline())
 
-            outlasts_close = self.releases.is_closed and retry_at >= tenure.awaited_until
+            outlasts_close = self.releases.is_closed and retry_at >= tenure.close_waits_until
             if is_permanent(error) or retry_at >= deadline() or outlasts_close:
                 return call
             item = None
@@ -237,10 +237,10 @@ class Release:
         The caller returns immediately if the fenced transaction is visibly open, and otherwise
         after the fence timeout. close() keeps waiting for the release.
         """
-        if self.tenure.awaited_until < math.inf:  # It is infinite until `_start_timeout`.
+        if self.tenure.close_waits_until < math.inf:  # It is infinite until `_start_timeout`.
             timeout = 0 if self.tenure.may_have_open_fence() else timeouts.FENCE_TIMEOUT
             self._timer.set(self._let_caller_return, self.began + timeout)
-            self.tenure.awaited_until = retry_at + timeouts.RELEASE_TIMEOUT
+            self.tenure.close_waits_until = retry_at + timeouts.RELEASE_TIMEOUT
 
     def _await_commit(self, until: float) -> Steps[None]:
         """Polls the driver, so that a deferred release follows the commit without delay."""

@@ -79,7 +79,7 @@ class Tenure:
     renewed: float = math.inf  # The last successful request was sent at this time.
     deadline: float = math.inf  # The lease is lost at this time, unless it is renewed.
     # close() and the program's exit wait for the release until then.
-    awaited_until: float = math.inf
+    close_waits_until: float = math.inf
 
     lost: Latch = field(default_factory=Latch)
     # Each of these latches is set when a log message or an `on_lost` callback has finished.

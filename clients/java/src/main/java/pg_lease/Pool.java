@@ -121,7 +121,9 @@ final class Pool extends Source {
     if (own == null || preference != Preference.DEFAULT || !policy.isSlotNeededBy(pool)) {
       return own;
     }
-    own.disconnect(); // This comes first, because the pool may need the slot to connect.
+    // The limit is tight, so the new connection is exchanged for a borrowed one. It is closed
+    // first, because the pool may need its slot to connect.
+    own.disconnect();
     Session borrowed = borrow(pool, Clock.now() + Timeouts.FALLBACK_TIMEOUT, null);
     return borrowed != null ? borrowed : await(Background.start(() -> connectOwn(pool, seconds)));
   }

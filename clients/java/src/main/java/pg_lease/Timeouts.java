@@ -61,8 +61,6 @@ final class Timeouts {
   static final long RECORD_TIMEOUT = 3600 * SECOND;
   /** A caller with an exception to throw waits this long for the record of the failure. */
   static final long FAILURE_RECORD_TIMEOUT = 5 * SECOND;
-  /** After close(), a record gives up in time to leave a second for its release. */
-  static final long CLOSING_RECORD_TIMEOUT = 4 * SECOND;
   /** A statement about a run gets this long even if its lease is lost or has ended. */
   static final long RUN_TIMEOUT = SECOND;
   /** A record occupies a connection for at most this long while the table of runs is locked. */
@@ -94,6 +92,8 @@ final class Timeouts {
   static final long UNLOCK_TIMEOUT = SECOND;
   /** A closing or exiting process gives its releases a chance to finish. */
   static final long CLOSE_TIMEOUT = 5 * SECOND;
+  /** After close(), a record gives up in time to leave a second for its release. */
+  static final long CLOSING_RECORD_TIMEOUT = CLOSE_TIMEOUT - SECOND;
   /** A closing or exiting process waits this long for the cancel requests that it has sent. */
   static final long EXIT_TIMEOUT = SECOND;
 
