@@ -128,7 +128,7 @@ class Acquisition {
     return this.#connections.use(tenure, async (session) => {
       const sent = now();
       const text = session.isShared ? session.sql.renewNowait : session.sql.renew;
-      const rows = await session.query(text, columnsOf([tenure]), sent + tenure.timeouts.ttl / 2, tenure.stop);
+      const rows = await session.query(text, columnsOf([tenure]), sent + tenure.timeouts.confirm, tenure.stop);
       return rows.every(([result]) => result === 't') && tenure.noteResult(tenure.tokens, sent);
     });
   }

@@ -30,6 +30,7 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
   if (!isBetween(wait, 0, Infinity)) throw new RangeError('wait must be a number that is not negative');
   if (!isBetween(grace, 0, ttl / 2)) throw new RangeError('grace must be between 0 and half of the ttl');
   if (keep === Infinity) throw new RangeError('keep must be finite');
+  // The margin allows for late timers and for clock drift, and the grace gives the application time to stop.
   const margin = Math.min(Math.max(ttl / 50, 20), 500);
   return {
     ttl,
@@ -37,10 +38,6 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     ttlInterval: interval(ttl),
     wait,
     keep,
-    /** The application has this long to stop after a loss. */
-    grace,
-    /** The margin allows for late timers and for clock drift. */
-    margin,
     /** The lease is lost this long after the last successful request was sent. */
     timeUntilLoss: ttl - margin - grace,
     /** At this interval, one renewal may fail without harm. */
@@ -51,7 +48,9 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     renewal: ttl / 6,
     /** A later response to an attempt, a hand-over or a statement of a run would be of no use. */
     attempt: Math.min(ttl, 10_000),
-    /** A held lease cannot wait long for a connection, so this is the renewal timeout in whole seconds. */
+    /** The renewal that confirms a grant after a long wait must leave time to use the lease. */
+    confirm: ttl / 2,
+    /** A held lease cannot wait long to connect, so this is the renewal timeout in whole seconds, from 2 to 10. */
     renewalConnect: Math.ceil(Math.min(Math.max(ttl / 6000, 2), 10)) * 1000,
   };
 }

@@ -262,7 +262,7 @@ class Release:
             raise Error("a transaction has fenced the lease", LOCKED)
         return None if "0" in results else "t"
 
-    # Retrying
+    # Leaving the immediate state, for deferred or retrying
 
     def _let_caller_return(self) -> None:
         """Ends the immediate state, while the loop in `send` continues in the background."""

@@ -14,7 +14,7 @@ ACQUIRE_BACKOFF = 0.5  # An acquisition pauses at least this long after a repeat
 MAX_BACKOFF = 30  # No retry pauses longer than this.
 BACKOFF_TICK = 0.1  # Retry times are rounded down to a multiple of this, so calls share a batch.
 BACKOFF_RESET_DELAY = 1  # An error after this long of normal waiting starts a new outage.
-FIRST_RETRY_WINDOW = 1  # An idle connection may be dead, so a lost response always gets one retry.
+FIRST_RETRY_WINDOW = 1  # An idle connection may be dead, so the first lost response is retried.
 CANCEL_TIMEOUT = 2  # A cancelled attempt may still be granted, so its response is awaited.
 CLEANUP_TIMEOUT = 2  # A caller that gives up waits this long for the release of a late grant.
 CANCEL_RETRY_INTERVAL = 0.3  # A cancel request can overtake its statement, so it is sent again.
@@ -85,7 +85,7 @@ EXIT_TIMEOUT = 1  # Bounds each last wait of close() or an exit: cancels, events
 LOG_INTERVAL = 10  # Warnings of one kind are summarized for this long.
 THREAD_IDLE_TIMEOUT = 5  # A spare worker thread exits after this.
 THREAD_RETRY_DELAY = 0.05  # At the thread limit, starting a worker is retried after this.
-MAX_SLEEP = 1  # Timers stop while the machine is suspended, so no single sleep is longer.
+MAX_SLEEP = 1  # Timers stop while the machine is suspended, so deadlines are checked this often.
 
 
 def seconds(value: Seconds) -> float:
