@@ -30,7 +30,6 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
   if (!isBetween(wait, 0, Infinity)) throw new RangeError('wait must be a number that is not negative');
   if (!isBetween(grace, 0, ttl / 2)) throw new RangeError('grace must be between 0 and half of the ttl');
   if (keep === Infinity) throw new RangeError('keep must be finite');
-  // The margin allows for late timers and for clock drift, and the grace gives the application time to stop.
   const margin = Math.min(Math.max(ttl / 50, 20), 500);
   return {
     ttl,
@@ -38,6 +37,10 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     ttlInterval: interval(ttl),
     wait,
     keep,
+    /** The application has this long to stop after a loss. The conformance tests compare it with leasectl's. */
+    grace,
+    /** The margin allows for late timers and for clock drift. The conformance tests also compare this. */
+    margin,
     /** The lease is lost this long after the last successful request was sent. */
     timeUntilLoss: ttl - margin - grace,
     /** At this interval, one renewal may fail without harm. */
