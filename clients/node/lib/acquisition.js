@@ -6,7 +6,7 @@ const { now, sleep } = require('./clock.js');
 const { NoAnswer, Outage, isPermanent, isAuthError, isRefusal } = require('./errors.js');
 const { watchForDeadlock } = require('./nesting.js');
 const { columnsOf } = require('./tenure.js');
-const { BACKOFF_RESET_DELAY, IN_DOUBT_TIMEOUT, interval } = require('./timeouts.js');
+const { BACKOFF_RESET_DELAY, interval } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 
@@ -60,8 +60,7 @@ class Acquisition {
           if (now() >= until) return false;
         } catch (error) {
           stop.throwIfSet();
-          const inDoubtTimeout = Math.min(timeouts.ttl, IN_DOUBT_TIMEOUT);
-          const deadline = tenure.mayHold ? (inDoubtDeadline ??= Math.max(until, began) + inDoubtTimeout) : until;
+          const deadline = tenure.mayHold ? (inDoubtDeadline ??= Math.max(until, began) + timeouts.inDoubt) : until;
           const isFatal = isPermanent(error) || (isAuthError(error) && !this.#connections.hasConnected);
           if (isFatal || now() >= deadline) throw error;
           outage ??= new Outage(tenure.events);

@@ -51,6 +51,8 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     renewal: ttl / 6,
     /** A later response to an attempt, a hand-over or a statement of a run would be of no use. */
     attempt: Math.min(ttl, 10_000),
+    /** After the end of a wait, an attempt that is in doubt is retried for this long. */
+    inDoubt: Math.min(ttl, 5000),
     /** The renewal that confirms a grant after a long wait must leave time to use the lease. */
     confirm: ttl / 2,
     /** A held lease cannot wait long to connect, so this is the renewal timeout in whole seconds, from 2 to 10. */
@@ -63,8 +65,6 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
 exports.interval = interval;
 exports.timeoutsOf = timeoutsOf;
 
-/** After the end of a wait, an attempt that is in doubt is retried for this long, or for the TTL if that is shorter. */
-exports.IN_DOUBT_TIMEOUT = 5000;
 /** The response to lease_acquire may arrive this long after the end of the wait. */
 exports.WAIT_SLACK = 5000;
 /** A waiter without a connection makes an attempt this often. */
