@@ -93,7 +93,7 @@ func (l *Lease) completeRun() *ending {
 func (l *Lease) failRun(failure error) *ending {
 	detail := detailOf(failure)
 	err := l.recordFailure(detail, failureRecordTimeout)
-	if err == nil || isPermanentForRun(err) || l.leases.isClosed.Load() {
+	if err == nil || isPermanentForRun(err) || l.leases.isShutDown.Load() {
 		return l.releaseAndReport(err)
 	}
 	l.inBackground(func() { l.releaseAndReport(l.recordFailure(detail, recordTimeout)) })

@@ -35,9 +35,9 @@ type Leases struct {
 	// deferredAtFence maps each lease whose release waits for an open fenced transaction to the start of that release.
 	deferredAtFence sync.Map
 
-	busy     sync.WaitGroup // Shutdown waits for it. It counts leases, and their cleanups in the background.
-	mutex    sync.Mutex     // It keeps Shutdown from setting isClosed while a lease is being registered.
-	isClosed atomic.Bool
+	busy       sync.WaitGroup // Shutdown waits for it. It counts leases, and their cleanups in the background.
+	mutex      sync.Mutex     // It keeps Shutdown from setting isShutDown while a lease is being registered.
+	isShutDown atomic.Bool
 }
 
 // Open takes the same arguments as sql.Open, for pgx or lib/pq. It does not connect until the first call.
@@ -169,13 +169,13 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 }
 
 func (l *Leases) register(ctx context.Context, lease *Lease) bool {
-	if l.source.watcher != nil && !l.isClosed.Load() {
+	if l.source.watcher != nil && !l.isShutDown.Load() {
 		l.source.watcher.watch(ctx)
 	}
 	lease.components = l.components.Load()
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.isClosed.Load() {
+	if l.isShutDown.Load() {
 		return false
 	}
 	l.beginUse(lease)
@@ -218,7 +218,7 @@ func (l *Leases) Close() {
 	l.log.flush()
 	l.background.wait(until)
 	c := l.connections()
-	if l.isClosed.Load() {
+	if l.isShutDown.Load() {
 		c.isClosed.Store(true)
 	}
 	c.closeUnneeded()
@@ -232,7 +232,7 @@ func (l *Leases) Close() {
 // and the rest continues in the background.
 func (l *Leases) Shutdown(ctx context.Context) error {
 	l.mutex.Lock()
-	l.isClosed.Store(true)
+	l.isShutDown.Store(true)
 	l.mutex.Unlock()
 	for _, lease := range l.clock.all() {
 		lease.shutDown()

@@ -47,7 +47,7 @@ func (l *Lease) recordFailure(detail string, timeout time.Duration) error {
 func (l *Lease) record(failure any, timeout time.Duration) error {
 	r, began := &record{Lease: l, failure: failure}, now()
 	return l.retryForRun("record the run of", func() instant {
-		if l.leases.isClosed.Load() {
+		if l.leases.isShutDown.Load() {
 			return began
 		}
 		return min(l.expiresAt(), began+timeout)

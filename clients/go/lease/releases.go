@@ -134,7 +134,7 @@ func (r *release) retry(began, deadline, fenceDeadline instant) releaseState {
 			time.Sleep(r.fenceDelay)
 		default:
 			retryAt := r.outage.add("release", l, err, releaseBackoff)
-			if isPermanent(err) || isAccessDenied(err) || l.leases.isClosed.Load() && retryAt-r.outage.since > closeTimeout {
+			if isPermanent(err) || isAccessDenied(err) || l.leases.isShutDown.Load() && retryAt-r.outage.since > closeTimeout {
 				return releaseDone
 			}
 			sleep(nil, min(retryAt, deadline))

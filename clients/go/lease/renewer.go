@@ -242,7 +242,7 @@ func (r *renewer) send(ctx context.Context, s *session, q *renewalRequest, due [
 	}
 	var leases []*Lease
 	for ; len(due) > 0 && size > 0; due = due[1:] {
-		if n := due[0]; n.lease.isFromAcquire && n.lease.Err() != nil && !n.lease.leases.isClosed.Load() {
+		if n := due[0]; n.lease.isFromAcquire && n.lease.Err() != nil && !n.lease.leases.isShutDown.Load() {
 			n.due = never // No callback would show when the application has stopped.
 		} else if r.held[n.lease] != nil {
 			n.lastRequest = q

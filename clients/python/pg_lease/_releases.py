@@ -90,7 +90,7 @@ class Release:
         self._caller_timeout = timeouts.LOST_RELEASE_TIMEOUT if tenure.loss_reason else timeout
         # "Not held" means a loss, unless the release is in doubt or a success is already recorded.
         self._can_prove_loss = True
-        tenure.releases += 1  # A release that a signal has interrupted is started again.
+        tenure.releases_started += 1  # A release that a signal has interrupted is started again.
 
     def start(self, may_block: bool) -> None:
         tenure = self.tenure
@@ -279,7 +279,7 @@ class Release:
         """Interprets the last call. "Not held" counts only if the library did not cause it."""
         if call.result:
             return "released"
-        is_certain = not call.error and self._can_prove_loss and self.tenure.releases == 1
+        is_certain = not call.error and self._can_prove_loss and self.tenure.releases_started == 1
         return "not held" if is_certain and clock() < self.tenure.expiry else "unknown"
 
     def change_of_role(self) -> Steps[str | None]:

@@ -73,7 +73,7 @@ class Tenure:
     is_handed_over: bool = False
     may_hold: bool = False  # The server may have a lease for this owner.
     in_doubt: list[Call] = field(default_factory=list)  # These attempts may still be granted.
-    releases: int = 0  # This many releases have started. A signal can cause more than one.
+    releases_started: int = 0  # A signal can cause more than one release.
     release_is_running: bool = False  # A release has started, and will finish without its caller.
     loss_reason: str = ""  # This is empty unless the lease was lost, in whatever state.
     renewed: float = math.inf  # The last successful request was sent at this time.

@@ -46,7 +46,7 @@ class Policy:
         if not self.has_choice:
             return Route.CONNECT if self._source.can_connect else Route.BORROW
         # Connecting has just failed, so even a full pool is the better choice.
-        if self._was_refused():
+        if self._is_in_refusal_window():
             return Route.BORROW
         # The pool has only one connection, which is left to the application.
         if not self._pool_can_share():
@@ -57,7 +57,7 @@ class Policy:
         # The pool looks full, but may still be opening the connection that reads the limit.
         if self._limit is None and waited < timeouts.FULL_POOL_CHECK_TIMEOUT:
             return Route.BORROW
-        # All of the pool's connections are in use, or nothing speaks against an own connection.
+        # The pool is full or not preferred, so connect if the limit has a slot to spare beyond it.
         return Route.CONNECT if self._fits_limit(own) else Route.BORROW
 
     def may_fall_back(self, route: Route, own: int, failed: Container[Route]) -> bool:
@@ -75,7 +75,7 @@ class Policy:
         limit. A borrowed one keeps the application from using its whole pool.
         """
         is_full = self._source.is_full()
-        if self._has_fallen_back() or kept.assumes_spare_slots:
+        if self._is_in_failure_window() or kept.assumes_spare_slots:
             should_borrow = self.prefers_pool and not is_full and not kept.is_borrowed
             return Route.BORROW if should_borrow else None
         should_connect = kept.is_borrowed and is_full and self.first_route(own) == Route.CONNECT
@@ -89,12 +89,12 @@ class Policy:
         """Returns how many own connections the library may have in addition to the whole pool."""
         if not self._pool_can_share():
             return math.inf if self._source.can_connect else 0
-        if self._limit is None or self._has_fallen_back():
+        if self._limit is None or self._is_in_failure_window():
             return 0
         if self._limit == math.inf:
             return math.inf
         # After a refusal, other processes evidently have the slots that this pool leaves free.
-        return 0 if self._was_refused() else max(self._limit - self._source.capacity(), 0)
+        return 0 if self._is_in_refusal_window() else max(self._limit - self._source.capacity(), 0)
 
     # The conditions
 
@@ -102,7 +102,7 @@ class Policy:
     def prefers_pool(self) -> bool:
         if not self.has_choice:  # Each check-in asks, so this saves reading the clock.
             return False
-        return (self._is_tight or self._has_fallen_back()) and self._pool_can_share()
+        return (self._is_tight or self._is_in_failure_window()) and self._pool_can_share()
 
     @property
     def is_tight(self) -> bool:
@@ -120,10 +120,10 @@ class Policy:
         limit = self._limit
         return limit is None or limit == math.inf or own + self._source.capacity() < limit
 
-    def _was_refused(self) -> bool:
+    def _is_in_refusal_window(self) -> bool:
         return clock() < self._refused_at + timeouts.REFUSAL_WINDOW
 
-    def _has_fallen_back(self) -> bool:
+    def _is_in_failure_window(self) -> bool:
         return clock() < self._fell_back_at + timeouts.CONNECT_FAILURE_WINDOW
 
     # The connection limit

@@ -17,14 +17,13 @@ final class Exit {
     this.timeout = timeout;
   }
 
-  void waitFor(CompletableFuture<?> task) {
+  void add(CompletableFuture<?> task) {
     if (track(task, true)) {
       task.whenComplete((value, error) -> track(task, false));
     }
   }
 
-  /** Waits for the pending tasks. */
-  void finish() {
+  void awaitAll() {
     long until = Clock.now() + timeout;
     pending.forEach(task -> Background.endsBy(task, until));
   }
@@ -35,7 +34,7 @@ final class Exit {
       if (pending.isEmpty()) {
         Runtime.getRuntime().removeShutdownHook(hook);
       } else if (isPending && isChanged && pending.size() == 1) {
-        hook = Background.thread(this::finish);
+        hook = Background.thread(this::awaitAll);
         Runtime.getRuntime().addShutdownHook(hook);
       }
     } catch (IllegalStateException expected) {

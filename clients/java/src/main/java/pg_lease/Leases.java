@@ -235,8 +235,8 @@ public final class Leases implements AutoCloseable {
     components.connections.close();
     // The waits below share one deadline, except that cancel requests get the exit timeout.
     tenures.close(began + Timeouts.CLOSING_RECORD_TIMEOUT, until);
-    components.releases.close();
-    Session.CANCELS.finish();
+    components.releases.close(); // The release of a late grant outlives its tenure.
+    Session.CANCELS.awaitAll();
     events.finish(until);
     Log.endOutage();
     Log.finish(until);

@@ -41,13 +41,13 @@ final class Policy {
 
   /** Returns whether the next connection should be borrowed, by the list above. */
   boolean shouldBorrow(Hikari pool, Source.Preference preference) {
-    return Clock.now() < history.reconnectAt
+    return Clock.now() < history.refusalWindowEnd
         || preference != Source.Preference.OWN && prefersPool() && !pool.isFull();
   }
 
   /** Returns until when to wait for the pool, before the library connects after all. */
   long borrowDeadline() {
-    return Math.max(history.reconnectAt, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
+    return Math.max(history.refusalWindowEnd, Clock.now() + Timeouts.FALLBACK_TIMEOUT);
   }
 
   /** Returns whether an own connection could use up a slot that the application needs. */
@@ -100,7 +100,7 @@ final class Policy {
   boolean shouldReplaceBorrowed() {
     Hikari pool = hikari;
     return pool != null && mayPreferPool() && pool.isAwaited() && pool.isFull()
-        && Clock.now() >= Math.max(history.reconnectAt, history.refusedUntil);
+        && Clock.now() >= Math.max(history.refusalWindowEnd, history.keepBorrowedUntil);
   }
 
   /** Returns whether threads are known to be waiting for the pool. */
@@ -167,17 +167,17 @@ final class Policy {
 
   /** Remembers that the pool has provided a connection when connecting failed or was slow. */
   void handleFallback(boolean wasSlow) {
-    history.failedUntil = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
+    history.connectFailureWindowEnd = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
     if (wasSlow) { // Further slow attempts would pile up.
-      history.reconnectAt = Clock.now() + Timeouts.REFUSAL_WINDOW;
+      history.refusalWindowEnd = Clock.now() + Timeouts.REFUSAL_WINDOW;
     }
   }
 
   /** Remembers and logs that the server has refused an own connection. */
   void handleRefusal(SQLException error) {
-    history.reconnectAt = Clock.now() + Timeouts.REFUSAL_WINDOW;
-    history.failedUntil = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
-    history.refusedUntil = history.failedUntil;
+    history.refusalWindowEnd = Clock.now() + Timeouts.REFUSAL_WINDOW;
+    history.connectFailureWindowEnd = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
+    history.keepBorrowedUntil = history.connectFailureWindowEnd;
     String reason = "a connection of the library's own failed: " + Errors.oneLine(error);
     history.refusal = reason;
     history.refusals.warn("borrowing from the pool, because " + reason, null);
@@ -194,16 +194,16 @@ final class Policy {
     volatile boolean isLimitTight;
     volatile boolean hasConnected;
     volatile String refusal;
-    volatile long reconnectAt = Long.MIN_VALUE; // The refusal window ends then.
-    volatile long failedUntil = Long.MIN_VALUE; // The connect failure window ends then.
+    volatile long refusalWindowEnd = Long.MIN_VALUE;
+    volatile long connectFailureWindowEnd = Long.MIN_VALUE;
     // After a refusal, no own connection replaces a borrowed one before this time.
-    volatile long refusedUntil = Long.MIN_VALUE;
+    volatile long keepBorrowedUntil = Long.MIN_VALUE;
     CompletableFuture<Void> attempt = CompletableFuture.completedFuture(null);
     long attemptDeadline;
     long nextLimitCheck = Long.MIN_VALUE;
 
     boolean hasFailedRecently() {
-      return Clock.now() < failedUntil;
+      return Clock.now() < connectFailureWindowEnd;
     }
   }
 }

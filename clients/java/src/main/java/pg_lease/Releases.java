@@ -55,7 +55,7 @@ final class Releases {
   /** Releases, in the background, a lease that was granted after its caller had left. */
   void releaseLater(Tenure tenure) {
     Release release = new Release(tenure, /* wasUsed= */ false, Timeouts.NEVER, () -> { });
-    PENDING.waitFor(release.done);
+    PENDING.add(release.done);
     release.continueInBackground();
   }
 
@@ -134,7 +134,7 @@ final class Releases {
       tenure.isBehindOwnFence = isFenced && isInOwnFence;
       if (isFenced || error instanceof NoFreeConnection) {
         // The server may well be reachable, so an exiting process waits for this release.
-        PENDING.waitFor(done);
+        PENDING.add(done);
       }
       if (isFenced) {
         return retryAfterFenceBackoff(State.DEFERRED);

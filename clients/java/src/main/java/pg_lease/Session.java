@@ -314,7 +314,7 @@ final class Session {
       }
       return null;
     });
-    CANCELS.waitFor(request);
+    CANCELS.add(request);
     return request;
   }
 

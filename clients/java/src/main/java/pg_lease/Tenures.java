@@ -55,7 +55,7 @@ final class Tenures {
   /** Releases the lease in the background after a step, and keeps renewing it until then. */
   void releaseAfter(CompletableFuture<?> step, Tenure tenure, boolean wasUsed) {
     forgetNames(tenure);
-    Releases.PENDING.waitFor(tenure.ended);
+    Releases.PENDING.add(tenure.ended);
     step.whenCompleteAsync((value, error) -> release(tenure, wasUsed), Background::run);
   }
 
