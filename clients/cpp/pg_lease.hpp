@@ -3321,7 +3321,8 @@ private:
 };
 
 // The state that the copies of a Leases object and their leases share, from any thread. The last of
-// them destroys it, which waits for deferred releases and events as close() does.
+// them destroys it, which waits for deferred releases and events as close() does, and then without
+// a timeout for on_event to return.
 class Shared : NonCopyable {
 public:
     Shared(std::string settings, Connect connect, const Limits &limits, OnEvent on_event)

@@ -17,7 +17,7 @@ const (
 	releaseImmediate releaseState = iota // The caller sends the release, and waits up to the release timeout.
 	releaseDeferred                      // A fence blocks it. That may be the caller's transaction, so the background retries.
 	releaseRetrying                      // The server has not responded in time, so the background retries.
-	releaseDone                          // The server has responded, the error is permanent, or nothing is left to release.
+	releaseDone                          // The server has responded, nothing is left to release, or a permanent error or Shutdown has ended the retries.
 )
 
 // A releaseResult tells whether the lease was held until its release.

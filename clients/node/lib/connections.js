@@ -33,7 +33,7 @@ class Connections {
   hasConnected = false;
   /** Whether the server supported batches when the last session was opened. */
   hasBatches = true;
-  /** After close(), sessions are closed instead of becoming idle, and releases give up instead of waiting long. */
+  /** Once Leases.close() has finished waiting, no session stays idle, and releases give up instead of waiting long. */
   isClosed = false;
   /** Whether the pool has switched to another user, so that a new session would have the wrong role. */
   hasOldUser = false;

@@ -53,9 +53,9 @@ class Release {
    * Waits after a failed attempt. Returns false if there should be no further attempt, so that the lease expires.
    *
    * @param {unknown} error
-   * @param {{isClosed: boolean}} connections
+   * @param {boolean} isClosed
    */
-  async awaitRetry(error, { isClosed }) {
+  async awaitRetry(error, isClosed) {
     if (isBlockedByFence(error) && !isClosed && now() + this.#fenceBackoff < this.expiry) {
       await this.#awaitFence();
       return true;
@@ -130,8 +130,8 @@ class Releases {
   }
 
   /**
-   * Makes attempts until the server responds, the error is permanent, or the lease has expired. If a response is lost,
-   * the call is in doubt and is sent again.
+   * Makes attempts until the server responds, the error is permanent, the lease has expired, or close() has ended the
+   * retries. If a response is lost, the call is in doubt and is sent again.
    *
    * @param {Release} release
    */
@@ -143,7 +143,7 @@ class Releases {
         await (hasCaller ? this.#attempt(release) : inBackground(() => this.#attempt(release)));
         break;
       } catch (error) {
-        if (!(await release.awaitRetry(error, this.#connections))) break;
+        if (!(await release.awaitRetry(error, this.#connections.isClosed))) break;
       }
     }
     release.finish();

@@ -7,7 +7,8 @@ If the lease belongs to a run, `_records` first records the outcome. The states 
   may be its own, and the release continues in the background.
 - retrying: The release timeout has passed without a response. The caller returns, and the release
   continues in the background.
-- done: The server has responded, the error is permanent, or the lease has expired.
+- done: The server has responded, the error is permanent, one TTL has passed, or close() has ended
+  the retries.
 
 If a response is lost, the release is in doubt. It is sent again, and "not held" then counts as
 "unknown", because the first release may have been what freed the lease.

@@ -14,8 +14,8 @@ import org.postgresql.ds.PGSimpleDataSource;
 
 /**
  * The application's data source. With HikariCP, the library connects with the pool's settings, so
- * that a full pool delays nothing, and borrows only when the {@link Policy} says so. With any other
- * data source, it always borrows.
+ * that a full pool delays nothing, and borrows only when the {@link Policy} says so, or when
+ * connecting fails or is slow. With any other data source, it always borrows.
  *
  * <p>Invariant: while the policy prefers the pool, the library takes no connection slot that the
  * pool is about to use. It connects only if the pool is full or slow, or for a waiter if the

@@ -15,8 +15,8 @@ import pg_lease.Session.Response;
  * {@link Result}.
  *
  * <p>If the response to a release is lost, the release is in doubt and is sent again until the
- * lease expires. "Not held" then counts as unknown, because the first statement may have been what
- * freed the lease.
+ * lease expires or {@link #close} is called. "Not held" then counts as unknown, because the first
+ * statement may have been what freed the lease.
  *
  * <p>The immediate release runs in the caller's thread. Deferred releases join the {@link Batches},
  * so that they keep up with any number of transactions, and all other retries share one background
@@ -71,7 +71,7 @@ final class Releases {
     DEFERRED,
     /** The server has not responded, so the library retries in the background, with backoff. */
     RETRYING,
-    /** The server has responded, the error is permanent, or the lease has expired. */
+    /** The server has responded, or a permanent error, the expiry or close() has ended retries. */
     DONE
   }
 
