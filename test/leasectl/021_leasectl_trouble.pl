@@ -34,7 +34,7 @@ sub start
 sub guard_of
 {
 	my ($run) = @_;
-	return grep { slurp_file("/proc/$_/stat") =~ /\) \w $run->{pid} / } Lease::Ctl::processes($node);
+	return grep { Lease::Ctl::stat_of($_) =~ /\) \w $run->{pid} / } Lease::Ctl::processes($node);
 }
 
 # Checks that the ticker (and its child) ended before the lease expired.

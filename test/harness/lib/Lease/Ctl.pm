@@ -171,22 +171,26 @@ sub ticks
 sub last_tick
 {
 	my ($file) = @_;
-	my @lines = split /\n/, slurp_file($file);
-	my $pid = $lines[0];
+	my ($pid) = split /\n/, slurp_file($file);
 
 	wait_for(sub { !is_alive($pid) }, 10);
-	@lines = split /\n/, slurp_file($file);
-	# The last line may have been cut.
-	return is_alive($pid) ? 9e99 : $lines[-2];
+	my @complete_lines = slurp_file($file) =~ /(.*)\n/g;
+	return is_alive($pid) ? 9e99 : $complete_lines[-1];
+}
+
+# Returns the kernel's status line of a process, or an empty string if the process has exited.
+sub stat_of
+{
+	my ($pid) = @_;
+	open my $stat, '<', "/proc/$pid/stat" or return '';
+	return <$stat> // '';
 }
 
 # Zombies do not count.
 sub is_alive
 {
 	my ($pid) = @_;
-	open my $stat, '<', "/proc/$pid/stat" or return 0;
-	my $line = <$stat> // '';
-	return $line =~ /\) [^ZX]/ ? 1 : 0;
+	return stat_of($pid) =~ /\) [^ZX]/ ? 1 : 0;
 }
 
 # Processes called leasectl or lease-guard that work with this node.
