@@ -76,7 +76,7 @@ END {
     put_curve("Acquire and release, pairs per second", "cycles", "1 16 64", "client", 1,
         "lease|lease|lease_grace|lease with lease.recovery_grace|" peers "|redis_always|Redis, appendfsync always|etcd|etcd")
     put_curve("Milliseconds from a release to the next grant (less is better)", "handover", "1 10 100", "waiter", 1000,
-        "lease|lease|advisory_lock|advisory lock and one durable commit|etcd|etcd|redis|Redis, polled every 50 to 150 ms")
+        "lease|lease|advisory_lock|advisory lock + durable commit|etcd|etcd|redis|Redis, polled every 50 to 150 ms")
     y += 12
     put_text(0, "Bars and numbers are medians. A line spans the lowest and the highest measurement. Each column has its own scale.", gray)
     y += 10
