@@ -201,8 +201,7 @@ SKIP:
 		my ($name) = @_;
 		Lease::Ctl::wait_for(sub {
 			my $group = (split ' ', slurp_file("/proc/$pid/stat"))[7];
-			open my $stat, '<', "/proc/$group/stat" or return 0;
-			return (<$stat> // '') =~ /\($name\) S/;
+			return Lease::Ctl::stat_of($group) =~ /\($name\) S/;
 		}) or die "$name does not get the terminal";
 	};
 
