@@ -39,7 +39,7 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     keep,
     /** The application has this long to stop after a loss. The conformance tests compare it with leasectl's. */
     grace,
-    /** The margin allows for late timers and for clock drift. The conformance tests also compare this. */
+    /** The margin allows for late timers and for clock drift. The conformance tests compare it with leasectl's. */
     margin,
     /** The lease is lost this long after the last successful request was sent. */
     timeUntilLoss: ttl - margin - grace,
