@@ -63,7 +63,7 @@ clean_copy() {
 # tests of updates. Without the history, it copies those in the build/ of the repository, if there are any.
 add_released_sources() {
     local release
-    for release in 1.0:52c47f6 1.1:470f2f5 1.2:17d09bf 1.3:b02ba58 1.4:c546a30; do
+    for release in 1.0:52c47f6 1.1:470f2f5 1.2:17d09bf 1.3:b02ba58 1.4:c546a30 1.5:9626cc5c; do
         mkdir -p "$2/build/${release%:*}"
         git -c safe.directory="$1" -C "$1" archive "${release#*:}" 2>/dev/null |
             tar -C "$2/build/${release%:*}" -xf - 2>/dev/null ||
