@@ -4,8 +4,9 @@
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try('nightly-report', :'owner', '10 min') AS got \gset
 \if :got
-    -- Keep the three commands below on one line. An error then stops report.sql and skips the last command,
-    -- but this script continues, because ON_ERROR_STOP was off when the line began.
+    -- An error must stop report.sql, but not this script. For this script, psql uses the value that
+    -- ON_ERROR_STOP had at the start of the line, so keep the line with \ir in one piece.
+    -- It sets "reported" only if the report succeeds.
     \set ON_ERROR_STOP off
     \set ON_ERROR_STOP on \ir report.sql \set reported true
     \if :{?reported}
