@@ -1,5 +1,5 @@
 # Takes databases of each released version, with data and changed rights, through update, dump, restore and pg_upgrade.
-# They are made by the files of release 1.1, which include the script of 1.0, and by the released scripts of 1.3 and 1.4.
+# They are made by the files of release 1.1, which include the script of 1.0, and by the released scripts of 1.3 to 1.5.
 # 064_from_1_0.pl runs the library of 1.0.
 use strict;
 use warnings;
@@ -90,7 +90,7 @@ is(differences($released{v1_1}, copy('v1_1', 'old_1_1')),
 sql('postgres', 'DROP DATABASE old_1_0; DROP DATABASE old_1_1');
 
 # The next update replaces the routine whose privileges are changed here.
-for my $case ([ 'v1_3', '1.3', 'dist_lock_check_run' ], [ 'v1_4', '1.4', 'dist_lock_purge_keys' ])
+for my $case ([ 'v1_3', '1.3', 'dist_lock_check_run' ], [ 'v1_4', '1.4', 'dist_lock_purge_keys' ], [ 'v1_5', '1.5', 'lease_run_forget' ])
 {
 	my ($database, $version, $routine) = @$case;
 	sql('postgres', "CREATE DATABASE $database OWNER stranger");
@@ -106,7 +106,7 @@ my %updated;
 for my $database (@databases)
 {
 	sql($database, 'ALTER EXTENSION lease UPDATE');
-	is(differences($released{$database}, $database), $database =~ /^v1_[034]$/ ? '' : 'dist_lock_note|app|INSERT|f',
+	is(differences($released{$database}, $database), $database =~ /^v1_[0345]$/ ? '' : 'dist_lock_note|app|INSERT|f',
 		"$database: an update keeps data and rights, and adds only what a restore needs");
 	$updated{$database} = contents($database);
 }
@@ -123,7 +123,7 @@ for my $use ('TABLE dist_lock_note', 'TABLE dist_lock_run', q{CALL lease_acquire
 is(sql('v1_0', q{SELECT count(*) FROM pg_extension, unnest(extconfig) AS t WHERE has_table_privilege('stranger', t, 'SELECT')
 	OR NOT has_table_privilege('app', t, 'SELECT') OR NOT has_table_privilege('app', t, 'INSERT')}), 0, 'each dumped table has the rights of dist_lock');
 
-sql($_, 'DROP OWNED BY leaver') for @databases, qw(late_v1_0 late_v1_1 late_v1_3 late_v1_4);
+sql($_, 'DROP OWNED BY leaver') for @databases, qw(late_v1_0 late_v1_1 late_v1_3 late_v1_4 late_v1_5);
 sql('postgres', 'DROP ROLE leaver');
 for my $database (@databases)
 {
@@ -147,7 +147,7 @@ is(sql('postgres', $objects), sql('owned', $objects), 'an updated database of 1.
 # pg_upgrade checks libraries with LOAD, which uses dynamic_library_path only for a name without a directory.
 if ($places =~ /dynamic_library_path/)
 {
-	sql($_, q{UPDATE pg_proc SET probin = 'lease' WHERE probin LIKE '%/lease'}) for @databases, qw(postgres owned late_v1_0 late_v1_1 late_v1_3 late_v1_4);
+	sql($_, q{UPDATE pg_proc SET probin = 'lease' WHERE probin LIKE '%/lease'}) for @databases, qw(postgres owned late_v1_0 late_v1_1 late_v1_3 late_v1_4 late_v1_5);
 }
 Lease::Node::unhurt($node);
 $node->stop;
@@ -159,7 +159,7 @@ command_ok([ 'pg_upgrade', '--no-sync', '-d', $node->data_dir, '-D', $next->data
 $node = $next;
 $node->start;
 is_deeply(contents($_), $updated{$_}, "$_: pg_upgrade keeps data and rights") for @databases;
-for my $database (qw(v1_0 v1_1 v1_3 v1_4))
+for my $database (qw(v1_0 v1_1 v1_3 v1_4 v1_5))
 {
 	sql("late_$database", 'ALTER EXTENSION lease UPDATE');
 	is_deeply(contents("late_$database"), $updated{$database}, "$database: an update after pg_upgrade has the same result");
