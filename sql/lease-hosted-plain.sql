@@ -96,7 +96,8 @@ BEGIN
         RAISE invalid_schema_name USING MESSAGE = 'no schema has been selected to create in';
     ELSIF target <> chosen THEN
         RAISE WARNING 'lease stays in schema %, and is not installed in schema %', target, chosen USING
-            DETAIL = 'A database has one installation. Running holders could not renew their leases after a move.',
+            DETAIL = 'A database can have only one installation, '
+                     'and moving it would prevent running jobs from renewing their leases.',
             HINT = 'To change the schema, stop the jobs, and run remove-hosted.sql before this script.';
     END IF;
 END;
@@ -113,7 +114,7 @@ END IF;
 -- leasectl reads the comment, which needs no rights.
 EXECUTE format($$
     CREATE OR REPLACE FUNCTION lease_internal.script_version() RETURNS text IMMUTABLE RETURN '%1$s';
-    COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted.sql. Version %1$s.'
+    COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted-plain.sql. Version %1$s.'
 $$, array_to_string(script_version, '.'));
 
 -- The scripts of version 1.1 compare no versions, but each of them calls this function first.
@@ -319,7 +320,7 @@ CREATE INDEX IF NOT EXISTS dist_lock_run_started ON dist_lock_run (started_at);
 -- To find the last run of a name, a query says "name = ANY (ARRAY[..]) .. ORDER BY name DESC, started_at DESC". Only this
 -- index has that order. With "name = ..", the planner may walk the other index, through the runs of all names.
 CREATE INDEX IF NOT EXISTS dist_lock_run_name_started ON dist_lock_run (name, started_at) WHERE started_at IS NOT NULL;
-COMMENT ON TABLE dist_lock_run IS 'One row for each attempt at a key. Read it through the view "lease_runs".';
+COMMENT ON TABLE dist_lock_run IS 'One row for each run of a job. Read it through the view "lease_runs".';
 
 -- Creates the tables, and upgrades those of an earlier version.
 -- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
@@ -708,8 +709,8 @@ BEGIN
     room := GREATEST(room, LEAST(room + room / 3, 10000)); -- the table can grow into spare memory
     IF wanted > room THEN
         RAISE out_of_memory USING MESSAGE = format('too many leases for one call (maximum is %s)', room),
-            DETAIL = 'Each grant and release holds a lock until its transaction ends.',
-            HINT = 'Take or release the leases in several transactions, or increase "max_locks_per_transaction".';
+            DETAIL = 'Each lease that a transaction acquires or releases needs a lock until the transaction ends.',
+            HINT = 'Acquire or release the leases in several transactions, or increase "max_locks_per_transaction".';
     END IF;
 END $$;
 
@@ -863,7 +864,7 @@ LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF has_lost_rights() AND NOT has_privileges_of(current_user) THEN
         RAISE insufficient_privilege USING MESSAGE = 'the lease functions were restored without their privileges',
-            HINT = 'Run lease-hosted.sql again.';
+            HINT = 'Run lease-hosted-plain.sql again.';
     END IF;
 END $$;
 
@@ -896,6 +897,7 @@ LANGUAGE sql AS $$
                 ELSE '' END
 $$;
 
+-- Released libraries recognize this text, so it must not change: see src/lease/fence.cpp.
 CREATE OR REPLACE FUNCTION lease_internal.wrong_role(lease lease_internal.lease_row) RETURNS text
 LANGUAGE sql STABLE AS $$
     SELECT format('The lease was granted to role "%s", whose privileges role "%s" does not have.',
@@ -926,17 +928,19 @@ BEGIN
     ELSIF lease.owner IS NOT NULL AND lease.expiry > instant THEN
         condition := 'held by another owner';
         reason := format(CASE WHEN lease.last_owner = claimant AND lease.last_end = 'expired'
-                              THEN 'The tenure expired, and another owner acquired the lease%s.'
+                              THEN 'The lease expired, and another owner acquired it%s.'
                               ELSE 'Another owner acquired the lease%s.' END, time_since(lease.acquired_at));
     ELSE
         condition := 'not held';
         reason := format(CASE
             WHEN lease.name IS NULL THEN 'There is no lease with this name.'
-            WHEN lease.owner IS NOT NULL AND lease.expiry IS NULL THEN 'The lease has no expiry.'
-            WHEN lease.owner = claimant AND lease.token = COALESCE(token, lease.token) THEN 'The last tenure expired%s.'
-            WHEN lease.owner IS NOT NULL THEN 'The last tenure had another owner or token, and expired%s.'
-            WHEN lease.last_end = 'released' THEN 'The last tenure was released.'
-            WHEN lease.last_end = 'broken' THEN 'The last tenure was broken by an administrator.'
+            WHEN lease.owner IS NOT NULL AND lease.expiry IS NULL
+                THEN 'The lease counts as available because its expiry is null.'
+            WHEN lease.owner = claimant AND lease.token = COALESCE(token, lease.token) THEN 'The lease expired%s.'
+            WHEN lease.owner IS NOT NULL
+                THEN 'The lease was last held by another owner or with another token, and expired%s.'
+            WHEN lease.last_end = 'released' THEN 'The lease was released.'
+            WHEN lease.last_end = 'broken' THEN 'The lease was broken by an administrator.'
             ELSE 'The lease has no owner.' END, time_since(lease.expiry));
     END IF;
 END $$;
@@ -1671,10 +1675,12 @@ BEGIN
     PERFORM require_current_snapshot(lease_name);
     IF holds(lease, claimant, token, instant) THEN
         RAISE WARNING 'lease "%" was not handed over', lease_name USING DETAIL = CASE
-            WHEN NOT may_grant() THEN 'The server is in a recovery period. The owner still holds the lease.'
+            WHEN NOT may_grant()
+                THEN 'After a crash, failover or restore, the server grants no leases until its recovery period ends. '
+                     'The owner still holds the lease.'
             WHEN is_awaited(lease_name, NULL)
             THEN 'The first waiting session cannot accept the lease, for example because it waits for several leases.'
-            ELSE 'No session waits for the lease. Its owner still holds it.' END;
+            ELSE 'No session is waiting for the lease. Its owner still holds it.' END;
     ELSIF claimant IS NOT NULL THEN
         why := refusal(lease, claimant, token, instant);
         RAISE WARNING 'lease "%" is %', lease_name, why.condition USING DETAIL = why.reason;
@@ -2024,7 +2030,8 @@ BEGIN
     PERFORM require_current_snapshot(lease_name);
     IF lease.owner IS NOT NULL AND lease.expiry > instant AND lease.token = token THEN
         RAISE SQLSTATE 'LEASE' USING MESSAGE = format('lease "%s" is held by role "%s"', lease_name, lease.granted_to),
-            DETAIL = wrong_role(lease), HINT = 'Let all logins of an application use one role: ALTER ROLE .. SET role.';
+            DETAIL = wrong_role(lease),
+            HINT = 'Make all database users of the application switch to one shared role, with ALTER ROLE .. SET role.';
     END IF;
     RAISE SQLSTATE 'LEASE' USING MESSAGE = format('token %s is not the current token of lease "%s"', token, lease_name),
         DETAIL = (refusal(lease, lease.owner, token, instant)).reason,
@@ -2053,7 +2060,7 @@ BEGIN
             RAISE serialization_failure USING
                 MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
                           || 'the transaction''s snapshot is older than the grant',
-                HINT = 'Take the lease before the transaction begins, and call lease_fence() in its first statement.';
+                HINT = 'Acquire the lease before the transaction begins, and call lease_fence() in its first statement.';
         ELSIF remembers('fence', lease_name) THEN
             RETURN;
         END IF;
@@ -2506,7 +2513,7 @@ CREATE OR REPLACE FUNCTION lease_attach(name text, owner text) RETURNS boolean
 LANGUAGE plpgsql COST 10000 AS $$
 BEGIN
     RAISE feature_not_supported USING MESSAGE = 'attached leases need the extension "lease"',
-        DETAIL = 'The functions of lease-hosted.sql have no background worker that could renew a lease.',
+        DETAIL = 'The functions of lease-hosted-plain.sql have no background worker that could renew a lease.',
         HINT = 'Use "leasectl run" or a client library, or call lease_renew() from a second connection.';
 END $$;
 
@@ -2641,7 +2648,7 @@ SELECT r.name, r.key, r.attempt, r.token,
               ON (d.name, d.token, d.owner) = (r.name, r.token, r.owner) AND d.expiry > clock_timestamp(),
        LATERAL (SELECT pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
                        OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE')) AS caller (may_see);
-COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outcome.';
+COMMENT ON VIEW lease_runs IS 'One row for each run of a job, with its outcome.';
 
 -- UPDATE or DELETE on a view allows LOCK TABLE, which follows the view into its tables with the rights of the view's
 -- owner. In this view it goes on with the caller's rights, and fails, because roles may only read pg_cursors. So each view
@@ -2694,16 +2701,16 @@ BEGIN
     FOR command IN
         SELECT pg_catalog.format('COMMENT ON COLUMN %s.%I IS %L', attrelid::regclass, attname, meaning)
           FROM (VALUES ('name', 'Name of the lease.'),
-                       ('key', 'The piece of work, for example the beginning of a period.'),
+                       ('key', 'Identifies the work that should succeed only once, such as the period of a scheduled job.'),
                        ('attempt', 'Number of the run for this key, from 1.'),
-                       ('token', 'Token of the tenure in which the run started.'),
-                       ('owner', 'Owner of that tenure.'),
+                       ('token', 'Fencing token with which the run was started.'),
+                       ('owner', 'Owner that held the lease for this run.'),
                        ('role', 'Role that started the run.'),
                        ('started_at', 'Time of the start.'),
                        ('finished_at', 'Time of lease_run_finish(), or NULL.'),
                        ('succeeded', 'Outcome, or NULL if the run was not finished.'),
                        ('detail', 'Text from lease_run_finish().'),
-                       ('state', 'running, succeeded, failed, or lost if the tenure ended first.'),
+                       ('state', 'running, succeeded, failed, or lost if the owner stopped holding the lease before an outcome was recorded.'),
                        ('period', 'Length of the period, or NULL if the run was started without one.'),
                        ('period_start', 'Beginning of the period.'),
                        ('period_end', 'End of the period. A purge keeps the run until then.')) AS c (name, meaning)
@@ -2742,7 +2749,7 @@ BEGIN
     IF start >= every OR start_time < '0' OR start_months NOT BETWEEN 0 AND months
        OR (months > 0 AND start_time >= '28 days') THEN
         RAISE invalid_parameter_value USING MESSAGE = 'start must be within each period',
-            HINT = 'Give the time after the usual beginning, for example 3 hours for a day that begins at three.';
+            HINT = 'Specify an offset shorter than the period, for example 3 hours for a daily period that begins at 03:00.';
     ELSIF zone IS NULL AND every > '1 h' THEN
         RAISE invalid_parameter_value USING MESSAGE = 'a period of more than one hour needs a time zone',
             HINT = 'Name the zone in which the job is scheduled, for example Europe/Berlin or UTC.';
@@ -2771,7 +2778,7 @@ BEGIN
 END $$;
 
 COMMENT ON FUNCTION lease_period(interval, text, interval, timestamptz) IS
-'Returns the beginning of the period that contains "at", as the key of a run. Periods up to an hour count in UTC, and longer ones by the wall clock of "zone". "start" moves the beginning.';
+'Returns the beginning of the period that contains "at", as the key of a run. Periods of up to an hour use UTC, and longer ones use the local time in "zone". "start" shifts all periods by that offset.';
 
 -- Tells whether a key is due.
 -- Invariant: it only reads.
@@ -2791,7 +2798,8 @@ BEGIN
         AND (common.oid = caller.oid OR (pg_catalog.pg_has_role(caller.oid, common.oid, 'MEMBER') AND NOT caller.rolsuper));
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION dist_lock_is_related(name) IS 'Internal. Tells whether the runs of a role need no warning.';
+COMMENT ON FUNCTION dist_lock_is_related(name) IS
+'Internal. Tells whether a role and the caller are related by role membership, and so are expected to share jobs.';
 
 -- Errors: 22023 if no period begins at the key.
 CREATE OR REPLACE FUNCTION dist_lock_period_of(key text, every interval, zone text, start interval,
@@ -2882,7 +2890,7 @@ BEGIN
                                         key, name, run.period, justify_hours(every)),
             DETAIL = 'Periods of different lengths have the same key if they begin at the same time.',
             HINT = 'Give each schedule its own lease name. If the schedule has changed, wait for the next period, '
-                   'or forget this key.';
+                   'or delete the runs of this key with lease_run_forget().';
     END IF;
 
     succeeded := run.succeeded IS TRUE;
@@ -2917,12 +2925,12 @@ BEGIN
       FROM dist_lock_check_run(name, every, zone, start, attempts, key) AS c;
 END $$;
 COMMENT ON FUNCTION lease_run_check(text, interval, text, interval, integer, text) IS
-'Returns the key of the current period, unless "key" is given, and whether the key is due. Without "every", "key" is any text. Fails if the key was recorded with another length of period. Only reads.';
+'Returns the key of the current period, or "key" if given, and whether the job is due for it. If "every" is NULL, "key" can be any string. Fails if the key was recorded with a different period length. Writes nothing.';
 
 CREATE OR REPLACE FUNCTION lease_run_due(name text, key text, attempts integer DEFAULT 1) RETURNS boolean
 COST 10000 RETURN (lease_run_check(name, NULL::interval, NULL::text, NULL::interval, attempts, key)).due;
 COMMENT ON FUNCTION lease_run_due(text, text, integer) IS
-'Returns false if the key has succeeded, or if all of its attempts have ended. Only reads.';
+'Tells whether the job still has to run for "key". Returns false if a run has succeeded, or if all allowed attempts have ended. Writes nothing.';
 
 -- Starts and finishes runs.
 -- Invariant: a key starts at most "attempts" times, and never after a success.
@@ -2945,7 +2953,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION dist_lock_prepare_write(text, bigint) IS
-'Internal. Checks that the snapshot shows the tenure, and makes this transaction wait for the disk.';
+'Internal. Checks that the acquisition is visible in the snapshot, and makes this transaction commit synchronously.';
 
 -- Returns the number of the attempt, or NULL. The caller has passed the fence, or has just taken the lease.
 CREATE OR REPLACE FUNCTION dist_lock_start_run(
@@ -2993,7 +3001,7 @@ BEGIN
     RETURN started.attempt;
 END $$;
 COMMENT ON FUNCTION dist_lock_start_run(text, text, bigint, interval, text, interval, integer, text) IS
-'Internal. Records a start.';
+'Internal. Records the start of a run.';
 
 CREATE OR REPLACE FUNCTION lease_run_start_per(
     name text, owner text, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
@@ -3012,7 +3020,7 @@ BEGIN
     RETURN dist_lock_start_run(name, owner, token, every, zone, start, attempts, key);
 END $$;
 COMMENT ON FUNCTION lease_run_start_per(text, text, interval, text, interval, integer, text) IS
-'Begins a run of the current period, or of "key", in the tenure of "owner". Returns the number of the attempt, or NULL if the key has succeeded or its attempts are used up. A repeated call returns the same number.';
+'Records the start of a run for the current period, or for "key". "owner" must hold the lease. Returns the number of the attempt, or NULL if the key has succeeded or its attempts are used up. A repeated call returns the same number.';
 
 CREATE OR REPLACE FUNCTION lease_try_once_per(
     name text, owner text, ttl interval, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
@@ -3050,7 +3058,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION lease_try_once_per(text, text, interval, interval, text, interval, integer, text) IS
-'Takes the lease and begins a run of the current period, or of "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
+'Acquires the lease and records the start of a run for the current period, or for "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
 
 CREATE OR REPLACE FUNCTION lease_run_start(name text, owner text, key text, attempts integer DEFAULT 1) RETURNS integer
 COST 10000 RETURN lease_run_start_per(name, owner, NULL::interval, NULL::text, NULL::interval, attempts, key);
@@ -3067,7 +3075,7 @@ CREATE OR REPLACE FUNCTION dist_lock_add_run(name text, owner text, key text, at
 RETURNS integer
 COST 10000 RETURN lease_run_start(name, owner, key, attempts);
 COMMENT ON FUNCTION dist_lock_add_run(text, text, text, integer, bigint) IS
-'Internal. For calls of version 1.2 that wait for the update, and for dumps with grants on this function.';
+'Internal. Kept for calls of version 1.2 that are in progress during an update, and for dumps that grant privileges on this function.';
 
 CREATE OR REPLACE FUNCTION lease_run_finish(
     name text, token bigint, succeeded boolean DEFAULT true, detail text DEFAULT NULL)
@@ -3089,7 +3097,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION lease_run_finish(text, bigint, boolean, text) IS
-'Passes the fence, and records the end of the run of this tenure, with the first 1000 characters of "detail". Fails if the tenure has no unfinished run.';
+'Checks "token" with lease_fence(), and records the outcome of the run that was started with it, including the first 1000 characters of "detail". Fails if the token has no unfinished run.';
 
 -- Deletes runs.
 -- Invariant: a purge keeps each key that is running, and each period that has not ended.
@@ -3120,7 +3128,8 @@ BEGIN
     END IF;
     RAISE insufficient_privilege USING
         MESSAGE = pg_catalog.format('key "%s" of lease "%s" was run by another role', key, name),
-        DETAIL = 'This needs the privileges of the role in "lease_runs", or DELETE on "dist_lock_run".';
+        DETAIL = 'Deleting its runs requires the privileges of the role shown in "lease_runs", '
+                 'or the DELETE privilege on "dist_lock_run".';
 END $$;
 COMMENT ON FUNCTION lease_run_forget(text, text) IS
 'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
@@ -3166,7 +3175,7 @@ BEGIN
     GET DIAGNOSTICS deleted = ROW_COUNT;
 END $$;
 COMMENT ON FUNCTION dist_lock_purge_keys(text[], text[], timestamptz, boolean) IS
-'Internal. Purges those of the given keys that have ended.';
+'Internal. Deletes the runs of the given keys, except for keys that are recent or still needed.';
 
 -- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
 CREATE OR REPLACE FUNCTION dist_lock_purge_runs(older_than interval, name text, keep_last boolean, INOUT after timestamptz,
@@ -3210,7 +3219,7 @@ BEGIN
     RETURN runs;
 END $$;
 COMMENT ON FUNCTION lease_run_purge(interval, text) IS
-'Forgets the keys whose runs are all older than "older_than", of one lease or of all. Keeps periods that have not ended, the last success of each lease, and the runs of other roles. Returns the number of deleted runs.';
+'Deletes the runs of each key whose runs are all older than "older_than", for one lease or for all leases. Keeps the runs of periods that have not ended, the last success of each lease, and runs that the caller may not delete. Returns the number of deleted runs.';
 
 -- A procedure that commits cannot have a SET clause. So each of its transactions sets search_path.
 CREATE OR REPLACE PROCEDURE lease_purge_all(older_than interval, name text DEFAULT NULL, keep_last boolean DEFAULT true,
@@ -3246,7 +3255,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON PROCEDURE lease_purge_all(interval, text, boolean, bigint, bigint) IS
-'Purges leases as lease_purge_batches(), and runs as lease_run_purge(), and commits after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease that has no younger run.';
+'Purges leases like lease_purge_batches() and runs like lease_run_purge(), committing after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease whose runs are all older than "older_than".';
 
 -- Deletes the leases and runs of names that are used once.
 -- Invariant: it reads only the rows of the prefix, and keeps all rows that lease_purge_all() keeps.
@@ -3372,7 +3381,7 @@ DECLARE
 BEGIN
     IF roles IS NOT NULL THEN
         RAISE WARNING 'roles of a web API have rights on the leases: %', roles USING
-            DETAIL = 'A visitor may be able to stop every job, and to read all names and notes.',
+            DETAIL = 'Any user of the API may be able to block every job, and to read all lease names and notes.',
             HINT = 'Run CALL lease_internal.admit(''role'') for each application, '
                    'and then CALL lease_internal.lock_down().';
     END IF;
@@ -3466,7 +3475,7 @@ PERFORM lease_internal.share_internals();
 PERFORM set_config('client_min_messages', settings ->> 'client_min_messages', true);
 IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
     RAISE NOTICE 'only role "%" may use leases, because the server has roles of a web API', current_user USING
-        HINT = 'To admit the role of an application, run CALL lease_internal.admit(''role'').';
+        HINT = 'To let an application role use leases, run CALL lease_internal.admit(''role'').';
 END IF;
 PERFORM lease_internal.warn_of_web_roles();
 

@@ -5,7 +5,7 @@
 DO $$ BEGIN
     IF lease_internal.has_lost_rights() THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'the leases were restored without their privileges',
-            HINT = 'Run lease-hosted.sql again, and then this script.';
+            HINT = 'Run lease-hosted-plain.sql again, and then this script.';
     END IF;
 END $$;
 

@@ -12,21 +12,21 @@ RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_try'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_try(text, text, interval) IS
-'Takes the lease "name" for "owner" until "ttl" from now, if the lease is available. If the owner already holds the lease, sets the expiry to "ttl" from now and keeps the token. Never waits for another owner. Returns true if the lease was granted or extended.';
+'Acquires the lease "name" for "owner" if it is available. The lease expires after "ttl". If the owner already holds it, renews it and keeps the token. Never waits for another owner. Returns true if the lease was acquired or renewed.';
 
 CREATE FUNCTION lease_renew(name text, owner text, ttl interval, token bigint DEFAULT NULL)
 RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_renew'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_renew(text, text, interval, bigint) IS
-'Sets the expiry of the tenure that "owner" holds to "ttl" from now. If "token" is given, the tenure must have this token. Returns false if the owner does not hold the lease. An expired tenure is lost, even if no other owner took the lease.';
+'Renews the lease if "owner" holds it, so that it expires "ttl" from now. If "token" is given, it must be the current token. Returns false if the owner does not hold the lease. An expired lease cannot be renewed, even if no other owner has acquired it.';
 
 CREATE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
 RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_release'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_release(text, text, interval, bigint) IS
-'Ends the tenure that "owner" holds. If "token" is given, the tenure must have this token. With "keep", the lease is cooling until that long after the grant. Returns false, and a WARNING with the reason, if the owner does not hold the lease.';
+'Releases the lease if "owner" holds it. If "token" is given, it must be the current token. With "keep", the lease stays unavailable until that long after it was acquired. Returns false, and raises a WARNING with the reason, if the owner does not hold the lease.';
 
 --
 -- Fences
@@ -44,14 +44,14 @@ RETURNS void
 AS 'MODULE_PATHNAME', 'lease_fence'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_fence(text, bigint) IS
-'Raises SQLSTATE LEASE unless "token" is the current token of the lease "name". Then prevents each new grant, release and break of the lease until this transaction ends. Call it first in the transaction that writes.';
+'Raises SQLSTATE LEASE unless "token" is the current token of the lease "name". Once this check has passed, no other session can take over, release or break the lease until this transaction ends. Call it first in the transaction that writes.';
 
 CREATE FUNCTION lease_fenced()
 RETURNS trigger
 AS 'MODULE_PATHNAME', 'lease_fenced'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_fenced() IS
-'Trigger function with the name of a lease as its argument. Only a transaction that has passed lease_fence() for this lease can write the table.';
+'Trigger function with the name of a lease as its argument. Only a transaction that has successfully called lease_fence() for this lease can write to the table.';
 
 --
 -- Waiting
@@ -61,19 +61,19 @@ CREATE PROCEDURE lease_acquire(name text, owner text, ttl interval, wait interva
 AS 'MODULE_PATHNAME', 'lease_acquire'
 LANGUAGE C;
 COMMENT ON PROCEDURE lease_acquire(text, text, interval, interval, bigint) IS
-'Waits for the lease "name", for at most "wait" (NULL: without a limit), and grants it to "owner" until "ttl" after the grant. Waiting sessions get the lease in the order of their calls. Returns the token, or NULL if the time is up. If the owner already holds the lease, the call extends the tenure and returns its token at once. If the input value of "token" is -1, the call only starts a new tenure, and waits for the end of the owner''s current one. Other input values of "token" have no effect.';
+'Waits up to "wait" (NULL: forever) for the lease "name", and acquires it for "owner". The TTL starts when the lease is acquired. Waiters are served in the order of their calls. Returns the token, or NULL on timeout. If the owner already holds the lease, renews it and returns its token immediately. Pass -1 as "token" to wait until the lease is available again instead, and get a new token. Other input values of "token" have no effect.';
 
 CREATE PROCEDURE lease_acquire_all(names text[], owner text, ttl interval, wait interval DEFAULT NULL, INOUT tokens bigint[] DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'lease_acquire_all'
 LANGUAGE C;
 COMMENT ON PROCEDURE lease_acquire_all(text[], text, interval, interval, bigint[]) IS
-'Waits until all of these leases are available together, for at most "wait" (NULL: without a limit), and grants them to "owner" until "ttl" after the grant. Holds none of them before. Returns their tokens in the order of the names, or NULL if the time is up.';
+'Waits up to "wait" (NULL: forever) until all of these leases are available at the same time, and acquires them for "owner". Acquires none of them until then. Returns their tokens in the order of the names, or NULL on timeout.';
 
 CREATE PROCEDURE lease_watch(name text, known bigint, wait interval DEFAULT NULL, INOUT token bigint DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'lease_watch'
 LANGUAGE C;
 COMMENT ON PROCEDURE lease_watch(text, bigint, interval, bigint) IS
-'Waits until the current token of the lease "name" differs from "known", for at most "wait" (NULL: without a limit). Returns the current token, or "known" if the time is up. A token of NULL means that the lease has no holder.';
+'Waits until the current token of the lease "name" differs from "known", for at most "wait" (NULL: forever). Returns the current token, or "known" on timeout. A token of NULL means that the lease has no holder.';
 
 --
 -- Other calls of a holder
@@ -84,21 +84,21 @@ RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_attach'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_attach(text, text) IS
-'Attaches the tenure that "owner" holds to this session. The keeper renews the lease with its last ttl, and releases it when the session ends. Returns false if the owner does not hold the lease.';
+'Attaches the lease to this session if "owner" holds it. A background worker, the keeper, then renews the lease with its last TTL, and releases it when the session ends. Returns false if the owner does not hold the lease.';
 
 CREATE FUNCTION lease_detach(name text, owner text)
 RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_detach'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_detach(text, text) IS
-'Undoes lease_attach(). The tenure ends at its expiry unless the holder renews it. Returns false if the tenure is not attached to this session.';
+'Undoes lease_attach(), so that the lease expires unless the holder renews it. Returns false if the lease is not attached to this session.';
 
 CREATE FUNCTION lease_set_note(name text, owner text, note text, token bigint DEFAULT NULL)
 RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_set_note'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_set_note(text, text, text, bigint) IS
-'Sets the note of the lease "name", a text of at most 1000 bytes, which all roles can read in the view "leases" until the tenure ends. NULL removes the note. Returns false if "owner" does not hold the lease.';
+'Sets the note of the lease "name", a string of at most 1000 bytes, which all roles can read in the view "leases" for as long as "owner" holds the lease. NULL removes the note. Returns false if "owner" does not hold the lease.';
 
 CREATE FUNCTION lease_hand_over(name text, owner text, successor text DEFAULT NULL, token bigint DEFAULT NULL)
 RETURNS boolean
@@ -112,14 +112,14 @@ RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_release'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000 SET lock_timeout TO '10ms';
 COMMENT ON FUNCTION lease_release_nowait(text, text, interval, bigint) IS
-'Does the same as lease_release(), but raises SQLSTATE 55P03 after 10 ms at a lock, such as that of a fence.';
+'Like lease_release(), but raises SQLSTATE 55P03 instead of waiting more than 10 ms for a lock, for example for a transaction that has called lease_fence().';
 
 CREATE FUNCTION lease_reopen(name text)
 RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_reopen'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_reopen(text) IS
-'Ends the cooling time of the lease "name", so that the next try gets the lease. Allowed for roles that have the privileges of the role that held the lease last. Never ends a tenure. Returns false if the lease is not cooling.';
+'Makes a cooling lease (one that was released with "keep") available immediately. Requires the privileges of the role that last held it. Never affects a held lease. Returns false if the lease is not cooling.';
 
 --
 -- Several leases in one call
@@ -130,14 +130,14 @@ RETURNS text
 AS 'MODULE_PATHNAME', 'lease_try_any'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_try_any(text[], text, interval) IS
-'Takes the first available of several interchangeable leases. If "owner" already holds one of them, sets its expiry to "ttl" from now instead. Returns the name of the lease, or NULL if none is available.';
+'Acquires any one of several interchangeable leases. The search starts at a position that depends on a hash of "owner", so the order of the names is not a preference. If the owner already holds one of them, renews that one instead. Returns the name of the lease, or NULL if none is available.';
 
 CREATE FUNCTION lease_try_all(names text[], owner text, ttl interval)
 RETURNS bigint[]
 AS 'MODULE_PATHNAME', 'lease_try_all'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_try_all(text[], text, interval) IS
-'Takes all of these leases until "ttl" from now, or none. Leases that the owner already holds are extended. Returns their tokens in the order of the names, or NULL if one of the leases is not available.';
+'Acquires either all of these leases or none of them. Leases that the owner already holds are renewed. Returns their tokens in the order of the names, or NULL if one of the leases is not available.';
 
 CREATE FUNCTION lease_renew_all(names text[], owner text, ttl interval)
 RETURNS text[]
@@ -151,28 +151,28 @@ RETURNS text[]
 AS 'MODULE_PATHNAME', 'lease_release_all'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_release_all(text) IS
-'Releases all leases that "owner" holds, and returns their names. Leaves out leases that lease_release() would not release for the calling role.';
+'Releases all leases that "owner" holds, and returns their names. Skips leases that the calling role lacks the privileges to release.';
 
 CREATE FUNCTION lease_try_each(names text[], owners text[], ttls interval[])
 RETURNS bigint[]
 AS 'MODULE_PATHNAME', 'lease_try_each'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_try_each(text[], text[], interval[]) IS
-'Tries several leases, each with its own owner and ttl, and never waits for a gate or a row. Returns an answer for each lease. A token: the owner holds the lease. 0: lease_try() would return false. NULL: unchanged, call lease_try().';
+'Batch form of lease_try(), with one owner and TTL per name. Never waits for a locked lease. Returns one result per name: the token if the owner now holds the lease, 0 if the lease is unavailable, or NULL if it was skipped and needs a separate call of lease_try().';
 
 CREATE FUNCTION lease_renew_each(names text[], owners text[], ttls interval[], tokens bigint[])
 RETURNS boolean[]
 AS 'MODULE_PATHNAME', 'lease_renew_each'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_renew_each(text[], text[], interval[], bigint[]) IS
-'Renews several leases, each with its own owner, ttl and token, and never waits for a row. Returns an answer for each lease. True: renewed. False: the owner does not hold the lease. NULL: unchanged, because the row is locked or the ttl was refused.';
+'Batch form of lease_renew(), with one owner, TTL and token per name. Never waits for a locked row. Returns one result per name: true if the lease was renewed, false if the owner does not hold it, or NULL if it was skipped because its row is locked or the TTL is invalid.';
 
 CREATE FUNCTION lease_release_each(names text[], owners text[], keeps interval[])
 RETURNS bigint[]
 AS 'MODULE_PATHNAME', 'lease_release_each'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_release_each(text[], text[], interval[]) IS
-'Releases several leases, each with its own owner and keep, and never waits for a gate or a row. Returns an answer for each lease. 1: released. 0: the owner does not hold the lease. NULL: unchanged, call lease_release().';
+'Batch form of lease_release(), with one owner and "keep" per name. Never waits for a locked lease. Returns one result per name: 1 if the lease was released, 0 if the owner does not hold it, or NULL if it was skipped and needs a separate call of lease_release().';
 
 --
 -- Administration
@@ -183,7 +183,7 @@ RETURNS boolean
 AS 'MODULE_PATHNAME', 'lease_break'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_break(text) IS
-'Ends the current tenure of any owner of the lease "name", or its cooling time. Waits for transactions that have passed its fence. Returns false if the lease is neither held nor cooling.';
+'Forcibly releases the lease "name", whoever holds it, or makes it available if it is cooling (released with "keep"). Waits for open transactions that have called lease_fence() on it. Returns false if the lease is neither held nor cooling.';
 
 CREATE FUNCTION lease_purge(idle interval)
 RETURNS bigint
@@ -196,11 +196,11 @@ CREATE PROCEDURE lease_purge_batches(idle interval, INOUT deleted bigint DEFAULT
 AS 'MODULE_PATHNAME', 'lease_purge_batches'
 LANGUAGE C;
 COMMENT ON PROCEDURE lease_purge_batches(interval, bigint) IS
-'Deletes the rows of leases that have had no holder for at least "idle", as lease_purge does, but commits after each batch of some hundred rows. Returns the number of deleted rows.';
+'Deletes the rows of leases that have had no holder for at least "idle", as lease_purge does, but commits after each batch of a few hundred rows. Returns the number of deleted rows.';
 
 CREATE FUNCTION dist_lock_purge_leases(names text[], idle interval)
 RETURNS bigint
 AS 'MODULE_PATHNAME', 'dist_lock_purge_leases'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION dist_lock_purge_leases(text[], interval) IS
-'Internal. Purges those of the given leases that are idle. Needs the right to call lease_purge_batches().';
+'Internal. Purges those of the given leases that are idle. Requires the EXECUTE privilege on lease_purge_batches().';

@@ -37,20 +37,24 @@ WITH (
 CREATE INDEX dist_lock_session ON dist_lock (session_pid) WHERE session_pid IS NOT NULL;
 COMMENT ON TABLE dist_lock IS 'One row for each lease. Read it through the functions and views of the extension "lease". Rows that were inserted or changed manually are valid, too.';
 COMMENT ON COLUMN dist_lock.name IS 'Name of the lease, 1 to 255 bytes, compared byte by byte.';
-COMMENT ON COLUMN dist_lock.owner IS 'Owner of the tenure that runs or ran last; NULL once it was released or broken.';
-COMMENT ON COLUMN dist_lock.expiry IS 'Expiry of the tenure or, if there is no owner, end of the cooling time. NULL: the lease is available.';
-COMMENT ON COLUMN dist_lock.token IS 'Fencing token of the last tenure; rises with each tenure.';
-COMMENT ON COLUMN dist_lock.granted_to IS 'Role that the last tenure was granted to. NULL in a manually inserted row: the tenure is not restricted to a role.';
-COMMENT ON COLUMN dist_lock.acquired_at IS 'When the last tenure began.';
-COMMENT ON COLUMN dist_lock.renewed_at IS 'When the last tenure was last renewed; at first, when it began.';
-COMMENT ON COLUMN dist_lock.ttl IS 'Time to live that the last grant or renewal asked for.';
-COMMENT ON COLUMN dist_lock.session_pid IS 'Process ID of the session that the tenure is attached to, if any.';
+COMMENT ON COLUMN dist_lock.owner IS 'Current or most recent holder; NULL once the lease was released or broken.';
+COMMENT ON COLUMN dist_lock.expiry IS
+'When the lease expires or, after a release with "keep", becomes available again. NULL means that it is available.';
+COMMENT ON COLUMN dist_lock.token IS 'Fencing token of the latest acquisition. Each acquisition gets a higher token.';
+COMMENT ON COLUMN dist_lock.granted_to IS
+'Role that last acquired the lease. If NULL, as in a manually inserted row, the lease is not restricted to a role.';
+COMMENT ON COLUMN dist_lock.acquired_at IS 'When the lease was last acquired.';
+COMMENT ON COLUMN dist_lock.renewed_at IS 'When the lease was last acquired or renewed.';
+COMMENT ON COLUMN dist_lock.ttl IS 'Time to live that the last acquisition or renewal asked for.';
+COMMENT ON COLUMN dist_lock.session_pid IS 'Process ID of the session that the lease is attached to, if any.';
 COMMENT ON COLUMN dist_lock.session_start IS 'Start time of the session in session_pid. PostgreSQL reuses process IDs, so both columns identify the session.';
-COMMENT ON COLUMN dist_lock.grants IS 'How many tenures of this lease were granted.';
-COMMENT ON COLUMN dist_lock.takeovers IS 'Number of grants that followed an expired tenure, whose holder died or was too slow.';
-COMMENT ON COLUMN dist_lock.min_margin IS 'The least time that was left at a renewal of the last tenure; NULL before its first.';
-COMMENT ON COLUMN dist_lock.last_owner IS 'Owner of the last tenure whose end was recorded.';
-COMMENT ON COLUMN dist_lock.last_end IS 'How the tenure of last_owner ended: released, expired or broken.';
+COMMENT ON COLUMN dist_lock.grants IS 'How many times the lease was acquired.';
+COMMENT ON COLUMN dist_lock.takeovers IS
+'How many times the lease was acquired after its previous holder had let it expire.';
+COMMENT ON COLUMN dist_lock.min_margin IS
+'Shortest time to expiry at any renewal since the lease was last acquired; NULL before the first renewal. Use it to choose the TTL.';
+COMMENT ON COLUMN dist_lock.last_owner IS 'Most recent owner that is recorded as having released or lost the lease.';
+COMMENT ON COLUMN dist_lock.last_end IS 'How last_owner stopped holding the lease: released, expired or broken.';
 
 -- A note has the token of its tenure, so that it ends with the tenure. It is not in dist_lock, where it would
 -- make each renewal write a larger row, and an uncommitted note would delay renewals.
@@ -60,9 +64,9 @@ CREATE TABLE dist_lock_note (
     note  text,
     PRIMARY KEY (name, token)
 );
-COMMENT ON TABLE dist_lock_note IS 'The notes of lease_set_note(). The view "leases" shows those of current tenures.';
+COMMENT ON TABLE dist_lock_note IS 'The notes of lease_set_note(). The view "leases" shows those of current holders.';
 COMMENT ON COLUMN dist_lock_note.name IS 'Name of the lease.';
-COMMENT ON COLUMN dist_lock_note.token IS 'Token of the tenure that the note belongs to.';
+COMMENT ON COLUMN dist_lock_note.token IS 'Fencing token of the holder that set the note.';
 COMMENT ON COLUMN dist_lock_note.note IS 'The note, or NULL if it was removed.';
 
 SELECT pg_catalog.pg_extension_config_dump('dist_lock'::pg_catalog.regclass, '');
@@ -83,7 +87,7 @@ COMMENT ON SEQUENCE dist_lock_grace IS
 
 CREATE UNLOGGED SEQUENCE dist_lock_recovery AS bigint MINVALUE -9223372036854775807 START WITH 0;
 COMMENT ON SEQUENCE dist_lock_recovery IS
-'Tells the server that it has recovered, because a recovery resets unlogged sequences. Otherwise a time in microseconds since 2000. Positive: when a session checked this. Negative: the end of the recovery period.';
+'Internal. Detects a crash, failover or restore, which resets this unlogged sequence. Otherwise holds a time in microseconds since 2000: if positive, when a session checked for a recovery, and if negative, when the recovery period ends.';
 SELECT pg_catalog.setval('dist_lock_recovery'::pg_catalog.regclass,
     ((pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) OPERATOR(pg_catalog.-) 946684800.0::pg_catalog.float8)
         OPERATOR(pg_catalog.*) 1000000.0::pg_catalog.float8)::pg_catalog.int8);

@@ -21,8 +21,9 @@ FROM lease_activity() AS a
 COMMENT ON VIEW lease_waiters IS 'Sessions that wait for a lease, or use one in an open transaction.';
 COMMENT ON COLUMN lease_waiters.name IS 'Name of the lease; NULL if it has no row yet.';
 COMMENT ON COLUMN lease_waiters.pid IS 'Process ID of the session; NULL for a prepared transaction.';
-COMMENT ON COLUMN lease_waiters.kind IS 'What the session does. acquire: waits in the queue. watch: waits for a change. fence: has passed the fence, or waits for it. busy: has an uncommitted grant, renewal, release or break.';
-COMMENT ON COLUMN lease_waiters.position IS 'Place in the queue, from 1; NULL for all but acquire.';
+COMMENT ON COLUMN lease_waiters.kind IS
+'What the session is doing. acquire: waiting in the queue. watch: waiting for a change. fence: has called lease_fence(), or is waiting in that call. busy: has an uncommitted acquisition, renewal, release or break.';
+COMMENT ON COLUMN lease_waiters.position IS 'Position in the queue, starting at 1; NULL unless kind is acquire.';
 COMMENT ON COLUMN lease_waiters.since IS 'Start of the wait or, if the session does not wait, of its transaction. Only the session''s role and pg_read_all_stats see the start of a transaction.';
 
 -- The view counts the waiters in pg_locks, because lease_waiters reads the whole table.
@@ -80,21 +81,27 @@ FROM ONLY dist_lock AS d
             ON n.name OPERATOR(pg_catalog.=) d.name AND n.token OPERATOR(pg_catalog.=) d.token;
 COMMENT ON VIEW leases IS 'The leases, as they are at this moment.';
 COMMENT ON COLUMN leases.name IS 'Name of the lease.';
-COMMENT ON COLUMN leases.owner IS 'Owner of the tenure. NULL unless the caller has the privileges of the holder''s role or of pg_read_all_stats.';
-COMMENT ON COLUMN leases.state IS 'held, expired (no grant has followed the expiry), cooling (released with "keep", and not yet available) or free.';
-COMMENT ON COLUMN leases.token IS 'Fencing token of the last tenure.';
-COMMENT ON COLUMN leases.role IS 'Role that the last tenure was granted to.';
-COMMENT ON COLUMN leases.acquired_at IS 'When the last tenure began.';
-COMMENT ON COLUMN leases.renewed_at IS 'Time of the last grant or renewal.';
-COMMENT ON COLUMN leases.expiry IS 'When the tenure or the cooling time ends, or ended.';
+COMMENT ON COLUMN leases.owner IS
+'Owner that holds the lease, or held it until it expired. NULL unless the caller has the privileges of the holder''s role or of pg_read_all_stats.';
+COMMENT ON COLUMN leases.state IS
+'held, expired (and not acquired since), cooling (released with "keep", and not yet available) or free.';
+COMMENT ON COLUMN leases.token IS 'Fencing token of the latest acquisition.';
+COMMENT ON COLUMN leases.role IS 'Role that last acquired the lease.';
+COMMENT ON COLUMN leases.acquired_at IS 'When the lease was last acquired.';
+COMMENT ON COLUMN leases.renewed_at IS 'When the lease was last acquired or renewed.';
+COMMENT ON COLUMN leases.expiry IS
+'When the lease expires or expired. After a release with "keep", when it becomes available again.';
 COMMENT ON COLUMN leases.remaining IS 'Time until the expiry, or 0 after the expiry. NULL if the expiry was manually set to infinity.';
-COMMENT ON COLUMN leases.session_pid IS 'Process ID of the session that the tenure is attached to, if any.';
-COMMENT ON COLUMN leases.waiters IS 'How many sessions wait their turn.';
-COMMENT ON COLUMN leases.grants IS 'How many tenures were granted.';
-COMMENT ON COLUMN leases.takeovers IS 'Number of grants that followed an expired tenure.';
-COMMENT ON COLUMN leases.min_margin IS 'The least time that was left at a renewal of the last tenure. Use it to choose the ttl.';
-COMMENT ON COLUMN leases.last_owner IS 'Owner of the last tenure that ended; masked like the owner.';
-COMMENT ON COLUMN leases.last_end IS 'How the tenure of last_owner ended: released, expired or broken.';
+COMMENT ON COLUMN leases.session_pid IS 'Process ID of the session that the lease is attached to, if any.';
+COMMENT ON COLUMN leases.waiters IS 'How many sessions are queued for the lease.';
+COMMENT ON COLUMN leases.grants IS 'How many times the lease was acquired.';
+COMMENT ON COLUMN leases.takeovers IS
+'How many times the lease was acquired after its previous holder had let it expire.';
+COMMENT ON COLUMN leases.min_margin IS
+'Shortest time to expiry at any renewal since the lease was last acquired; NULL before the first renewal. Use it to choose the TTL.';
+COMMENT ON COLUMN leases.last_owner IS
+'Most recent owner that is recorded as having released or lost the lease. Visible to the same roles as owner.';
+COMMENT ON COLUMN leases.last_end IS 'How last_owner stopped holding the lease: released, expired or broken.';
 COMMENT ON COLUMN leases.note IS 'Note of the holder, from lease_set_note().';
 
 CREATE FUNCTION lease_recovery_end()
@@ -102,12 +109,13 @@ RETURNS timestamptz
 AS 'MODULE_PATHNAME', 'lease_recovery_end'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_recovery_end() IS
-'Returns when the server grants leases again, if it has just recovered from a crash, a failover or a backup. Otherwise returns NULL.';
+'Returns the time at which the server will grant leases again after a crash, failover or restore, or NULL if it is granting them now.';
 
 CREATE VIEW lease_recovery AS
 SELECT ends_at, ends_at OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp() AS remaining
 FROM lease_recovery_end() AS ends_at
 WHERE ends_at IS NOT NULL;
-COMMENT ON VIEW lease_recovery IS 'One row while the server grants no leases because it has just recovered. Otherwise no row.';
+COMMENT ON VIEW lease_recovery IS
+'Has one row while the server grants no leases after a crash, failover or restore, and is empty otherwise.';
 COMMENT ON COLUMN lease_recovery.ends_at IS 'Time from which the server grants leases again.';
 COMMENT ON COLUMN lease_recovery.remaining IS 'Time until ends_at.';

@@ -48,7 +48,7 @@ DECLARE
 BEGIN
     IF roles IS NOT NULL THEN
         RAISE WARNING 'roles of a web API have rights on the leases: %', roles USING
-            DETAIL = 'A visitor may be able to stop every job, and to read all names and notes.',
+            DETAIL = 'Any user of the API may be able to block every job, and to read all lease names and notes.',
             HINT = 'Run CALL lease_internal.admit(''role'') for each application, '
                    'and then CALL lease_internal.lock_down().';
     END IF;

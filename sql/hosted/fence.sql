@@ -17,7 +17,8 @@ BEGIN
     PERFORM require_current_snapshot(lease_name);
     IF lease.owner IS NOT NULL AND lease.expiry > instant AND lease.token = token THEN
         RAISE SQLSTATE 'LEASE' USING MESSAGE = format('lease "%s" is held by role "%s"', lease_name, lease.granted_to),
-            DETAIL = wrong_role(lease), HINT = 'Let all logins of an application use one role: ALTER ROLE .. SET role.';
+            DETAIL = wrong_role(lease),
+            HINT = 'Make all database users of the application switch to one shared role, with ALTER ROLE .. SET role.';
     END IF;
     RAISE SQLSTATE 'LEASE' USING MESSAGE = format('token %s is not the current token of lease "%s"', token, lease_name),
         DETAIL = (refusal(lease, lease.owner, token, instant)).reason,
@@ -46,7 +47,7 @@ BEGIN
             RAISE serialization_failure USING
                 MESSAGE = format('could not pass the fence of lease "%s": ', lease_name)
                           || 'the transaction''s snapshot is older than the grant',
-                HINT = 'Take the lease before the transaction begins, and call lease_fence() in its first statement.';
+                HINT = 'Acquire the lease before the transaction begins, and call lease_fence() in its first statement.';
         ELSIF remembers('fence', lease_name) THEN
             RETURN;
         END IF;

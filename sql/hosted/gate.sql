@@ -73,8 +73,8 @@ BEGIN
     room := GREATEST(room, LEAST(room + room / 3, 10000)); -- the table can grow into spare memory
     IF wanted > room THEN
         RAISE out_of_memory USING MESSAGE = format('too many leases for one call (maximum is %s)', room),
-            DETAIL = 'Each grant and release holds a lock until its transaction ends.',
-            HINT = 'Take or release the leases in several transactions, or increase "max_locks_per_transaction".';
+            DETAIL = 'Each lease that a transaction acquires or releases needs a lock until the transaction ends.',
+            HINT = 'Acquire or release the leases in several transactions, or increase "max_locks_per_transaction".';
     END IF;
 END $$;
 

@@ -101,10 +101,12 @@ BEGIN
     PERFORM require_current_snapshot(lease_name);
     IF holds(lease, claimant, token, instant) THEN
         RAISE WARNING 'lease "%" was not handed over', lease_name USING DETAIL = CASE
-            WHEN NOT may_grant() THEN 'The server is in a recovery period. The owner still holds the lease.'
+            WHEN NOT may_grant()
+                THEN 'After a crash, failover or restore, the server grants no leases until its recovery period ends. '
+                     'The owner still holds the lease.'
             WHEN is_awaited(lease_name, NULL)
             THEN 'The first waiting session cannot accept the lease, for example because it waits for several leases.'
-            ELSE 'No session waits for the lease. Its owner still holds it.' END;
+            ELSE 'No session is waiting for the lease. Its owner still holds it.' END;
     ELSIF claimant IS NOT NULL THEN
         why := refusal(lease, claimant, token, instant);
         RAISE WARNING 'lease "%" is %', lease_name, why.condition USING DETAIL = why.reason;

@@ -44,6 +44,6 @@ PERFORM lease_internal.share_internals();
 PERFORM set_config('client_min_messages', settings ->> 'client_min_messages', true);
 IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
     RAISE NOTICE 'only role "%" may use leases, because the server has roles of a web API', current_user USING
-        HINT = 'To admit the role of an application, run CALL lease_internal.admit(''role'').';
+        HINT = 'To let an application role use leases, run CALL lease_internal.admit(''role'').';
 END IF;
 PERFORM lease_internal.warn_of_web_roles();

@@ -76,7 +76,8 @@ BEGIN
         RAISE invalid_schema_name USING MESSAGE = 'no schema has been selected to create in';
     ELSIF target <> chosen THEN
         RAISE WARNING 'lease stays in schema %, and is not installed in schema %', target, chosen USING
-            DETAIL = 'A database has one installation. Running holders could not renew their leases after a move.',
+            DETAIL = 'A database can have only one installation, '
+                     'and moving it would prevent running jobs from renewing their leases.',
             HINT = 'To change the schema, stop the jobs, and run remove-hosted.sql before this script.';
     END IF;
 END;

@@ -4,7 +4,7 @@ CREATE OR REPLACE FUNCTION lease_attach(name text, owner text) RETURNS boolean
 LANGUAGE plpgsql COST 10000 AS $$
 BEGIN
     RAISE feature_not_supported USING MESSAGE = 'attached leases need the extension "lease"',
-        DETAIL = 'The functions of lease-hosted.sql have no background worker that could renew a lease.',
+        DETAIL = 'The functions of lease-hosted-plain.sql have no background worker that could renew a lease.',
         HINT = 'Use "leasectl run" or a client library, or call lease_renew() from a second connection.';
 END $$;
 

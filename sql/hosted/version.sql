@@ -7,7 +7,7 @@ END IF;
 -- leasectl reads the comment, which needs no rights.
 EXECUTE format($$
     CREATE OR REPLACE FUNCTION lease_internal.script_version() RETURNS text IMMUTABLE RETURN '%1$s';
-    COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted.sql. Version %1$s.'
+    COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted-plain.sql. Version %1$s.'
 $$, array_to_string(script_version, '.'));
 
 -- The scripts of version 1.1 compare no versions, but each of them calls this function first.

@@ -11,7 +11,7 @@ SELECT EXISTS (SELECT FROM ONLY :schema.dist_lock_run OFFSET 20000)
 \if :risks_leases
     DO $$ BEGIN
         RAISE object_in_use USING MESSAGE = 'cannot move more than 20000 runs while leases are held',
-            DETAIL = 'The holders could not renew their leases during the move.',
+            DETAIL = 'The move blocks renewals, so leases could expire while this many runs are copied.',
             HINT = 'Delete old runs with "leasectl purge --older-than 30d", or stop the jobs.';
     END $$;
 \endif
@@ -43,7 +43,7 @@ BEGIN
            ) AS a (kind, oid) JOIN relation USING (oid);
     IF FOUND THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'the tables of the leases have additional ' || added,
-            HINT = 'Remove this addition before the move, and repeat it afterwards.';
+            HINT = 'The script cannot copy such customizations. Remove them, run the script again, and then recreate them.';
     END IF;
 END $$;
 

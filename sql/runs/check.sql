@@ -16,7 +16,8 @@ BEGIN
         AND (common.oid = caller.oid OR (pg_catalog.pg_has_role(caller.oid, common.oid, 'MEMBER') AND NOT caller.rolsuper));
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION dist_lock_is_related(name) IS 'Internal. Tells whether the runs of a role need no warning.';
+COMMENT ON FUNCTION dist_lock_is_related(name) IS
+'Internal. Tells whether a role and the caller are related by role membership, and so are expected to share jobs.';
 
 -- Errors: 22023 if no period begins at the key.
 CREATE OR REPLACE FUNCTION dist_lock_period_of(key text, every interval, zone text, start interval,
@@ -107,7 +108,7 @@ BEGIN
                                         key, name, run.period, justify_hours(every)),
             DETAIL = 'Periods of different lengths have the same key if they begin at the same time.',
             HINT = 'Give each schedule its own lease name. If the schedule has changed, wait for the next period, '
-                   'or forget this key.';
+                   'or delete the runs of this key with lease_run_forget().';
     END IF;
 
     succeeded := run.succeeded IS TRUE;
@@ -142,9 +143,9 @@ BEGIN
       FROM dist_lock_check_run(name, every, zone, start, attempts, key) AS c;
 END $$;
 COMMENT ON FUNCTION lease_run_check(text, interval, text, interval, integer, text) IS
-'Returns the key of the current period, unless "key" is given, and whether the key is due. Without "every", "key" is any text. Fails if the key was recorded with another length of period. Only reads.';
+'Returns the key of the current period, or "key" if given, and whether the job is due for it. If "every" is NULL, "key" can be any string. Fails if the key was recorded with a different period length. Writes nothing.';
 
 CREATE OR REPLACE FUNCTION lease_run_due(name text, key text, attempts integer DEFAULT 1) RETURNS boolean
 COST 10000 RETURN (lease_run_check(name, NULL::interval, NULL::text, NULL::interval, attempts, key)).due;
 COMMENT ON FUNCTION lease_run_due(text, text, integer) IS
-'Returns false if the key has succeeded, or if all of its attempts have ended. Only reads.';
+'Tells whether the job still has to run for "key". Returns false if a run has succeeded, or if all allowed attempts have ended. Writes nothing.';

@@ -8,16 +8,16 @@ BEGIN
     FOR command IN
         SELECT pg_catalog.format('COMMENT ON COLUMN %s.%I IS %L', attrelid::regclass, attname, meaning)
           FROM (VALUES ('name', 'Name of the lease.'),
-                       ('key', 'The piece of work, for example the beginning of a period.'),
+                       ('key', 'Identifies the work that should succeed only once, such as the period of a scheduled job.'),
                        ('attempt', 'Number of the run for this key, from 1.'),
-                       ('token', 'Token of the tenure in which the run started.'),
-                       ('owner', 'Owner of that tenure.'),
+                       ('token', 'Fencing token with which the run was started.'),
+                       ('owner', 'Owner that held the lease for this run.'),
                        ('role', 'Role that started the run.'),
                        ('started_at', 'Time of the start.'),
                        ('finished_at', 'Time of lease_run_finish(), or NULL.'),
                        ('succeeded', 'Outcome, or NULL if the run was not finished.'),
                        ('detail', 'Text from lease_run_finish().'),
-                       ('state', 'running, succeeded, failed, or lost if the tenure ended first.'),
+                       ('state', 'running, succeeded, failed, or lost if the owner stopped holding the lease before an outcome was recorded.'),
                        ('period', 'Length of the period, or NULL if the run was started without one.'),
                        ('period_start', 'Beginning of the period.'),
                        ('period_end', 'End of the period. A purge keeps the run until then.')) AS c (name, meaning)

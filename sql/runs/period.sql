@@ -25,7 +25,7 @@ BEGIN
     IF start >= every OR start_time < '0' OR start_months NOT BETWEEN 0 AND months
        OR (months > 0 AND start_time >= '28 days') THEN
         RAISE invalid_parameter_value USING MESSAGE = 'start must be within each period',
-            HINT = 'Give the time after the usual beginning, for example 3 hours for a day that begins at three.';
+            HINT = 'Specify an offset shorter than the period, for example 3 hours for a daily period that begins at 03:00.';
     ELSIF zone IS NULL AND every > '1 h' THEN
         RAISE invalid_parameter_value USING MESSAGE = 'a period of more than one hour needs a time zone',
             HINT = 'Name the zone in which the job is scheduled, for example Europe/Berlin or UTC.';
@@ -54,4 +54,4 @@ BEGIN
 END $$;
 
 COMMENT ON FUNCTION lease_period(interval, text, interval, timestamptz) IS
-'Returns the beginning of the period that contains "at", as the key of a run. Periods up to an hour count in UTC, and longer ones by the wall clock of "zone". "start" moves the beginning.';
+'Returns the beginning of the period that contains "at", as the key of a run. Periods of up to an hour use UTC, and longer ones use the local time in "zone". "start" shifts all periods by that offset.';

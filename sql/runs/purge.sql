@@ -27,7 +27,8 @@ BEGIN
     END IF;
     RAISE insufficient_privilege USING
         MESSAGE = pg_catalog.format('key "%s" of lease "%s" was run by another role', key, name),
-        DETAIL = 'This needs the privileges of the role in "lease_runs", or DELETE on "dist_lock_run".';
+        DETAIL = 'Deleting its runs requires the privileges of the role shown in "lease_runs", '
+                 'or the DELETE privilege on "dist_lock_run".';
 END $$;
 COMMENT ON FUNCTION lease_run_forget(text, text) IS
 'Deletes the runs of a key, so that it runs again. Allowed for the role that ran it. Returns false if the key has no run.';
@@ -73,7 +74,7 @@ BEGIN
     GET DIAGNOSTICS deleted = ROW_COUNT;
 END $$;
 COMMENT ON FUNCTION dist_lock_purge_keys(text[], text[], timestamptz, boolean) IS
-'Internal. Purges those of the given keys that have ended.';
+'Internal. Deletes the runs of the given keys, except for keys that are recent or still needed.';
 
 -- Purges the keys of the next 5,000 runs that have started after `after`, and moves `after` on. It is NULL at the end.
 CREATE OR REPLACE FUNCTION dist_lock_purge_runs(older_than interval, name text, keep_last boolean, INOUT after timestamptz,
@@ -117,7 +118,7 @@ BEGIN
     RETURN runs;
 END $$;
 COMMENT ON FUNCTION lease_run_purge(interval, text) IS
-'Forgets the keys whose runs are all older than "older_than", of one lease or of all. Keeps periods that have not ended, the last success of each lease, and the runs of other roles. Returns the number of deleted runs.';
+'Deletes the runs of each key whose runs are all older than "older_than", for one lease or for all leases. Keeps the runs of periods that have not ended, the last success of each lease, and runs that the caller may not delete. Returns the number of deleted runs.';
 
 -- A procedure that commits cannot have a SET clause. So each of its transactions sets search_path.
 CREATE OR REPLACE PROCEDURE lease_purge_all(older_than interval, name text DEFAULT NULL, keep_last boolean DEFAULT true,
@@ -153,4 +154,4 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON PROCEDURE lease_purge_all(interval, text, boolean, bigint, bigint) IS
-'Purges leases as lease_purge_batches(), and runs as lease_run_purge(), and commits after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease that has no younger run.';
+'Purges leases like lease_purge_batches() and runs like lease_run_purge(), committing after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease whose runs are all older than "older_than".';

@@ -19,7 +19,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION dist_lock_prepare_write(text, bigint) IS
-'Internal. Checks that the snapshot shows the tenure, and makes this transaction wait for the disk.';
+'Internal. Checks that the acquisition is visible in the snapshot, and makes this transaction commit synchronously.';
 
 -- Returns the number of the attempt, or NULL. The caller has passed the fence, or has just taken the lease.
 CREATE OR REPLACE FUNCTION dist_lock_start_run(
@@ -67,7 +67,7 @@ BEGIN
     RETURN started.attempt;
 END $$;
 COMMENT ON FUNCTION dist_lock_start_run(text, text, bigint, interval, text, interval, integer, text) IS
-'Internal. Records a start.';
+'Internal. Records the start of a run.';
 
 CREATE OR REPLACE FUNCTION lease_run_start_per(
     name text, owner text, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
@@ -86,7 +86,7 @@ BEGIN
     RETURN dist_lock_start_run(name, owner, token, every, zone, start, attempts, key);
 END $$;
 COMMENT ON FUNCTION lease_run_start_per(text, text, interval, text, interval, integer, text) IS
-'Begins a run of the current period, or of "key", in the tenure of "owner". Returns the number of the attempt, or NULL if the key has succeeded or its attempts are used up. A repeated call returns the same number.';
+'Records the start of a run for the current period, or for "key". "owner" must hold the lease. Returns the number of the attempt, or NULL if the key has succeeded or its attempts are used up. A repeated call returns the same number.';
 
 CREATE OR REPLACE FUNCTION lease_try_once_per(
     name text, owner text, ttl interval, every interval, zone text DEFAULT NULL, start interval DEFAULT '0',
@@ -124,7 +124,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION lease_try_once_per(text, text, interval, interval, text, interval, integer, text) IS
-'Takes the lease and begins a run of the current period, or of "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
+'Acquires the lease and records the start of a run for the current period, or for "key". Returns the token, or NULL if the lease is not available or the key is not due. Writes nothing for a key that is not due.';
 
 CREATE OR REPLACE FUNCTION lease_run_start(name text, owner text, key text, attempts integer DEFAULT 1) RETURNS integer
 COST 10000 RETURN lease_run_start_per(name, owner, NULL::interval, NULL::text, NULL::interval, attempts, key);
@@ -141,7 +141,7 @@ CREATE OR REPLACE FUNCTION dist_lock_add_run(name text, owner text, key text, at
 RETURNS integer
 COST 10000 RETURN lease_run_start(name, owner, key, attempts);
 COMMENT ON FUNCTION dist_lock_add_run(text, text, text, integer, bigint) IS
-'Internal. For calls of version 1.2 that wait for the update, and for dumps with grants on this function.';
+'Internal. Kept for calls of version 1.2 that are in progress during an update, and for dumps that grant privileges on this function.';
 
 CREATE OR REPLACE FUNCTION lease_run_finish(
     name text, token bigint, succeeded boolean DEFAULT true, detail text DEFAULT NULL)
@@ -163,4 +163,4 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION lease_run_finish(text, bigint, boolean, text) IS
-'Passes the fence, and records the end of the run of this tenure, with the first 1000 characters of "detail". Fails if the tenure has no unfinished run.';
+'Checks "token" with lease_fence(), and records the outcome of the run that was started with it, including the first 1000 characters of "detail". Fails if the token has no unfinished run.';

@@ -24,4 +24,4 @@ CREATE INDEX IF NOT EXISTS dist_lock_run_started ON dist_lock_run (started_at);
 -- To find the last run of a name, a query says "name = ANY (ARRAY[..]) .. ORDER BY name DESC, started_at DESC". Only this
 -- index has that order. With "name = ..", the planner may walk the other index, through the runs of all names.
 CREATE INDEX IF NOT EXISTS dist_lock_run_name_started ON dist_lock_run (name, started_at) WHERE started_at IS NOT NULL;
-COMMENT ON TABLE dist_lock_run IS 'One row for each attempt at a key. Read it through the view "lease_runs".';
+COMMENT ON TABLE dist_lock_run IS 'One row for each run of a job. Read it through the view "lease_runs".';

@@ -36,7 +36,7 @@ SELECT r.name, r.key, r.attempt, r.token,
               ON (d.name, d.token, d.owner) = (r.name, r.token, r.owner) AND d.expiry > clock_timestamp(),
        LATERAL (SELECT pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
                        OR pg_catalog.pg_has_role(to_regrole(quote_ident(r.role::text)), 'USAGE')) AS caller (may_see);
-COMMENT ON VIEW lease_runs IS 'One row for each attempt at a key, with its outcome.';
+COMMENT ON VIEW lease_runs IS 'One row for each run of a job, with its outcome.';
 
 -- UPDATE or DELETE on a view allows LOCK TABLE, which follows the view into its tables with the rights of the view's
 -- owner. In this view it goes on with the caller's rights, and fails, because roles may only read pg_cursors. So each view

@@ -45,16 +45,19 @@ void define_settings() {
     if (preloaded)
         register_boot_keepers(keeper_databases);
     const bool had_placeholder = has_placeholder("lease.max_ttl");
-    DefineCustomRealVariable("lease.max_ttl", "Sets the maximum ttl and keep of a lease.",
-                             "A value of 0 turns off the limit.", &max_ttl_seconds, 0, 0, 1e10,
-                             PGC_SUSET, GUC_UNIT_S, check_max_ttl, nullptr, nullptr);
+    DefineCustomRealVariable(
+        "lease.max_ttl",
+        "Sets the maximum TTL of a lease, and the maximum \"keep\" time of a release.",
+        "A value of 0 turns off the limit.", &max_ttl_seconds, 0, 0, 1e10, PGC_SUSET, GUC_UNIT_S,
+        check_max_ttl, nullptr, nullptr);
     max_ttl_is_refused = had_placeholder && !max_ttl_is_set;
-    DefineCustomRealVariable("lease.recovery_grace",
-                             "Sets for how long the server grants no leases after a recovery.",
-                             "Grants and renewals with a ttl up to this value do not wait for the "
-                             "disk. A value of 0 turns this off.",
-                             &recovery_grace_seconds, 0, 0, SECS_PER_DAY, PGC_SUSET, GUC_UNIT_S,
-                             nullptr, nullptr, nullptr);
+    DefineCustomRealVariable(
+        "lease.recovery_grace",
+        "Sets how long the server waits before granting leases after a crash, failover or restore.",
+        "Acquisitions and renewals with a TTL up to this value do not wait for a WAL flush. A "
+        "value of 0 turns this off.",
+        &recovery_grace_seconds, 0, 0, SECS_PER_DAY, PGC_SUSET, GUC_UNIT_S, nullptr, nullptr,
+        nullptr);
     MarkGUCPrefixReserved("lease");
 }
 

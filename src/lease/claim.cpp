@@ -10,20 +10,21 @@ const char *reason_for_not_held(const Row *row, Usec now) {
     if (row == nullptr)
         return "There is no lease with this name.";
     if (row->owner && !row->expiry)
-        return "The lease has no expiry.";
+        return "The lease counts as available because its expiry is null.";
     if (row->owner)
-        return psprintf("The last tenure had another owner or token, and expired%s.",
-                        time_since(row->expiry, now));
+        return psprintf(
+            "The lease was last held by another owner or with another token, and expired%s.",
+            time_since(row->expiry, now));
     if (row->last_end == TenureEnd::released)
-        return "The last tenure was released.";
+        return "The lease was released.";
     if (row->last_end == TenureEnd::broken)
-        return "The last tenure was broken by an administrator.";
+        return "The lease was broken by an administrator.";
     return "The lease has no owner.";
 }
 
 const char *reason_for_held_by_other(const Row &row, const Claim &claim, Usec now) {
     if (row.last_owner == claim.owner && row.last_end == TenureEnd::expired)
-        return psprintf("The tenure expired, and another owner acquired the lease%s.",
+        return psprintf("The lease expired, and another owner acquired it%s.",
                         time_since(row.acquired_at, now));
     return psprintf("Another owner acquired the lease%s.", time_since(row.acquired_at, now));
 }
@@ -80,7 +81,7 @@ const char *reason_for(ClaimStatus status, const Row *row, const Claim &claim, U
     case ClaimStatus::not_held:
         return reason_for_not_held(row, now);
     case ClaimStatus::expired:
-        return psprintf("The last tenure expired%s.", time_since(row->expiry, now));
+        return psprintf("The lease expired%s.", time_since(row->expiry, now));
     case ClaimStatus::held_by_other:
     case ClaimStatus::other_role:
         return reason_for_held_by_other(*row, claim, now);

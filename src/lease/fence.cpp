@@ -76,7 +76,7 @@ void check_snapshot(Table &table, std::string_view name, std::int64_t token) {
                         errmsg("could not pass the fence of lease \"%s\": the transaction's "
                                "snapshot is older than the grant",
                                pnstrdup(name.data(), name.size())),
-                        errhint("Take the lease before the transaction begins, and call "
+                        errhint("Acquire the lease before the transaction begins, and call "
                                 "lease_fence() in its first statement.")));
 }
 
@@ -88,6 +88,8 @@ LeaseTuple require_current(Table &table, std::string_view name, std::int64_t tok
     const Claim claim{row != nullptr && row->owner ? *row->owner : std::string_view(), token};
     const Usec now = read_clock();
     const ClaimStatus status = claim_status(lease, claim, now);
+    // Released libraries recognize the wrong role by "The lease was granted to", "whose privileges"
+    // or "privileges" in the detail. Keep that text, and use these words in no other reason.
     if (status != ClaimStatus::holder)
         ereport(ERROR,
                 (errcode(sqlstate_lease),

@@ -34,7 +34,7 @@ NextOwner first_in_queue(const LOCKTAG &gate) {
     if (const std::optional<Candidate> first = first_candidate(gate))
         return owner_of(*first);
     if (!has_queue(gate))
-        return no_owner("No session waits for the lease. Its owner still holds it.");
+        return no_owner("No session is waiting for the lease. Its owner still holds it.");
     return no_owner("The first waiting session cannot accept the lease, for example because it "
                     "waits for several leases.");
 }
@@ -52,7 +52,7 @@ NextOwner find_next_owner(const LeaseTuple &lease, std::optional<std::string_vie
         return {*successor, role, row.ttl.value_or(*row.expiry - now)};
     const NextOwner next = owner_of(*waiting);
     if (waiting->sleeps_until >= now + next.ttl)
-        return no_owner("The successor waits behind other sessions, and would not notice the "
+        return no_owner("The successor is not first in the queue, so it would not notice the "
                         "hand-over in time.");
     return next;
 }

@@ -67,8 +67,8 @@ Usec period_end(const std::optional<std::int64_t> &recovery, Usec grace, Usec no
 void report_period(Usec end) {
     ereport(LOG_SERVER_ONLY,
             (errmsg("leases are granted again at %s", timestamptz_to_str(end)),
-             errdetail("The server has recovered. It may have forgotten tenures, which end until "
-                       "then.")));
+             errdetail("The server may have lost track of leases in a crash, failover or restore. "
+                       "It grants no new leases until those have expired.")));
 }
 
 // Reads the registers, and changes them if the server has started or a recovery period has ended.

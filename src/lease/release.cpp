@@ -229,9 +229,10 @@ bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,
                      std::optional<std::string_view> successor) {
     while (!knows_grants_are_allowed(table))
         if (const std::optional<Usec> end = end_of_recovery_period(table)) {
-            warn_not_handed_over(
-                name, psprintf("The server has just recovered. It grants leases again at %s.",
-                               timestamptz_to_str(*end)));
+            warn_not_handed_over(name,
+                                 psprintf("After a crash, failover or restore, the server grants "
+                                          "no leases until %s.",
+                                          timestamptz_to_str(*end)));
             return false;
         }
     return release_any(table, name, {ReleaseKind::to_next_owner, &claim, std::nullopt, successor});
@@ -247,7 +248,9 @@ bool end_superseded_tenure(Table &table, std::string_view name, const Claim &cla
         ereport(LOG_SERVER_ONLY,
                 (errmsg("lease \"%s\" was released because the server has forgotten a later tenure",
                         pnstrdup(name.data(), name.size())),
-                 errdetail("A renewal had token %lld.", (long long)*claim.token)));
+                 errdetail("A client tried to renew the lease with the newer token %lld, which the "
+                           "server lost in a crash, failover or restore.",
+                           (long long)*claim.token)));
     return done.has_value();
 }
 

@@ -79,7 +79,7 @@ Usec expiry_after(Usec now, Usec ttl) {
     const std::optional<Usec> expiry = instant_after(now, ttl);
     if (!expiry)
         ereport(ERROR, (errcode(ERRCODE_DATETIME_FIELD_OVERFLOW), errmsg("expiry is out of range"),
-                        errdetail("The tenure would end after the last possible timestamp.")));
+                        errdetail("The lease would expire after the last possible timestamp.")));
     return *expiry;
 }
 

@@ -93,7 +93,7 @@ void warn_of_hidden_work(std::string_view name) {
                     pnstrdup(name.data(), name.size())),
              errdetail("The transaction does not see what the last holder wrote after the snapshot "
                        "was taken."),
-             errhint("Roll back, and take the lease before the transaction begins. Or use READ "
+             errhint("Roll back and acquire the lease before the transaction begins, or use READ "
                      "COMMITTED.")));
 }
 

@@ -137,8 +137,9 @@ void require_room_for_gates(int count) {
         ereport(ERROR,
                 (errcode(ERRCODE_OUT_OF_MEMORY),
                  errmsg("too many leases for one call (maximum is %d)", most_gates()),
-                 errdetail("Each grant and release holds a lock until its transaction ends."),
-                 errhint("Take or release the leases in several transactions, or increase "
+                 errdetail("Each lease that a transaction acquires or releases needs a lock until "
+                           "the transaction ends."),
+                 errhint("Acquire or release the leases in several transactions, or increase "
                          "\"max_locks_per_transaction\".")));
 }
 

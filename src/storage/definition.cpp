@@ -119,10 +119,10 @@ void check_sequence(Oid sequence) {
     const bool rises = form->seqincrement == 1 && form->seqcache == 1 && !form->seqcycle;
     ReleaseSysCache(tuple);
     if (!rises)
-        refuse_definition("Sequence \"dist_lock_token\" has another INCREMENT, CACHE or CYCLE.");
-    if (get_rel_persistence(sequence) != RELPERSISTENCE_PERMANENT)
         refuse_definition(
-            "Sequence \"dist_lock_token\" is unlogged, so a crash would set it back.");
+            "The INCREMENT, CACHE or CYCLE option of sequence \"dist_lock_token\" was changed.");
+    if (get_rel_persistence(sequence) != RELPERSISTENCE_PERMANENT)
+        refuse_definition("Sequence \"dist_lock_token\" is unlogged, so a crash would reset it.");
 }
 
 void check_registers(Oid grace, Oid recovery) {
@@ -132,8 +132,7 @@ void check_registers(Oid grace, Oid recovery) {
     if (!OidIsValid(grace))
         return;
     if (get_rel_persistence(grace) != RELPERSISTENCE_PERMANENT)
-        refuse_definition(
-            "Sequence \"dist_lock_grace\" is unlogged, so a crash would set it back.");
+        refuse_definition("Sequence \"dist_lock_grace\" is unlogged, so a crash would reset it.");
     if (get_rel_persistence(recovery) != RELPERSISTENCE_UNLOGGED)
         refuse_definition(
             "Sequence \"dist_lock_recovery\" is logged, so a recovery would not reset it.");

@@ -17,7 +17,7 @@ sub leasectl { return [ Lease::Ctl::run($node, @_) ] }
 sub owner { return $look->must(q{SELECT owner FROM leases WHERE name = 'leader'}) }
 
 $look->must(q{SELECT lease_try('leader', 'old', '1 h')});
-like("@{ leasectl('hand-over', 'leader', 'old') }", qr/\A1 "leader" was not handed over\n .*No session waits/s, 'no session waits: status 1, with the reason');
+like("@{ leasectl('hand-over', 'leader', 'old') }", qr/\A1 "leader" was not handed over\n .*No session is waiting for the lease\. Its owner still holds it\./s, 'no session waits: status 1, with the reason');
 is(leasectl('hand-over', 'leader', 'other', '--to', 'new')->[0], 1, 'not for another owner');
 is(leasectl('hand-over', 'leader', 'old', '--to', 'new', '-U', 'stranger')->[0], 1, 'nor for another role');
 is(leasectl('hand-over', 'leader', 'old', '--to', '')->[0], 64, 'nor to an empty name');

@@ -37,7 +37,7 @@ BEGIN
     PERFORM lease_fence('expired', (SELECT token FROM dist_lock d WHERE d.name = 'expired'));
 EXCEPTION WHEN SQLSTATE 'LEASE' THEN
     GET STACKED DIAGNOSTICS reason = PG_EXCEPTION_DETAIL;
-    IF reason !~ '^The last tenure expired 3\.\d s ago\.$' THEN
+    IF reason !~ '^The lease expired 3\.\d s ago\.$' THEN
         RAISE WARNING '%', reason;
     END IF;
 END $$;

@@ -49,7 +49,7 @@ my $keeper = keeper($session);
 sub rounds_fail
 {
 	my ($clock) = @_;
-	my $failure = qr/"dist_lock_token" has another INCREMENT, CACHE or CYCLE/;
+	my $failure = qr/The INCREMENT, CACHE or CYCLE option of sequence "dist_lock_token" was changed/;
 	my $log = new_log($node);
 	$session->must('ALTER SEQUENCE dist_lock_token CYCLE');
 	$node->wait_for_log($failure, $log);

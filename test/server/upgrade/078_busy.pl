@@ -39,7 +39,7 @@ sub install
 
 for my $form (sort keys %forms)
 {
-	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ], [ '1.3', 'try, start and finish' ], [ '1.4', 'try, start and finish' ])
+	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ], map { [ $_, 'try, start and finish' ] } '1.3', '1.4', '1.5')
 	{
 		my ($version, $kind) = @$case;
 		install($form, $version);
@@ -67,6 +67,18 @@ is(Lease::Session->connect($node)->query(q{SELECT lease_run_finish('job', lease_
 $reader->must('COMMIT; BEGIN; TABLE dist_lock_run');
 is($admin->answer->{state}, '', 'the update from 1.3 does not wait for a reader of the table, such as a dump');
 $reader->must('COMMIT');
+
+install('extension', '1.3');
+my ($vacuum, $job) = map { Lease::Session->connect($node) } 1 .. 2;
+$vacuum->must('BEGIN; ANALYZE dist_lock_run');    # This holds the same lock as VACUUM.
+is($admin->query('ALTER EXTENSION lease UPDATE'), '55P03', 'the update from 1.3 gives up rather than block jobs during a VACUUM');
+$admin->must(q{ALTER EXTENSION lease UPDATE TO '1.5'});
+$admin->send('ALTER EXTENSION lease UPDATE');
+ok(eventually($reader, "SELECT $vacuum->{pid} = ANY (pg_blocking_pids($admin->{pid}))"), 'the update from 1.5 waits for the VACUUM');
+is($job->query(q{BEGIN; SELECT lease_run_finish('job', lease_try_once_per('job', 'a', '1 h', '1 h')), true}), '|t', 'a job runs meanwhile');
+$vacuum->must('COMMIT');
+is($admin->answer->{state}, '', 'the update from 1.5 does not wait for the open transaction of that job');
+$job->must('COMMIT');
 
 Lease::Node::unhurt($node);
 $node->stop;
