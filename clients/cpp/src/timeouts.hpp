@@ -1,5 +1,5 @@
 // The library's timeouts, the clock that measures them, and the backoff between retries.
-// The names are those of doc/internals/libraries.md.
+// doc/internals/libraries.md lists the main timeouts.
 #pragma once
 
 #include "options.hpp"
@@ -45,11 +45,11 @@ constexpr Duration deadlock_warning_delay = 10s;
 constexpr Duration cancel_timeout = 2s;
 // A cancel request can overtake its statement, so it is sent again after this long.
 constexpr Duration cancel_retry_interval = 250ms;
-// A caller waits this long for the release of a lease that it may have acquired but will not get.
+// A caller that gives up may exit next, so it waits this long for the release of a late grant.
 constexpr Duration cleanup_timeout = 1s;
 // An acquisition pauses at least this long after a repeated error.
 constexpr Duration acquire_backoff = 500ms;
-// No retry of an acquisition or a renewal pauses longer than this.
+// No retry of an acquisition or a renewal pauses longer, so that the end of an outage is noticed.
 constexpr Duration max_backoff = 30s;
 // If a response is lost after this long, that counts as a new outage, and the backoff starts over.
 constexpr Duration backoff_reset_delay = 1s;
@@ -60,12 +60,12 @@ constexpr Duration backoff_reset_delay = 1s;
 constexpr Duration slow_batch_delay = 20ms;
 // A call takes over a batch only if its deadline is this much later, or every new release would.
 constexpr Duration sender_slack = 100ms;
-// If the server lacks or rejects a batch function, calls are sent alone for this long.
+// A server that lacks or rejects a batch function may be upgraded, so it is asked again after this.
 constexpr Duration batch_retry_interval = 1min;
 
 // Renewing and recording
 
-// A renewal or a record pauses at least this long after a repeated error.
+// A held lease is expiring, so the backoff of a renewal or a record starts this low.
 constexpr Duration short_backoff = 200ms;
 // A renewal that has skipped a locked row is retried after this long.
 constexpr Duration locked_renewal_delay = 200ms;
@@ -88,11 +88,12 @@ constexpr Duration lost_release_timeout = 1s;
 constexpr Duration release_backoff = 100ms;
 // The fence that blocks a release may belong to the caller, who must return before it can commit.
 constexpr Duration fence_timeout = 200ms;
-// A release that a fence has blocked is retried after this long.
+// Most transactions are short, so a release that a fence has blocked is retried this soon.
 constexpr Duration fence_backoff = 30ms;
 // The retry comes sooner behind the caller's own fence, whose commit usually comes next.
 constexpr Duration own_fence_backoff = 10ms;
-// Background releases double their delay up to this, and all pause this long if connecting fails.
+// Background releases double their delay only up to this, so that they follow a commit closely.
+// All of them pause this long if connecting fails.
 constexpr Duration max_release_backoff = 500ms;
 // close() waits this long for deferred releases, and as long again for on_event.
 constexpr Duration close_timeout = 5s;

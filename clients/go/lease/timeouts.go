@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file has the timeouts of the library. doc/internals/libraries.md explains those that all languages share.
+// This file has the timeouts of the library. doc/internals/libraries.md lists the main ones.
 
 // These apply to acquiring a lease.
 const (
@@ -21,7 +21,7 @@ const (
 	deadlockWarningDelay   = 10 * time.Second // A holder that waits this long for another lease may be deadlocked.
 	cancelTimeout          = 2 * time.Second  // A cancelled attempt may still be granted, so its response is awaited this long.
 	cancelRetryInterval    = time.Second / 50 // A cancel request can overtake its statement, so it is sent again.
-	deadlineCleanupTimeout = time.Second / 20 // After the caller's deadline, the cleanup moves to the background this soon.
+	deadlineCleanupTimeout = time.Second / 20 // A caller whose deadline has passed should return on time, so the cleanup moves to the background this soon.
 	cleanupTimeout         = time.Second / 4  // A cancelled caller waits this long for the cleanup, because its process is often about to exit.
 	slowBatchDelay         = time.Second / 50 // A slow statement holds back the next batch for no longer than this.
 )
@@ -30,11 +30,11 @@ const (
 const (
 	lockedRenewalDelay    = time.Second / 5       // A renewal that skipped a locked row is retried after this.
 	renewalTimeSlice      = time.Second / 20      // A busy renewer sorts the leases by urgency this often.
-	renewalDrainTimeout   = time.Second / 10      // A release waits this long for a renewal of its lease that is in flight.
+	renewalDrainTimeout   = time.Second / 10      // A release waits this long for a renewal in flight, which has locked the lease's row.
 	recordTimeout         = time.Hour             // VACUUM FULL can lock the table of runs, and a success must not be lost.
 	failureRecordTimeout  = 5 * time.Second       // A caller with an error to return should not wait long for its record.
 	runRetryWindow        = 5 * time.Second       // The start and the record of a run are retried at least this long, even after a cancellation or Shutdown.
-	recordLockTimeout     = 2 * time.Second       // A record waits this long for a lock on the server.
+	recordLockTimeout     = 2 * time.Second       // A record waits only this long for a lock on the server, because it occupies a connection.
 	lockedTableWindow     = 2 * recordLockTimeout // After a record has met a lock, no record occupies a session to wait for one for this long.
 	recordRetryInterval   = time.Second / 2       // This paces the records while the table of runs is locked.
 	releaseTimeout        = 5 * time.Second       // The caller should not wait long for a lease that expires anyway.
@@ -46,7 +46,7 @@ const (
 	rollbackPollInterval  = time.Millisecond      // database/sql does not announce a rollback, so a release polls for it.
 	closeTimeout          = 5 * time.Second       // An exiting process gives its releases a chance to finish.
 	exitTimeout           = time.Second / 10      // The connections get this long to close, even if the close timeout has passed.
-	closePollInterval     = time.Millisecond      // Close checks this often whether the background work has finished.
+	closePollInterval     = time.Millisecond      // Nothing signals the end of some background work, so Close checks this often.
 )
 
 // These apply to connections.
@@ -61,14 +61,14 @@ const (
 	poolHeadStart        = time.Second / 5  // A suspect pool gets this long to provide a session before a renewal also connects.
 	connectFailureWindow = time.Minute      // After connecting failed or was slow, the library borrows for this long.
 	suspectWindow        = time.Minute      // After a connection has become suspect, those of the Fallback are tested before use for this long.
-	limitMaxAge          = time.Minute      // A call reads the CONNECTION LIMIT again after this.
-	limitCheckInterval   = 10 * time.Second // Under a limit, an idle session counts the open connections this often.
-	recountTimeout       = time.Second / 5  // A count of the connections may have the only session, so calls wait this long for it.
+	limitMaxAge          = time.Minute      // An operator may change the CONNECTION LIMIT, so a call reads it again after this.
+	limitCheckInterval   = 10 * time.Second // Other processes change how much of a limit is free, so an idle session counts the connections this often.
+	recountTimeout       = time.Second / 5  // A count of the connections may have the only session, so calls wait this long for it before they open another.
 	roleCheckTimeout     = time.Second      // A call waits this long to learn whether the pool has switched to another role.
 	fullPoolCheckTimeout = time.Second / 10 // A pool that is still connecting looks full, so the first call waits this long for its role.
 	idleTimeout          = time.Minute      // A router may have dropped a session that was idle this long, so it is closed or becomes suspect.
 	unusedIdleTimeout    = 10 * time.Second // An idle session is closed this soon while nothing is held or awaited.
-	batchRetryInterval   = time.Minute      // If the server lacks the batch functions, the library tries them again after this.
+	batchRetryInterval   = time.Minute      // A server that lacks the batch functions may be upgraded, so the library tries them again after this.
 )
 
 const (
@@ -83,11 +83,11 @@ type backoff struct{ min, max time.Duration }
 func (b backoff) clamp(delay time.Duration) time.Duration { return clamp(delay, b.min, b.max) }
 
 var (
-	acquireBackoff       = backoff{time.Second / 2, 30 * time.Second}           // This paces the attempts during an outage.
-	recordBackoff        = backoff{time.Second / 2, time.Second}                // This paces the records of the start and the outcome of a run during an outage.
+	acquireBackoff       = backoff{time.Second / 2, 30 * time.Second}           // This paces the attempts during an outage, and is capped so that they notice its end.
+	recordBackoff        = backoff{time.Second / 2, time.Second}                // The start and the outcome of a run are retried this often, because their caller is waiting.
 	releaseBackoff       = backoff{time.Second / 2, 5 * time.Second}            // This paces a release during an outage.
 	fenceBackoff         = backoff{30 * time.Millisecond, time.Second / 2}      // This paces a release behind a fence, where each attempt leaves an error in the server's log.
-	ownFenceBackoff      = backoff{5 * time.Millisecond, time.Second / 2}       // Attempts behind the caller's own fence log no error, so they can be more frequent.
+	ownFenceBackoff      = backoff{5 * time.Millisecond, time.Second / 2}       // The caller's own commit usually comes next, and attempts behind its fence log no error.
 	serializationBackoff = backoff{time.Millisecond / 4, 10 * time.Millisecond} // A serialization failure of the hosted script usually passes quickly.
 )
 
@@ -118,7 +118,7 @@ func (t timeouts) earlyRenewalWindow() time.Duration { return t.ttl / 12 }
 // renewalTimeout leaves time to retry a renewal on another connection.
 func (t timeouts) renewalTimeout() time.Duration { return t.ttl / 6 }
 
-// renewalBackoff paces the renewals during an outage.
+// renewalBackoff paces the renewals during an outage, so that several retries fit into one TTL.
 func (t timeouts) renewalBackoff() backoff { return backoff{time.Second / 5, t.ttl / 10} }
 
 // attemptTimeout applies to an attempt or a hand-over, because a later response would be of no use.
@@ -127,7 +127,7 @@ func (t timeouts) attemptTimeout() time.Duration { return min(t.ttl, statementTi
 // runTimeout applies to one statement that starts or records a run.
 func (t timeouts) runTimeout() time.Duration { return clamp(t.ttl/3, 2*time.Second, statementTimeout) }
 
-// renewalConnectTimeout is the timeout for connecting to one host while a lease is held.
+// renewalConnectTimeout applies to connecting to one host, for which a held lease cannot wait long.
 func (t timeouts) renewalConnectTimeout() time.Duration { return connectTimeoutFor(t.renewalTimeout()) }
 
 // connectTimeoutFor rounds a timeout up to the whole seconds that the drivers accept as connect_timeout.

@@ -1,4 +1,4 @@
-// The timeouts of the library, in milliseconds. doc/internals/libraries.md explains those that all languages share.
+// The timeouts of the library, in milliseconds. doc/internals/libraries.md lists the main ones.
 'use strict';
 
 /**
@@ -106,7 +106,7 @@ exports.MAX_FENCE_BACKOFF = 500;
 exports.MIN_STATEMENT_TIMEOUT = 1000;
 /** A statement that must not wait for a lock uses this lock_timeout, because 0 would mean no limit. */
 exports.NOWAIT_LOCK_TIMEOUT = 10;
-/** A deferred release asks the driver this often whether the fenced transaction has ended. */
+/** The driver does not announce the end of a fenced transaction, so a deferred release asks it this often. */
 exports.COMMIT_POLL_INTERVAL = 5;
 
 // Renewals
@@ -121,18 +121,18 @@ exports.RENEWAL_TIME_SLICE = 100;
 exports.RENEWAL_DRAIN_TIMEOUT = 100;
 /** A renewal that no lease needs any more keeps the process alive for at most this long. */
 exports.LAST_RENEWAL_TIMEOUT = 1000;
-/** After the server has refused lease_renew_each, leases are renewed one by one for this long. */
+/** A server that has refused lease_renew_each may be upgraded, so leases are renewed one by one only for this long. */
 exports.BATCH_RETRY_INTERVAL = 60_000;
 
 // Records of runs
 
 /** After close(), a record gets the close timeout minus the cancel timeout, which leaves time for the release. */
 exports.CLOSING_RECORD_TIMEOUT = 3000;
-/** A record that takes this long is reported in the log. */
+/** A record that takes this long is logged, to explain why a finished job has not returned. */
 exports.RECORD_WARNING_DELAY = 2000;
 /** The delay between two retries of a record is at most a tenth of this, because its caller is waiting. */
 exports.RECORD_BACKOFF_HORIZON = 20_000;
-/** After a record has run into a lock, records wait in this process instead of on the server for this long. */
+/** After a record has run into a lock, records wait in this process for this long, so as not to occupy connections. */
 exports.LOCKED_TABLE_WINDOW = 60_000;
 
 // Connections
@@ -156,9 +156,9 @@ exports.MAX_SLEEP = 1000;
 exports.UPTIME_RESOLUTION = 10;
 /** An alarm that fires this late shows that the event loop was blocked. */
 exports.BLOCKED_LOOP_DELAY = 100;
-/** close() and end() check this often whether the background work has finished. */
+/** Nothing signals the end of some background work, so close() and end() check this often. */
 exports.CLOSE_POLL_INTERVAL = 10;
-/** Delivering events may take this long in one iteration of the event loop. */
+/** Events must not delay renewals, so delivering them gets only this long in one iteration of the event loop. */
 exports.EVENT_TIME_SLICE = 2;
 /** Log messages on the same topic are combined for this long. */
 exports.LOG_INTERVAL = 5000;

@@ -1,4 +1,4 @@
-"""The timeouts of the library, in seconds, named as in doc/internals/libraries.md."""
+"""The timeouts of the library, in seconds. doc/internals/libraries.md lists the main ones."""
 
 import math
 from datetime import timedelta
@@ -11,12 +11,12 @@ Seconds = float | timedelta
 WAIT_SLACK = 5  # The response to lease_acquire may arrive this long after the end of the wait.
 POLL_INTERVAL = 0.1  # Paces a waiter that has no connection, and the calls of `stop`.
 ACQUIRE_BACKOFF = 0.5  # An acquisition pauses at least this long after a repeated error.
-MAX_BACKOFF = 30  # No retry pauses longer than this.
+MAX_BACKOFF = 30  # No retry pauses longer than this, so that the end of an outage is noticed.
 BACKOFF_TICK = 0.1  # Retry times are rounded down to a multiple of this, so calls share a batch.
 BACKOFF_RESET_DELAY = 1  # An error after this long of normal waiting starts a new outage.
 FIRST_RETRY_WINDOW = 1  # An idle connection may be dead, so the first lost response is retried.
 CANCEL_TIMEOUT = 2  # A cancelled attempt may still be granted, so its response is awaited.
-CLEANUP_TIMEOUT = 2  # A caller that gives up waits this long for the release of a late grant.
+CLEANUP_TIMEOUT = 2  # A cancelled caller may exit next, so it waits until a late grant is released.
 CANCEL_RETRY_INTERVAL = 0.3  # A cancel request can overtake its statement, so it is sent again.
 SPARE_CHECK_INTERVAL = 1  # Polling waiters check this often whether the server has spare slots.
 DEADLOCK_WARNING_DELAY = 10  # A holder that waits this long for another lease may be deadlocked.
@@ -25,27 +25,27 @@ _MAX_WAIT = 100 * 365 * 86400  # A longer wait counts as unlimited.
 
 # Batches
 SLOW_BATCH_DELAY = 0.05  # After this, a batch no longer holds back the next one.
-BATCH_RETRY_INTERVAL = 60  # If the server cannot run batches, calls go alone for this long.
+BATCH_RETRY_INTERVAL = 60  # A server that cannot run batches may be upgraded, so it is asked again.
 STALL_TIMEOUT = 1  # Queued calls time out only after the queue has not moved for this long.
 MIN_QUEUE_TIMEOUT = 2  # Even a caller with a shorter wait gets this long to find a connection.
 
 # Renewing and releasing
-RENEWAL_BACKOFF = 0.2  # A renewal pauses at least this long after a repeated error.
+RENEWAL_BACKOFF = 0.2  # A renewal pauses only briefly after errors, because its lease is expiring.
 LOCKED_RENEWAL_DELAY = 0.2  # A renewal that skipped a locked row is sent again after this.
 RECORD_TIMEOUT = 3600  # VACUUM FULL can lock the table of runs, and a success must not be lost.
 RELEASE_TIMEOUT = 5  # The caller should not wait long for a lease that expires anyway.
 LOST_RELEASE_TIMEOUT = 1  # After a loss, the server is probably unreachable.
 FENCE_TIMEOUT = 0.2  # The fence that blocks a release may belong to the caller.
 RELEASE_BACKOFF = 0.3  # A release or record pauses at least this long after a repeated error.
-FENCE_BACKOFF = 0.02  # A release or record that meets a lock first pauses this long.
+FENCE_BACKOFF = 0.02  # Most transactions are short, so a blocked release or record retries soon.
 MAX_FENCE_BACKOFF = 0.5  # The fence backoff doubles up to this, so a commit is noticed soon.
-COMMIT_POLL_INTERVAL = 0.01  # A deferred release checks the driver's transaction status this often.
+COMMIT_POLL_INTERVAL = 0.01  # The driver does not announce a commit, so a deferred release polls.
 
 # Statements
 STATEMENT_TIMEOUT = 5  # A release, record or release_all() without a response is then in doubt.
 MIN_STATEMENT_TIMEOUT = 1  # Even near its deadline, a release or record gets this long to respond.
 NOWAIT_LOCK_TIMEOUT_MS = 10  # A statement that must not wait uses this, since 0 means forever.
-SERIALIZATION_BACKOFF = 0.001  # The pause grows by this with each serialization failure.
+SERIALIZATION_BACKOFF = 0.001  # A serialization failure passes quickly, so each adds only this.
 REUSE_TIMEOUT = 1  # A cancel still pending after this could hit the next user of its connection.
 
 # Connections
@@ -70,7 +70,7 @@ ENGINE_POLL_INTERVAL = 0.01  # A connect polls a full engine until its dialect i
 LIMIT_CHECK_INTERVAL = 30  # Other processes change how much of a connection limit is free.
 IDLE_TIMEOUT = 60  # Frees connection slots, and avoids connections that a router has dropped.
 TEST_IDLE_TIMEOUT = 1  # DROP DATABASE waits only five seconds for the sessions of a test database.
-IDLE_SWEEP_INTERVAL = 1  # Idle connections are checked against their timeout this often.
+IDLE_SWEEP_INTERVAL = 1  # One sweep of the idle connections is cheaper than a timer for each.
 MISSED_SWEEP_DELAY = 6  # Without a sweep for this long, the process was frozen, so a call sweeps.
 FRESH_WINDOW = 0.001  # A connection that was in use this recently needs no check that it is alive.
 KEEPALIVE_DELAY = 30  # A waiter sends nothing, so only TCP keepalives detect a vanished server.
@@ -79,11 +79,11 @@ TCP_USER_TIMEOUT = 60  # Keepalives pause while data is unacknowledged, so this 
 
 # Closing and background threads
 CLOSE_TIMEOUT = 5  # An exiting process gives its releases a chance to finish.
-CLOSE_POLL_INTERVAL = 0.05  # close() checks this often whether a release is still worth awaiting.
+CLOSE_POLL_INTERVAL = 0.05  # Nothing signals the end of some background work, so close() polls.
 CLOSING_RECORD_TIMEOUT = 2  # After close(), a record leaves time for the release that follows it.
 EXIT_TIMEOUT = 1  # Bounds each last wait of close() or an exit: cancels, events, log and threads.
 LOG_INTERVAL = 10  # Warnings of one kind are summarized for this long.
-THREAD_IDLE_TIMEOUT = 5  # A spare worker thread exits after this.
+THREAD_IDLE_TIMEOUT = 5  # Leases reuse a spare thread, but an unused library should have none.
 THREAD_RETRY_DELAY = 0.05  # At the thread limit, starting a worker is retried after this.
 MAX_SLEEP = 1  # Timers stop while the machine is suspended, so deadlines are checked this often.
 

@@ -1,5 +1,5 @@
-// The timeouts and intervals of leasectl. Those that the client libraries also have are named and
-// explained as in "Timeouts" of doc/internals/libraries.md.
+// The timeouts and intervals of leasectl. Those that the client libraries also have use the same
+// names, and are explained in doc/internals/libraries.md or in clients/cpp/src/timeouts.hpp.
 #pragma once
 
 #include "leasectl/os/clock.hpp"
@@ -13,7 +13,7 @@ namespace leasectl {
 // The connection counts as lost if a statement that should not block takes this long.
 constexpr Usec response_timeout = 10 * second;
 constexpr Usec connect_timeout = 10 * second;
-constexpr Usec wait_slack = 5 * second;
+constexpr Usec wait_slack = 5 * second; // The response to lease_acquire may be this late.
 constexpr Usec cancel_timeout = 2 * second;
 constexpr Usec release_timeout = 5 * second;
 // The queries that explain an error get little time, because the exit status does not need them.
@@ -68,9 +68,9 @@ constexpr Usec failure_record_timeout = 2 * second;
 // Outages
 
 constexpr Usec reconnect_interval = 500 * millisecond;
-constexpr Usec min_backoff = 200 * millisecond; // between attempts to renew
-constexpr Usec max_backoff = 30 * second;
-constexpr Usec outage_log_interval = 5 * minute;
+constexpr Usec min_backoff = 200 * millisecond;  // between attempts to renew
+constexpr Usec max_backoff = 30 * second;        // The end of a long outage must be noticed.
+constexpr Usec outage_log_interval = 5 * minute; // A long outage would flood the log.
 // An outage that lasts this long is logged even if another one was logged recently.
 constexpr Usec outage_log_delay = 30 * second;
 

@@ -3,8 +3,8 @@ package pg_lease;
 import java.time.Duration;
 
 /**
- * All timeouts of the library, named as in doc/internals/libraries.md. The constants are fixed, and
- * an instance has the timeouts that depend on the TTL of a lease.
+ * All timeouts of the library. doc/internals/libraries.md lists the main ones. The constants are
+ * fixed, and an instance has the timeouts that depend on the TTL of a lease.
  *
  * <p>Durations are in nanoseconds unless their name or comment says otherwise. Throughout the
  * library, a deadline or a parameter named {@code until} is a value of {@link Clock#now}.
@@ -35,7 +35,7 @@ final class Timeouts {
   static final long INTERRUPT_CHECK_INTERVAL = 250 * MILLISECOND;
   /** After an interrupt, the running statement has this long to respond. */
   static final long INTERRUPT_TIMEOUT = SECOND;
-  /** An interrupted caller waits this long for the release of a lease that it may have acquired. */
+  /** An interrupted caller may exit next, so it waits this long to release a late grant. */
   static final long CLEANUP_TIMEOUT = 500 * MILLISECOND;
   /** A waiter that cannot borrow a connection within this time polls instead. */
   static final long WAITER_BORROW_TIMEOUT = 500 * MILLISECOND;
@@ -65,7 +65,7 @@ final class Timeouts {
   static final long RUN_TIMEOUT = SECOND;
   /** A record occupies a connection for at most this long while the table of runs is locked. */
   static final long RECORD_LOCK_TIMEOUT = 2 * SECOND;
-  /** After the table of runs was found locked, records do not wait for locks for this long. */
+  /** After a record has met a lock, others occupy no connection to wait for it for this long. */
   static final long LOCKED_TABLE_WINDOW = 5 * SECOND;
 
   // Releasing and closing
@@ -74,7 +74,7 @@ final class Timeouts {
   static final long RELEASE_TIMEOUT = 5 * SECOND;
   /** After a loss, the server is probably unreachable. */
   static final long LOST_RELEASE_TIMEOUT = SECOND;
-  /** A release that is sent just before its deadline still gets this long for its response. */
+  /** A release near its deadline still gets this long, because a timeout drops the connection. */
   static final long MIN_STATEMENT_TIMEOUT = SECOND;
   /** A release waits this long for onLost functions, whose resources the caller may close next. */
   static final long ON_LOST_TIMEOUT = SECOND;
@@ -82,7 +82,7 @@ final class Timeouts {
   static final long ROLE_LOOKUP_TIMEOUT = SECOND;
   /** The fence that blocks a release may belong to the caller. */
   static final long FENCE_TIMEOUT = 200 * MILLISECOND;
-  /** The first delay of a deferred release. It doubles with each attempt. */
+  /** Most transactions are short, so a deferred release starts with this delay, and doubles it. */
   static final long FENCE_BACKOFF = 30 * MILLISECOND;
   /** The first delay behind the caller's own fence, whose commit usually comes next. */
   static final long OWN_FENCE_BACKOFF = 5 * MILLISECOND;
@@ -149,7 +149,7 @@ final class Timeouts {
 
   /** The shortest delay between the retries of an acquisition or a release. */
   static final long BACKOFF = 500 * MILLISECOND;
-  /** The shortest delay between the retries of a renewal, a record or another short call. */
+  /** A lease is expiring, so a renewal, a record or another short call is retried this soon. */
   static final long SHORT_BACKOFF = 200 * MILLISECOND;
   /** No retry waits longer than this, so that the library notices the end of a long outage. */
   static final long MAX_BACKOFF = 30 * SECOND;
@@ -240,7 +240,7 @@ final class Timeouts {
     return Math.min(ttl, 5 * SECOND);
   }
 
-  /** Returns the connect timeout for a lease that is held, in whole seconds. */
+  /** Returns the connect timeout in whole seconds. A held lease cannot wait long for one host. */
   int renewalConnectTimeout() {
     return (int) Math.min(Math.max((renewalTimeout() + SECOND - 1) / SECOND, 2), 10);
   }
