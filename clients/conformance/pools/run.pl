@@ -71,7 +71,7 @@ sub judge
 	my $story = -e $job->{story} ? slurp_file($job->{story}) : '';
 	my ($reason) = $job->{mark} =~ /([A-Z])/;
 	my $is_open = $job->{mark} =~ /\?/;
-	my $has_to_pass = $release ? index($job->{mark}, substr $release, -1) >= 0 : !$reason && !$is_open;
+	my $has_to_pass = $release && $release < 1.5 ? index($job->{mark}, substr $release, -1) >= 0 : !$reason && !$is_open;
 
 	return ok($job->{passes}, $title) || diag($story) if $has_to_pass;
 	return fail("$title: it passes, so its letter in the table is wrong") if $reason && $job->{passes} && !$is_open;
