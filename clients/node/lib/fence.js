@@ -136,7 +136,7 @@ const fence = (tenure, transaction, call, text, values) =>
   });
 
 /**
- * Queues a fence for a lease that is known to be lost, if the client exposes its transaction status.
+ * Queues a fence for a holder that has been told to stop, if the client exposes its transaction status.
  *
  * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} transaction

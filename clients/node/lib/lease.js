@@ -92,14 +92,18 @@ class Lease {
   }
 
   /**
-   * Throws like check(). After a loss it still queues a fence, because the caller may already have queued writes and
-   * a COMMIT. That fence aborts the transaction only if the lease has also ended on the server.
+   * Throws like check(), but still queues a fence, because the caller may already have queued writes and a COMMIT.
+   * That fence aborts the transaction only if the lease has ended on the server.
    *
    * @param {Api.Transaction} transaction
    */
   #checkBeforeFence(transaction) {
-    if (this.lost) queueFence(this.#tenure, transaction).catch(() => {});
-    this.check();
+    try {
+      this.check();
+    } catch (error) {
+      queueFence(this.#tenure, transaction).catch(() => {});
+      throw error;
+    }
   }
 
   async release() {

@@ -27,18 +27,20 @@ async function reuse(client, end) {
 }
 
 for (const call of ['fence', 'finish'])
-  for (const isKnown of [false, true])
-    test(`a write queued behind ${call}() does not commit after ${isKnown ? 'a known' : 'an unnoticed'} loss`, async (t) => {
-      const name = `queued ${call} ${isKnown}`;
+  for (const cause of ['an unnoticed loss', 'a known loss', 'an unnoticed loss and an abort'])
+    test(`a write queued behind ${call}() does not commit after ${cause}`, async (t) => {
+      const name = `queued ${call} after ${cause}`;
+      const stop = new AbortController();
       await sql('CREATE TABLE IF NOT EXISTS queued (name text)');
       const client = await begin(t);
-      const run = leases.run(name, { once: 'key' }, async (lease) => {
+      const run = leases.run(name, { once: 'key', signal: stop.signal }, async (lease) => {
         await breakLease(name);
-        if (isKnown) lose(leases, name);
+        if (cause === 'a known loss') lose(leases, name);
+        if (cause.endsWith('abort')) stop.abort();
         const write = () => client.query('INSERT INTO queued VALUES ($1)', [name]);
         await Promise.all([lease[call](client), write(), client.query('COMMIT')]);
       });
-      await assert.rejects(run, Lost);
+      await assert.rejects(run, cause.endsWith('abort') ? { name: 'AbortError' } : Lost);
       await client.query('SELECT');
       assert.equal(await sql('SELECT count(*) FROM queued WHERE name = $1', name), '0');
     });
