@@ -1,7 +1,7 @@
 // Tracks which leases the current callback holds, and warns of waits that may be deadlocks.
 // Invariant: only the async context of a run() callback counts, so unrelated callers never cause a warning.
 'use strict';
-const { AsyncLocalStorage } = require('#host').asyncHooks;
+const { AsyncLocalStorage, AsyncResource } = require('#host').asyncHooks;
 
 const { Alarm, now } = require('./clock.js');
 const { DEADLOCK_WARNING_DELAY } = require('./timeouts.js');
@@ -22,6 +22,21 @@ const enclosing = () => context.getStore() ?? [];
 function runCallback(callback, tenure, lease) {
   const outer = enclosing().filter(({ isInUse }) => isInUse);
   return context.run([...outer, tenure], callback, lease);
+}
+
+/**
+ * Returns a function that aborts the controller in the current async context. The listeners do not count as part of
+ * a callback, which does not wait for them, so a close() in a listener still waits for that callback.
+ *
+ * @param {AbortController} controller
+ * @returns {(reason: unknown) => void}
+ */
+function bindAbort(controller) {
+  const scope = new AsyncResource('pg-lease');
+  return (reason) => {
+    const abort = () => controller.abort(reason);
+    scope.runInAsyncScope(() => (enclosing().length > 0 ? context.run([], abort) : abort()));
+  };
 }
 
 /**
@@ -65,4 +80,4 @@ function warnOfOldFence({ title, events }, releasedAt) {
   return true;
 }
 
-module.exports = { runCallback, enclosing, warnOfOldFence, watchForDeadlock };
+module.exports = { bindAbort, runCallback, enclosing, warnOfOldFence, watchForDeadlock };

@@ -8,6 +8,7 @@ const { hostname } = require('#host').os;
 
 const { Alarm, Stop, now } = require('./clock.js');
 const { Lost, isRolledBack } = require('./errors.js');
+const { bindAbort } = require('./nesting.js');
 const { NO_SERVER } = require('./statements.js');
 const { CANCEL_TIMEOUT } = require('./timeouts.js');
 
@@ -60,7 +61,7 @@ class Tenure {
   renewalError = '';
   /** Cancels the acquisition, or signals the callback to stop. */
   stop = new Stop();
-  /** @type {AbortController | undefined} */
+  /** @type {{signal: AbortSignal, abort: (reason: unknown) => void} | undefined} */
   #controller;
   #wasHandedOver = false;
   #hasEmittedLastEvent = false;
@@ -102,9 +103,11 @@ class Tenure {
     return this.sent + this.timeouts.timeUntilLoss;
   }
 
+  /** Its listeners run in the async context that first reads it, because a loss is noticed in the background. */
   get signal() {
     if (!this.#controller) {
-      this.#controller = new AbortController();
+      const controller = new AbortController();
+      this.#controller = { signal: controller.signal, abort: bindAbort(controller) };
       setMaxListeners(0, this.#controller.signal); // The callback may pass the signal to many calls.
       if (this.stop.isSet) this.#controller.abort(this.stop.reason);
     }

@@ -5,7 +5,10 @@ import { ROOT_CONTEXT, context, createContextKey } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import pg from 'pg';
 
-import { database, db, open, renewed, sql, until } from './server.mjs';
+import { Lost } from 'pg-lease';
+import { lose } from 'pg-lease/testing';
+
+import { breakLease, database, db, open, renewed, sql, until } from './server.mjs';
 
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 const REQUEST = createContextKey('request');
@@ -73,4 +76,37 @@ test('each batch of a long queue belongs to a request that still waits', async (
   await Promise.all(Array.from({ length: 1000 }, (_, i) => handle(() => own.run(`traced ${i}`, () => {}))));
   assert.ok(requestsOf(spans, /_each\(/).every(Boolean));
   assert.deepEqual(lateSpans(spans), []);
+});
+
+/** Resolves to what a listener on the lease's signal returns. */
+const onAbort = (lease, listener) =>
+  new Promise((resolve) => lease.signal.addEventListener('abort', () => resolve(listener())));
+
+test("a listener on the lease's signal belongs to its own request, unlike the renewal that finds the loss", async (t) => {
+  const [own, spans] = openTraced(t);
+  async function loseInRequest(name) {
+    let seen;
+    const run = own.run(name, { ttl: 3000 }, async (lease) => {
+      [seen] = await Promise.all([onAbort(lease, currentRequest), breakLease(name)]);
+    });
+    await assert.rejects(run, Lost);
+    assert.equal(seen, currentRequest());
+  }
+  await Promise.all(['traced loss', 'other traced loss'].map((name) => handle(() => loseInRequest(name))));
+  assert.deepEqual(requestsOf(spans, /lease_renew|^event/), [undefined]);
+});
+
+test("close() in a listener on the lease's signal waits for the callback", async (t) => {
+  const [own] = open(t, { database });
+  const steps = [];
+  let closed;
+  const run = own.run('closed by listener', async (lease) => {
+    closed = onAbort(lease, () => own.close()).then(() => steps.push('closed'));
+    lose(own, lease.name);
+    await sql('SELECT pg_sleep(0.2)');
+    steps.push('stopped');
+  });
+  await assert.rejects(run, Lost);
+  await closed;
+  assert.deepEqual(steps, ['stopped', 'closed']);
 });
