@@ -90,7 +90,8 @@ class Release {
     const { tenure, call } = this;
     if (this.result === 'not held' && this.state === 'immediate' && tenure.state !== 'acquiring')
       tenure.loseByRefusal('it had ended before the work', call.role);
-    tenure.end(call.result ? call.sent : this.began);
+    // The cleanup of an earlier attempt can finish after the grant, and is not the end of that lease.
+    if (this.owner === tenure.owner) tenure.end(call.result ? call.sent : this.began);
     this.#alarm.dispose();
     this.#enter('done');
   }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
+import pg from 'pg';
 
 import { Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
@@ -63,4 +64,32 @@ test('an onEvent that blocks and fails costs no lease, and has one line in the l
   isOver = true;
   assert.equal(lines[0], 'onEvent failed: no figures');
   assert.ok(lines.length <= 3);
+});
+
+test('the cleanup of an earlier attempt emits no release, even if it finishes after the grant', async (t) => {
+  const events = [];
+  let blockedReleases = 0;
+  class Client extends pg.Client {
+    query(statement, done) {
+      if (events.length > 0 || !/lease_release\w*\(/.test(statement.text)) return super.query(statement, done);
+      blockedReleases++;
+      return super.query('DO $$ BEGIN RAISE lock_not_available; END $$', done);
+    }
+  }
+  const onEvent = ({ kind, name }) => name === 'left' && events.push(kind);
+  const [own] = open(t, () => new Client({ database }), { onEvent });
+  await holdElsewhere('left');
+  const waiting = own.acquire(['left', 'right'], { ttl: 600_000 });
+  await queued('left');
+  // This leaves the wait in doubt, so the library releases both names before it queues again.
+  await sql("SELECT pg_terminate_backend(pid, 60000) FROM lease_waiters WHERE name = 'left'");
+  await queued('left');
+  assert.ok(blockedReleases > 0);
+  await breakLease('left');
+  const lease = await waiting;
+  await own.end(); // This waits for the cleanup and the events.
+  events.push('still held');
+  await lease.release();
+  await own.end();
+  assert.deepEqual(events, ['grant', 'still held', 'release']);
 });
