@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 
 from ._clock import Job, Latch, after_round
 from ._db import fence
-from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered, qualified
+from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered
 from ._errors import Error, Lost, NotAcquired
 from ._events import Event
 from ._lease import ONE_BLOCK, BaseLease
@@ -227,7 +227,9 @@ class Lease(BaseLease):
                 # fetchrow() would stop the statement after the first of several leases.
                 rows = await db.fetch(text, *(arguments[name] for name in names))
                 return str(rows[0][0]) if rows else None
-            cursor = await db.execute(qualified(statement, self._tenure.schema), arguments)
+            factory = getattr(db, "cursor_factory", None)
+            request = fence.request_for(factory, statement, self._tenure.schema, arguments)
+            cursor = await db.execute(*request)
             return fence.first_value(cursor, await cursor.fetchone())
 
 

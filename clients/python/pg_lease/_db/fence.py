@@ -14,7 +14,7 @@ from .._clock import Job
 from .._errors import Error
 from .drivers import Arguments
 from .session import Session, copy_of_socket, disconnect
-from .statements import IS_OPEN, qualified, with_colons
+from .statements import IS_OPEN, numbered, qualified, with_colons
 
 
 def is_in_transaction(db: Any) -> bool:
@@ -55,6 +55,21 @@ class FencedTransaction:
         """Asks the server whether the transaction is still open, and corrects `seems_open`."""
         if self.seems_open():
             self._has_ended = not session.query(IS_OPEN, {"id": self._id}, until)
+
+
+def request_for(
+    factory: object, statement: str, schema: str, arguments: Arguments
+) -> tuple[str, object]:
+    """Returns the arguments of `execute()`, with the placeholders that a cursor class expects."""
+    raw = sys.modules.get("psycopg.raw_cursor")  # psycopg has it since version 3.2.
+    if (
+        raw
+        and isinstance(factory, type)
+        and issubclass(factory, (raw.RawCursor, raw.AsyncRawCursor))
+    ):
+        text, names = numbered(statement, schema)
+        return text, [arguments[name] for name in names]
+    return qualified(statement, schema), arguments
 
 
 def first_value(cursor: Any, row: Any) -> str | None:
@@ -106,7 +121,7 @@ class AppConnection:
     def query(self, statement: str, schema: str, arguments: Arguments) -> str | None:
         """Returns the first value of the result, or None if it has no row."""
         with self._db.cursor() as cursor:
-            cursor.execute(qualified(statement, schema), arguments)
+            cursor.execute(*request_for(cursor.__class__, statement, schema, arguments))
             return first_value(cursor, cursor.fetchone())
 
 
