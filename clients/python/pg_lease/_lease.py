@@ -156,7 +156,10 @@ class BaseLease:
         thread = threading.get_ident()
         user = (thread, id(task) if task else None)
         if self._block.setdefault("user", user) not in (user, (thread, None)):
-            raise Error(f"{self._tenure.title} is in use by another thread or task: {ONE_BLOCK}")
+            raise Error(
+                f"{self._tenure.title} is in use by another thread or task: "
+                f'if the blocks are nested, keep only the outer "with", and otherwise {ONE_BLOCK}'
+            )
         self._is_entered = True
 
     def _begin_callback(self) -> None:

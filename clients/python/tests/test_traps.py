@@ -64,7 +64,7 @@ def enter(lease):
 def test_lease_refuses_a_second_thread_and_a_later_block(leases, background):
     lock = leases.acquire("k")
     with lock:
-        with pytest.raises(Error, match="another thread or task"):
+        with pytest.raises(Error, match=r'another thread or task: .* keep only the outer "with"'):
             background(enter, lock).result()
         assert state("k") == "held"
         enter(lock)
