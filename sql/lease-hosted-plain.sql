@@ -954,14 +954,18 @@ BEGIN
                         lease.owner, ' with role "' || lease.granted_to || '"', lease.token);
 END $$;
 
+-- The libraries call this after each acquisition. Invalid arguments match no row, so only a miss has to check them.
 CREATE OR REPLACE FUNCTION lease_token(name text, owner text) RETURNS bigint
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
-    lease_name text COLLATE "C" := checked_text(name, 'name');
-    claimant text COLLATE "C" := checked_text(owner, 'owner');
-    lease lease_row := find_row(lease_name);
+    token bigint;
 BEGIN
-    RETURN CASE WHEN holds(lease, claimant, NULL, clock_timestamp()) THEN lease.token END;
+    SELECT l.token INTO token FROM lease_row AS l
+     WHERE l.name = lease_token.name COLLATE "C" AND holds(l, lease_token.owner COLLATE "C", NULL, clock_timestamp());
+    IF NOT FOUND THEN
+        PERFORM checked_text(name, 'name'), checked_text(owner, 'owner');
+    END IF;
+    RETURN token;
 END $$;
 
 -- The queue has a row for each waiting call. The call knows its row by a random ticket, and confirms it every second.
@@ -1219,6 +1223,7 @@ $$;
 -- A token is the clock in microseconds, so that it also rises after the loss of commits. It is above all earlier
 -- tokens, so that it also rises if the clock is set back.
 -- The statements have no join that a plan for small tables could turn into a scan.
+-- Errors: LUNDO, with the name as its message, if a manual INSERT, which takes no gate, has added one of the rows.
 CREATE OR REPLACE FUNCTION lease_internal.start_tenures(names text[], claimant text, role text, duration interval,
                                                         is_hand_over boolean, OUT token_of jsonb)
 LANGUAGE plpgsql AS $$
@@ -1226,30 +1231,52 @@ DECLARE
     instant timestamptz := clock_timestamp();
     until timestamptz := instant_after(instant, duration, 'expiry');
     before bigint := microseconds(instant) - 1;
+    with_row text[];
     without_row text[];
     without_gate text[];
     with_owner text[];
+    inserted text[];
+    obstacle text;
     checks boolean[];
 BEGIN
     SELECT jsonb_object_agg(n, GREATEST(before + i,
                CASE WHEN has_next_token(l.token) THEN l.token + 1 ELSE refuse_token(n, l.token) END,
                COALESCE(NULLIF(g.last_token, 0), (SELECT max(token) FROM purged)) + 1)),
-           array_agg(n) FILTER (WHERE l.token IS NULL), array_agg(n) FILTER (WHERE g.last_token IS NULL),
-           array_agg(n) FILTER (WHERE (l.owner, l.expiry) IS NOT NULL)
-      INTO token_of, without_row, without_gate, with_owner
+           array_agg(n) FILTER (WHERE l.token IS NOT NULL), array_agg(n) FILTER (WHERE l.token IS NULL),
+           array_agg(n) FILTER (WHERE g.last_token IS NULL), array_agg(n) FILTER (WHERE (l.owner, l.expiry) IS NOT NULL)
+      INTO token_of, with_row, without_row, without_gate, with_owner
       FROM unnest(names) WITH ORDINALITY AS given (n, i)
-           LEFT JOIN LATERAL (SELECT token, owner, expiry FROM lease_row WHERE name = n OFFSET 0) AS l ON true
+           -- A held or locked row that has appeared since the caller's check counts as missing, and conflicts below.
+           LEFT JOIN LATERAL (SELECT token, owner, expiry FROM lease_row
+                               WHERE name = n AND (is_hand_over OR (expiry > instant) IS NOT TRUE)
+                                 FOR NO KEY UPDATE SKIP LOCKED) AS l ON true
            LEFT JOIN LATERAL (SELECT last_token FROM gate WHERE name = n OFFSET 0) AS g ON true;
-    IF with_owner IS NOT NULL AND NOT is_hand_over THEN
-        PERFORM log_end(l, 'taken over because its last tenure expired' || time_since(expiry))
-           FROM lease_row AS l WHERE name = ANY (with_owner);
-    END IF;
 
     UPDATE gate SET last_token = (token_of -> name)::bigint, handed_to = NULL WHERE name = ANY (names);
     IF without_gate IS NOT NULL THEN -- a conflict with a row that the snapshot hides raises 40001
         INSERT INTO gate SELECT n, (token_of -> n)::bigint FROM unnest(without_gate) AS n ON CONFLICT DO NOTHING;
     END IF;
-    IF without_row IS DISTINCT FROM names THEN
+    IF without_row IS NOT NULL THEN
+        WITH written AS (
+            INSERT INTO lease_row (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, grants)
+            SELECT n, claimant, until, (token_of -> n)::bigint, role, instant, instant, duration, 1
+              FROM unnest(without_row) AS n
+                ON CONFLICT (name) DO NOTHING
+            RETURNING name, owner = claimant AND expiry = until AND token = (token_of -> name)::bigint AS is_intact)
+        SELECT array_agg(name), array_agg(is_intact) INTO inserted, checks FROM written;
+        IF inserted IS DISTINCT FROM without_row THEN -- without a conflicting row, the cause is a trigger
+            SELECT name INTO obstacle FROM lease_row
+             WHERE name = ANY (without_row) AND name NOT IN (SELECT unnest(inserted));
+            IF FOUND THEN
+                RAISE SQLSTATE 'LUNDO' USING MESSAGE = obstacle;
+            END IF;
+        END IF;
+    END IF;
+    IF with_owner IS NOT NULL AND NOT is_hand_over THEN
+        PERFORM log_end(l, 'taken over because its last tenure expired' || time_since(expiry))
+           FROM lease_row AS l WHERE name = ANY (with_owner);
+    END IF;
+    IF with_row IS NOT NULL THEN
         WITH written AS (
             UPDATE lease_row
                SET owner = claimant, expiry = until, token = (token_of -> name)::bigint, granted_to = role,
@@ -1260,15 +1287,7 @@ BEGIN
                    last_owner = CASE WHEN owner IS NULL OR expiry IS NULL THEN last_owner ELSE owner END,
                    last_end = CASE WHEN owner IS NULL OR expiry IS NULL THEN last_end
                                    WHEN is_hand_over THEN 'released' ELSE 'expired' END
-             WHERE name = ANY (names)
-            RETURNING owner = claimant AND expiry = until AND token = (token_of -> name)::bigint)
-        SELECT ARRAY(TABLE written) INTO checks;
-    END IF;
-    IF without_row IS NOT NULL THEN
-        WITH written AS (
-            INSERT INTO lease_row (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, grants)
-            SELECT n, claimant, until, (token_of -> n)::bigint, role, instant, instant, duration, 1
-              FROM unnest(without_row) AS n
+             WHERE name = ANY (with_row)
             RETURNING owner = claimant AND expiry = until AND token = (token_of -> name)::bigint)
         SELECT checks || ARRAY(TABLE written) INTO checks;
     END IF;
@@ -1351,6 +1370,32 @@ BEGIN
     END IF;
     RAISE SQLSTATE 'LUNDO';
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR numeric_value_out_of_range OR datetime_field_overflow THEN
+    RETURN NULL;
+END $$;
+
+-- Is the counterpart of grant_released() for a new name, which has no row in any table, and no queue.
+CREATE OR REPLACE FUNCTION lease_internal.grant_missing(lease_name text, claimant text, duration interval)
+RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    granted bigint := microseconds(clock_timestamp());
+    is_intact boolean;
+BEGIN
+    INSERT INTO gate SELECT lease_name, granted
+     WHERE CASE WHEN NOT EXISTS (SELECT FROM queue WHERE name = lease_name) THEN try_gate(lease_name) END
+        ON CONFLICT DO NOTHING;
+    -- A separate statement has a snapshot that is newer than the gate, and so sees every purge of this name.
+    IF FOUND THEN
+        INSERT INTO lease_row (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, grants)
+        SELECT lease_name, claimant, t + duration, granted, caller(), t, t, duration, 1
+          FROM (SELECT clock_timestamp() AS t) AS c WHERE NOT EXISTS (SELECT FROM purged WHERE token >= granted)
+            ON CONFLICT (name) DO NOTHING
+        RETURNING owner = claimant AND expiry = acquired_at + duration AND token = granted INTO is_intact;
+        IF is_intact THEN
+            RETURN CASE WHEN commit_durably() THEN granted END;
+        END IF;
+    END IF;
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' OR datetime_field_overflow THEN
     RETURN NULL;
 END $$;
 
@@ -1442,6 +1487,7 @@ BEGIN
     END IF;
     tokens := ARRAY(SELECT (token_of -> n)::bigint FROM unnest(names) AS n);
 EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    obstacle := COALESCE(obstacle, SQLERRM); -- start_tenures() reports a conflicting name in the message
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_try(name text, owner text, ttl interval) RETURNS boolean
@@ -1457,9 +1503,10 @@ BEGIN
     IF until > clock_timestamp() AND holder IS DISTINCT FROM owner COLLATE "C" THEN
         RETURN false;
     END IF;
-    IF FOUND AND holder IS NULL AND NOT has_fixed_snapshot() THEN
+    IF holder IS NULL AND NOT has_fixed_snapshot() THEN
         IF may_grant() THEN
-            IF grant_released(name COLLATE "C", owner, ttl, false) IS NOT NULL THEN
+            IF (CASE WHEN FOUND THEN grant_released(name COLLATE "C", owner, ttl, false)
+                     ELSE grant_missing(name COLLATE "C", owner, ttl) END) IS NOT NULL THEN
                 RETURN true;
             END IF;
         END IF;
@@ -2233,6 +2280,7 @@ DECLARE
     obstacle text COLLATE "C";
     granted bigint;
     news text;
+    is_released boolean;
 BEGIN
     IF (cardinality(names) = 1 AND is_plain_call(names[1], owner, ttl)) IS NOT TRUE OR wait < '0' THEN
         lease_names := checked_names(names);
@@ -2247,8 +2295,13 @@ BEGIN
     IF ticket IS NOT NULL THEN
         news := await_turn(ticket, claimant, LEAST(wait, '36500 days') - (clock_timestamp() - began));
     END IF;
-    IF news = 'released' AND NOT is_joint AND NOT has_fixed_snapshot() AND may_grant() THEN
-        granted := grant_released(lease_names[1], claimant, duration, true);
+    IF news IS DISTINCT FROM 'none' AND NOT is_joint AND NOT has_fixed_snapshot() AND may_grant() THEN
+        SELECT l.owner IS NULL INTO is_released FROM lease_row AS l WHERE l.name = lease_names[1];
+        IF NOT FOUND THEN
+            granted := grant_missing(lease_names[1], claimant, duration);
+        ELSIF is_released THEN
+            granted := grant_released(lease_names[1], claimant, duration, news IS NOT DISTINCT FROM 'released');
+        END IF;
     END IF;
     IF granted IS NULL THEN
         SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, only_new, ticket);

@@ -1,0 +1,2 @@
+CALL lease_acquire('job', 'me', '30 s');
+SELECT lease_release('job', 'me');
