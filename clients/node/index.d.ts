@@ -79,6 +79,7 @@ export interface AcquireOptions {
    * released in the background.
    *
    * Once the lease is held, aborting this signal aborts `lease.signal` with the same reason, which `check()` throws.
+   * With `once` or `oncePer`, the callback is still called if the server has already started the run.
    */
   signal?: AbortSignal | undefined;
 }

@@ -36,9 +36,9 @@ class Records {
    * @param {Tenure} tenure
    * @param {(stop: Stop) => Promise<T>} send
    * @param {(error: any) => boolean} isTooLate
+   * @param {Stop} stop Abandons the statement. The record timeout sets it, too.
    */
-  async retry(tenure, send, isTooLate) {
-    const stop = new Stop();
+  async retry(tenure, send, isTooLate, stop = new Stop()) {
     const deadline = new Alarm(() => stop.set(new NoAnswer()));
     const outage = new Outage(tenure.events);
     const horizon = () => Math.min(tenure.expiry, now() + timing.RECORD_BACKOFF_HORIZON);
@@ -73,10 +73,13 @@ class Records {
    * @param {unknown[]} values The parameters that follow the lease name.
    * @param {Stop} [stop]
    */
-  query({ subject, timeouts, mayHold }, statement, values, stop, { isNowait = false } = {}) {
+  query(tenure, statement, values, stop, { isNowait = false } = {}) {
+    const { subject, timeouts, mayHold } = tenure;
     return this.#connections.useForRun({ timeouts, mayHold, stop }, async (session, until) => {
       const mayWait = !isNowait && !session.isShared && !(mayHold && now() < this.#nowaitUntil);
       const sql = mayWait ? session.sql.runs : session.sql.runsNowait;
+      // A start that has been sent may have used up an attempt, so an abort can cancel it, but must not abandon it.
+      if (statement === 'start') tenure.stop.interrupt = mayWait ? () => void session.cancel() : undefined;
       try {
         // The state query cannot avoid waiting for a lock, so the check runs first and fails on that lock.
         if (!mayWait && statement === 'state')
@@ -86,6 +89,8 @@ class Records {
         if (error instanceof NoAnswer || (error?.code === '55P03' && !isNowait))
           this.#nowaitUntil = now() + timing.LOCKED_TABLE_WINDOW;
         throw error;
+      } finally {
+        if (statement === 'start') tenure.stop.interrupt = undefined;
       }
     });
   }

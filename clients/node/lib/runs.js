@@ -3,12 +3,11 @@
 'use strict';
 const { inspect } = require('#host').util;
 
-const { now } = require('./clock.js');
+const { Stop, now } = require('./clock.js');
 const { summaryOf } = require('./errors.js');
 const { FAILURE_RECORD_TIMEOUT, interval } = require('./timeouts.js');
 
 /** @import { Options } from '../index.js' */
-/** @import { Stop } from './clock.js' */
 
 /** @param {Options} options */
 const hasRunOptions = ({ once, oncePer, zone, start, attempts }) =>
@@ -83,10 +82,12 @@ class Run {
   /** Records the start. Returns false if the key has succeeded in the meantime, or has no attempts left. */
   async start() {
     const tenure = this.#tenure;
-    // An abort cancels the statement, which would otherwise use up an attempt for a callback that never starts.
-    const send = () => this.#queryWithRules('start', [tenure.owner], tenure.stop);
+    const stop = new Stop();
+    // An abort abandons the start only until Records.query() has sent it.
+    tenure.stop.interrupt = () => stop.set(tenure.stop.reason);
+    const send = () => this.#queryWithRules('start', [tenure.owner], stop);
     const [attempt] = await this.#records
-      .retry(tenure, send, () => tenure.isLost || tenure.stop.isSet)
+      .retry(tenure, send, () => tenure.isLost || tenure.stop.isSet, stop)
       .catch((error) => {
         tenure.stop.throwIfSet();
         throw error;

@@ -192,9 +192,14 @@ class Session {
    */
   async interrupt(why) {
     if (!this.isUsable) return this.#drop(why);
+    this.shortenDeadline(now() + CANCEL_TIMEOUT);
+    await this.cancel();
+  }
+
+  /** Asks the server to cancel the statement in progress, which keeps its deadline. */
+  async cancel() {
     this.isUsable = false;
     const until = now() + CANCEL_TIMEOUT;
-    this.shortenDeadline(until);
     // The cancel request is repeated, because one that overtakes the statement has no effect.
     do {
       await (this.#cancelling = driver.cancel(this.#client, this.#source.settings));

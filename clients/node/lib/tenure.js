@@ -184,17 +184,15 @@ class Tenure {
     this.mayHold = false;
   }
 
-  /** Marks the lease as received by the application. Throws if it is already lost, or if the call has been rejected. */
+  /** Marks the lease as received by the application. Throws if it is already lost. */
   deliver() {
     if (this.isLost) throw this.loss;
-    if (this.rejection.hasHappened) throw this.stop.reason;
-    this.rejection.cancel();
     this.isDelivered = true;
   }
 
   /** @param {unknown} reason */
   abort(reason) {
-    if (!this.isDelivered && !this.loss) this.rejection.schedule(reason, CANCEL_TIMEOUT);
+    if (this.state === 'acquiring') this.rejection.schedule(reason, CANCEL_TIMEOUT);
     this.stop.set(reason);
     this.#controller?.abort(reason);
   }
