@@ -25,6 +25,7 @@ my $jars = join ':', "$built/java/probe.jar", map { "/usr/share/java/$_.jar" } q
 # pool: the probe knows PROBE_POOL
 # borrows: the library borrows from a pool that hides its settings, or if the server refuses its own connections
 # cancels: the order `cancel` ends "any" job, or those of the "main" thread
+# cancel_is_flag: a cancellation sets a flag instead of raising an exception, so the callback can still run
 # cancel_seconds: how long a cancelled acquisition may wait for an unresponsive server
 # logs_apart: the log and on_event have their own threads
 # sees_transactions: the library can tell that the caller's fenced transaction is open
@@ -35,7 +36,7 @@ my $jars = join ':', "$built/java/probe.jar", map { "/usr/share/java/$_.jar" } q
 my %usual = (cancel_seconds => 2, logs_apart => 1, sees_transactions => 1, names_locks => 1);
 my %go = (
 	has => [ 'test', '-x', "$built/go/probe" ], run => ["$built/go/probe"],
-	pool => 1, borrows => 1, cancels => 'any', cancel_seconds => 0, combines => 1, ends_context => 1);
+	pool => 1, borrows => 1, cancels => 'any', cancel_is_flag => 1, cancel_seconds => 0, combines => 1, ends_context => 1);
 my %python = (
 	has => [ $python, '-c', 'import psycopg, psycopg_pool' ], run => [ @python_probe, "$top/clients/conformance/probes/python/probe.py" ],
 	forks => 1, pool => 1, borrows => 1, cancels => 'main', combines => 1, names_locks => 0, record_is_lost => 1);
@@ -46,10 +47,10 @@ my %languages = (
 	go_pq => { %go, variant => 1, env => { PROBE_DRIVER => 'postgres', PGSSLMODE => 'disable' } },
 	java => {
 		has => [ 'test', '-e', "$built/java/probe.jar" ], run => [ qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp), $jars, 'pg_lease.Probe' ],
-		pool => 1, borrows => 1, cancels => 'any', combines => 1, names_locks => 0 },
+		pool => 1, borrows => 1, cancels => 'any', cancel_is_flag => 1, combines => 1, names_locks => 0 },
 	node => {
 		has => [ 'node', "$built/node/probe.mjs", 'numbers', '-', 30 ], run => [ 'node', "$built/node/probe.mjs" ],
-		blocks => 1, logs_apart => 0, pool => 1, cancels => 'any', combines => 1 },
+		blocks => 1, logs_apart => 0, pool => 1, cancels => 'any', cancel_is_flag => 1, combines => 1 },
 	python => {%python},
 	python_psycopg2 => { %python, variant => 1, has => [ $python, '-c', 'import psycopg2' ], env => { PROBE_DRIVER => 'psycopg2' } },
 	python_asyncio => {

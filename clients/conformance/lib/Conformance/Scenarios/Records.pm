@@ -1,4 +1,4 @@
-# Scenarios about the end of a run whose record has to wait.
+# Scenarios about the start or the end of a run whose record has to wait.
 package Conformance::Scenarios::Records;
 
 use strict;
@@ -9,6 +9,20 @@ use Time::HiRes qw(time);
 my $ttl = 8;
 
 sub lock_runs { my ($s) = @_; return $s->begin('LOCK TABLE dist_lock_run') }
+
+# Starts a job with one attempt. Returns its probe, and the session whose lock keeps the start of its run waiting.
+sub start_behind_lock
+{
+	my ($s) = @_;
+	my $jobs = $s->jobs;
+	$s->hold;
+	$jobs->run('job', once => 'key', wait => 150);
+	$s->wait_until(sub { $s->waiting }, 'it queues');
+	my $lock = lock_runs($s);
+	$s->release;
+	$s->wait_until(sub { $s->waiting_for_tables }, 'the start has reached the server');
+	return ($jobs, $lock);
+}
 
 # A session that the library has given up takes a moment to end. So a quarter of the counts may be higher.
 sub mostly_at_most
@@ -97,6 +111,30 @@ my %scenarios = (
 		$s->expect_is($s->run_states, 'failed succeeded', 'the record');
 		$s->expect_is($s->sql(q{SELECT count(*) FROM lease_runs WHERE detail LIKE '%the work failed%'}), 1, 'runs with the text of the error');
 	}, load => 0.25, libraries => 1.5 ],
+	107 => [ 'a job that is cancelled while the response to its start is late still runs', 5, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my ($jobs, $lock) = start_behind_lock($s);
+		$relay->order('freeze');
+		$lock->must('COMMIT');
+		$s->wait_until(sub { $s->run_states }, 'the only attempt is used');
+		$jobs->order(cancel => 'job');
+		$s->pause(3);    # This is longer than the cancel timeout.
+		$relay->order('thaw');
+		$s->wait_until(sub { $jobs->clock(held => 'job') || $jobs->clock(end => 'job') }, 'the call continues');
+		$s->expect($jobs->clock(held => 'job'), 'the callback runs');
+		$jobs->finish('job');
+		$s->expect_is($s->run_states, 'succeeded', 'the record');
+	}, load => 0.1, needs => 'cancel_is_flag', libraries => 1.6 ],
+	108 => [ 'a job that is cancelled while its start waits for a lock uses no attempt', 6, sub {
+		my ($s) = @_;
+		my ($jobs, $lock) = start_behind_lock($s);
+		$jobs->order(cancel => 'job');
+		$jobs->ends('busy|error.*', 'job');
+		$s->wait_until(sub { !$s->waiting_for_tables }, 'the statement is cancelled');
+		$lock->must('COMMIT');
+		$jobs->runs('done', 'again', name => 'job', once => 'key', wait => 150);
+	}, load => 0.1, needs => 'cancel_is_flag', libraries => 1.6 ],
 );
 
 push @$_, since => 1.2 for values %scenarios;

@@ -17,6 +17,7 @@ final class Records {
   private final Tenure tenure;
   private final LongSupplier deadline;
   private boolean seemsLocked; // An earlier attempt at this statement has met the lock.
+  private boolean isInDoubt; // An earlier attempt at this statement got no response.
 
   /** Prepares for one statement. The deadline may move while the statement is retried. */
   Records(Tenure tenure, LongSupplier deadline) {
@@ -29,6 +30,30 @@ final class Records {
       throws SQLException, InterruptedException {
     return tenure.components.calls.retry(deadline, this::nextAttempt,
         () -> executeOnce(/* mustNotWait= */ false, statement, values));
+  }
+
+  /**
+   * Retries the start of a run. A start that is in doubt may have used up an attempt of the run, so
+   * it is sent once more after an interrupt. If that succeeds, the interrupt stays pending.
+   */
+  Object executeStart(String statement, Object... values)
+      throws SQLException, InterruptedException {
+    try {
+      return executeWithRetry(statement, values);
+    } catch (InterruptedException interrupt) {
+      if (!isInDoubt) {
+        throw interrupt;
+      }
+      try {
+        Object attempt =
+            Interruption.defer(() -> executeOnce(/* mustNotWait= */ true, statement, values));
+        Thread.currentThread().interrupt();
+        return attempt;
+      } catch (SQLException error) {
+        interrupt.addSuppressed(error);
+        throw interrupt;
+      }
+    }
   }
 
   /** Sends a statement once. It also refuses to wait for a lock if the table seems to be locked. */
@@ -44,6 +69,7 @@ final class Records {
       try {
         return session.execute(responseDeadline, statement, values).value();
       } catch (SQLException error) {
+        isInDoubt |= error instanceof InDoubt;
         // A lock may be the reason why the response has timed out.
         if (error instanceof InDoubt && Clock.now() >= responseDeadline
             || Errors.has(error, Errors.LOCKED, "57014") && !mustNotWait) {

@@ -76,9 +76,9 @@ final class Runs {
   boolean start() throws SQLException, InterruptedException {
     long until = Math.max(tenure.lossDeadline, Clock.now() + Timeouts.RUN_TIMEOUT);
     Object number = hasPeriods
-        ? new Records(tenure, () -> until).executeWithRetry(Statements.RUN_START_PER,
+        ? new Records(tenure, () -> until).executeStart(Statements.RUN_START_PER,
             tenure.subject(), tenure.owner, plan.every, plan.zone, start, attempts, key)
-        : new Records(tenure, () -> until).executeWithRetry(Statements.RUN_START,
+        : new Records(tenure, () -> until).executeStart(Statements.RUN_START,
             tenure.subject(), tenure.owner, key, attempts);
     attempt = number == null ? 0 : (Integer) number;
     if (number == null && hasPeriods) { // An unrelated role may have run the key during the wait.
