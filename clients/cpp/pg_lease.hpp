@@ -1061,7 +1061,7 @@ inline Response read_result(const PGresult *result) {
 
 inline void reject_zero_byte(const std::string &text) {
     if (text.find('\0') != std::string::npos)
-        throw Error("a text for the database must not contain a zero byte", "22021");
+        throw Error("a string for PostgreSQL must not contain a zero byte", "22021");
 }
 
 inline std::vector<const char *> pointers(const Values &values) {
@@ -1193,7 +1193,8 @@ private:
                 continue;
             }
             if (time >= topic.muted_until) {
-                const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
+                const std::string more =
+                    " (and " + std::to_string(topic.count - 1) + " more like it)";
                 lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
                 topic = {"", 0, now() + log_interval};
             }
@@ -1290,8 +1291,9 @@ struct Claim {
     std::string role_hint(const std::string &role) const {
         if (!server || role == server->role)
             return "";
-        return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
-               role + "\": give all logins one role with ALTER ROLE .. SET role";
+        return "; it was acquired by role \"" + server->role +
+               "\", but the connection has role \"" + role +
+               "\": give all connections the same role with ALTER ROLE .. SET role";
     }
     std::string role_hint(const Response &response) const {
         return response.server ? role_hint(response.server->role) : "";
@@ -1586,7 +1588,7 @@ public:
     void on_refused(const std::string &role) {
         if (is_handing_over)
             return;
-        signal_loss("the server says that it is over" + claim.role_hint(role));
+        signal_loss("it has expired or was broken" + claim.role_hint(role));
         if (claim.is_single && has_loss())
             is_gone = true;
     }
@@ -1744,7 +1746,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (response.is_in_doubt())
         tenure.lose("it may have been handed over: " + response.message);
     else if (response.is_ok() && response.value.empty())
-        tenure.lose("it has ended, or belongs to another role" +
+        tenure.lose("it has expired, was broken, or belongs to another role" +
                     claim.user_hint(PQuser(connection)));
     tenure.check();
     response.or_throw();
@@ -1938,7 +1940,7 @@ private:
             }
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
-                failure.message += " (the setting connect_timeout allows more time)";
+                failure.message += " (raise connect_timeout to allow more time)";
             if (!has_connected_ && now() - began < max_refusal_delay)
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};
@@ -2081,8 +2083,8 @@ public:
         if (!found.is_ok())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())
-            return unsent("the database has no leases: run CREATE EXTENSION lease, or the script"
-                          " lease-hosted.sql",
+            return unsent("lease is not installed in this database: run CREATE EXTENSION lease, "
+                          "or lease-hosted-plain.sql on managed PostgreSQL",
                           "42704");
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
         // A pooler that shares server connections reports a made-up process ID to its clients.
@@ -2229,7 +2231,7 @@ public:
             slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
         if (needs_slot && (time_left(request.until, request.interrupt) <= 0s ||
                            !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
-            return {Response::Kind::no_slot, "", "no connection became free in time", ""};
+            return {Response::Kind::no_slot, "", "no connection became available in time", ""};
 
         std::unique_ptr<Session> session = check_out(request.use);
         const Finally afterwards([&] { check_in(request.use, std::move(session)); });
@@ -2387,7 +2389,8 @@ public:
         const Response failure = connections_.with_session(request, [&](Session &session) {
             if (send_batch(session, batch, request))
                 for (const Call &call : batch.calls)
-                    responses.push_back(call.response.value_or(locked("a transaction uses it")));
+                    responses.push_back(
+                        call.response.value_or(locked("an open transaction has locked the lease")));
             return Response();
         });
         return failure.is_ok() ? responses : std::vector<Response>(claims.size(), failure);
@@ -2540,7 +2543,7 @@ private:
         const Instant sent = now();
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
-            call->response = no_response("the answer was lost"); // This stays if query() throws.
+            call->response = no_response("the response was lost"); // This stays if query() throws.
         Response response = session.query(batch_statement(has_releases, has_attempts), values,
                                           until, request.interrupt);
         // After an interrupt, keep waiting, because cancelling would also hit the other calls.
@@ -2663,7 +2666,9 @@ public:
             const Response response = attempt(release, {use, release.claim.timeouts, until});
             release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
             if (release.result_of(response) == Release::Result::not_held)
-                return "it was over before the work ended" + release.claim.role_hint(response);
+                return "it expired or was broken before the callback returned or your code "
+                       "released it" +
+                       release.claim.role_hint(response);
             const bool is_fenced = response.is_locked();
             const Duration delay = is_fenced ? fence_backoff : release_backoff;
             const bool is_out_of_time = now() + delay >= (is_fenced ? fence_until : until);
@@ -2696,7 +2701,7 @@ public:
         await(changed_, lock, now() + timeout, nullptr,
               [this] { return std::none_of(pending_.begin(), pending_.end(), is_deferred); });
         for (auto &[time, release] : pending_)
-            abandon(release, "its Leases object was closed");
+            abandon(release, "the Leases object is closed");
     }
 
     // Returns the title of a lease that the thread has acquired, and that a fence still keeps held.
@@ -2817,7 +2822,7 @@ private:
         Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();
         if (release.is_fence_open)
-            return locked("its fenced transaction is still open");
+            return locked("a fenced transaction is still open");
         return response;
     }
 
@@ -2892,9 +2897,9 @@ private:
         for (const auto &tenure : held)
             for (const std::string &name : tenure->claim.names)
                 if (claim.names.count(name) > 0) {
-                    const std::string line =
-                        "this thread waits for " + title_of({name}) +
-                        ", which it has taken itself: leases are not reentrant";
+                    const std::string line = "the holder of " + title_of({name}) +
+                                             " is waiting for its own lease: "
+                                             "leases are not reentrant, so remove the nested call";
                     events_.warn(claim.log, line, line);
                     return true;
                 }
@@ -2910,24 +2915,23 @@ private:
     }
 
     void warn(const Wait &wait) {
-        const std::optional<std::string> held = still_held(wait);
-        if (!held)
+        const std::optional<std::string> holder = describe_holder(wait);
+        if (!holder)
             return;
-        const std::string line = "a thread holds " + *held + ", and has waited 10 s for " +
+        const std::string line = "possible deadlock: " + *holder + " has waited 10 s for " +
                                  wait.title +
-                                 ". If another holder waits in the opposite order, both wait for "
-                                 "ever. Take them together, as a list of names.";
+                                 "; acquire all the leases in one call, with a list of names";
         events_.warn(wait.log, line, line);
     }
 
     // Another thread may have released some of the leases meanwhile. A released lease stays held
     // until the end of its fenced transaction.
-    std::optional<std::string> still_held(const Wait &wait) {
+    std::optional<std::string> describe_holder(const Wait &wait) {
         for (const auto &tenure : wait.held)
             if (!tenure->is_release_called && !tenure->is_gone)
-                return tenure->claim.title;
+                return "the holder of " + tenure->claim.title;
         if (const auto kept = releases_.kept_by_fence(wait.thread))
-            return *kept + " by the fence of an open transaction";
+            return "an open fenced transaction still holds " + *kept + ", and a call";
         return std::nullopt;
     }
 
@@ -3104,7 +3108,8 @@ private:
         if (results.count("f") > 0)
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
-            tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
+            tenure.set_renewal_error(
+                "it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl");
             tenure.renew_at = now() + locked_renewal_delay;
             return;
         }
@@ -3318,7 +3323,7 @@ private:
         renewer.wake();
     }
 
-    static constexpr const char *closed = "its Leases object was closed";
+    static constexpr const char *closed = "the Leases object is closed";
 };
 
 // The state that the copies of a Leases object and their leases share, from any thread. The last of
@@ -3376,7 +3381,7 @@ public:
     // Returns whether the options ask for a run. Throws if they contradict each other.
     static bool is_requested(const Options &options) {
         if (options.once && options.once_per)
-            throw Error("once and once_per exclude each other", "22023");
+            throw Error("pass either once or once_per, not both", "22023");
         if ((options.zone || options.start) && !options.once_per)
             throw Error("zone and start need once_per", "22023");
         if (options.attempts != 1 && !options.once && !options.once_per)
@@ -3389,7 +3394,7 @@ public:
           every_(interval_or_null(options.once_per)), zone_(options.zone),
           start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
-            throw Error("a run needs a single lease", "22023");
+            throw Error("once and once_per need a single lease", "22023");
     }
 
     std::optional<std::string> key;
@@ -3409,7 +3414,9 @@ public:
             return send(run_statements.key_is_due, {claim.name, key, attempts_});
         });
         if (response.sqlstate == "42883")
-            throw Error("runs need version 1.2 of lease in the database", "0A000");
+            throw Error("once and once_per need lease 1.2 or later in the database: "
+                        "run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql",
+                        "0A000");
         if (!response.is_ok())
             return response;
         key = response.cells.at(1);
@@ -3473,7 +3480,7 @@ public:
         const std::string reason = "its success could not be recorded: " + response.message +
                                    tenure.claim.role_hint(response);
         if (response.sqlstate != "LEASE" && now() < tenure.expiry())
-            throw Error("the work of " + tenure.claim.title + " is done, but " + reason,
+            throw Error("the run of " + tenure.claim.title + " finished, but " + reason,
                         response.sqlstate);
         tenure.record_late_loss(reason);
         return false;
@@ -3516,8 +3523,8 @@ public:
             [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
-                                " has not succeeded: the work has rolled finish() back, or handed "
-                                "the lease over");
+                                " was not recorded as a success: the transaction that called "
+                                "finish() did not commit, or the lease was handed over");
         log.write();
     }
 
@@ -3531,8 +3538,8 @@ private:
 
     void warn_of_retry(const Claim &claim, const Response &response) {
         components_.events.warn(claim.log, "record",
-                                "could not record the run of " + claim.title +
-                                    ", retrying: " + response.message);
+                                "could not yet record the run of " + claim.title + ": " +
+                                    response.message);
     }
 
     Response query_state(Session &session, const Tenure &tenure) const {
@@ -3730,9 +3737,8 @@ private:
         if (components_.waits.should_warn())
             components_.events.warn(
                 claim_.log, "polls",
-                claim_.title +
-                    " and further names are tried every 0.1 s without a place in the server's "
-                    "queue, because connections are scarce: set Limits::waits to allow more");
+                "some waiters poll instead of joining the server's queue, to save connections: "
+                "raise Limits::waits to let more of them queue");
         if (components_.waits.should_check_limit())
             components_.connections.with_session(new_request(), [this](Session &session) {
                 return components_.waits.check_limit(session, attempt_deadline(), &stop_);
@@ -3873,7 +3879,7 @@ public:
     // The name, owner and fencing token. For several leases, name() and token() throw Error.
     const std::string &name() const {
         if (!claim().is_single)
-            throw Error("several leases have no single name and token: use tokens()");
+            throw Error("a list of leases has no single name or token: use tokens()");
         return claim().name;
     }
     const std::string &owner() const { return claim().owner; }
@@ -3928,7 +3934,7 @@ public:
                             {claim().name, claim().owner, note, claim().token})
                 .is_true())
             return;
-        tenure().lose("it has ended, or belongs to another role" +
+        tenure().lose("it has expired, was broken, or belongs to another role" +
                       claim().user_hint(PQuser(connection)));
         check();
     }
@@ -3955,7 +3961,8 @@ public:
     // the outcome.
     void release() const {
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
-            throw Error("the lease of a run cannot be released before finish()", "55000");
+            throw Error("release() would leave the run without an outcome: call finish() first",
+                        "55000");
         scope_->end();
         if (tenure().is_in_this_process() && !tenure().has_loss())
             return;
@@ -4184,7 +4191,7 @@ namespace pg_lease::testing {
 
 // Simulates the loss of a lease, as a network failure would cause it.
 inline void lose(const Lease &lease) {
-    detail::Access::scope(lease).tenure->lose("a test has asked for the loss");
+    detail::Access::scope(lease).tenure->lose("a test simulated its loss");
 }
 
 // Simulates the loss of a lease that the code under test holds. Returns false if `leases` does not
@@ -4193,7 +4200,7 @@ inline bool lose(const Leases &leases, const std::string &name) {
     bool is_found = false;
     for (const auto &tenure : detail::Access::components(leases).clock.tenures())
         if (tenure->claim.names.count(name) > 0 && !tenure->is_lost()) {
-            tenure->lose("a test has asked for the loss");
+            tenure->lose("a test simulated its loss");
             is_found = true;
         }
     return is_found;

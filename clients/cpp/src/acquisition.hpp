@@ -142,9 +142,8 @@ private:
         if (components_.waits.should_warn())
             components_.events.warn(
                 claim_.log, "polls",
-                claim_.title +
-                    " and further names are tried every 0.1 s without a place in the server's "
-                    "queue, because connections are scarce: set Limits::waits to allow more");
+                "some waiters poll instead of joining the server's queue, to save connections: "
+                "raise Limits::waits to let more of them queue");
         if (components_.waits.should_check_limit())
             components_.connections.with_session(new_request(), [this](Session &session) {
                 return components_.waits.check_limit(session, attempt_deadline(), &stop_);

@@ -46,7 +46,8 @@ public:
         const Response failure = connections_.with_session(request, [&](Session &session) {
             if (send_batch(session, batch, request))
                 for (const Call &call : batch.calls)
-                    responses.push_back(call.response.value_or(locked("a transaction uses it")));
+                    responses.push_back(
+                        call.response.value_or(locked("an open transaction has locked the lease")));
             return Response();
         });
         return failure.is_ok() ? responses : std::vector<Response>(claims.size(), failure);
@@ -199,7 +200,7 @@ private:
         const Instant sent = now();
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
-            call->response = no_response("the answer was lost"); // This stays if query() throws.
+            call->response = no_response("the response was lost"); // This stays if query() throws.
         Response response = session.query(batch_statement(has_releases, has_attempts), values,
                                           until, request.interrupt);
         // After an interrupt, keep waiting, because cancelling would also hit the other calls.

@@ -69,8 +69,9 @@ struct Claim {
     std::string role_hint(const std::string &role) const {
         if (!server || role == server->role)
             return "";
-        return "; it was granted to role \"" + server->role + "\", but the connection has role \"" +
-               role + "\": give all logins one role with ALTER ROLE .. SET role";
+        return "; it was acquired by role \"" + server->role +
+               "\", but the connection has role \"" + role +
+               "\": give all connections the same role with ALTER ROLE .. SET role";
     }
     std::string role_hint(const Response &response) const {
         return response.server ? role_hint(response.server->role) : "";

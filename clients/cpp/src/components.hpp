@@ -104,7 +104,7 @@ private:
         renewer.wake();
     }
 
-    static constexpr const char *closed = "its Leases object was closed";
+    static constexpr const char *closed = "the Leases object is closed";
 };
 
 // The state that the copies of a Leases object and their leases share, from any thread. The last of

@@ -77,7 +77,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (response.is_in_doubt())
         tenure.lose("it may have been handed over: " + response.message);
     else if (response.is_ok() && response.value.empty())
-        tenure.lose("it has ended, or belongs to another role" +
+        tenure.lose("it has expired, was broken, or belongs to another role" +
                     claim.user_hint(PQuser(connection)));
     tenure.check();
     response.or_throw();

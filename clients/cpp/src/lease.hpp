@@ -57,7 +57,7 @@ public:
     // The name, owner and fencing token. For several leases, name() and token() throw Error.
     const std::string &name() const {
         if (!claim().is_single)
-            throw Error("several leases have no single name and token: use tokens()");
+            throw Error("a list of leases has no single name or token: use tokens()");
         return claim().name;
     }
     const std::string &owner() const { return claim().owner; }
@@ -112,7 +112,7 @@ public:
                             {claim().name, claim().owner, note, claim().token})
                 .is_true())
             return;
-        tenure().lose("it has ended, or belongs to another role" +
+        tenure().lose("it has expired, was broken, or belongs to another role" +
                       claim().user_hint(PQuser(connection)));
         check();
     }
@@ -139,7 +139,8 @@ public:
     // the outcome.
     void release() const {
         if (run_attempt() > 0 && !scope_->is_finished && !lost())
-            throw Error("the lease of a run cannot be released before finish()", "55000");
+            throw Error("release() would leave the run without an outcome: call finish() first",
+                        "55000");
         scope_->end();
         if (tenure().is_in_this_process() && !tenure().has_loss())
             return;

@@ -61,7 +61,8 @@ private:
                 continue;
             }
             if (time >= topic.muted_until) {
-                const std::string more = " (" + std::to_string(topic.count - 1) + " more like it)";
+                const std::string more =
+                    " (and " + std::to_string(topic.count - 1) + " more like it)";
                 lines.push_back(topic.count > 1 ? topic.line + more : topic.line);
                 topic = {"", 0, now() + log_interval};
             }

@@ -42,9 +42,9 @@ private:
         for (const auto &tenure : held)
             for (const std::string &name : tenure->claim.names)
                 if (claim.names.count(name) > 0) {
-                    const std::string line =
-                        "this thread waits for " + title_of({name}) +
-                        ", which it has taken itself: leases are not reentrant";
+                    const std::string line = "the holder of " + title_of({name}) +
+                                             " is waiting for its own lease: "
+                                             "leases are not reentrant, so remove the nested call";
                     events_.warn(claim.log, line, line);
                     return true;
                 }
@@ -60,24 +60,23 @@ private:
     }
 
     void warn(const Wait &wait) {
-        const std::optional<std::string> held = still_held(wait);
-        if (!held)
+        const std::optional<std::string> holder = describe_holder(wait);
+        if (!holder)
             return;
-        const std::string line = "a thread holds " + *held + ", and has waited 10 s for " +
+        const std::string line = "possible deadlock: " + *holder + " has waited 10 s for " +
                                  wait.title +
-                                 ". If another holder waits in the opposite order, both wait for "
-                                 "ever. Take them together, as a list of names.";
+                                 "; acquire all the leases in one call, with a list of names";
         events_.warn(wait.log, line, line);
     }
 
     // Another thread may have released some of the leases meanwhile. A released lease stays held
     // until the end of its fenced transaction.
-    std::optional<std::string> still_held(const Wait &wait) {
+    std::optional<std::string> describe_holder(const Wait &wait) {
         for (const auto &tenure : wait.held)
             if (!tenure->is_release_called && !tenure->is_gone)
-                return tenure->claim.title;
+                return "the holder of " + tenure->claim.title;
         if (const auto kept = releases_.kept_by_fence(wait.thread))
-            return *kept + " by the fence of an open transaction";
+            return "an open fenced transaction still holds " + *kept + ", and a call";
         return std::nullopt;
     }
 

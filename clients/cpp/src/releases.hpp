@@ -70,7 +70,9 @@ public:
             const Response response = attempt(release, {use, release.claim.timeouts, until});
             release.is_in_doubt = release.is_in_doubt || response.is_in_doubt();
             if (release.result_of(response) == Release::Result::not_held)
-                return "it was over before the work ended" + release.claim.role_hint(response);
+                return "it expired or was broken before the callback returned or your code "
+                       "released it" +
+                       release.claim.role_hint(response);
             const bool is_fenced = response.is_locked();
             const Duration delay = is_fenced ? fence_backoff : release_backoff;
             const bool is_out_of_time = now() + delay >= (is_fenced ? fence_until : until);
@@ -103,7 +105,7 @@ public:
         await(changed_, lock, now() + timeout, nullptr,
               [this] { return std::none_of(pending_.begin(), pending_.end(), is_deferred); });
         for (auto &[time, release] : pending_)
-            abandon(release, "its Leases object was closed");
+            abandon(release, "the Leases object is closed");
     }
 
     // Returns the title of a lease that the thread has acquired, and that a fence still keeps held.
@@ -224,7 +226,7 @@ private:
         Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();
         if (release.is_fence_open)
-            return locked("its fenced transaction is still open");
+            return locked("a fenced transaction is still open");
         return response;
     }
 

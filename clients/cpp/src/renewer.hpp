@@ -164,7 +164,8 @@ private:
         if (results.count("f") > 0)
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
-            tenure.set_renewal_error("its row is locked, or the server refuses its ttl");
+            tenure.set_renewal_error(
+                "it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl");
             tenure.renew_at = now() + locked_renewal_delay;
             return;
         }

@@ -94,7 +94,7 @@ inline Response read_result(const PGresult *result) {
 
 inline void reject_zero_byte(const std::string &text) {
     if (text.find('\0') != std::string::npos)
-        throw Error("a text for the database must not contain a zero byte", "22021");
+        throw Error("a string for PostgreSQL must not contain a zero byte", "22021");
 }
 
 inline std::vector<const char *> pointers(const Values &values) {

@@ -14,7 +14,7 @@ public:
     // Returns whether the options ask for a run. Throws if they contradict each other.
     static bool is_requested(const Options &options) {
         if (options.once && options.once_per)
-            throw Error("once and once_per exclude each other", "22023");
+            throw Error("pass either once or once_per, not both", "22023");
         if ((options.zone || options.start) && !options.once_per)
             throw Error("zone and start need once_per", "22023");
         if (options.attempts != 1 && !options.once && !options.once_per)
@@ -27,7 +27,7 @@ public:
           every_(interval_or_null(options.once_per)), zone_(options.zone),
           start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
-            throw Error("a run needs a single lease", "22023");
+            throw Error("once and once_per need a single lease", "22023");
     }
 
     std::optional<std::string> key;
@@ -47,7 +47,9 @@ public:
             return send(run_statements.key_is_due, {claim.name, key, attempts_});
         });
         if (response.sqlstate == "42883")
-            throw Error("runs need version 1.2 of lease in the database", "0A000");
+            throw Error("once and once_per need lease 1.2 or later in the database: "
+                        "run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql",
+                        "0A000");
         if (!response.is_ok())
             return response;
         key = response.cells.at(1);
@@ -111,7 +113,7 @@ public:
         const std::string reason = "its success could not be recorded: " + response.message +
                                    tenure.claim.role_hint(response);
         if (response.sqlstate != "LEASE" && now() < tenure.expiry())
-            throw Error("the work of " + tenure.claim.title + " is done, but " + reason,
+            throw Error("the run of " + tenure.claim.title + " finished, but " + reason,
                         response.sqlstate);
         tenure.record_late_loss(reason);
         return false;
@@ -154,8 +156,8 @@ public:
             [&](Session &session) { return query_state(session, tenure); });
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
-                                " has not succeeded: the work has rolled finish() back, or handed "
-                                "the lease over");
+                                " was not recorded as a success: the transaction that called "
+                                "finish() did not commit, or the lease was handed over");
         log.write();
     }
 
@@ -169,8 +171,8 @@ private:
 
     void warn_of_retry(const Claim &claim, const Response &response) {
         components_.events.warn(claim.log, "record",
-                                "could not record the run of " + claim.title +
-                                    ", retrying: " + response.message);
+                                "could not yet record the run of " + claim.title + ": " +
+                                    response.message);
     }
 
     Response query_state(Session &session, const Tenure &tenure) const {

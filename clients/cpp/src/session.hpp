@@ -73,8 +73,8 @@ public:
         if (!found.is_ok())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())
-            return unsent("the database has no leases: run CREATE EXTENSION lease, or the script"
-                          " lease-hosted.sql",
+            return unsent("lease is not installed in this database: run CREATE EXTENSION lease, "
+                          "or lease-hosted-plain.sql on managed PostgreSQL",
                           "42704");
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
         // A pooler that shares server connections reports a made-up process ID to its clients.

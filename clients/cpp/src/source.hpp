@@ -64,7 +64,7 @@ private:
             }
             Response failure = unsent(one_line(PQerrorMessage(connection.get())));
             if (failure.message.find("timeout expired") != std::string::npos)
-                failure.message += " (the setting connect_timeout allows more time)";
+                failure.message += " (raise connect_timeout to allow more time)";
             if (!has_connected_ && now() - began < max_refusal_delay)
                 failure.sqlstate = rejection_sqlstate(connection.get());
             return {nullptr, failure};

@@ -118,7 +118,7 @@ public:
     void on_refused(const std::string &role) {
         if (is_handing_over)
             return;
-        signal_loss("the server says that it is over" + claim.role_hint(role));
+        signal_loss("it has expired or was broken" + claim.role_hint(role));
         if (claim.is_single && has_loss())
             is_gone = true;
     }

@@ -7,7 +7,7 @@ namespace pg_lease::testing {
 
 // Simulates the loss of a lease, as a network failure would cause it.
 inline void lose(const Lease &lease) {
-    detail::Access::scope(lease).tenure->lose("a test has asked for the loss");
+    detail::Access::scope(lease).tenure->lose("a test simulated its loss");
 }
 
 // Simulates the loss of a lease that the code under test holds. Returns false if `leases` does not
@@ -16,7 +16,7 @@ inline bool lose(const Leases &leases, const std::string &name) {
     bool is_found = false;
     for (const auto &tenure : detail::Access::components(leases).clock.tenures())
         if (tenure->claim.names.count(name) > 0 && !tenure->is_lost()) {
-            tenure->lose("a test has asked for the loss");
+            tenure->lose("a test simulated its loss");
             is_found = true;
         }
     return is_found;

@@ -55,7 +55,8 @@ BOOST_AUTO_TEST_CASE(a_hand_over_is_a_loss_after_the_tenure_and_without_an_answe
     const Database db;
     const Lease ended = Leases().acquire("ended", 600s);
     db.sql("SELECT lease_break('ended')");
-    BOOST_REQUIRE(throws<Lost>("it has ended", [&] { ended.hand_over(db.get()); }));
+    BOOST_REQUIRE(throws<Lost>("it has expired, was broken, or belongs to another role",
+                               [&] { ended.hand_over(db.get()); }));
     const Lease unknown = Leases().acquire("unknown");
     Database().sql("SELECT pg_terminate_backend(" + db.sql("SELECT pg_backend_pid()") + ", 30000)");
     BOOST_REQUIRE(throws<Lost>("may have been", [&] { unknown.hand_over(db.get(), "next"); }));

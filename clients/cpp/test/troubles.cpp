@@ -48,6 +48,9 @@ pg_lease::Options once(pg_lease::Duration ttl) {
     return options;
 }
 
+constexpr const char *lost_earlier =
+    "it expired or was broken before the callback returned or your code released it";
+
 // Returns options whose log sets the flag at a line with these words.
 pg_lease::Options noting(const std::string &words, std::atomic<bool> &has_seen) {
     pg_lease::Options options(600s);
@@ -90,7 +93,7 @@ BOOST_AUTO_TEST_CASE(an_on_event_that_blocks_or_throws_delays_nothing_and_floods
             BOOST_CHECK(leases.run(numbers(500), 600s, nothing));
         until("SELECT FROM leases WHERE name = 'job' AND renewed_at > acquired_at");
         Database().sql("SELECT lease_break('job')");
-        BOOST_CHECK(throws<Lost>("it is over", [&] { lease.sleep(1min); }));
+        BOOST_CHECK(throws<Lost>("it has expired or was broken", [&] { lease.sleep(1min); }));
     });
     BOOST_CHECK_EQUAL(events, 50'000);
     BOOST_CHECK(log.find("dropped an event") != std::string::npos);
@@ -109,7 +112,8 @@ BOOST_AUTO_TEST_CASE(a_wait_inside_the_fence_of_a_released_lease_gets_a_warning)
     });
     db.sql("BEGIN");
     leases.acquire("first", 600s).fence(db.get());
-    const Lease second = leases.acquire("second", noting("\"first\" by the fence", is_warned));
+    const Lease second = leases.acquire(
+        "second", noting("an open fenced transaction still holds lease \"first\"", is_warned));
     db.sql("COMMIT");
     BOOST_CHECK_EQUAL(other.get(), "t");
 }
@@ -124,7 +128,9 @@ BOOST_AUTO_TEST_CASE(polled_names_join_the_queue_when_the_server_has_room_again)
     for (const std::string &name : numbers(6)) {
         db.sql("SELECT lease_try('" + name + "', 'other', '10 min')");
         waits.push_back(std::async(std::launch::async, [&, name] {
-            const Lease lease = leases.acquire(name, noting("every 0.1 s", is_polling));
+            const Lease lease = leases.acquire(
+                name,
+                noting("some waiters poll instead of joining the server's queue", is_polling));
         }));
     }
     eventually([&] { return is_polling.load(); });
@@ -220,7 +226,7 @@ BOOST_AUTO_TEST_CASE(stop_costs_no_release_of_a_batch_its_answer_and_leaves_no_g
     std::list<std::future<bool>> tries;
     for (const std::string &name : numbers(8))
         tries.push_back(queued([&leases, name] { return leases.run(name, 600s, nothing); }));
-    auto release = queued([&] { return throws<Lost>("was over", [&] { broken.release(); }); });
+    auto release = queued([&] { return throws<Lost>(lost_earlier, [&] { broken.release(); }); });
     db.sql("BEGIN; LOCK dist_lock IN SHARE MODE");
     other.sql("COMMIT");
     until_blocked("lease_release_each.*lease_try_each");
@@ -246,7 +252,7 @@ BOOST_AUTO_TEST_CASE(a_release_that_gives_up_costs_no_other_release_its_answer) 
     until_blocked("lease_run_check");
     db.sql("BEGIN; LOCK dist_lock IN SHARE MODE");
     auto first = queued([&] { return throws<Lost>("a test", [&] { lost.release(); }); });
-    auto second = queued([&] { return throws<Lost>("was over", [&] { broken.release(); }); });
+    auto second = queued([&] { return throws<Lost>(lost_earlier, [&] { broken.release(); }); });
     other.sql("COMMIT");
     BOOST_CHECK(first.get());
     db.sql("COMMIT");

@@ -149,7 +149,8 @@ func (l *Lease) warnIfNested() {
 	for outer := l.outer; outer != nil; outer = outer.outer {
 		for _, name := range l.Names {
 			if outer.hasName(name) && outer.Err() == nil {
-				l.leases.log.warn(fmt.Sprintf("waiting for lease %q inside the work that holds it: leases are not reentrant", name))
+				l.leases.log.warn(fmt.Sprintf("the holder of lease %q is waiting for its own lease: "+
+					"leases are not reentrant, so remove the nested call", name))
 			}
 		}
 	}
@@ -164,8 +165,8 @@ func (l *Lease) warnOfDeadlock() {
 		}
 	}
 	if held != nil {
-		l.leases.log.warn(fmt.Sprintf("the holder of lease %s has waited 10 s for lease %s, which can be a deadlock: "+
-			"take them together as a list of names, with lease.Also", quoteNames(held), quoteNames(l.Names)))
+		l.leases.log.warn(fmt.Sprintf("possible deadlock: the holder of lease %s has waited 10 s for lease %s; "+
+			"acquire all the leases in one call, with a list of names (lease.Also)", quoteNames(held), quoteNames(l.Names)))
 	} else {
 		l.warnOfOpenFence()
 	}
@@ -179,8 +180,9 @@ func (l *Lease) warnOfOpenFence() {
 		if now()-since.(instant) < deadlockWarningDelay || !kept.hasOpenFence() {
 			return true
 		}
-		l.leases.log.warnThrottled("fence", fmt.Errorf("an open fenced transaction keeps lease %s, and a call has waited 10 s for lease %s. "+
-			"Inside that transaction, this can be a deadlock: take them once, as a list of names, with lease.Also", quoteNames(kept.Names), quoteNames(l.Names)))
+		l.leases.log.warnThrottled("fence", fmt.Errorf("possible deadlock: an open fenced transaction still holds lease %s, "+
+			"and a call has waited 10 s for lease %s; acquire all the leases in one call, with a list of names (lease.Also)",
+			quoteNames(kept.Names), quoteNames(l.Names)))
 		return false
 	})
 }

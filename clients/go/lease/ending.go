@@ -29,7 +29,7 @@ func (l *Lease) Release() error {
 	defer l.endMutex.Unlock()
 	if l.ended == nil {
 		if l.hasOpenRun() && l.Err() == nil {
-			return errors.New("the lease of a run cannot be released before Finish")
+			return errors.New("Release would leave the run without an outcome: call Finish first")
 		}
 		l.noteExplicitEnd(l.end(nil))
 	}
@@ -110,7 +110,8 @@ func (l *Lease) releaseAndReport(err error) *ending {
 	if isLost {
 		l.reportLoss(err, "ended", l.lastRenewal())
 	} else if result == notHeld {
-		loss := &lossError{l.Names, l.explainRefusal(r.responder, "it had ended before the work"), nil}
+		reason := l.explainRefusal(r.responder, "it expired or was broken before the callback returned or your code released it")
+		loss := &lossError{l.Names, reason, nil}
 		l.reportLoss(loss, "ended", l.lastRenewal())
 		if err == nil {
 			err = loss

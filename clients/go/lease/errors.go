@@ -22,12 +22,14 @@ var (
 
 	errTimedOut     = errors.New("the server did not answer in time")
 	errNoConnection = errors.New("no connection became available in time")
-	errPoolIsFull   = fmt.Errorf("%w: all of the application's pool are in use, or the server is silent; "+
-		"with lease.Open or lease.OpenConnector, leases have connections of their own", errNoConnection)
-	errPoolHasLimit = fmt.Errorf("%w: all of the application's pool are in use, "+
-		"and the CONNECTION LIMIT of the role or database allows no other", errNoConnection)
-	errNotInstalled = stateError{"42704", "the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql"}
-	errNoRuns       = stateError{"0A000", "runs need version 1.2 of lease: run ALTER EXTENSION lease UPDATE, or the current hosted script"}
+	errPoolIsFull   = fmt.Errorf("%w: the pool has no free connection, or the server is unresponsive; "+
+		"use lease.Open or lease.OpenConnector to give the library its own connections", errNoConnection)
+	errPoolHasLimit = fmt.Errorf("%w: the pool has no free connection, "+
+		"and the CONNECTION LIMIT of the role or database allows no extra one", errNoConnection)
+	errNotInstalled = stateError{"42704", "lease is not installed in this database: " +
+		"run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL"}
+	errNoRuns = stateError{"0A000", "Once and OncePer need lease 1.2 or later in the database: " +
+		"run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql"}
 )
 
 // A stateError is an error of the library that has a SQLSTATE, like those of the server.
@@ -55,14 +57,14 @@ func (e *lossError) Unwrap() error {
 	return e.cause
 }
 
-const roleAdvice = "let all logins of the application use one role, with ALTER ROLE .. SET role"
+const roleAdvice = "give all connections the same role with ALTER ROLE .. SET role"
 
 // explainRefusal returns the usual reason for a "not held" response, unless it came from a session with another role.
 func (l *Lease) explainRefusal(responder *server, usual string) string {
 	if responder == nil || responder.Role == l.server.Role {
 		return usual
 	}
-	return fmt.Sprintf("role %q has taken it, but the login now has role %q: %s", l.server.Role, responder.Role, roleAdvice)
+	return fmt.Sprintf("it was acquired by role %q, but the connection has role %q: %s", l.server.Role, responder.Role, roleAdvice)
 }
 
 // A slowConnect error means that connecting timed out.
@@ -71,7 +73,7 @@ type slowConnect struct{ error }
 func (e slowConnect) Unwrap() error { return e.error }
 
 func (e slowConnect) Error() string {
-	return e.error.Error() + "; the driver's setting connect_timeout can give the login more time"
+	return e.error.Error() + " (raise connect_timeout to allow more time)"
 }
 
 // quoteNames formats lease names for a message.

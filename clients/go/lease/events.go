@@ -19,7 +19,7 @@ type Event struct {
 
 type events = mailbox[Event]
 
-var errDropped = errors.New("dropped an event of a lease, because the function of OnEvent is too slow")
+var errDropped = errors.New("dropped an event, because OnEvent is too slow")
 
 func newEvents(receive func(Event), log *logger, background *tasks) *events {
 	if receive == nil {
@@ -28,7 +28,7 @@ func newEvents(receive func(Event), log *logger, background *tasks) *events {
 	return &events{background: background, deliver: func(event Event) {
 		defer func() {
 			if cause := recover(); cause != nil {
-				log.warnThrottled("panic", fmt.Errorf("the function of OnEvent has panicked: %v", cause))
+				log.warnThrottled("panic", fmt.Errorf("OnEvent panicked: %v", cause))
 			}
 		}()
 		receive(event)

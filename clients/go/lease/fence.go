@@ -60,7 +60,7 @@ func passFence[Result any](ctx context.Context, l *Lease, execute func(context.C
 func (l *Lease) loseAtFence(refusal error) error {
 	reason := oneLine(refusal)
 	if strings.Contains(serverText(refusal, "Detail"), "privileges") {
-		reason = fmt.Sprintf("role %q has taken it, but the transaction has another role: %s", l.server.Role, roleAdvice)
+		reason = fmt.Sprintf("it was acquired by role %q, but the transaction has another role: %s", l.server.Role, roleAdvice)
 		if l.leases.source.own != nil && l.components == l.leases.components.Load() {
 			l.leases.switchRole()
 		}

@@ -20,7 +20,7 @@ var rolledBack = []string{"0A", "22", "25006", "40001", "40P01", "42", "55P03"}
 // 1.1 of the extension.
 func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (bool, error) {
 	if len(l.Names) > 1 {
-		return false, errors.New("several leases cannot be handed over")
+		return false, errors.New("HandOver needs a single lease")
 	}
 	l.endMutex.Lock()
 	defer l.endMutex.Unlock()
@@ -40,7 +40,7 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	case outcome == "held":
 		return false, l.Err()
 	case outcome == "ended":
-		return false, l.lose("it has ended, or belongs to another role", nil)
+		return false, l.lose("it has expired, was broken, or belongs to another role", nil)
 	}
 	loss := l.beginRelease("it was handed over") // The clock may have signalled a loss in the meantime.
 	l.components.renewer.remove(l)

@@ -166,5 +166,5 @@ func (l *Lease) SetNote(ctx context.Context, db Querier, note string) error {
 	if err != nil || isHeld {
 		return err
 	}
-	return l.lose("it has ended, or belongs to another role", nil)
+	return l.lose("it has expired, was broken, or belongs to another role", nil)
 }

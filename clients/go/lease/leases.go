@@ -71,7 +71,7 @@ func OpenConnector(connector driver.Connector, settings ...Setting) (*Leases, er
 // inside a transaction. Prefer Open or OpenConnector, which do not depend on your pool.
 func OpenDB(pool *sql.DB, settings ...Setting) (*Leases, error) {
 	if pool == nil || pool.Stats().MaxOpenConnections == 1 {
-		return nil, errors.New("leases need a pool of at least two connections, because the renewals keep one")
+		return nil, errors.New("leases need a pool of at least two connections, because one is reserved for renewals")
 	}
 	return newLeases(&source{pool: originOfPool(pool), connectTimeout: connectTimeout}, settings)
 }

@@ -122,7 +122,7 @@ func (c *config) check() error {
 	case c.waits < 0:
 		return errors.New("the number of waits must not be negative")
 	case c.log == nil:
-		return errors.New("the function for the log must not be nil")
+		return errors.New("the function passed to lease.Log must not be nil")
 	}
 	return nil
 }

@@ -63,7 +63,8 @@ func (r *record) write(deadline func() instant) error {
 	for hasState(err, "55P03") && now() < deadline() {
 		if !r.hasWaited {
 			r.hasWaited = true
-			r.leases.log.warnThrottled("record", fmt.Errorf("the record of the run of lease %s waits for a lock; the lease is renewed meanwhile", quoteNames(r.Names)))
+			r.leases.log.warnThrottled("record", fmt.Errorf("could not yet record the run of lease %s: "+
+				"waiting for a lock, and still renewing the lease", quoteNames(r.Names)))
 		}
 		err = r.retryInSlot(deadline, err)
 	}
@@ -129,7 +130,7 @@ func (r *record) interpret(ctx context.Context, s *session, err error) error {
 func (l *Lease) checkFinish() error {
 	isRecorded, _ := l.components.connections.execute(context.Background(), forCall, l.options.timeouts, l.succeededStatement())
 	if isRecorded == "false" {
-		return fmt.Errorf("the run of lease %s is no success: the transaction of Finish has not committed", quoteNames(l.Names))
+		return fmt.Errorf("the run of lease %s was not recorded as a success: the transaction that called Finish did not commit", quoteNames(l.Names))
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (l *Lease) newRelease(timeout time.Duration) release {
 }
 
 // errSkipped stands for the 55P03 that the server does not raise when it skips a locked lease.
-var errSkipped = stateError{"55P03", "the lease is locked"}
+var errSkipped = stateError{"55P03", "an open transaction has locked the lease"}
 
 // run performs the immediate part of the release, and leaves the rest to the background.
 func (r *release) run() (state releaseState, _ releaseResult) {
@@ -107,7 +107,7 @@ func (r *release) runInBackground(lateBatch <-chan struct{}) {
 	}
 	r.attemptTimeout, r.sent = statementTimeout, now()
 	if r.retry(now(), r.expiry, r.expiry) == releaseDeferred {
-		l.warnOfFailure("release", errors.New("a transaction has used it until its expiry"))
+		l.warnOfFailure("release", errors.New("an open transaction kept it locked until it expired"))
 	}
 	if r.owesReleaseEvent {
 		l.emit("release", r.sent)

@@ -10,7 +10,7 @@ import (
 
 const maxRenewalSize = 250
 
-var errPostponed = errors.New("its row is locked, or the server refuses its ttl")
+var errPostponed = errors.New("it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl")
 
 // The renewer renews all leases over one connection until their callbacks have returned. It continues after the clock
 // has signalled a loss, and after one of several names was lost, so that no other owner starts while the application is
@@ -274,7 +274,7 @@ func renewEach(ctx context.Context, s *session, leases []*Lease) ([]renewalResul
 	responses, results := elements(response), make([]renewalResult, len(leases))
 	for i, l := range leases {
 		if len(responses) < len(l.Names) {
-			return nil, errors.New("lease_renew_each gave too few answers")
+			return nil, errors.New("lease_renew_each returned too few results")
 		}
 		results[i] = renewed
 		for _, element := range responses[:len(l.Names)] {

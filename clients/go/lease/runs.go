@@ -48,13 +48,13 @@ func (o *runOptions) check(names []string) error {
 	var problem string
 	switch {
 	case o.key != nil && o.every != nil:
-		problem = "a run has either Once or OncePer"
+		problem = "pass either Once or OncePer, not both"
 	case o.every == nil && (o.zone != nil || o.start != nil):
 		problem = "the options Zone and Start need OncePer"
 	case !o.isSet() && o.attempts != nil:
 		problem = "the option Attempts needs Once or OncePer"
 	case o.isSet() && len(names) > 1:
-		problem = "a run has a single lease"
+		problem = "Once and OncePer need a single lease"
 	case o.isSet() && strings.ContainsRune(fmt.Sprint(o.key, o.zone), 0):
 		problem = "the key and zone of a run must not contain a zero byte"
 	default:
@@ -102,7 +102,7 @@ func (a *acquisition) checkRun(ctx context.Context, s *session) error {
 }
 
 func (l *Lease) notDue() error {
-	return fmt.Errorf("%w: key %q has succeeded, or has no attempt left", l.notAcquired(), l.RunKey)
+	return fmt.Errorf("%w: key %q has already succeeded, or has no attempts left", l.notAcquired(), l.RunKey)
 }
 
 // startRun retries for up to one TTL, because a start whose response was lost has already used up an attempt.
@@ -201,7 +201,7 @@ func FinishGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 
 func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *txWatch) error {
 	if l.RunAttempt == 0 {
-		return errors.New("only a run with Once or OncePer can be finished")
+		return errors.New("Finish needs the option Once or OncePer")
 	}
 	l.isFinished.Store(true)
 	l.finishTx.Store(tx)

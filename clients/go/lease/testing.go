@@ -45,5 +45,5 @@ func (l *Leases) Lose(name string) bool {
 func (l *Lease) loseForTest() bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	return l.state == stateHeld && l.signalLoss("a test has ended it", nil) != nil
+	return l.state == stateHeld && l.signalLoss("a test simulated its loss", nil) != nil
 }

@@ -12,8 +12,8 @@ import (
 
 const defaultMaxWaits = 4
 
-const pollingMessage = "further awaited names get no connection: they are tried every 0.1 s, " +
-	"without a place in the server's queue; the setting lease.Waits allows more waits on the server"
+const pollingMessage = "some waiters poll instead of joining the server's queue, to save connections: " +
+	"raise lease.Waits to let more of them queue"
 
 // waits queues the waiters for each name inside the process. Only the first one waits on the server, and the next one
 // then joins the end of the server's queue, so processes take turns. Each waiter uses it from its own goroutine.

@@ -264,7 +264,7 @@ func TestCloseWaitsForTheCancelRequestOfTheDriver(t *testing.T) {
 
 func TestUnusableSettingsAreRefused(t *testing.T) {
 	test(t, func(s *stage) {
-		for text, setting := range map[string]lease.Setting{"one connection": lease.Connections(0), "negative": lease.Waits(-1), "log": lease.Log(nil)} {
+		for text, setting := range map[string]lease.Setting{"one connection": lease.Connections(0), "negative": lease.Waits(-1), "lease.Log": lease.Log(nil)} {
 			_, err := lease.OpenDB(s.db, setting)
 			s.contains(err, text)
 		}

@@ -80,7 +80,7 @@ func TestConnectorFollowsTheRoleOfARefusedFence(t *testing.T) {
 		}
 		early := s.hold("job", time.Hour)
 		user.Store(s.database)
-		s.contains(write(early), `role "app" has taken it, but the transaction has another role`)
+		s.contains(write(early), `it was acquired by role "app", but the transaction has another role`)
 		s.is(write(s.hold("job", time.Hour)), nil)
 		s.is(leader.end(nil), nil)
 	}, "pgx/v5")

@@ -36,10 +36,10 @@ func TestHandOverTellsEachOutcome(t *testing.T) {
 
 		held = s.hold("gone", time.Minute)
 		s.exec("SELECT lease_break('gone')")
-		s.equal(try(held.ctx, "next"), `false lost lease "gone": it has ended, or belongs to another role`)
+		s.equal(try(held.ctx, "next"), `false lost lease "gone": it has expired, was broken, or belongs to another role`)
 
 		held = s.hold("one", time.Minute, lease.Also("two"))
-		s.equal(try(held.ctx, "next"), "false several leases cannot be handed over")
+		s.equal(try(held.ctx, "next"), "false HandOver needs a single lease")
 	}, allDrivers...)
 }
 

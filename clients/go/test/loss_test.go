@@ -23,7 +23,7 @@ func TestCancelledStatementCountsAsTheLoss(t *testing.T) {
 		})
 		s.await("SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'")
 		s.exec("SELECT lease_break('job')")
-		s.contains(held.end(<-statement), `lost lease "job": it has expired`)
+		s.contains(held.end(<-statement), `lost lease "job": it has expired or was broken`)
 	})
 }
 

@@ -69,7 +69,7 @@ func TestNoteKeepsEachCharacterAndNoticesALoss(t *testing.T) {
 			s.equal(s.query("SELECT note = $1 FROM leases", note), "true")
 		}
 		s.exec("SELECT lease_break('note')")
-		s.equal(held.end(held.SetNote(held.ctx, s.db, "late")), `lost lease "note": it has ended, or belongs to another role`)
+		s.equal(held.end(held.SetNote(held.ctx, s.db, "late")), `lost lease "note": it has expired, was broken, or belongs to another role`)
 	}, allDrivers...)
 }
 

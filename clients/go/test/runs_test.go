@@ -32,9 +32,9 @@ func TestRunIsRepeatedAfterFailuresUntilItSucceeds(t *testing.T) {
 func TestFinishCountsOnlyWithItsCommit(t *testing.T) {
 	test(t, func(s *stage) {
 		held, tx := s.hold("job", time.Minute, lease.Once("key")), s.begin()
-		s.contains(held.Release(), "before Finish")
+		s.contains(held.Release(), "Release would leave the run without an outcome: call Finish first")
 		s.is(held.Finish(held.ctx, tx), nil)
-		s.contains(held.end(tx.Rollback()), "the transaction of Finish has not committed")
+		s.contains(held.end(tx.Rollback()), "the transaction that called Finish did not commit")
 
 		held, tx = s.hold("job", time.Minute, lease.Once("key"), lease.Attempts(2)), s.begin()
 		s.is(held.Finish(held.ctx, tx), nil)

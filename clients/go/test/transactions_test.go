@@ -19,7 +19,7 @@ func (s *stage) checkReuse(finish finisher) {
 	held, other := s.hold("job", time.Hour, lease.Once("key")), s.hold("other", time.Hour, lease.Once("key"))
 	s.is(finish(held.Lease)(), nil)
 	defer finish(other.Lease)()
-	s.contains(held.end(nil), "the transaction of Finish has not committed")
+	s.contains(held.end(nil), "the transaction that called Finish did not commit")
 	s.is(s.run("job"), nil)
 }
 
@@ -53,7 +53,7 @@ func TestWaitInsideTheFenceOfAReleasedLeaseGetsAWarning(t *testing.T) {
 		s.is(first.Fence(background, tx), nil)
 		s.is(first.end(nil), nil)
 		result := start(func() error { return s.run("second", forever) })
-		s.awaitLog(`keeps lease "first", and a call has waited 10 s for lease "second"`)
+		s.awaitLog(`possible deadlock: an open fenced transaction still holds lease "first", and a call has waited 10 s for lease "second"`)
 		s.is(tx.Commit(), nil)
 		s.exec("SELECT lease_release('second', 'other')")
 		s.is(<-result, nil)
@@ -66,7 +66,7 @@ func TestFinishThatEndsWithTheContextOfTheWorkIsNoSuccess(t *testing.T) {
 			err := s.leases.Run(background, "job", time.Hour, func(ctx context.Context, l *lease.Lease) error {
 				return l.Finish(ctx, must(s.db.BeginTx(ctx, nil)))
 			}, lease.Once(fmt.Sprint(i)))
-			s.contains(err, "the transaction of Finish has not committed")
+			s.contains(err, "the transaction that called Finish did not commit")
 			s.equal(s.state("job"), "free")
 		}
 	})
@@ -90,7 +90,7 @@ func TestRolledBackFinishIsNoSuccessThoughAnotherFenceDefersTheRelease(t *testin
 		s.is(held.Finish(background, finishing), nil)
 		s.is(finishing.Rollback(), nil)
 		s.is(held.Fence(background, other), nil)
-		s.contains(held.end(nil), "the transaction of Finish has not committed")
+		s.contains(held.end(nil), "the transaction that called Finish did not commit")
 		s.is(other.Commit(), nil)
 	})
 }

@@ -34,7 +34,7 @@ func TestWaitForTheWorksOwnLeaseIsNamedInTheLog(t *testing.T) {
 	test(t, func(s *stage) {
 		held := s.hold("job", time.Minute)
 		s.is(s.leases.Run(held.ctx, "job", time.Minute, idle, lease.Wait(time.Millisecond)), lease.ErrNotAcquired)
-		s.awaitLog(`waiting for lease "job" inside the work that holds it`)
+		s.awaitLog(`the holder of lease "job" is waiting for its own lease: leases are not reentrant, so remove the nested call`)
 	}, "pgx/v5")
 }
 

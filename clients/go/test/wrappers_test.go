@@ -32,7 +32,7 @@ func TestWrappedTransactionOfPgxIsAwaitedAsAnyOtherFence(t *testing.T) {
 		pool := s.pgxpool("")
 		held, tx := s.hold("job", time.Hour, lease.Once("key")), must(pool.Begin(background))
 		s.is(lease.FinishPgx(background, held.Lease, &tracedTx{Tx: tx, closed: false}), nil)
-		s.contains(held.end(tx.Rollback(background)), "the transaction of Finish has not committed")
+		s.contains(held.end(tx.Rollback(background)), "the transaction that called Finish did not commit")
 
 		held, tx = s.hold("job", time.Hour), must(pool.Begin(background))
 		s.is(lease.FencePgx(background, held.Lease, &tracedTx{Tx: tx}), nil)

@@ -66,7 +66,7 @@ class Acquisition {
           outage ??= new Outage(tenure.events);
           // The server was reachable until just now, so this is a new outage.
           if (!isRefusal(error) && !(error instanceof NoAnswer) && now() - began > BACKOFF_RESET_DELAY) outage.end();
-          await sleep(outage.retryAt('wait for', tenure.title, error, deadline), stop);
+          await sleep(outage.retryAt('acquire', tenure.title, error, deadline), stop);
         }
       }
     } finally {

@@ -21,7 +21,7 @@ const { CONNECT_TIMEOUT, SHARING_WINDOW } = require('./timeouts.js');
  * @property {number} [until] The deadline of the whole call, including its wait for a session.
  */
 
-const CONNECT_TIMED_OUT = 'no answer in time to the login: connectionTimeoutMillis of pg sets a longer limit';
+const CONNECT_TIMED_OUT = 'could not connect in time (raise connectionTimeoutMillis to allow more time)';
 const TOO_MANY_CONNECTIONS = '53300';
 const ROLE_DROPPED = '42704';
 /** The server is a standby, the functions have moved to another schema, or the session's role was dropped. */
@@ -183,7 +183,10 @@ class Connections {
   noteConnectFailure(error) {
     const cause = summaryOf(error);
     if (cause !== this.#lastConnectError)
-      this.#events.logThrottled('shortage', `calls share the open connections, because a login has failed: ${cause}`);
+      this.#events.logThrottled(
+        'shortage',
+        `could not open another connection, so calls share the open ones: ${cause}`,
+      );
     this.#lastConnectError = cause;
     this.#sharingUntil = now() + SHARING_WINDOW;
   }

@@ -31,7 +31,7 @@ class Lost extends Error {
 
 /** The server did not respond in time. Applications see the name of this class when they log the error. */
 class NoAnswer extends Error {
-  constructor(message = 'no answer in time') {
+  constructor(message = 'the server did not answer in time') {
     super(message);
   }
 }

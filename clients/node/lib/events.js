@@ -61,7 +61,8 @@ class Events {
     void Promise.resolve().then(() => this.log(line));
     const logRepeats = () => {
       this.#repeats.delete(topic);
-      if (repeats.count > 0) this.log(repeats.line + (repeats.count > 1 ? ` (${repeats.count - 1} more like it)` : ''));
+      if (repeats.count > 0)
+        this.log(repeats.line + (repeats.count > 1 ? ` (and ${repeats.count - 1} more like it)` : ''));
     };
     inBackground(() => setTimeout(logRepeats, LOG_INTERVAL).unref());
   }
@@ -74,7 +75,7 @@ class Events {
   emit(kind, { names, tokens }, since) {
     if (!this.#onEvent) return;
     if (this.#queue.length >= MAX_QUEUED_EVENTS)
-      return this.logThrottled('dropped', 'dropped an event: onEvent is too slow');
+      return this.logThrottled('dropped', 'dropped an event, because onEvent is too slow');
     if (!this.isBusy) inBackground(() => setImmediate(() => this.#deliver()));
     const latency = now() - since;
     names.forEach((name, i) => this.#queue.push({ kind, name: String(name), token: tokens[i], latency }));

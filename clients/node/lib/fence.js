@@ -124,7 +124,7 @@ const hasOpenFence = (tenure) => tenure.fences?.some(isOpen) ?? false;
 const fence = (tenure, transaction, call, text, values) =>
   withClient(transaction, async (client) => {
     if (!showsTransaction(client) && !(await hasHiddenTransaction(client)))
-      throw new Error(`${call} needs a client in a transaction: BEGIN`);
+      throw new Error(`${call} needs a client in a transaction: run BEGIN first`);
     const tracker = trackerOf(transaction, client);
     const others = tenure.fences?.filter((other) => other !== tracker && isOpen(other)) ?? [];
     tenure.fences = [...others, tracker];
@@ -156,7 +156,7 @@ function asLoss(tenure, error) {
   const refusal = causesOf(error).find(({ code }) => code === 'LEASE');
   if (!refusal) return error;
   const isOtherRole = /^The lease was granted to/.test(refusal.detail); // The hosted script uses the same text.
-  return tenure.lose(isOtherRole ? `the transaction lacks ${tenure.roleHint}` : refusal.message, refusal);
+  return tenure.lose(isOtherRole ? tenure.roleMismatch('the transaction has another role') : refusal.message, refusal);
 }
 
 /**

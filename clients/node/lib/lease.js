@@ -8,7 +8,7 @@ const { IN_TRANSACTION } = require('./statements.js');
 
 /** @import * as Api from '../index.js' */
 
-const ENDED = 'it has ended, or belongs to another role';
+const ENDED = 'it has expired, was broken, or belongs to another role';
 
 /** @type {typeof Symbol.asyncDispose} Before Node.js 20.4, compilers fall back to this registered symbol. */
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose');
@@ -34,7 +34,7 @@ class Lease {
 
   get name() {
     if (this.#tenure.kind !== 'one')
-      throw new Error('several leases have no single name and token: use names and tokens');
+      throw new Error('a list of leases has no single name or token: use names and tokens');
     return this.names[0];
   }
 
@@ -108,7 +108,7 @@ class Lease {
 
   async release() {
     if (this.#run?.isFinishedByCallback === false && !this.lost)
-      throw new Error('release() would leave the run without an outcome: call finish() first, or return');
+      throw new Error('release() would leave the run without an outcome: call finish() first');
     await this.#release();
     if (this.#tenure.loss) throw this.#tenure.loss;
   }

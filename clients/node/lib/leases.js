@@ -119,7 +119,7 @@ class Leases {
   async #acquire(names, options, rejection) {
     checkOptions(options, this.#events);
     if (hasRunOptions(options))
-      throw new TypeError('once and oncePer need run(), which records the outcome of the work');
+      throw new TypeError('once and oncePer need run(), which records the outcome of the job');
     const timeouts = timeoutsOf({ ...options, wait: options.wait ?? Infinity });
     const tenure = new Tenure(namesOf(names), timeouts, this.#events, rejection);
     const components = this.#currentComponents();

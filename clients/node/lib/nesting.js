@@ -51,13 +51,15 @@ function watchForDeadlock({ names, title, events }) {
   // In another Leases object, the same name may belong to a different database.
   const own = held.find((outer) => outer.events === events && outer.names.some((name) => names.includes(name)));
   if (own)
-    return void events.log(`the work of ${own.title} waits for its own lease, which is not free before that work ends`);
+    return void events.log(
+      `the holder of ${own.title} is waiting for its own lease: leases are not reentrant, so remove the nested call`,
+    );
   const alarm = new Alarm(() => {
     const holders = held.filter(({ isOver }) => !isOver).map((outer) => outer.title);
     if (holders.length === 0) return;
     const line =
-      `the work of ${holders.join(' and ')} has waited 10 s for ${title}. ` +
-      'If another caller takes them in the other order, both wait without end. Take them together, as a list of names';
+      `possible deadlock: the holder of ${holders.join(' and ')} has waited 10 s for ${title}; ` +
+      'acquire all the leases in one call, with a list of names';
     events.logThrottled(line, line);
   });
   alarm.set(now() + DEADLOCK_WARNING_DELAY);
@@ -74,8 +76,8 @@ function watchForDeadlock({ names, title, events }) {
 function warnOfOldFence({ title, events }, releasedAt) {
   if (now() < releasedAt + DEADLOCK_WARNING_DELAY) return false;
   const line =
-    `an open transaction still keeps ${title} by its fence, 10 s after the release. ` +
-    'If it waits for a lease, this can be a deadlock. Take all leases of a transaction once, as a list of names';
+    `possible deadlock: an open fenced transaction still holds ${title}, 10 s after the release; ` +
+    'if it is waiting for a lease, acquire all the leases in one call, with a list of names';
   events.logThrottled('old fence', line);
   return true;
 }

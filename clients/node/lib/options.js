@@ -69,13 +69,13 @@ function checkSettings(settings, events) {
 /** @param {unknown} callback */
 function checkCallback(callback) {
   if (typeof callback !== 'function' || isGeneratorFunction(callback))
-    throw new TypeError('the work must be a plain or async function');
+    throw new TypeError('the callback must be a plain or async function');
 }
 
 /** @param {unknown} result The callback's return value. */
 function checkResult(result) {
   if (result && isGeneratorObject(result))
-    throw new TypeError('the work has returned a generator, which would run without the lease');
+    throw new TypeError('the callback returned a generator, which would run without the lease');
 }
 
 /**
@@ -89,7 +89,7 @@ function namesOf(given) {
   if (typeof given === 'string' || given instanceof String) return [String(given)];
   const isList = typeof given === 'object' && given?.[Symbol.iterator] && !ArrayBuffer.isView(given);
   const names = isList ? [...new Set(given)] : [given];
-  if (names.length === 0) throw new RangeError('a lease needs a name');
+  if (names.length === 0) throw new RangeError('the list of names is empty');
   if (!names.every((name) => ['string', 'number', 'bigint'].includes(typeof name)))
     throw new TypeError('the name of a lease must be a string, or a list of strings');
   return names.sort();

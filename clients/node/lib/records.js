@@ -44,7 +44,7 @@ class Records {
     const horizon = () => Math.min(tenure.expiry, now() + timing.RECORD_BACKOFF_HORIZON);
     /** @param {unknown} error */
     const retryAt = (error) => outage.retryAt('yet record the run of', tenure.title, error, horizon());
-    const warning = new Alarm(() => retryAt('the statement waits, perhaps for a lock'));
+    const warning = new Alarm(() => retryAt('waiting for the server, which may be blocked by a lock'));
     deadline.set(now() + this.#timeout);
     warning.set(now() + timing.RECORD_WARNING_DELAY);
     this.#deadlines.add(deadline);

@@ -89,7 +89,7 @@ class Release {
   finish() {
     const { tenure, call } = this;
     if (this.result === 'not held' && this.state === 'immediate' && tenure.state !== 'acquiring')
-      tenure.loseByRefusal('it had ended before the work', call.role);
+      tenure.loseByRefusal('it expired or was broken before the callback returned or your code released it', call.role);
     // The cleanup of an earlier attempt can finish after the grant, and is not the end of that lease.
     if (this.owner === tenure.owner) tenure.end(call.result ? call.sent : this.began);
     this.#alarm.dispose();

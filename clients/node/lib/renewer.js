@@ -240,7 +240,8 @@ class Renewer {
     entry.dueAt = entry.isLocked ? now() + timing.LOCKED_RENEWAL_DELAY : sent + tenure.timeouts.renewalInterval;
     // During a hand-over, only the result of that call shows whether a refusal is a loss.
     if (results.includes('f') && !tenure.isHandingOver) tenure.loseByRefusal('it has expired or was broken', role);
-    if (entry.isLocked) tenure.renewalError = 'its row is locked, or the server refuses its ttl';
+    if (entry.isLocked)
+      tenure.renewalError = 'it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl';
     else if (results.includes('t')) {
       tenure.restartTtl(sent);
       if (!tenure.loss) tenure.events.emit('renewal', tenure, sent);

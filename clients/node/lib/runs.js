@@ -50,9 +50,10 @@ class Run {
    * @param {Options} options
    */
   constructor(records, tenure, { once, oncePer, zone, start, attempts = 1 }) {
-    if ((once === undefined) === (oncePer === undefined)) throw new TypeError('a run needs either once or oncePer');
+    if ((once === undefined) === (oncePer === undefined))
+      throw new TypeError('a run needs either once or oncePer, but not both');
     if (once !== undefined && typeof once !== 'string')
-      throw new TypeError('once must be a string: the key of the work');
+      throw new TypeError('once must be a string that identifies the job, such as an import ID');
     if (once !== undefined && (zone ?? start) !== undefined) throw new TypeError('zone and start need oncePer');
     if (!Number.isInteger(attempts) || attempts < 1)
       throw new RangeError('attempts must be a whole number, at least 1');
@@ -74,7 +75,9 @@ class Run {
       return due === 't';
     } catch (/** @type {any} */ cause) {
       if (cause?.code !== '42883') throw cause;
-      const why = 'runs need version 1.2: run ALTER EXTENSION lease UPDATE, or the new script lease-hosted.sql';
+      const why =
+        'once and oncePer need lease 1.2 or later in the database: ' +
+        'run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql';
       throw Object.assign(new Error(why, { cause }), { code: cause.code });
     }
   }
@@ -125,7 +128,9 @@ class Run {
   async warnOfRollback() {
     if (!this.isFinishedByCallback || (await this.#state().catch(() => null)) !== 'lost') return;
     const { events, title } = this.#tenure;
-    events.log(`the run of ${title} has not succeeded: the transaction of finish() was rolled back`);
+    events.log(
+      `the run of ${title} was not recorded as a success: the transaction that called finish() did not commit`,
+    );
   }
 
   /** @param {Stop} stop */
@@ -162,7 +167,7 @@ class Run {
     await this.#records
       .retry(tenure, send, (error) => tenure.isLost || (now() >= until && error?.code !== '55P03'))
       .catch((error) => {
-        if (!tenure.loss) tenure.events.log(`could not record the failure of ${tenure.title}: ${summaryOf(error)}`);
+        if (!tenure.loss) tenure.events.log(`could not record the failed run of ${tenure.title}: ${summaryOf(error)}`);
       });
   }
 

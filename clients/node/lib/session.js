@@ -86,7 +86,9 @@ class Session {
    */
   async findSchema(until, stop) {
     const [[schema, functions, pid, role] = []] = await this.query(FIND_SCHEMA, [], until, stop);
-    const why = 'the database has no leases: run CREATE EXTENSION lease, or the script lease-hosted.sql';
+    const why =
+      'lease is not installed in this database: ' +
+      'run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL';
     if (!schema) throw Object.assign(new Error(why), { code: '42704' });
     this.sql = statementsOf(schema, functions?.match(/\w+/g) ?? []);
     this.role = String(role);

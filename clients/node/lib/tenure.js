@@ -89,9 +89,14 @@ class Tenure {
     return `${this.kind === 'one' ? 'lease' : 'leases'} ${this.names.map((name) => `"${name}"`).join(', ')}`;
   }
 
-  /** The last part of a message about a session that has the wrong role. */
-  get roleHint() {
-    return `the lease's role "${this.role}". Let all logins of an application use one role: ALTER ROLE .. SET role`;
+  /**
+   * Returns the message about a session that has the wrong role.
+   *
+   * @param {string} actual A clause that says which role the session has.
+   */
+  roleMismatch(actual) {
+    const advice = 'give all connections the same role with ALTER ROLE .. SET role';
+    return `it was acquired by role "${this.role}", but ${actual}: ${advice}`;
   }
 
   get expiry() {
@@ -223,7 +228,7 @@ class Tenure {
    * @param {string} role The role of the session that sent the request.
    */
   loseByRefusal(why, role) {
-    this.lose(role === this.role ? why : `${why}, or role "${role}" lacks ${this.roleHint}`);
+    this.lose(role === this.role ? why : `${why}; ${this.roleMismatch(`the connection has role "${role}"`)}`);
   }
 
   /** @param {number} sent When the successful attempt or renewal was sent. */
@@ -268,7 +273,7 @@ class Tenure {
   }
 
   #loseByClock() {
-    this.lose(this.renewalError || 'it was not renewed in time');
+    this.lose(this.renewalError || 'it could not be renewed in time');
   }
 }
 

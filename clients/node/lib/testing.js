@@ -15,7 +15,7 @@ function internalsOf(leases) {
 /** @type {typeof Api.freeAll} */
 exports.freeAll = async (leases) => {
   const { connections, held } = internalsOf(leases);
-  for (const tenure of held) tenure.lose('a test has freed it');
+  for (const tenure of held) tenure.lose('a test simulated its loss');
   const caller = { timeouts: timeoutsOf({}) };
   let freed;
   do freed = await connections.use(caller, (session, until) => session.query(session.sql.freeAll, [], until));
@@ -29,5 +29,5 @@ exports.freeAll = async (leases) => {
 exports.lose = (leases, name) => {
   const tenures = internalsOf(leases).held.filter(({ names }) => names.includes(name));
   if (tenures.length === 0) throw new Error(`this Leases object does not hold lease "${name}"`);
-  for (const tenure of tenures) tenure.lose('a test has asked for its loss');
+  for (const tenure of tenures) tenure.lose('a test simulated its loss');
 };

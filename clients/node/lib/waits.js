@@ -12,8 +12,8 @@ const DEFAULT_SLOTS = 4; // This applies unless the option `waits` is set.
 /** These errors end a wait on a healthy server: a timeout, a serialization failure, or freeConnectionSlot(). */
 const INTERRUPTIONS = ['57014', '55P03', '40001'];
 const POLLING_WARNING =
-  "some awaited names are polled to save connections, and have no place in the server's queue: " +
-  'the option waits sets how many names get a connection';
+  "some waiters poll instead of joining the server's queue, to save connections: " +
+  'raise the option waits to let more of them queue';
 
 /** Each wait runs in its caller's task. A waiter needs a slot to use a connection, and polls until it has one. */
 class Waits {

@@ -66,5 +66,5 @@ test('leases that are lost together have one line in the log', async (t) => {
   for (const { name } of held) lose(own, name);
   assert.deepEqual(lines, []);
   await Promise.all(held.map((lease) => assert.rejects(lease.release())));
-  assert.deepEqual(lines, ['lost lease "crowd 0": a test has asked for its loss']);
+  assert.deepEqual(lines, ['lost lease "crowd 0": a test simulated its loss']);
 });

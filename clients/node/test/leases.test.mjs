@@ -64,7 +64,7 @@ test('several leases: all or none', async () => {
           await sql('SELECT token::text FROM leases WHERE name = $1 AND owner = $2', name, lease.owner),
           lease.tokens.get(name),
         );
-      assert.throws(() => lease.token, /several leases/);
+      assert.throws(() => lease.token, /a list of leases has no single name or token/);
       assert.equal(await leases.run(['free', 'several 1'], {}, fail), false);
       await breakLease('several 1');
       await db.query('BEGIN');
@@ -142,7 +142,7 @@ test('a login that is refused', async () => {
   await later.end();
   await sql('ALTER ROLE app NOLOGIN');
   repeat = (line) => {
-    assert.match(line, /^could not wait for lease "login": role "app" is not permitted to log in$/);
+    assert.match(line, /^could not acquire lease "login": role "app" is not permitted to log in$/);
     void sql('ALTER ROLE app LOGIN');
   };
   assert.equal(await later.run('login', { wait: Infinity }, () => {}), true);

@@ -24,7 +24,10 @@ test('one allowed connection serves tries, runs and waits beside a held lease', 
   });
   assert.equal(await state('kept'), 'free, released');
   assert.equal(lines.length, 1);
-  assert.match(lines[0], /^calls share the open connections, .* too many connections for role "single"$/);
+  assert.match(
+    lines[0],
+    /^could not open another connection, so calls share the open ones: too many connections for role "single"$/,
+  );
 });
 
 test('a wait gives the only allowed connection to other calls', async (t) => {

@@ -157,5 +157,5 @@ test('only a transaction that still keeps a released lease after 10 s gets a war
   await stuck.query('COMMIT');
   assert.equal(await again, true);
   assert.equal(lines.length, 1);
-  assert.match(lines[0], /keeps lease "kept" by its fence.*list of names/);
+  assert.match(lines[0], /^possible deadlock: an open fenced transaction still holds lease "kept", .*list of names/);
 });

@@ -90,7 +90,7 @@ test('only work that waits for its own lease gets a message', async (t) => {
   await Promise.all([1, 2].map(() => own.run('own', { wait: Infinity }, () => own.run('own', fail))));
   assert.deepEqual(lines, []);
   await own.run('own', () => own.run('inner', () => own.run('own', { wait: 1 }, fail)));
-  assert.match(lines.join(), /lease "own" waits for its own lease/);
+  assert.match(lines.join(), /the holder of lease "own" is waiting for its own lease: leases are not reentrant/);
 });
 
 test('the work is told of a loss although the log throws', async (t) => {
@@ -154,7 +154,10 @@ test('a finish() that is rolled back is no success', async (t) => {
   assert.equal(await attempt('COMMIT'), true);
   assert.equal(await attempt('COMMIT'), false);
   assert.deepEqual(await runsOf('undone'), ['lost', 'failed: no paper', 'succeeded']);
-  assert.match(lines.join('\n'), /^the run of lease "undone" has not succeeded: .* rolled back$/);
+  assert.match(
+    lines.join('\n'),
+    /^the run of lease "undone" was not recorded as a success: the transaction that called finish\(\) did not commit$/,
+  );
 });
 
 test("a failure is recorded although the database's encoding lacks a character of it", needsExtension, async (t) => {

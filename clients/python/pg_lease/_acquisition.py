@@ -97,7 +97,7 @@ class Acquisition:
         """Registers the next step, so that `give_up` can abort it."""
         self._step = step
         if self.is_given_up:
-            raise Error("the call was given up")
+            raise Error("the call was cancelled")
         return step
 
     def _steps(self) -> Steps[None]:
@@ -111,7 +111,7 @@ class Acquisition:
                 break
             except Exception as error:
                 if not backoff or (not tenure.last_error and clock() > reset_at):
-                    backoff = Backoff(log, "wait for" if tenure.timing.wait else "take")
+                    backoff = Backoff(log, "acquire")
                 tenure.last_error, deadline = error, self._retry_deadline(error)
                 if is_permanent(error) or clock() >= deadline or self.is_given_up:
                     self.error = None if self.is_given_up else for_caller(error)

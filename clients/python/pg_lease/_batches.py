@@ -182,7 +182,7 @@ class Batches:
         for call in calls:
             if call.sent is not None:
                 is_late = now >= call.sent + call.timing.attempt_timeout
-                if is_late and call.leave(Unconnected("no answer in time")):
+                if is_late and call.leave(Unconnected("the server did not answer in time")):
                     self._connections.close_idle()  # The next attempt needs a new connection.
             # A long queue is no error while it moves.
             elif (stalled := now - max(call.since, self._progress)) >= timeouts.STALL_TIMEOUT:

@@ -88,7 +88,7 @@ class Call(Step):
         with self._lock:
             if self._session:
                 self._session.cancel()
-        self.leave(Unconnected("the call was given up"))
+        self.leave(Unconnected("the call was cancelled"))
 
     def leave(self, error: Exception) -> bool:
         """Fails a call that is waiting for a connection or a batch. Returns false for any other."""

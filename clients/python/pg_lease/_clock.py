@@ -37,7 +37,7 @@ def run_safely(job: Job) -> None:
     try:
         job()
     except BaseException:
-        log.exception("a function in the background has failed")
+        log.exception("unexpected error in a background task")
 
 
 def run_round(jobs: Iterable[Job]) -> None:

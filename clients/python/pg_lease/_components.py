@@ -100,7 +100,7 @@ class Components:
     def prepare(self, name: Names, timing: Timing, run: Run | None, caller: object) -> Acquisition:
         tenure = Tenure(checked_names(name), timing, run, caller, self.process)
         if not tenure.names:
-            tenure.warn("the list of names is empty, so the work runs without a lease")
+            tenure.warn("the list of names is empty, so your code runs without a lease")
         return Acquisition(tenure, self._batches, self._waits, self._renewer, self.releases)
 
     def start(self, acquisition: Acquisition, may_block: bool) -> None:
@@ -129,7 +129,7 @@ class Components:
             if not call.wait(until):
                 call.leave(self._connections.timeout_error())
             if not call.wait(until + timeouts.CANCEL_TIMEOUT) or call.error:
-                raise call.error or Error("no answer in time")
+                raise call.error or Error("the server did not answer in time")
             return call.result
         finally:
             call.abort()
@@ -206,7 +206,7 @@ def _release_at_exit() -> None:
     for components in here:
         for tenure in components.in_use():
             if tenure.threads & others:
-                tenure.lose("the program exits")
+                tenure.lose("the program is exiting")
                 running.append(tenure)
             else:
                 tenure.fail(SystemExit("the program has exited"))

@@ -26,7 +26,10 @@ class Deadlocks:
         for name in tenure.names:
             held, origin = _held.get(name, (None, None))
             if held and held.caller is tenure.caller and _holds(held) and origin == self._origin:
-                tenure.warn(f'a thread or task waits for lease "{name}", which it holds itself')
+                tenure.warn(
+                    f'the holder of lease "{name}" is waiting for its own lease:'
+                    " leases are not reentrant, so remove the nested call"
+                )
                 return
         self._waiting[tenure] = at = clock() + timeouts.DEADLOCK_WARNING_DELAY
         self._process.timer.ensure(self._check, at)
@@ -60,14 +63,14 @@ def _holds(tenure: Tenure) -> bool:
 
 
 def _warning(held: Tenure, awaited: Tenure) -> str:
-    delay = timeouts.DEADLOCK_WARNING_DELAY
-    wait = f"has waited {delay} s for {awaited.title}: if this is a deadlock"
     if held.state in STOPPED:
-        return (
-            f"a thread or task keeps {held.title} by the fence of its open transaction, and {wait},"
-            " take all leases of the transaction once, with a list of names"
-        )
-    return f"a thread or task holds {held.title}, and {wait}, take both with a list of names"
+        waiter = f"an open fenced transaction still holds {held.title}, and a call"
+    else:
+        waiter = f"the holder of {held.title}"
+    return (
+        f"possible deadlock: {waiter} has waited {timeouts.DEADLOCK_WARNING_DELAY} s"
+        f" for {awaited.title}; acquire all the leases in one call, with a list of names"
+    )
 
 
 def _by_caller() -> dict[object, Tenure]:

@@ -10,7 +10,7 @@ from typing import Any
 
 log = logging.getLogger("pg_lease")
 
-ONE_ROLE = "let all logins of the application use one role, by ALTER ROLE .. SET role"
+ONE_ROLE = "give all connections the same role with ALTER ROLE .. SET role"
 
 _DATABASE_MODULES = ("psycopg", "asyncpg", "django.db", "sqlalchemy")
 # A loss can cause a refused fence, a cancel, an aborted transaction or a closed connection.

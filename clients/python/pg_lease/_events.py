@@ -68,7 +68,7 @@ class Events:
             return
         if kind == "grant":
             history.is_over = True
-        self._log.warn("drop", "events are dropped, because on_event is too slow")
+        self._log.warn("drop", "dropped an event, because on_event is too slow")
 
     def flush(self, until: float) -> None:
         """Waits until all events reported so far have been delivered."""
@@ -92,4 +92,4 @@ class Events:
             try:
                 self._on_event(Event(kind, str(name), token, latency))
             except BaseException as error:
-                self._log.warn("on_event", f"on_event has failed: {one_line(error)}", error)
+                self._log.warn("on_event", f"on_event failed: {one_line(error)}", error)

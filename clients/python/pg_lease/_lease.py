@@ -63,7 +63,9 @@ class BaseLease:
         tenure = getattr(self, "_tenure", None)  # A signal handler can interrupt __init__.
         if not tenure or tenure.state in STOPPED or not tenure.is_local:
             return
-        tenure.warn(f'{tenure.title} protects no work, because its object was dropped: use "with"')
+        tenure.warn(
+            f'releasing {tenure.title}, because its object was garbage collected: use "with"'
+        )
         # The garbage collector can run while this thread holds a lock that the release needs.
         self._releases.start_soon(tenure)
         message = f'{tenure.title} was not released: use "with"'
@@ -100,7 +102,7 @@ class BaseLease:
     def _single(self) -> tuple[str, int]:
         leases = list(self.tokens.items())
         if len(leases) != 1:
-            raise Error("several leases have no single name and token: use tokens")
+            raise Error("a list of leases has no single name or token: use tokens")
         return leases[0]
 
     @property
@@ -139,18 +141,18 @@ class BaseLease:
     def _loss(self) -> Lost:
         tenure = self._tenure
         ended = "it was handed over" if tenure.is_handed_over else "it was released"
-        reason = tenure.loss_reason or (ended if tenure.is_local else "another process holds it")
+        reason = tenure.loss_reason or (ended if tenure.is_local else "the parent process holds it")
         return Lost(f"lost {tenure.title}: {reason}")
 
     def _lose_refused(self) -> Lost:
-        self._tenure.lose("it has ended, or belongs to another role")
+        self._tenure.lose("it has expired, was broken, or belongs to another role")
         return self._loss()
 
     def _enter(self, task: object) -> None:
         """Rejects a block that the lease would not protect. The end of any block releases it."""
         # The end of a nested block would record the success too early.
         if self._tenure.run and self._is_entered:
-            raise Error('run() ends a run with once or once_per, so its work must not use "with"')
+            raise Error('with once or once_per, run() releases the lease: remove the inner "with"')
         if self._is_left:
             raise Error(f"{self._tenure.title} was already released: {ONE_BLOCK}")
         thread = threading.get_ident()
@@ -220,7 +222,7 @@ class BaseLease:
 
     def _begin_finish(self, is_in_transaction: bool) -> None:
         if not self._tenure.run:
-            raise Error("finish() needs a run with once or once_per")
+            raise Error("finish() needs the option once or once_per")
         fence.require_transaction(is_in_transaction, "finish")
         self._tenure.run.is_finished_by_app = True
 
@@ -257,7 +259,7 @@ class BaseLease:
         self.check()
 
         def give_up() -> None:
-            tenure.lose("it may have been handed over: no answer in time")
+            tenure.lose("it may have been handed over: the server did not answer in time")
             disconnect()
 
         with fence.disconnector(db) as disconnect:

@@ -68,11 +68,11 @@ def require_done(result: object) -> None:
     """Rejects a callback's result if its body has not run, and would run after the release."""
     if isinstance(result, CoroutineType):
         result.close()
-        raise TypeError("the work has returned a coroutine, which needs await and pg_lease.aio")
+        raise TypeError("the callback returned a coroutine, which needs await and pg_lease.aio")
     if isinstance(result, AsyncGeneratorType) or (
         isinstance(result, GeneratorType) and inspect.getgeneratorstate(result) == "GEN_CREATED"
     ):
-        raise TypeError("the work has returned a generator, which would run without the lease")
+        raise TypeError("the callback returned a generator, which would run without the lease")
 
 
 def deferred_body(result: object) -> object:
@@ -213,10 +213,10 @@ class BaseLeases:
 def _require_plain(work: object) -> None:
     """Rejects a function whose body would run after the release."""
     if not callable(work):
-        raise TypeError(f"the work must be a function, not {type(work).__name__}")
+        raise TypeError(f"the callback must be a function, not {type(work).__name__}")
     flags = getattr(getattr(work, "__code__", None), "co_flags", 0)
     if flags & (inspect.CO_COROUTINE | inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
-        raise TypeError("the work must be a plain function: async functions need pg_lease.aio")
+        raise TypeError("the callback must be a plain function: async functions need pg_lease.aio")
 
 
 class Leases(BaseLeases):

@@ -55,7 +55,7 @@ class Log:
 
     def _summarize(self, kind: str) -> None:
         if withheld := self._withheld.pop(kind, None):
-            more = f" (and {len(withheld) - 1} more like this)" if len(withheld) > 1 else ""
+            more = f" (and {len(withheld) - 1} more like it)" if len(withheld) > 1 else ""
             self.write(withheld[-1] + more)
 
     def _start_writing(self) -> Latch:

@@ -39,7 +39,7 @@ class Record:
         def finish(session: Session, until: float) -> None:
             expects_lock = is_behind_app and release.expects_lock(session)
             if expects_lock and self._query(sql.RUN_IS_LOCKED, session, until):
-                raise Error("the transaction of finish() has locked the run", LOCKED)
+                raise Error("the transaction that called finish() is still open", LOCKED)
             # An early attempt may wait for a lock, which saves the usual run a `set_config`, unless
             # it could delay a renewal, or the lock could be that of the caller's finish().
             is_harmless = clock() < late and not releases.connections.is_needed_by_renewer()
@@ -51,20 +51,26 @@ class Record:
             return min(tenure.expiry, release.began + timeouts.RECORD_TIMEOUT, closing)
 
         releases.renewer.share(tenure, late)
-        waits = f"the record of the run of {tenure.title} waits for a lock, so the lease is kept"
+        waits = (
+            f"could not yet record the run of {tenure.title}:"
+            " waiting for a lock, and still renewing the lease"
+        )
         warning = "" if is_behind_app else waits
         call = yield from release.send("record the run of", finish, deadline, lock_warning=warning)
         if error := call.error:
-            verb = "may not be" if isinstance(error, Unconnected) else "was not"
+            verb = "may not have been" if isinstance(error, Unconnected) else "was not"
             role = (yield from release.change_of_role()) if sqlstate(error) == "LEASE" else None
-            tenure.lose(f"the end of its run {verb} recorded: {role or with_detail(error)}")
+            tenure.lose(f"the outcome of its run {verb} recorded: {role or with_detail(error)}")
 
     def verify(self) -> Steps[None]:
         """Checks that `finish()` was committed. The release proves that its transaction ended."""
         read, deadline = partial(self._query, sql.RUN_STATE), clock() + timeouts.STATEMENT_TIMEOUT
         call = yield from self._release.send("read the run of", read, lambda: deadline)
         if call.result == "lost":
-            self._tenure.lose("the end of its run was not recorded: finish() was rolled back")
+            self._tenure.lose(
+                "its run was not recorded as a success:"
+                " the transaction that called finish() did not commit"
+            )
 
     def _finish(self, statement: str, session: Session, until: float) -> None:
         """Sends the record. An error is ignored if the outcome turns out to be recorded."""

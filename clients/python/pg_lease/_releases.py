@@ -121,7 +121,10 @@ class Release:
 
         # Done. If the lease is lost, the loss is its last event.
         if call and self._result(call) == "not held" and tenure.was_used:
-            tenure.lose((yield from self.change_of_role()) or "it had ended before the work")
+            tenure.lose(
+                (yield from self.change_of_role())
+                or "it expired or was broken before the callback returned or your code released it"
+            )
         if run and run.outcome == "finished by app" and call and not call.error:
             yield from Record(self, run).verify()
         if not tenure.loss_reason:
@@ -260,7 +263,7 @@ class Release:
         if None in results:
             # The next attempt finds a lease not held if this one has released it.
             self._can_prove_loss &= "1" not in results
-            raise Error("a transaction has fenced the lease", LOCKED)
+            raise Error("a fenced transaction is still open", LOCKED)
         return None if "0" in results else "t"
 
     # Leaving the immediate state, for deferred or retrying

@@ -250,7 +250,10 @@ def changes_of_role(session: Session, refused: list[Tenure]) -> dict[Tenure, str
             result = session.query_or_cancel(OTHER_ROLES, arguments, until, timing.stall_timeout)
             roles = json.loads(result or "{}")
     return {
-        tenure: f'it belongs to role "{roles[name]}", but the login has changed: {ONE_ROLE}'
+        tenure: (
+            f'it was acquired by role "{roles[name]}",'
+            f" but the connection has another role: {ONE_ROLE}"
+        )
         for tenure in refused
         for name in map(str, tenure.names)
         if name in roles

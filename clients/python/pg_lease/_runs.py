@@ -55,7 +55,7 @@ class Run:
                 raise ValueError("attempts needs once or once_per")
             return None
         if once_per is not None and once is not None:
-            raise ValueError("once and once_per exclude each other")
+            raise ValueError("pass either once or once_per, not both")
         if not isinstance(once, str | None) or not isinstance(attempts, int | None):
             raise TypeError("once must be a str, and attempts an int")
         period = {
@@ -80,8 +80,11 @@ class Run:
         except Exception as error:
             if sqlstate(error) != "42883":
                 raise
-            how = "run ALTER EXTENSION lease UPDATE, or the current script lease-hosted.sql"
-            raise Error(f"once and once_per need version 1.2 of lease: {how}", "42883") from error
+            raise Error(
+                "once and once_per need lease 1.2 or later in the database:"
+                " run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql",
+                "42883",
+            ) from error
 
     def start(self, session: Session, params: Arguments, until: float, warn: Warn) -> bool:
         """Returns false if the key is no longer due."""

@@ -149,7 +149,7 @@ class Tenure:
     def is_lost(self) -> bool:
         if not self.loss_reason and clock() >= self.deadline:
             last_error = self.last_error
-            reason = one_line(last_error) if last_error else "it was not renewed in time"
+            reason = one_line(last_error) if last_error else "it could not be renewed in time"
             self.lose(reason, is_by_outage=True)
         return bool(self.loss_reason)
 

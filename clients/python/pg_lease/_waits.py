@@ -22,14 +22,14 @@ from ._timeouts import Timing
 _MIN_WAITS = 4
 
 _POLLED = (
-    "the server's queue gets at most {limit:.0f} of the awaited names, and the others are polled,"
-    " without a place in it"
+    "some waiters poll instead of joining the server's queue, to save connections"
+    " (at most {limit:.0f} for waiting)"
 )
-_BY_DEFAULT = f"{_POLLED}: the option waits sets this limit"
-_BY_POLICY = f"{_POLLED}: the pool can lend no more, and there is no room for a login beside it"
+_BY_DEFAULT = f"{_POLLED}: raise the option waits to let more of them queue"
+_BY_POLICY = f"{_POLLED}: neither the pool nor the database has a connection to spare"
 _BY_GREENLETS = (
-    "psycopg2 blocks all greenlets of gevent or eventlet, so leases are polled instead of awaited:"
-    " use psycogreen or psycopg 3"
+    "psycopg2 blocks all greenlets of gevent or eventlet, so waiters poll instead of joining the"
+    " server's queue: use psycogreen or psycopg 3"
 )
 
 

@@ -300,7 +300,7 @@ class Leases(BaseLeases):
     ) -> bool:
         """Acquires the lease, awaits `work(lease)`, and releases it. See `pg_lease.Leases.run`."""
         if not callable(work):
-            raise TypeError(f"the work must be an async function, not {type(work).__name__}")
+            raise TypeError(f"the callback must be an async function, not {type(work).__name__}")
         lease = await self._acquire(name, *checked(ttl, wait, **options))
         if isinstance(lease, Tenure):
             return False

@@ -39,7 +39,7 @@ def free_all(leases: BaseLeases) -> None:
 
     if leases._source.needs_loop:
         raise TypeError("free_all() cannot wait for an AsyncConnectionPool")
-    reason = "a test has freed all leases"
+    reason = "a test simulated its loss"
     leases._end_components(reason)
     try:
         leases._call(free)
@@ -55,6 +55,6 @@ def lose(leases: BaseLeases, name: str) -> None:
     in_use = (tenure for components in leases._all_components() for tenure in components.in_use())
     tenures = [tenure for tenure in in_use if name in tenure.names]
     if not tenures:
-        raise Error(f'lease "{name}" is not held through this Leases object')
+        raise Error(f'this Leases object does not hold lease "{name}"')
     for tenure in tenures:
-        tenure.lose("a test has asked for the loss")
+        tenure.lose("a test simulated its loss")

@@ -339,7 +339,8 @@ def test_tasks_that_are_cancelled_at_random_never_overlap_and_leave_no_grant(wai
 
 
 def test_hand_over_without_an_answer_ends_as_a_loss(leases, db):
-    with closing(psycopg2.connect(DSN)) as other, pytest.raises(Lost, match="no answer in time"):
+    reason = "the server did not answer in time"
+    with closing(psycopg2.connect(DSN)) as other, pytest.raises(Lost, match=reason):
         other.autocommit = True
         with leases.acquire("k", ttl=3) as lease, db.transaction():
             lease.fence(db)
@@ -352,7 +353,7 @@ def test_async_hand_over_without_an_answer_raises_lost_instead_of_a_cancel(conne
         other = await (connect() if connect is asyncpg.connect else connect(autocommit=True))
         with db.transaction():
             db.execute("SELECT lease_fence('k', %s)", [lease.token])
-            with pytest.raises(Lost, match="no answer in time") as caught:
+            with pytest.raises(Lost, match="the server did not answer in time") as caught:
                 await lease.hand_over(other, "next")
         await other.close()
         seen.append(caught.value)

@@ -29,7 +29,7 @@ def test_wait_inside_the_transaction_that_has_fenced_a_released_lease(leases, db
         assert not leases.run(second, nothing, wait=WAIT)
         until(lambda: warnings(caplog))
     (warning,) = warnings(caplog)
-    assert 'keeps lease "first" by the fence' in warning
+    assert 'possible deadlock: an open fenced transaction still holds lease "first"' in warning
     assert f's for lease "{second}"' in warning
 
 
@@ -63,5 +63,5 @@ def test_wait_under_wait_for_counts_for_the_holder_but_that_of_its_other_tasks_n
 
     asyncio.run(main())
     (warning,) = warnings(caplog)
-    assert 'holds lease "outer"' in warning
+    assert 'possible deadlock: the holder of lease "outer"' in warning
     assert 's for lease "busy"' in warning

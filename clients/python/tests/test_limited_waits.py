@@ -67,14 +67,14 @@ def test_waits_leave_the_pool_its_part_of_the_limit(
     held = [leases.acquire(name) for name in NAMES]
     with limited_pool(kind, size, limit) as (pool, use), Leases(pool, waits=4) as successor:
         runs = [background(successor.run, name, nothing, wait=None) for name in NAMES]
-        until(lambda: f"at most {queues} of the awaited names" in caplog.text)
+        until(lambda: f"to save connections (at most {queues} for waiting)" in caplog.text)
         await_queues(queues)
         use(1)
         assert sql(f"SELECT count(*) {SESSIONS}") <= limit
         for lease in held:
             lease.release()
         assert all(run.result() for run in runs)
-    assert caplog.text.count("no room for a login") == 1
+    assert caplog.text.count("neither the pool nor the database has a connection to spare") == 1
 
 
 def test_polled_names_queue_when_a_full_server_has_emptied(leases, background, caplog):
@@ -85,7 +85,7 @@ def test_polled_names_queue_when_a_full_server_has_emptied(leases, background, c
                 for _ in range(int(sql("SHOW max_connections")) // 2):
                     crowd.enter_context(psycopg.connect(DSN))
                 runs = [background(waiter.run, name, nothing, wait=None) for name in names]
-                until(lambda: "at most 4 of the awaited names" in caplog.text)
+                until(lambda: "to save connections (at most 4 for waiting)" in caplog.text)
                 await_queues(4)
             await_queues(len(names))
         assert all(run.result() for run in runs)

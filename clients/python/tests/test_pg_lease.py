@@ -149,7 +149,8 @@ class Calls(unittest.TestCase):
         self.assertCountEqual(leases.release_all("dead"), names)
         self.assertEqual(leases.release_all("dead"), [])
         self.assertRaises(psycopg.DataError, leases.release_all, "")
-        self.assertRaisesRegex(Error, "no leases", Leases("dbname=template1").release_all, "dead")
+        with self.assertRaisesRegex(Error, "lease is not installed in this database"):
+            Leases("dbname=template1").release_all("dead")
 
     def test_released_lease_is_lost(self) -> None:
         with Leases(DSN).acquire("released") as lease:

@@ -101,7 +101,7 @@ def test_work_that_returns_a_generator_is_no_success(leases):
     pytest.raises(TypeError, leases.run, "k", lambda lease: pages(lease), **options)
     pytest.raises(TypeError, leases.exclusive("k", **options)(lambda: pages(None)))
     pytest.raises(TypeError, asyncio.run, aio.Leases().run("k", returns_pages, **options))
-    assert all(run.startswith("failed: the work has returned a generator") for run in runs())
+    assert all(run.startswith("failed: the callback returned a generator") for run in runs())
     assert list(leases.exclusive("k")(lambda: (page for page in "ab"))()) == ["a", "b"]
 
 

@@ -20,7 +20,7 @@ from pg_lease.testing import free_all, lose
 
 def test_dropped_lease_shows_a_message_by_default():
     result = program("import pg_lease; bool(pg_lease.Leases().try_acquire('k'))")
-    assert 'lease "k" protects no work' in result.stderr
+    assert 'releasing lease "k", because its object was garbage collected' in result.stderr
     assert state("k") == "free, released"
 
 
@@ -115,7 +115,7 @@ def test_longest_timedelta_waits_without_limit(leases, background):
 def test_wait_for_own_lease_is_logged_also_through_another_object(caplog):
     with Leases(DSN).acquire("k"):
         assert not Leases(DSN).run("k", pytest.fail, wait=0.01)
-    assert 'lease "k", which it holds itself' in caplog.text
+    assert 'the holder of lease "k" is waiting for its own lease' in caplog.text
 
 
 @pytest.mark.parametrize("step, end", [("time", "held"), ("lease", "free, released")])

@@ -111,6 +111,14 @@ sub latest
 sub messages { my ($self) = @_; return $self->{probe}->messages }
 sub messages_like { my ($self, $pattern) = @_; return grep { /$pattern/ } split /\n/, $self->messages }
 
+# Waits for a message with this text, which all libraries share. Releases before 1.6 have other texts, and are not checked.
+sub says
+{
+	my ($self, $text) = @_;
+	return if $ENV{LIBRARIES} && $ENV{LIBRARIES} < 1.6;
+	return $self->{stage}->wait_until(sub { $self->messages_like(quotemeta $text) }, "the library says: $text");
+}
+
 # Calls close(), and waits until it returns.
 sub close_leases
 {

@@ -153,8 +153,8 @@ class Connections:
             return self.connector.timeout_error()
         if self._attempts[Route.BORROW] and (not error or isinstance(error, Unconnected)):
             reason = "the pool has no free connection"
-            return Unconnected(f"{reason}, and a new one has failed: {error}" if error else reason)
-        return error or Unconnected("no connection in time: other calls occupy all of them")
+            return Unconnected(f"{reason}, and connecting failed: {error}" if error else reason)
+        return error or Unconnected("no connection became available in time: all are in use")
 
     def close_idle(self) -> None:
         """Closes the idle connections, except the one reserved for the renewer."""
@@ -236,7 +236,7 @@ class Connections:
             is_shortage = bool(errors) or not routes or self._is_queued_at_pool(request, routes)
             error = errors.get(Route.CONNECT) or errors.get(Route.BORROW)
             if request.purpose == "wait" and (is_shortage or clock() < self._sharing_until):
-                raise error or Unconnected("no connection is free, so it is polled")
+                raise error or Unconnected("no connection is free, so polling instead")
             has_tried_all = len(errors) >= source.can_connect + source.can_borrow
             if error and has_tried_all and not self._open:  # No connection can be checked in.
                 raise error

@@ -65,12 +65,12 @@ class Connector:
         """Returns the error for a connect that takes longer than its caller waits."""
         driver = self._source.driver
         kind = getattr(driver.errors, "ConnectionTimeout", driver.OperationalError)
-        error = Unconnected(f"no connection in time: the server does not answer{self._advice()}")
+        error = Unconnected(f"could not connect in time{self._advice()}")
         error.__cause__ = mark_as_timeout(kind(str(error)))
         return error
 
     def _advice(self) -> str:
-        return f" ({self._source.timeout_setting} sets the time for a login)"
+        return f" (raise {self._source.timeout_setting} to allow more time)"
 
     def _connect(self, route: Route, timeout: int) -> Session:
         began, source = clock(), self._source

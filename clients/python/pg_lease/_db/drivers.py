@@ -131,7 +131,7 @@ class Psycopg:
             return None
         text = value if type(value) is str else _text(value)
         if "\0" in text:  # libpq would truncate the string there.
-            raise self._driver.DataError("a text for PostgreSQL cannot contain NUL")
+            raise self._driver.DataError("a string for PostgreSQL must not contain a zero byte")
         return text.encode(self._encoding)
 
     def _next_result(self) -> Any:
@@ -178,7 +178,7 @@ class Psycopg2:
 
 def driver_for(db: Any) -> Psycopg | Psycopg2:
     if not hasattr(db, "pgconn") and not hasattr(db, "pgconn_ptr"):
-        raise TypeError(f"Leases needs connections of psycopg or psycopg2, not {type(db).__name__}")
+        raise TypeError(f"Leases needs a psycopg or psycopg2 connection, not {type(db).__name__}")
     if db.info.transaction_status:
         db.commit()  # A hook has set up the session, for example with SET ROLE.
     return Psycopg(db) if hasattr(db, "pgconn") else Psycopg2(db)

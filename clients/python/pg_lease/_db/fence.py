@@ -150,7 +150,7 @@ def unsuitable(db: Any) -> Error:
 def wrap_connection(db: Any) -> AppConnection:
     """Rejects pools and engines, which would run each statement on another connection."""
     if is_async(db):
-        raise Error(f"{type(db).__name__} needs a lease of pg_lease.aio")
+        raise Error(f"{type(db).__name__} is asynchronous: acquire the lease with pg_lease.aio")
     if is_django(db):
         db.ensure_connection()
         return AppConnection(db, db.connection)

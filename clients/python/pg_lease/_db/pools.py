@@ -186,7 +186,7 @@ class _Psycopg2Pool(_Pool):
 
     def __init__(self, pool: Any) -> None:
         if isinstance(pool, sys.modules["psycopg2.pool"].SimpleConnectionPool):
-            raise TypeError("Leases has threads, so it needs a ThreadedConnectionPool")
+            raise TypeError("Leases uses threads, so it needs a ThreadedConnectionPool")
         is_plain = _is_plain(pool, "psycopg2", "_args", "_kwargs", "_pool", "_used")
         super().__init__(pool, pool.maxconn, is_plain)
         self.driver = sys.modules["psycopg2"]
@@ -230,7 +230,7 @@ class _Engine(_Pool):
         if engine.dialect.is_async or not engine.dialect.driver.startswith("psycopg"):
             raise TypeError("Leases needs an engine from create_engine(), with psycopg or psycopg2")
         if not isinstance(engine.pool, (pools.QueuePool, pools.NullPool)):
-            raise TypeError("Leases needs an engine that lends each connection to one user")
+            raise TypeError("Leases needs an engine with a QueuePool or NullPool")
         size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
         super().__init__(engine, size, can_connect=True)
         self.driver = engine.dialect.dbapi
@@ -299,6 +299,6 @@ def source_for(origin: Any) -> Source:
     if callable(origin) and not inspect.iscoroutinefunction(origin):
         return Function(origin)
     raise TypeError(
-        "Leases needs a connection string, a pool of psycopg, an engine, django.db.connection,"
+        "Leases needs a connection string, a psycopg pool, an engine, django.db.connection,"
         f" or a plain function that connects, not {type(origin).__name__}"
     )

@@ -102,8 +102,8 @@ class Session:
     def find_schema(self, until: float) -> None:
         result = self.query(sql.FIND_SCHEMA, {}, until)
         if not result:
-            reason = "run CREATE EXTENSION lease, or the script lease-hosted.sql"
-            raise Error(f"the database has no leases: {reason}", "42704")
+            how = "run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL"
+            raise Error(f"lease is not installed in this database: {how}", "42704")
         functions, _, schema = result.partition(" ")
         usable = sql.elements(functions)
         features = [name for name, needs in sql.FEATURES.items() if needs.issubset(usable)]
@@ -222,7 +222,9 @@ class Session:
             self.is_reusable, self.is_outdated = False, True
         if self._has_timed_out:
             self.cancel()  # The statement may still be waiting for a lock.
-            raise Unanswered(f"no answer in time, after {clock() - sent:.1f} s") from None
+            raise Unanswered(
+                f"the server did not answer in time (waited {clock() - sent:.1f} s)"
+            ) from None
         if is_over:
             raise Unanswered(one_line(error), state) from error
 

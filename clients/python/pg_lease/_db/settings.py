@@ -44,7 +44,7 @@ _OPTIONS_WITH_PLUS = re.compile(r"(?<=[?&]options=)(-c\+|(?![^&]*%20)[^&]*\+-[-c
 def text_of(url: Any) -> str:
     """Renders a SQLAlchemy URL object in a form that `parse` recognizes as SQLAlchemy's."""
     if url.get_backend_name() != "postgresql":
-        raise TypeError(f"Leases needs a URL of PostgreSQL, not of {url.get_backend_name()}")
+        raise TypeError(f"Leases needs a PostgreSQL URL, not {url.get_backend_name()}")
     start = url.set(drivername="postgresql+psycopg", query={}).render_as_string(hide_password=False)
     return f"{start}?{urlencode(url.query, doseq=True, quote_via=quote)}"
 

@@ -37,6 +37,9 @@ my %scenarios = (
 		$fails->('42501', env => { PGUSER => 'visitor' });
 		$s->sql('DROP SCHEMA public CASCADE');
 		$fails->('42704');
+		my $jobs = $s->jobs;
+		$jobs->runs('error 42704', 'job');
+		$jobs->says('lease is not installed in this database: run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL');
 	} ],
 	36 => [ 'the server refuses the connection: the first one, or a later one', 4, sub {
 		my ($s) = @_;

@@ -152,7 +152,7 @@ my %scenarios = (
 		$s->await_renewal('renewed');
 		$jobs->order(return => 'renewed');
 		rest_is_released($s, $jobs, 'renewed');
-		my $cause = qr/it has expired or was broken|the server says that it is over/;
+		my $cause = $ENV{LIBRARIES} ? qr/it has expired or was broken|the server says that it is over/ : 'it has expired or was broken';
 		$s->expect(scalar $jobs->messages_like(qq{lost leases? "broken_renewed", "renewed": $cause}), 'the error names both leases and the cause');
 
 		# A note finds the loss, so that the renewer does not know which lease is left.
@@ -185,7 +185,7 @@ my %scenarios = (
 		my $fence = $s->begin('SELECT lease_fence(name, token) FROM leases');
 		$jobs->order(release_all => 'harness');
 		$jobs->ends('error.*', 'harness');
-		$s->expect(scalar $jobs->messages_like('in time|no answer for \d+ ms'), 'the error says that the time is up');
+		$s->expect(scalar $jobs->messages_like($ENV{LIBRARIES} ? 'in time|no answer for \d+ ms' : 'in time'), 'the error says that the time is up');
 		$s->wait_until(sub { !$s->sessions(q{state = 'active'}) }, 'the statement is cancelled');
 	}, load => 0.1, since => 1.1, libraries => 1.4 ],
 	104 => [ 'the releases after 20 fenced transactions do not take a round trip each', 5, sub {

@@ -98,6 +98,8 @@ my %scenarios = (
 		$s->release($_) for qw(inner unrelated);
 		$jobs->order(return => 'inner');
 		$jobs->finish(@holders, qw(inner unrelated));
+		$jobs->says('possible deadlock: the holder of lease "outer1" has waited 10 s for lease "inner"; '
+			  . 'acquire all the leases in one call, with a list of names');
 		my @warnings = $jobs->messages_like('list of names');
 		$s->expect_is(join(' ', sort map { /inner/ && /(outer\d)/ ? $1 : $_ } @warnings), "@holders", 'the holders that are named beside the awaited lease');
 	}, load => 0.25 ],
@@ -111,6 +113,7 @@ my %scenarios = (
 		$s->break_it('job1');
 		$jobs->order(return => 'job1');
 		$jobs->ends('lost', 'job1');
+		$jobs->says('lost lease "job1": it expired or was broken before the callback returned or your code released it');
 		$s->expect(!$jobs->messages_like('ALTER ROLE'), 'no advice for a broken lease');
 
 		$jobs->hold('job3', ttl => $ttl);
@@ -123,6 +126,7 @@ my %scenarios = (
 			$jobs->ends('lost', $name);
 			$s->expect(scalar(grep { /$name/ && /$old|$new/ } $jobs->messages_like('ALTER ROLE .*SET role')), "the error of $name has the role and the cure");
 		}
+		$jobs->says($_) for qq{it was acquired by role "$old", but the connection has }, ': give all connections the same role with ALTER ROLE .. SET role';
 	}, load => 0.25 ],
 	100 => [ 'each name of a tenure has its events, with token and latency', 5, sub {
 		my ($s) = @_;
@@ -166,7 +170,7 @@ my %scenarios = (
 		$jobs->latest(told => 1 .. 100);
 		$s->wait_until(sub { $jobs->messages_like('lost lease') }, 'a line during the outage');
 		$lock->must('COMMIT');
-		my $count = qr/more like|such lines/;
+		my $count = $ENV{LIBRARIES} ? qr/more like|such lines/ : qr/\(and \d+ more like it\)/;
 		$s->wait_until(sub { grep { /$count/ } $jobs->messages_like('lost lease') }, 'a line counts the losses');
 		$s->expect((grep { !/$count/ } $jobs->messages_like('lost lease')) <= 1, 'at most one loss has its own line');
 		$s->expect($jobs->messages_like('.') <= 6, 'at most six lines');

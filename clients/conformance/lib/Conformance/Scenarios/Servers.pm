@@ -49,6 +49,7 @@ my %scenarios = (
 
 			$jobs->runs('error.*', 'refused', once => 'key', wait => 150);
 			$s->expect(scalar $jobs->messages_like('need (?:version|lease) 1\.2'), 'the error names the version');
+			$jobs->says('need lease 1.2 or later in the database: run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql');
 			$s->sql('ALTER EXTENSION lease UPDATE');
 			$jobs->runs('done', 'updated', once => 'key');
 			$s->kill_probes;

@@ -31,6 +31,7 @@ sub tells_of_polls
 {
 	my ($s, $jobs) = @_;
 	$s->wait_until(sub { $jobs->messages_like(qr/\bwaits\b/i) }, 'the log names the option waits');
+	$jobs->says(q{some waiters poll instead of joining the server's queue, to save connections});
 	return $s->expect_is(scalar $jobs->messages_like(qr/\bwaits\b/i), 1, 'lines about the option waits');
 }
 
@@ -136,6 +137,7 @@ my %scenarios = (
 		$jobs->order($_ => 1) for qw(nest return);
 		$jobs->ends('done|error.*', 1);
 		$s->wait_until(sub { $jobs->messages =~ /invoices/ }, 'the message');
+		$jobs->says('the holder of lease "invoices" is waiting for its own lease: leases are not reentrant, so remove the nested call');
 	} ],
 	75 => [ 'a waiter keeps its place if its login switches to another role', 14, sub {
 		my ($s) = @_;

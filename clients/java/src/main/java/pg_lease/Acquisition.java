@@ -166,8 +166,8 @@ final class Acquisition {
     for (String name : tenure.names) {
       Tenure other = tenures.find(name);
       if (other != null && other.acquirer == tenure.acquirer) {
-        Log.warn("this thread waits for " + other.title() + ", which it has taken itself:"
-            + " only Leases.lock() is reentrant", null);
+        Log.warn("the holder of " + other.title() + " is waiting for its own lease:"
+            + " leases are not reentrant, so remove the nested call, or use Leases.lock()", null);
       }
     }
     position = waits.join(tenure.names);
@@ -187,13 +187,13 @@ final class Acquisition {
   private void warnAboutDeadlock() {
     Tenure held = tenures.otherOfAcquirer(tenure);
     Tenure fenced = tenures.behindOwnFence();
+    String hasWaited = " has waited 10 s for " + tenure.title()
+        + "; acquire all the leases in one call, with a list of names";
     if (held != null) {
-      Log.warn("this thread holds " + held.title() + ", and has waited 10 s for " + tenure.title()
-          + ": if two holders wait for each other, take the leases as one list of names", null);
+      Log.warn("possible deadlock: the holder of " + held.title() + hasWaited, null);
     } else if (fenced != null) {
-      Log.warn("this thread keeps " + fenced.title() + " by the fence of its open transaction, and"
-          + " has waited 10 s for " + tenure.title() + ": if this is a deadlock, take all leases of"
-          + " the transaction once, as one list of names", null);
+      Log.warn("possible deadlock: an open fenced transaction still holds " + fenced.title()
+          + ", and a call" + hasWaited, null);
     }
   }
 
@@ -227,7 +227,7 @@ final class Acquisition {
         if (error instanceof InDoubt && now - started > Timeouts.BACKOFF_RESET_DELAY) {
           backoff.reset(); // The server was reachable until now.
         }
-        await(() -> false, backoff.next("take " + tenure.title(), error, deadline));
+        await(() -> false, backoff.next("acquire " + tenure.title(), error, deadline));
       }
     }
   }

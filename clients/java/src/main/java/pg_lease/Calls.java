@@ -48,7 +48,7 @@ final class Calls {
   Object executeWithRetry(long until, Timeouts timeouts, String statement, Object... values)
       throws SQLException, InterruptedException {
     Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
-    return retry(() -> until, error -> backoff.next("complete a call", error, until), () -> {
+    return retry(() -> until, error -> backoff.next("run a lease statement", error, until), () -> {
       long deadline = Math.min(until, Clock.now() + timeouts.attemptTimeout());
       return use(Purpose.CALL, deadline, timeouts.renewalConnectTimeout(),
           session -> session.execute(deadline, statement, values)).value();

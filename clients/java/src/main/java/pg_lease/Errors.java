@@ -100,7 +100,8 @@ final class Errors {
     private static final long serialVersionUID = 1L;
 
     InDoubt(long sent) {
-      super("no answer for " + (Clock.now() - sent) / Timeouts.MILLISECOND + " ms", null);
+      super("the server did not answer in time (waited "
+          + (Clock.now() - sent) / Timeouts.MILLISECOND + " ms)", null);
     }
 
     InDoubt(Throwable error) {

@@ -29,7 +29,7 @@ final class Events {
     tokens.forEach((name, token) -> {
       LeaseEvent event = new LeaseEvent(kind, name, token, latency);
       if (!queue.run(() -> deliver(event))) {
-        drops.warn("dropped an event, because the function of onEvent is too slow", null);
+        drops.warn("dropped an event, because onEvent is too slow", null);
       }
     });
   }
@@ -38,7 +38,7 @@ final class Events {
     try {
       listener.accept(event);
     } catch (Throwable error) {
-      errors.warn("the function of onEvent failed: " + error, error);
+      errors.warn("onEvent failed: " + error, error);
     }
   }
 

@@ -50,7 +50,7 @@ final class Internals {
 
   private static void warnAboutKeepAlive(Throwable error) {
     if (!HAS_WARNED.getAndSet(true)) {
-      Log.warn("TCP keepalive has the system's times, so a wait notices a vanished server late: "
+      Log.warn("could not tune TCP keepalive, so waiters may be slow to notice a dead server: "
           + (ModuleLayer.boot().findModule("jdk.net").isPresent() ? error
               : "add \"requires jdk.net\" to module-info.java, or --add-modules jdk.net"), null);
     }

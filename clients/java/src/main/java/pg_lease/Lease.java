@@ -41,7 +41,7 @@ public final class Lease implements AutoCloseable {
   public String name() {
     if (!tenure.isSingle()) {
       throw new IllegalStateException(
-          "several leases have no single name and token: use names() and tokens()");
+          "a list of leases has no single name or token: use names() and tokens()");
     }
     return tenure.names.get(0);
   }
@@ -195,7 +195,7 @@ public final class Lease implements AutoCloseable {
   public void setNote(Connection db, String note) throws SQLException {
     check();
     if (query(db, Statements.SET_NOTE, tenure.array(), owner(), note) != null) {
-      tenure.lose("it has ended, or belongs to another role");
+      tenure.lose("it has expired, was broken, or belongs to another role");
       throw loss(null);
     }
   }
@@ -221,7 +221,7 @@ public final class Lease implements AutoCloseable {
    */
   public boolean handOver(Connection db, String successor) throws SQLException {
     if (!tenure.isSingle()) {
-      throw new IllegalStateException("several leases cannot be handed over");
+      throw new IllegalStateException("handOver() needs a single lease");
     }
     synchronized (handingOver) {
       check();
@@ -243,7 +243,7 @@ public final class Lease implements AutoCloseable {
         tenure.endHandOver("handed over".equals(outcome), sent);
       }
       if ("ended".equals(outcome)) {
-        tenure.lose("it has ended, or belongs to another role");
+        tenure.lose("it has expired, was broken, or belongs to another role");
       }
       if (tenure.isLost()) {
         throw loss(null);
@@ -281,7 +281,8 @@ public final class Lease implements AutoCloseable {
    */
   public void release() {
     if (run != null && !run.isFinishedByCaller && !lost()) {
-      throw new IllegalStateException("the lease of a run cannot be released before finish()");
+      throw new IllegalStateException(
+          "release() would leave the run without an outcome: call finish() first");
     }
     end();
     if (tenure.isLost()) {
@@ -365,7 +366,7 @@ public final class Lease implements AutoCloseable {
       run.succeed();
     } catch (SQLException error) {
       if (Clock.now() >= tenure.expiry && !Errors.has(error, "LEASE")) {
-        tenure.lose("it has expired before its run was recorded");
+        tenure.lose("it expired before its run could be recorded");
       }
       throw unlessLost(error);
     }

@@ -100,7 +100,7 @@ public final class LeaseLock implements Lock {
   /** Throws UnsupportedOperationException, because a signal would not reach other processes. */
   @Override
   public Condition newCondition() {
-    throw new UnsupportedOperationException("a lease has no conditions");
+    throw new UnsupportedOperationException("a lease does not support newCondition()");
   }
 
   private boolean acquire(Duration wait, Hold earlier) throws InterruptedException {

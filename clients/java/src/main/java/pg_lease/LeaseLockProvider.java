@@ -45,7 +45,7 @@ public final class LeaseLockProvider implements LockProvider {
   public static Lease lease() {
     Task task = current();
     if (task == null) {
-      throw new IllegalStateException("this thread runs no task with a lease");
+      throw new IllegalStateException("this thread is not running a ShedLock task with a lease");
     }
     return task.lease;
   }

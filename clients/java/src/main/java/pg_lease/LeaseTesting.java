@@ -8,7 +8,7 @@ import java.util.List;
  * because the library commits on other connections. Never use these helpers in production.
  */
 public final class LeaseTesting {
-  private static final String REASON = "a test has ended it";
+  private static final String REASON = "a test simulated its loss";
   private static final String FREE = "SELECT pg_catalog.count(CASE"
       + " WHEN state OPERATOR(pg_catalog.=) 'held' THEN @.lease_release(name, owner)"
       + " ELSE @.lease_reopen(name) END) FROM @.leases"
@@ -52,7 +52,7 @@ public final class LeaseTesting {
   public static void lose(Leases leases, String name) {
     Tenure tenure = leases.tenures.find(name);
     if (tenure == null) {
-      throw new IllegalStateException("this Leases object does not hold \"" + name + "\"");
+      throw new IllegalStateException("this Leases object does not hold lease \"" + name + "\"");
     }
     tenure.lose(REASON);
     leases.tenures.release(tenure, /* wasUsed= */ false);

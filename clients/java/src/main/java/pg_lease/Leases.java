@@ -230,7 +230,7 @@ public final class Leases implements AutoCloseable {
     final long began = Clock.now();
     final long until = began + Timeouts.CLOSE_TIMEOUT;
     waits.close();
-    tenures.loseAll("the Leases object was closed");
+    tenures.loseAll("the Leases object is closed");
     Components components = provider.close();
     components.connections.close();
     // The waits below share one deadline, except that cancel requests get the exit timeout.
@@ -255,7 +255,7 @@ public final class Leases implements AutoCloseable {
       return acquireOrNull(List.of(name), options, Duration.ZERO, true);
     } catch (SQLException error) {
       throw new IllegalStateException(
-          "could not take lease \"" + name + "\": " + Errors.oneLine(error), error);
+          "could not acquire lease \"" + name + "\": " + Errors.oneLine(error), error);
     }
   }
 
@@ -373,7 +373,7 @@ public final class Leases implements AutoCloseable {
 
     private Options withoutRun() {
       if (plan != Runs.Plan.NONE) {
-        throw new IllegalArgumentException("only run() takes a run's options, such as oncePer");
+        throw new IllegalArgumentException("options such as once and oncePer need run()");
       }
       return this;
     }

@@ -52,7 +52,7 @@ final class Log {
       }
       synchronized (this) {
         if (skipped > 0) {
-          Log.warn(skipped == 1 ? last : last + " (the last of " + skipped + " such lines)", null);
+          Log.warn(skipped == 1 ? last : last + " (and " + (skipped - 1) + " more like it)", null);
         }
         Alarm.cancel(quiet);
         quiet = null;

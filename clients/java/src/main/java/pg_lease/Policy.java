@@ -178,7 +178,7 @@ final class Policy {
     history.refusalWindowEnd = Clock.now() + Timeouts.REFUSAL_WINDOW;
     history.connectFailureWindowEnd = Clock.now() + Timeouts.CONNECT_FAILURE_WINDOW;
     history.keepBorrowedUntil = history.connectFailureWindowEnd;
-    String reason = "a connection of the library's own failed: " + Errors.oneLine(error);
+    String reason = "the library could not open its own connection: " + Errors.oneLine(error);
     history.refusal = reason;
     history.refusals.warn("borrowing from the pool, because " + reason, null);
   }

@@ -250,7 +250,7 @@ final class Pool extends Source {
   String shortage() {
     String reason = policy.refusal();
     return reason == null
-        ? super.shortage() : "the application's pool has none free, and " + reason;
+        ? super.shortage() : "the pool has no free connection, and " + reason;
   }
 
   /** Returns whether Spring has bound a transaction to this thread. */

@@ -83,7 +83,7 @@ final class Records {
 
   private long nextAttempt(SQLException error) {
     if (backoff.errors == 0) {
-      Log.warn("the record of the run of " + tenure.title() + " waits: " + Errors.oneLine(error),
+      Log.warn("could not yet record the run of " + tenure.title() + ": " + Errors.oneLine(error),
           null);
     }
     return backoff.next(deadline.getAsLong());

@@ -215,7 +215,8 @@ final class Releases {
     /** Emits the last event. An unknown result is a success, because the lease was still valid. */
     private State finish(Result result, long sent) {
       if (result == Result.NOT_HELD && wasUsed) {
-        String reason = "it had ended before the work";
+        String reason =
+            "it expired or was broken before the callback returned or your code released it";
         tenure.lose(tenure.isLost() ? reason : Roles.explainOne(tenure, false).orElse(reason));
       }
       tenure.handleRelease(result == Result.NOT_HELD ? began : sent);
@@ -273,7 +274,7 @@ final class Releases {
       remaining = IntStream.range(0, results.size()).filter(i -> results.get(i) == null)
           .mapToObj(remaining::get).toList();
       if (!remaining.isEmpty()) {
-        throw new SQLException("a fence is open", Errors.LOCKED);
+        throw new SQLException("a fenced transaction is still open", Errors.LOCKED);
       }
       return new Response(true, response.sent(), response.statements());
     }

@@ -231,7 +231,8 @@ final class Renewer {
       tenure.handleRefusedRenewal(refusal);
     }
     if (results.contains(null)) {
-      retrySoon(entry, "its row is locked, or the server refuses its ttl");
+      retrySoon(entry,
+          "it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl");
     } else if (results.contains(true)) {
       tenure.handleRenewal(sent);
       entry.isLocked = false;

@@ -51,8 +51,9 @@ final class Roles {
     Map<Tenure, String> reasons = new HashMap<>();
     for (int i = 0; i < roles.length; i++) {
       if (roles[i] != null) {
-        reasons.put(tenures.get(i), "it belongs to role \"" + roles[i] + "\", but the login has"
-            + " another role. Let all logins use one role: ALTER ROLE .. SET role");
+        reasons.put(tenures.get(i), "it was acquired by role \"" + roles[i]
+            + "\", but the connection has another role:"
+            + " give all connections the same role with ALTER ROLE .. SET role");
       }
     }
     return reasons;

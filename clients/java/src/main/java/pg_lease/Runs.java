@@ -52,7 +52,8 @@ final class Runs {
           .value();
     } catch (SQLException error) {
       throw !Errors.has(error, "42883") ? error : new SQLException("once and oncePer need lease"
-          + " 1.2: run ALTER EXTENSION lease UPDATE, or the new hosted script", "42883", error);
+          + " 1.2 or later in the database: run ALTER EXTENSION lease UPDATE,"
+          + " or the current lease-hosted-plain.sql", "42883", error);
     }
   }
 
@@ -119,8 +120,8 @@ final class Runs {
   void warnUnlessRecorded() {
     try {
       if (!isRecorded(Clock.now() + Timeouts.RUN_TIMEOUT)) {
-        Log.warn("the run of " + tenure.title() + " has not succeeded: no finish() was committed",
-            null);
+        Log.warn("the run of " + tenure.title() + " was not recorded as a success: the transaction"
+            + " that called finish() did not commit, or the lease was handed over", null);
       }
     } catch (SQLException error) {
       Log.warn("could not read whether the run of " + tenure.title() + " has succeeded", error);
@@ -178,7 +179,8 @@ final class Runs {
       return zone.getId();
     }
     if (offset.getTotalSeconds() % 3600 != 0) {
-      throw new IllegalArgumentException("zone " + zone + " needs a name, such as Asia/Kolkata");
+      throw new IllegalArgumentException(
+          "zone " + zone + " is not a whole number of hours: use a name, such as Asia/Kolkata");
     }
     int hours = offset.getTotalSeconds() / 3600;
     return hours == 0 ? "UTC" : String.format(Locale.ROOT, "Etc/GMT%+d", -hours);
@@ -190,13 +192,13 @@ final class Runs {
 
     private void check(Tenure tenure) {
       if ((every == null) == (key == null)) {
-        throw new IllegalArgumentException("a run needs either oncePer or once");
+        throw new IllegalArgumentException("a run needs either once or oncePer, but not both");
       }
       if (key != null && (zone != null || start != null)) {
         throw new IllegalArgumentException("zone and start need oncePer");
       }
       if (!tenure.isSingle()) {
-        throw new IllegalArgumentException("oncePer and once need a single lease");
+        throw new IllegalArgumentException("once and oncePer need a single lease");
       }
     }
   }

@@ -359,7 +359,7 @@ final class Session {
     try {
       (driver instanceof Connection plain ? plain : db).abort(Runnable::run);
     } catch (SQLException error) {
-      Log.warn("could not end a connection", error);
+      Log.warn("could not close a connection", error);
     }
   }
 

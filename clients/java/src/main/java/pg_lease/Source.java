@@ -53,10 +53,10 @@ abstract class Source {
   /** Returns the likely reason why a call has got no connection. */
   String shortage() {
     return isBorrowing
-        ? "the application's pool has none free, or cannot connect. With a URL or a plain"
-            + " HikariDataSource, Leases needs no connection of the pool"
-        : "the server does not answer, or other calls occupy all connections."
-            + " The driver's setting connectTimeout gives a login more time";
+        ? "the pool has no free connection, or cannot connect; pass a URL or a plain"
+            + " HikariDataSource to give the library its own connections"
+        : "all are in use, or the server is unresponsive"
+            + " (raise connectTimeout to allow more time)";
   }
 
   /** Wraps a connection of unknown origin. It counts as borrowed unless it is the driver's own. */

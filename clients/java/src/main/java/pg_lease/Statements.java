@@ -164,8 +164,8 @@ final class Statements {
   /** Creates the statements from the result of FIND. */
   static Statements of(Object[] found) throws SQLException {
     if (found == null) {
-      throw new SQLException("the database has no leases:"
-          + " run CREATE EXTENSION lease, or the script lease-hosted.sql", "42704");
+      throw new SQLException("lease is not installed in this database: run CREATE EXTENSION lease,"
+          + " or lease-hosted-plain.sql on managed PostgreSQL", "42704");
     }
     Set<Feature> features = EnumSet.allOf(Feature.class);
     List<Object> functions = List.of(found).subList(1, found.length);

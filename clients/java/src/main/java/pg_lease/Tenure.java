@@ -66,7 +66,7 @@ final class Tenure {
 
   Tenure(List<String> names, Timeouts timeouts, Duration keep, Events events) {
     if (names.isEmpty()) {
-      throw new IllegalArgumentException("a lease needs a name");
+      throw new IllegalArgumentException("the list of names is empty");
     }
     this.names = List.copyOf(names.size() == 1 ? names : new TreeSet<>(names));
     this.timeouts = timeouts;
@@ -162,7 +162,7 @@ final class Tenure {
   /** Returns whether the lease is lost, and signals the loss if the deadline has just passed. */
   synchronized boolean isLost() {
     if (lossReason == null && !isStopped() && Clock.now() >= lossDeadline) {
-      String reason = Objects.requireNonNullElse(renewalError, "it was not renewed in time");
+      String reason = Objects.requireNonNullElse(renewalError, "it could not be renewed in time");
       lose(reason, Log.LOSSES::warn);
     }
     return lossReason != null;
@@ -209,7 +209,7 @@ final class Tenure {
         reaction.run();
         return null;
       }).exceptionally(error -> {
-        Log.warn("a reaction to the loss of " + title() + " failed", error);
+        Log.warn("an onLost callback of " + title() + " failed", error);
         return null;
       }));
     }

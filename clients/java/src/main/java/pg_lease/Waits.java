@@ -58,8 +58,8 @@ final class Waits {
     }
     if (!position.hasSlot && isServerFull && usedSlots >= autoSlots && !hasWarnedOfPolling) {
       hasWarnedOfPolling = true;
-      Log.warn("further awaited names are polled, and have no place in the server's queue,"
-          + " because connections are scarce: LeaseSettings.waits() sets how many get one", null);
+      Log.warn("some waiters poll instead of joining the server's queue, to save connections:"
+          + " raise LeaseSettings.waits() to let more of them queue", null);
     }
     return position.hasSlot;
   }

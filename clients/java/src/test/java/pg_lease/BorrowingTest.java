@@ -105,7 +105,7 @@ final class BorrowingTest extends Fixture {
         () -> assertThrows(IllegalStateException.class, pooled.lock("a", TTL)::lock));
     Throwable inTransaction = assertThrows(SQLException.class, () -> pooled.acquire("b", TTL));
     for (Throwable error : List.of(inTransaction, locker.get())) {
-      assertTrue(error.getMessage().contains("pool has none free"));
+      assertTrue(error.getMessage().contains("the pool has no free connection"));
     }
     assertThrows(TimeoutException.class, () -> leader.get(500, TimeUnit.MILLISECONDS));
     manager.rollback(transaction);

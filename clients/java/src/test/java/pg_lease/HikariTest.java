@@ -103,7 +103,8 @@ final class HikariTest extends Fixture {
     Leases others = closing(new Leases(pool));
     String message = assertThrows(SQLException.class,
         () -> others.acquire("refused", SHORT_TTL, Duration.ofMillis(1))).getMessage();
-    assertTrue(message.matches(".*pool has none free.*too many connections.*"), message);
+    assertTrue(message.matches(".*the pool has no free connection, and the library could not open"
+        + " its own connection: .*too many connections.*"), message);
   }
 
   @ParameterizedTest

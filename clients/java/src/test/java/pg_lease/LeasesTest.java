@@ -183,7 +183,7 @@ final class LeasesTest extends Fixture {
   void threadThatWaitsForItselfGetsMessage() throws Exception {
     leases.run("self", TTL, lease -> assertThrows(NotAcquired.class,
         () -> leases.acquire("self", TTL, Duration.ofMillis(10))));
-    assertTrue(hasLogged("\"self\", which it has taken itself"));
+    assertTrue(hasLogged("the holder of lease \"self\" is waiting for its own lease"));
   }
 
   @Test

@@ -47,7 +47,7 @@ final class RunsTest extends Fixture {
     db.commit();
     assertEquals("lost, succeeded", runs());
     awaitState("free", "job");
-    assertEquals(1, logged("has not succeeded"));
+    assertEquals(1, logged("was not recorded as a success"));
   }
 
   @Test

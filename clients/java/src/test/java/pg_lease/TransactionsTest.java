@@ -57,8 +57,8 @@ final class TransactionsTest extends Fixture {
         assertFalse(leases.run(name.equals("twice") ? name : "busy", longWait, NEVER));
       }
     });
-    String warning = "keeps lease \"%s\" by the fence of its open transaction,"
-        + " and has waited 10 s for lease \"%s\"";
+    String warning = "possible deadlock: an open fenced transaction still holds lease \"%s\","
+        + " and a call has waited 10 s for lease \"%s\"";
     assertEquals(1, logged(warning.formatted("other", "busy")));
     assertEquals(1, logged(warning.formatted("twice", "twice")));
     assertEquals(2, logged("list of names"));
