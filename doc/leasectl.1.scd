@@ -137,7 +137,7 @@ For example, the command can fence all its leases:
 
 ; examples/fencing/all-leases.sh
 ```
-psql -v tokens="$LEASE_TOKENS" <<'END'
+psql -X -v ON_ERROR_STOP=1 -v tokens="$LEASE_TOKENS" <<'END'
 BEGIN;
 SELECT lease_fence(key, value::bigint) FROM json_each_text(:'tokens');
 DELETE FROM report WHERE day < current_date - 90;
@@ -149,7 +149,7 @@ It can also replace its note:
 
 ; examples/leader/note.sh
 ```
-psql -v name="$LEASE_NAME" -v owner="$LEASE_OWNER" <<'END'
+psql -X -v ON_ERROR_STOP=1 -v name="$LEASE_NAME" -v owner="$LEASE_OWNER" <<'END'
 SELECT lease_set_note(:'name', :'owner', 'half done');
 END
 ```

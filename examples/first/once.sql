@@ -1,4 +1,6 @@
-CREATE EXTENSION IF NOT EXISTS lease;   -- not with the hosted script
+-- once.sql, run as: psql -X -f once.sql
+\set ON_ERROR_STOP on
+CREATE EXTENSION IF NOT EXISTS lease;   -- remove this line if you use the hosted script
 CREATE TABLE IF NOT EXISTS report (made timestamptz);
 
 -- Take the lease for 30 s, unless today's report is done.

@@ -1,3 +1,4 @@
+-- protected.sql, run as: psql -X -f protected.sql
 \set ON_ERROR_STOP on
 SELECT gen_random_uuid() AS owner \gset
 SELECT CASE WHEN lease_try('maintenance', :'owner', '30 s') THEN lease_attach('maintenance', :'owner') ELSE false END AS mine \gset

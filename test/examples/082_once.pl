@@ -16,7 +16,7 @@ sub outcomes { return sql(q{SELECT string_agg(concat_ws(': ', state, detail), ',
 
 # With a long period, the test may run over midnight.
 my ($first, $nightly, $cron) = map { s/'1 day'/'100 years'/r } examples('first/once.sql', 'psql/nightly.sql', 'nightly/pg_cron.sql');
-$first =~ s/^CREATE EXTENSION.*// if $ENV{HOSTED};
+$first =~ s/^CREATE EXTENSION.*//m if $ENV{HOSTED};
 like(sql($first), qr/^1\|[\w-]+\|succeeded$/m, 'once.sql records a success');
 sql($first);
 is(sql('SELECT count(*) FROM report'), 1, 'once.sql does nothing when it runs again');
