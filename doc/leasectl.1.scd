@@ -202,8 +202,8 @@ END
 	Run the checks below. *settings*, *waiters*, *rights*, *clock* and *purge* appear only if they find something, and *runs* only if there are runs. Warnings from *margins*, *expired* and *runs* stop after 7 days.
 
 	- *settings*: the *lease* settings are valid. With a preloaded library, this needs a superuser.
-	- *durability*: *fsync* and *full_page_writes* are on.
-	- *replication*: if there are standbys, one is synchronous or a recovery period is configured.
+	- *durability*: *fsync* and *full_page_writes* are on. Neon, where *synchronous_standby_names* is *walproposer*, does not need *fsync*.
+	- *replication*: if there are standbys, one is synchronous or a recovery period is configured. Logical replication clients, such as Debezium, do not count as standbys.
 	- *extension*: it is installed and up to date. Also shows the settings in effect.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.

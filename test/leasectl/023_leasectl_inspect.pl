@@ -205,7 +205,11 @@ is(() = $out =~ /^ok /mg, 7, 'doctor: seven checks');
 is_deeply([ sort keys %{ json('doctor', '--json') } ], [qw(durability expired extension fences margins recovery replication)], 'doctor --json');
 settings(fsync => 'off');
 doctor('warning', 'durability +fsync is off', 'fsync off');
-settings(fsync => 'on', full_page_writes => 'off');
+settings(synchronous_standby_names => 'walproposer');
+is(json('doctor', '--json')->{durability}{result}, 'ok', 'doctor: Neon does not need fsync');
+settings(full_page_writes => 'off');
+doctor('warning', 'durability +full_page_writes is off', 'full_page_writes off on Neon');
+settings(fsync => 'on', synchronous_standby_names => '');
 doctor('warning', 'durability +full_page_writes is off', 'full_page_writes off');
 settings(full_page_writes => 'on', synchronous_standby_names => 'missing');
 doctor('warning', 'replication +synchronous_standby_names is set, but no such standby', 'a standby that is not there');
@@ -274,9 +278,16 @@ Lease::Node::unhurt($node);
 $node->stop;
 
 # A standby.
-my $primary = Lease::Node::make('primary', streaming => 1, fsync => 'on');
+my $primary = Lease::Node::make('primary', streaming => 'logical', fsync => 'on');
 $node = $primary;
 doctor('ok', 'replication +no standby', 'no standby');
+sql(q{CREATE ROLE nobody LOGIN; CREATE PUBLICATION changes});
+sql(q{SELECT pg_create_logical_replication_slot('changes', 'pgoutput')});
+my $consumer = IPC::Run::start(
+	[ qw(pg_recvlogical --start --no-loop -S changes -F 1 -s 1 -o proto_version=1 -o publication_names=changes -f), "$dir/changes", '-d', $primary->connstr('postgres') . ' application_name=consumer' ]);
+$primary->poll_query_until('postgres', q{SELECT state = 'streaming' FROM pg_stat_replication}) or die 'the consumer does not stream';
+doctor('ok', 'replication +no standby', 'a logical consumer is not a standby');
+doctor('ok', 'replication +no standby', 'nor for a role without privileges', '-U', 'nobody');
 $primary->backup('copy');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($primary, 'copy', has_streaming => 1);
@@ -291,6 +302,10 @@ my $both = join ',', map { $_->host } $standby, $primary;
 my $ports = join ',', map { $_->port } $standby, $primary;
 is((Lease::Ctl::run($primary, 'run', '-d', "host=$both port=$ports target_session_attrs=read-write", 'x', 'true'))[0], 0,
 	'of two hosts the one that can write is taken');
+settings(synchronous_standby_names => 'consumer');
+$primary->poll_query_until('postgres', q{SELECT bool_or(sync_state = 'sync') FROM pg_stat_replication}) or die 'the consumer is not synchronous';
+doctor('warning', 'replication +1 standby\(s\), none of them synchronous', 'a synchronous logical consumer does not protect a failover');
+$consumer->kill_kill;
 settings(synchronous_standby_names => '*');
 $primary->poll_query_until('postgres', q{SELECT sync_state = 'sync' FROM pg_stat_replication});
 doctor('ok', 'replication +a synchronous standby confirms', 'a synchronous standby');

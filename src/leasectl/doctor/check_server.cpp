@@ -26,6 +26,20 @@ constexpr const char *refused_lines = R"(
     FROM pg_file_settings
     WHERE lower(name) IN ('lease.max_ttl', 'lease.recovery_grace') AND error IS NOT NULL)";
 
+// Returns the numbers of all standbys and of synchronous ones, whether commits are set to wait for
+// a standby, and whether the role can see the states. Unlike a standby, a logical consumer is
+// connected to a database. If it is the only one that confirms commits, they do not wait for a
+// standby.
+constexpr const char *standbys_query = R"(
+    SELECT pg_catalog.count(*) FILTER (WHERE is_standby),
+           pg_catalog.count(*) FILTER (WHERE is_standby AND confirms),
+           COALESCE(pg_catalog.bool_or(is_standby) FILTER (WHERE confirms),
+                    pg_catalog.current_setting('synchronous_standby_names') OPERATOR(pg_catalog.<>) ''),
+           pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
+    FROM (SELECT a.datid IS NULL AND (r.state OPERATOR(pg_catalog.=) 'backup') IS NOT TRUE AS is_standby,
+                 r.sync_state OPERATOR(pg_catalog.=) ANY ('{sync,quorum}') AS confirms
+          FROM pg_catalog.pg_stat_replication AS r, pg_catalog.pg_stat_get_activity(r.pid) AS a) AS client)";
+
 constexpr const char *invalid_parameter_value = "22023";
 
 } // namespace
@@ -98,11 +112,16 @@ bool Examination::extension() {
 void Examination::durability() {
     const char *check = "durability";
     bool good = true;
-    for (const char *name : {"fsync", "full_page_writes"}) {
-        if (client_.query("SELECT pg_catalog.current_setting($1)", {name})[0][0] == "on")
+    const auto setting = [this](const std::string &name) {
+        return client_.query("SELECT pg_catalog.current_setting($1)", {name})[0][0];
+    };
+    // Neon always runs without fsync, because its storage service makes commits durable.
+    const bool is_neon = setting("synchronous_standby_names") == "walproposer";
+    for (const std::string name : {"fsync", "full_page_writes"}) {
+        if (setting(name) == "on" || (is_neon && name == "fsync"))
             continue;
-        warn(check, std::string(name) +
-                        " is off: after a crash of the system, two owners may hold the same lease");
+        warn(check,
+             name + " is off: after a crash of the system, two owners may hold the same lease");
         good = false;
     }
     if (good)
@@ -117,24 +136,17 @@ void Examination::replication() {
         warn(check, "this server is a standby: it shows leases, but cannot grant or renew them");
         return;
     }
-    const Row row = client_.query(
-        "SELECT pg_catalog.count(*) FILTER (WHERE state IS NULL"
-        "  OR state OPERATOR(pg_catalog.<>) 'backup'),"
-        " pg_catalog.count(*) FILTER (WHERE sync_state OPERATOR(pg_catalog.=) 'sync'"
-        "  OR sync_state OPERATOR(pg_catalog.=) 'quorum'),"
-        " pg_catalog.current_setting('synchronous_standby_names') OPERATOR(pg_catalog.<>) '',"
-        " pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')"
-        " FROM pg_catalog.pg_stat_replication")[0];
+    const Row row = client_.query(standbys_query)[0];
     const std::string remedy =
         client_.session().is_extension() ? "set lease.recovery_grace, or"
         : script_version_ ? "CALL lease_internal.configure('recovery_grace', '1 min'), or set"
                           : "set";
-    const bool names = row[2] == "t";
-    if (row[0] == "0" && !names)
+    const bool waits_for_standby = row[2] == "t";
+    if (row[0] == "0" && !waits_for_standby)
         ok(check, "no standby");
     else if (!recovery_grace_.empty())
         ok(check, "after a failover, the server grants no lease for " + recovery_grace_);
-    else if (!names)
+    else if (!waits_for_standby)
         warn(check, *row[0] +
                         " standby(s), none of them synchronous: after a failover, two owners may "
                         "hold the same lease (" +
