@@ -199,7 +199,7 @@ END
 	single-use names, such as one per order, and run it every minute if *--older-than* is short. It needs version 1.4 in the database.
 
 *doctor*
-	Run the checks below. *settings*, *waiters*, *rights*, *clock* and *purge* appear only if they find something, and *runs* only if there are runs. Warnings from *margins*, *expired* and *runs* stop after 7 days.
+	Run the checks below. *settings*, *waiters*, *rights*, *clock*, *purge* and *locks* appear only if they find something, and *runs* only if there are runs. Warnings from *margins*, *expired* and *runs* stop after 7 days.
 
 	- *settings*: the *lease* settings are valid. With a preloaded library, this needs a superuser.
 	- *durability*: *fsync* and *full_page_writes* are on. Neon, where *synchronous_standby_names* is *walproposer*, does not need *fsync*.
@@ -214,6 +214,7 @@ END
 	- *runs*: no job's last run has failed, been lost, or lasted two periods and at least an hour.
 	- *clock*: no lease or run has a timestamp in the future.
 	- *purge*: fewer than 100,000 leases or runs are over 30 days old. At a million idle leases, a hint suggests a prefix to purge, without affecting the exit status.
+	- *locks*: no check had to wait 10 seconds for a table lock. Otherwise *doctor* names the blocking session, and skips the remaining checks.
 
 *doctor --conformance*
 	Test the guarantees for holders, tokens, expiry, fences, rollbacks and the clock before you rely on a managed service or another engine. It takes a few seconds, and tests only the
@@ -271,6 +272,9 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 
 During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* gives the longest outage that a command can survive.
 Behind a pooler, a waiting run opens a second connection about every half minute to check that its wait is still alive.
+
+If a table lock blocks *ls*, *runs*, *waiters* or *doctor* for 3 seconds, for example because VACUUM FULL is queued behind a dump, they name the blocking sessions on standard error, except through a pooler in statement mode.
+*doctor* gives up after 10 seconds, with a warning or, under *--conformance*, with status 69. The others keep waiting.
 
 *connect_timeout* defaults to 10 seconds per host. For *run*, the default is a sixth of the TTL, between 2 and 10 seconds.
 

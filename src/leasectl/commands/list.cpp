@@ -1,7 +1,7 @@
 // leasectl ls, runs and waiters: print a view, once or repeatedly.
 #include "leasectl/commands/commands.hpp"
-#include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
+#include "leasectl/db/reader.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/table.hpp"
@@ -144,16 +144,17 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
                             (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
     Client client(connection);
     client.connect();
+    Reader reader(client);
     return client.with_grant_hints(view.objects, [&] {
         if (period) {
             Poller poller;
             client.repeat([&] {
-                show(view, client.query(sql, name, boot_now() + list_timeout), line.has("json"),
+                show(view, reader.query({sql, name}, boot_now() + list_timeout), line.has("json"),
                      true);
                 poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
             });
         }
-        const std::vector<Row> rows = client.query(sql, name);
+        const std::vector<Row> rows = reader.query({sql, name});
         show(view, rows, line.has("json"), false);
         if (limit > 0 && !line.has("limit") && rows.size() == static_cast<std::size_t>(limit))
             say("these are the newest " + std::to_string(limit) + "; --limit 0 lists all");

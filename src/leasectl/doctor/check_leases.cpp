@@ -80,14 +80,14 @@ void Examination::margins() {
                  : "(SELECT name, renewed_at, expiry OPERATOR(pg_catalog.-) renewed_at AS ttl,"
                    " min_margin FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'held'"
                    " OR state OPERATOR(pg_catalog.=) 'expired')";
-    const std::vector<Row> rows = client_.query(
-        "SELECT name, pg_catalog.format('only %s of a TTL of %s were left at a renewal:"
-        " renew earlier, or use a longer TTL', min_margin, ttl),"
-        " pg_catalog.count(*) OVER () FROM " +
-        source +
-        " AS l WHERE min_margin OPERATOR(pg_catalog.<)"
-        " (ttl OPERATOR(pg_catalog./) 3.0::pg_catalog.float8) AND renewed_at" +
-        is_recent + " ORDER BY name LIMIT 20");
+    const std::vector<Row> rows =
+        read("SELECT name, pg_catalog.format('only %s of a TTL of %s were left at a renewal:"
+             " renew earlier, or use a longer TTL', min_margin, ttl),"
+             " pg_catalog.count(*) OVER () FROM " +
+             source +
+             " AS l WHERE min_margin OPERATOR(pg_catalog.<)"
+             " (ttl OPERATOR(pg_catalog./) 3.0::pg_catalog.float8) AND renewed_at" +
+             is_recent + " ORDER BY name LIMIT 20");
     warn_each("margins", rows, "at least a third of the TTL was left at each renewal",
               [this](const Row &lease) {
                   return "UPDATE " + table("dist_lock") +
@@ -98,20 +98,19 @@ void Examination::margins() {
 void Examination::fences() {
     if (!has_relation("lease_waiters"))
         return;
-    warn_each("fences", client_.query(fences_query),
+    warn_each("fences", read(fences_query),
               "no transaction has fenced or locked a lease for more than a minute");
 }
 
 void Examination::expired() {
     warn_each("expired",
-              client_.query(
-                  "SELECT name, pg_catalog.format('expired at %s, and no owner has taken it since:"
-                  " the holder died or did not renew it', expiry), pg_catalog.count(*) OVER ()"
-                  " FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'expired'"
-                  " AND expiry OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
-                  "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
-                  " AND expiry" +
-                  is_recent + " ORDER BY name LIMIT 20"),
+              read("SELECT name, pg_catalog.format('expired at %s, and no owner has taken it since:"
+                   " the holder died or did not renew it', expiry), pg_catalog.count(*) OVER ()"
+                   " FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'expired'"
+                   " AND expiry OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
+                   "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
+                   " AND expiry" +
+                   is_recent + " ORDER BY name LIMIT 20"),
               "no lease expired in the last 7 days without a new holder", [](const Row &lease) {
                   return "leasectl run " + shell_operands({*lease[0]}) + " true";
               });

@@ -46,9 +46,9 @@ constexpr const char *invalid_parameter_value = "22023";
 
 // Until a call has loaded the library, the server shows the raw value of a setting, valid or not.
 void Examination::settings() {
-    first_call_ = client_.exec("SELECT @.lease_token('x', 'x')", {}, never);
+    first_call_ = reader_.exec_or_give_up({"SELECT @.lease_token('x', 'x')", {}});
     // cppcheck-suppress redundantCopyLocalConst ; the next statement clears them
-    const std::vector<Notice> notices = client_.session().notices();
+    const std::vector<Notice> notices = reader_.notices();
     if (!client_.session().is_extension()) {
         script_version_ = probe(script_version).at(0)[0];
         if (!script_version_)

@@ -2,6 +2,7 @@
 
 #include "leasectl/db/arguments.hpp"
 #include "leasectl/db/explain.hpp"
+#include "leasectl/db/reader.hpp"
 #include "leasectl/doctor/promises.hpp"
 #include "leasectl/doctor/server_clock.hpp"
 #include "leasectl/text/log.hpp"
@@ -112,6 +113,8 @@ std::vector<Row> check_promises(ConnectionOptions &options, unsigned seed) {
     options.quiet = true;
     Client client(options);
     client.connect();
+    // Behind a table lock, every test would time out and report its guarantee as broken.
+    Reader(client).exec_or_give_up({"SELECT FROM @.leases LIMIT 0", {}});
     if (const std::optional<RecoveryPeriod> period = find_recovery_period(client.session()))
         throw Failure(exit_unavailable, period->message);
     say("trying the promises with " + std::to_string(session_count) + " sessions and --seed " +

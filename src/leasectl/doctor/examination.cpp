@@ -7,6 +7,14 @@
 namespace leasectl {
 
 void Examination::examine() {
+    try {
+        run_checks();
+    } catch (const LockTimeout &timeout) {
+        warn("locks", timeout.what());
+    }
+}
+
+void Examination::run_checks() {
     if (!client_.session().schema().empty())
         settings();
     durability();
@@ -57,12 +65,15 @@ void Examination::warn_each(const char *check, const std::vector<Row> &rows, con
         warn(check, "and " + std::to_string(more) + " more");
 }
 
+std::vector<Row> Examination::read(const std::string &sql) {
+    const Response response = reader_.exec_or_give_up({sql, {}});
+    if (!response.ok)
+        throw RequestError(response);
+    return response.rows;
+}
+
 std::vector<Row> Examination::probe(const std::string &sql, const std::vector<Value> &parameters) {
-    client_.query("BEGIN");
-    client_.query("SET LOCAL search_path = pg_catalog, pg_temp");
-    client_.query("SET LOCAL jit = off"); // the size of a table would switch it on
-    const Response response = client_.exec(sql, parameters, never);
-    client_.query("ROLLBACK");
+    const Response response = reader_.exec_or_give_up({sql, parameters}, SearchPath::catalog_only);
     if (!response.ok && response.sqlstate != insufficient_privilege)
         throw RequestError(response);
     return response.rows;

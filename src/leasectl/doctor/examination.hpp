@@ -2,18 +2,20 @@
 // warnings.
 #pragma once
 
-#include "leasectl/db/client.hpp"
+#include "leasectl/db/reader.hpp"
 
 namespace leasectl {
 
 class Examination {
 public:
-    explicit Examination(Client &client) : client_(client) {}
+    explicit Examination(Client &client) : client_(client), reader_(client) {}
 
     void examine();
     const std::vector<Row> &findings() const { return findings_; }
 
 private:
+    void run_checks();
+
     // check_server.cpp
     void settings();
     void refused_settings(const std::vector<Notice> &notices);
@@ -49,6 +51,9 @@ private:
     void warn_each(const char *check, const std::vector<Row> &rows, const char *none,
                    const std::function<std::string(const Row &)> &clear = nullptr);
 
+    // Runs a query on the lease tables. Like probe(), it throws LockTimeout if they stay locked.
+    std::vector<Row> read(const std::string &sql);
+
     // Runs a query with only pg_catalog in search_path, so that it need not qualify names. Returns
     // no rows if the role lacks a privilege.
     std::vector<Row> probe(const std::string &sql, const std::vector<Value> &parameters = {});
@@ -61,6 +66,7 @@ private:
     std::string table(const std::string &name) { return client_.session().schema() + "." + name; }
 
     Client &client_;
+    Reader reader_;
     Response first_call_;        // the result of the first call to a lease function
     Value script_version_;       // the hosted script's version; NULL for 1.1
     std::string settings_;       // the settings in effect, formatted for a message

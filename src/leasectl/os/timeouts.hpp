@@ -20,6 +20,10 @@ constexpr Usec release_timeout = 5 * second;
 constexpr Usec advice_timeout = 2 * second;
 // With --watch, this replaces response_timeout for the query of ls, runs and waiters.
 constexpr Usec list_timeout = 30 * second;
+// ls, runs, waiters and doctor name the blocking session after waiting this long for a lock.
+constexpr Usec lock_report_delay = 3 * second;
+// doctor gives up after waiting this long for a lock, because the lock is then the diagnosis.
+constexpr Usec doctor_lock_timeout = 10 * second;
 // leasectl watch waits this long in each call of lease_watch.
 constexpr Usec watch_timeout = 30 * second;
 // With this interval, a statement that a pooler has lost is detected within a minute.
