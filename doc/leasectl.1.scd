@@ -62,6 +62,7 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 
 *--keep* _duration_
 	After the command exits, even with a failure, leave the lease cooling: nobody can acquire it until this long after it was acquired.
+	This takes effect at the release, so if *leasectl* is killed or its machine crashes, the lease is available again after one TTL. Use *--once-per* if the limit must survive a crash.
 
 *--note* _text_
 	Publish up to 1000 bytes for as long as the lease is held. Other roles see the note in *ls*, *watch* and the view *leases*.

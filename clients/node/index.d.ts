@@ -70,7 +70,10 @@ export interface AcquireOptions {
   ttl?: number | undefined;
   /** How long to wait for the lease. Default: 0 for `run()`, and `Infinity` for `acquire()`. */
   wait?: number | undefined;
-  /** Blocks the lease until this long after it was acquired, even if you release it earlier. */
+  /**
+   * Blocks the lease until this long after it was acquired, even if you release it earlier.
+   * It takes effect at the release, so use `oncePer` if the limit must survive a crash.
+   */
   keep?: number | undefined;
   /** How long before the expiry your code is told to stop if renewals fail. Default: `ttl / 4`, at most 2000. */
   grace?: number | undefined;

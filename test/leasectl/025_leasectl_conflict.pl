@@ -38,6 +38,12 @@ is((leasectl('run', 'job', '--owner', $long, 'sh', '-c', 'printf %s "$LEASE_OWNE
 my ($status, $out, $err) = leasectl('run', 'job', '--owner', "x$long", 'true');
 is($status, 64, 'an owner of more than 255 bytes: status 64');
 
+# --keep takes effect at the release, so only a recorded run survives a crash.
+my %limits = (keep => [qw(--keep 1h)], period => [qw(--once-per 100years --zone UTC)]);
+leasectl('run', $_, '--ttl', '2s', @{ $limits{$_} }, 'sh', '-c', 'kill -KILL "$LEASECTL_PID"') for keys %limits;
+is((leasectl(qw(run keep --wait 30s), @{ $limits{keep} }, qw(echo again)))[1], "again\n", 'after a crash, --keep lets the job run again');
+is((leasectl(qw(run period --wait 30s), @{ $limits{period} }, qw(echo again)))[0], 75, 'after a crash, --once-per does not');
+
 # The server checks the time of --keep before the command starts.
 for my $case ([ 'keep', '61min' ], [ 'ttl', '61min' ], [ 'keep', '100d' ])
 {

@@ -126,6 +126,7 @@ struct Options {
     // not wait.
     OptionalDuration wait;
     // Keeps other owners out for this long after the acquisition, even if you release earlier.
+    // It takes effect at the release, so use `once_per` if the limit must survive a crash.
     OptionalDuration keep;
     // How long your code needs to stop. If renewals fail, the lease counts as lost this long before
     // it expires. The default is a quarter of the TTL, up to 2 s, and the maximum is half of the

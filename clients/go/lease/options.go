@@ -29,8 +29,8 @@ type options struct {
 // Otherwise the wait continues until the server accepts the connection again.
 func Wait(limit time.Duration) Option { return func(o *options) { o.wait = limit } }
 
-// Keep blocks other owners until that long after the acquisition, even if the lease is released earlier. To run a job
-// once per period, use OncePer instead.
+// Keep blocks other owners until that long after the acquisition, even if the lease is released earlier. It takes
+// effect at the release, so use OncePer instead if the limit must survive a crash.
 func Keep(after time.Duration) Option { return func(o *options) { o.keep = after } }
 
 // Grace sets how long your code needs to stop. If renewals fail, its context is cancelled that much earlier. The

@@ -22,7 +22,7 @@ const std::vector<Option> run_options = {
     {"attempts", 0, "NUMBER", "maximum attempts per period or key (default: 1)"},
     {"retry-after", 0, "DURATION", "minimum delay between attempts, across all machines"},
     {"timeout", 0, "DURATION", "terminate the command after this time, and fail"},
-    {"keep", 0, "DURATION", "minimum time between two starts (default: 0)"},
+    {"keep", 0, "DURATION", "at release, block until this long after the start"},
     {"owner", 0, "TEXT", "owner of the lease (default: host:process:random)"},
     {"note", 0, "TEXT", "publish a note, which ls and watch show"},
     {"also", 0, "NAME", "acquire this lease too, all or none (repeatable)"},

@@ -316,7 +316,10 @@ public final class Leases implements AutoCloseable {
       return new Options(ttl, time, keep, grace, plan);
     }
 
-    /** Keeps other owners out for this long after the acquisition, even if you release sooner. */
+    /**
+     * Keeps other owners out for this long after the acquisition, even if you release sooner. It
+     * takes effect at the release, so use {@code oncePer} if the limit must survive a crash.
+     */
     public Options keep(Duration time) {
       return new Options(ttl, wait, time, grace, plan);
     }
