@@ -66,6 +66,28 @@ is(leasectl(split(' '), { PATH => "$dir:$ENV{PATH}" }), '0||', "'$_' is valid")
   for 'run --ttl 30 s -- true', 'run -w 10 true', 'run j --ttl 30 s', 'run j true -- x', 'run -- -j true';
 like(leasectl(qw(run j --note two words -- true)), qr/^127\|.*"words" stands before "--"/s, 'a stray word before "--" is named');
 
+my $not_found = qq{127||leasectl: could not run "hi": No such file or directory\n};
+my $no_name = qq{"echo" was taken as the lease's name; the syntax is: leasectl run NAME -- COMMAND\n};
+my $see_help = qq{leasectl: try "leasectl --help"\n};
+is(leasectl(split ' '), "${not_found}leasectl: $no_name", "'$_' points to the missing name") for 'run -- echo hi', 'run echo hi', 'run --once k -- echo hi';
+is(leasectl(split ' '), $not_found, "'$_' does not blame the name") for 'run echo -- hi', 'run nightly-job hi';
+is(leasectl(qw(run -- echo)), "64||leasectl: the command to run is missing: $no_name$see_help", 'a command without arguments gets the same hint');
+
+my %suggestions = (
+	list => '"leasectl ls" to list the leases',
+	status => '"leasectl ls" for leases, "leasectl runs" for jobs, or "leasectl doctor"',
+	release => '"leasectl break NAME" to force a release, or "leasectl release-all OWNER"',
+	acquire => '"leasectl run NAME -- COMMAND" to hold a lease while a command runs');
+is(leasectl($_), qq{64||leasectl: unknown command "$_"; use $suggestions{$_}\n$see_help}, "$_ suggests the right subcommand") for sort keys %suggestions;
+
+my $unknown = qq{leasectl: no lease is named "typo" in this database; to list the names, run: leasectl ls\n};
+is(leasectl(qw(break typo)), qq{1|"typo" was already available\n|$unknown}, 'break reports an unknown name');
+is(leasectl(qw(reopen typo)), qq{1|"typo" was not cooling\n|$unknown}, 'reopen reports an unknown name');
+like(leasectl(qw(hand-over typo me)), qr/\A1\|"typo" was not handed over\n\|.*\Q$unknown\E\z/s, 'hand-over reports an unknown name');
+is(leasectl(qw(break j)), qq{1|"j" was already available\n|}, 'a free lease is not reported as unknown');
+sql('CREATE ROLE blind LOGIN; REVOKE SELECT ON leases FROM PUBLIC');
+is(leasectl(qw(reopen typo -U blind)), qq{1|"typo" was not cooling\n|}, 'a role that cannot list leases gets the same exit status');
+
 like(leasectl('run', 'j', script('crlf' . length, "#!$_\r\ntrue\r\n")), qr/has Windows line ends/, "CRLF after #!$_ is named")
   for '/bin/sh', '/bin/sh -e', '/usr/bin/env sh';
 like(leasectl('run', 'j', "true\r"), qr/^127\|.*calls leasectl has Windows line ends/s, 'CRLF in the calling file is named');

@@ -20,6 +20,7 @@ struct Change {
     std::vector<Value> parameters;
     std::string done;    // follows each of these names in the output
     std::string nothing; // the output if nothing has changed
+    Value lease = {};    // the name to look up if nothing has changed
     bool is_hand_over = false;
 };
 
@@ -47,11 +48,26 @@ Response send_change(Client &client, const CommandLine &line, const Change &chan
     }
 }
 
-int report(const Change &change, const Response &response) {
+// Returns false if the query fails, because a hint must not change the exit status.
+bool is_unknown_name(Client &client, const std::string &name) {
+    try {
+        return client
+            .query("SELECT FROM @.leases WHERE name OPERATOR(pg_catalog.=) $1", {name},
+                   boot_now() + advice_timeout)
+            .empty();
+    } catch (const RequestError &) {
+        return false;
+    }
+}
+
+int report(Client &client, const Change &change, const Response &response) {
     if (!response.ok)
         throw RequestError(response);
     if (response.rows.empty()) {
         print(change.nothing + "\n");
+        if (change.lease && is_unknown_name(client, *change.lease))
+            say("no lease is named " + quoted(*change.lease) +
+                " in this database; to list the names, run: leasectl ls");
         return exit_no;
     }
     for (const Row &row : response.rows)
@@ -67,7 +83,7 @@ int make_change(const CommandLine &line, const Change &change) {
     // wait, the server must not end the tenure later.
     client.cancel_by_signals();
     return client.with_grant_hints(
-        change.objects, [&] { return report(change, send_change(client, line, change)); });
+        change.objects, [&] { return report(client, change, send_change(client, line, change)); });
 }
 
 // Returns the query for a function that takes the name $1, and returns true after a change.
@@ -81,7 +97,8 @@ int make_available(const std::string &function, const char *nothing, const Comma
                               name_if(function + "($1)"),
                               {name},
                               " was made available",
-                              quoted(name) + nothing});
+                              quoted(name) + nothing,
+                              name});
 }
 
 } // namespace
@@ -101,6 +118,7 @@ int hand_over_lease(const CommandLine &line) {
                               {words[0], words[1], line.text("to")},
                               " was handed over",
                               quoted(words[0]) + " was not handed over",
+                              words[0],
                               true});
 }
 

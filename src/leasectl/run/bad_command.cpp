@@ -12,6 +12,8 @@ void explain_exec_error(const RunOptions &options, int error) {
     const std::string program = options.command.front();
     const std::string shown = quoted(without_password(program));
     say("could not run " + shown + ": " + std::strerror(error));
+    if (options.may_lack_name)
+        say(missing_name_hint(options.name));
     if (error != ENOENT && error != ENOTDIR && error != ENAMETOOLONG)
         return;
     if (explain_line_ends(program, exit_not_found))

@@ -37,6 +37,7 @@ struct RunOptions {
     bool verbose = false;
     std::vector<char *> command;
     bool has_late_separator = false; // the first "--" comes inside the command
+    bool may_lack_name = false;      // `name` may have been meant as the program
 };
 
 RunOptions read_run_options(const CommandLine &line); // throws Failure

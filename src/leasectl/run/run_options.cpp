@@ -67,6 +67,8 @@ void read_command(const CommandLine &line, RunOptions &options) {
     if (!line.mistake.empty() && (is_separator(line.command[1]) || !find_program(line.command[0])))
         throw Failure(exit_usage, line.mistake);
     options.command = line.command;
+    options.may_lack_name = line.has_separator ? line.has_early_separator
+                                               : find_program(line.operands.front()).has_value();
     options.has_late_separator =
         std::any_of(line.command.begin(), line.command.end(), is_separator);
 }

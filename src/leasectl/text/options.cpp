@@ -19,6 +19,13 @@ constexpr int first_long_only = 256;
 const std::map<std::string, const char *> abbreviations = {
     {"also", "a"}, {"owner", "o"}, {"ttl", "t"}, {"wait", "w"}};
 
+// Other tools have subcommands with these names.
+const std::map<std::string, const char *> suggestions = {
+    {"list", R"(use "leasectl ls" to list the leases)"},
+    {"status", R"(use "leasectl ls" for leases, "leasectl runs" for jobs, or "leasectl doctor")"},
+    {"release", R"(use "leasectl break NAME" to force a release, or "leasectl release-all OWNER")"},
+    {"acquire", R"(use "leasectl run NAME -- COMMAND" to hold a lease while a command runs)"}};
+
 struct GetoptTables {
     std::string letters = "-:"; // returns operands in order, and ':' for a missing value
     std::vector<option> longs;
@@ -112,7 +119,10 @@ const Syntax &find_subcommand(const std::string &name) {
     for (const Syntax &each : subcommands)
         if (each.name == name)
             return each;
-    throw Failure(exit_usage, "unknown command " + shown(name));
+    std::string message = "unknown command " + shown(name);
+    if (suggestions.count(name) > 0)
+        message += std::string("; ") + suggestions.at(name);
+    throw Failure(exit_usage, message);
 }
 
 void check_operands(const CommandLine &line) {
@@ -122,7 +132,8 @@ void check_operands(const CommandLine &line) {
         throw Failure(exit_usage, std::string(expected[given].meaning) + " is missing");
     if (line.syntax->takes_command) {
         if (line.command.front() == nullptr)
-            throw Failure(exit_usage, "the command to run is missing");
+            throw Failure(exit_usage, "the command to run is missing: " +
+                                          missing_name_hint(line.operands.front()));
     } else if (!line.mistake.empty()) {
         throw Failure(exit_usage, line.mistake);
     } else if (line.command.front() != nullptr) {
@@ -132,6 +143,11 @@ void check_operands(const CommandLine &line) {
 }
 
 } // namespace
+
+std::string missing_name_hint(const std::string &name) {
+    return shown(name) +
+           " was taken as the lease's name; the syntax is: leasectl run NAME -- COMMAND";
+}
 
 CommandLine read_command_line(int argc, char **argv) {
     CommandLine line;
@@ -150,6 +166,7 @@ CommandLine read_command_line(int argc, char **argv) {
     }
     line.syntax = &find_subcommand(argv[at]);
     at += read_options(line, argc - at, argv + at);
+    line.has_early_separator = line.has_separator && line.operands.empty();
     while (at < argc && line.operands.size() < line.syntax->operands.size())
         line.operands.emplace_back(argv[at++]);
     line.command.assign(argv + at, argv + argc + 1);

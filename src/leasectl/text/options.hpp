@@ -19,9 +19,10 @@ struct CommandLine {
     const Syntax *syntax = nullptr;                         // null only for help and version
     std::map<std::string, std::vector<std::string>> values; // by the long names of the options
     std::vector<std::string> operands;
-    std::vector<char *> command; // the arguments after the operands, and a null pointer
-    bool has_separator = false;  // "--" has ended the options
-    std::string mistake;         // the error to show if a word was meant for an option
+    std::vector<char *> command;      // the arguments after the operands, and a null pointer
+    bool has_separator = false;       // "--" has ended the options
+    bool has_early_separator = false; // "--" came before the operands
+    std::string mistake;              // the error to show if a word was meant for an option
 
     bool has(const char *option) const { return values.count(option) > 0; }
     bool lacks_unit(const char *option) const; // its value is a bare number other than 0
@@ -37,6 +38,9 @@ struct CommandLine {
     // Returns the usage error for the last value of an option.
     Failure invalid(const char *kind, const char *option, const std::string &advice) const;
 };
+
+// Returns the hint for a user of leasectl run who may have left out the name of the lease.
+std::string missing_name_hint(const std::string &name);
 
 // Options and operands may come in any order, up to "--" or the command. Throws Failure.
 CommandLine read_command_line(int argc, char **argv);
