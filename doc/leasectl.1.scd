@@ -194,7 +194,8 @@ END
 	Delete the runs of _KEY_, by default the newest key, so that it can run again. Requires the privileges of the role that ran it.
 
 *purge*
-	Delete idle leases and runs older than *--older-than*, in batches, except for unfinished periods and each name's last success. *--include-last* also deletes that success, unless the name has a run newer than *--older-than*.
+	Delete leases that have been idle for longer than *--older-than*, and runs that are older than that. The purge works in batches. It keeps the runs of a period that is not over yet, and each job's last successful run.
+	To remove retired jobs completely, add *--include-last*. A job counts as retired if all its runs are older than *--older-than*.
 
 	With _NAME_, delete only that job's runs, and print a message if its last success was old enough to delete but was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Use this form for
 	single-use names, such as one per order, and run it every minute if *--older-than* is short. It needs version 1.4 in the database.

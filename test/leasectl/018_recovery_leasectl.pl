@@ -24,7 +24,7 @@ my @machines = map { Lease::Ctl::start($node, 'run', 'job', '--keep', '1min', 'e
 my ($status, $out, $err) = leasectl('run', 'job', '--wait', '1s', 'echo', 'runs');
 is("$status$out", 75, 'a run with a shorter --wait: status 75');
 like($err, qr/^leasectl: $message\n\z/, 'with the reason');
-like((leasectl('doctor'))[1], qr/^warning +recovery +$message$/m, 'doctor: the period');
+like((leasectl('doctor'))[1], qr/^warning +recovery +$message; wait until then$/m, 'doctor: the period');
 is(join(' ', sort map { $_->status } @machines), '0 75 75', 'of three runs without --wait, one gets the lease');
 cmp_ok(time - $stopped, '>=', 10, 'after the period');
 is(join('', map { $_->out } @machines), "runs\n", 'and runs the command');

@@ -204,7 +204,7 @@ is("$status$err", 0, 'doctor: no problem');
 is(() = $out =~ /^ok /mg, 7, 'doctor: seven checks');
 is_deeply([ sort keys %{ json('doctor', '--json') } ], [qw(durability expired extension fences margins recovery replication)], 'doctor --json');
 settings(fsync => 'off');
-doctor('warning', 'durability +fsync is off', 'fsync off');
+doctor('warning', 'durability +fsync is off: after an operating system crash or power failure, two owners may hold the same lease; turn it on in the server\'s configuration$', 'fsync off');
 settings(synchronous_standby_names => 'walproposer');
 is(json('doctor', '--json')->{durability}{result}, 'ok', 'doctor: Neon does not need fsync');
 settings(full_page_writes => 'off');
@@ -212,7 +212,7 @@ doctor('warning', 'durability +full_page_writes is off', 'full_page_writes off o
 settings(fsync => 'on', synchronous_standby_names => '');
 doctor('warning', 'durability +full_page_writes is off', 'full_page_writes off');
 settings(full_page_writes => 'on', synchronous_standby_names => 'missing');
-doctor('warning', 'replication +synchronous_standby_names is set, but no such standby', 'a standby that is not there');
+doctor('warning', 'replication +synchronous_standby_names is set, but no such standby is connected: acquisitions and renewals wait until one connects; start the standby, or correct the setting$', 'a standby that is not there');
 settings(synchronous_standby_names => '');
 doctor('warning', 'extension +not installed in database "template1"', 'extension missing', '-d', 'template1');
 # Pretends that a package upgrade has installed newer files.
@@ -222,7 +222,7 @@ $node->safe_psql('latin', q{SET allow_system_table_mods = on;
 doctor('warning', 'extension +version \S+ in database "latin", but the server has version 99.0: run ALTER EXTENSION',
 	'extension older than what is installed', '-d', 'latin');
 $node->safe_psql('latin', q{REVOKE USAGE ON SCHEMA public FROM PUBLIC});
-doctor('warning', 'extension +version \S+ in database "latin", but a call of its functions failed: permission denied for schema public',
+doctor('warning', 'extension +version \S+ in database "latin", but calling lease_token failed: permission denied for schema public; grant that privilege, or run doctor as another role$',
 	'no right to use it', '-d', 'latin', '-U', 'nobody');
 sql(q{INSERT INTO dist_lock (name, owner, expiry, token, granted_to, ttl, renewed_at, acquired_at, min_margin)
 	VALUES ('hasty', 'me', now() + '80 s', 1, current_user, '30 s', now() + '50 s', now(), '9 s')});
@@ -238,7 +238,7 @@ sql(q{UPDATE dist_lock SET min_margin = '9 s', renewed_at = now() - interval '8 
 doctor('ok', 'margins', 'a late renewal is reported for a week');
 sql(q{DELETE FROM dist_lock});
 sql(q{INSERT INTO dist_lock (name, owner, expiry, token) SELECT 'dead' || n, 'me', now() - interval '2 min', 1 FROM generate_series(1, 30) n});
-doctor('warning', 'expired +"dead1": expired at ', 'an expired lease without a new holder');
+doctor('warning', 'expired +"dead1": expired at .*, and nobody has acquired it since: the holder died or stopped renewing, so check its job;', 'an expired lease without a new holder');
 doctor('warning', 'expired +and 10 more', 'many of them');
 sql(q{DELETE FROM dist_lock WHERE name ~ 'dead'});
 sql(q{INSERT INTO dist_lock (name, owner, expiry, token) VALUES ('tried once', 'me', now() - interval '6 days', 1)});
@@ -254,7 +254,8 @@ $holder->query_safe("BEGIN; SELECT lease_fence('fenced', $token)");
 doctor('ok', 'fences', 'a short fence');
 sql(q{CREATE OR REPLACE VIEW lease_waiters AS
 	SELECT a.name, a.pid, a.kind, NULL::bigint AS position, now() - interval '2 min' AS since FROM lease_activity() a});
-doctor('warning', 'fences +' . named('fenced') . ': a transaction of process \d+, open since .*, has fenced the lease', 'a long fence');
+doctor('warning', 'fences +' . named('fenced') . ': a transaction of process (\d+), open since .*, has fenced the lease: until it ends, no other owner can acquire it, '
+	  . 'and releases and breaks wait; if it hangs, run: SELECT pg_terminate_backend\(\1\)$', 'a long fence');
 $holder->query_safe('COMMIT');
 $holder->quit;
 # Likewise for prepared transactions, which have no process.
@@ -268,7 +269,7 @@ doctor('ok', 'fences', 'a transaction that was prepared a moment ago');
 my $view = sql(q{SELECT pg_get_viewdef('pg_prepared_xacts')}) =~ s/p\.prepared\b/p.prepared - interval '2 min' AS prepared/r;
 sql("SET allow_system_table_mods = on; CREATE OR REPLACE VIEW pg_catalog.pg_prepared_xacts AS $view");
 (undef, $out) = leasectl('doctor');
-is_deeply([ sort $out =~ /^warning +fences +(.*?: the prepared transaction '.*?', open since \d)/mg ],
+is_deeply([ sort $out =~ /^warning +fences +(.*?: the prepared transaction '.*?', open since \d).*; finish it with COMMIT PREPARED or ROLLBACK PREPARED$/mg ],
 	[ sort map { named($_->[0]) . qq{: the prepared transaction '$_->[1]', open since 2} } [ 'also prepared', 'gid of also prepared' ], [ 'granted', 'grant' ], [ 'prepared', 'gid of prepared' ] ],
 	'doctor: names prepared transactions');
 sql("ROLLBACK PREPARED '$_'") for 'gid of prepared', 'gid of also prepared', 'grant';
@@ -293,7 +294,8 @@ my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($primary, 'copy', has_streaming => 1);
 $standby->start;
 $primary->wait_for_catchup($standby);
-doctor('warning', 'replication +1 standby\(s\), none of them synchronous', 'an asynchronous standby');
+doctor('warning', 'replication +1 standby\(s\), none of them synchronous: after a failover, two owners may hold the same lease; .*recovery_grace.*, or add a standby to synchronous_standby_names$',
+	'an asynchronous standby');
 is((Lease::Ctl::run($primary, 'run', 'x', 'true'))[0], 0, 'a run on the primary');
 $primary->wait_for_catchup($standby, 'replay', $primary->lsn('insert'));
 is((Lease::Ctl::run($standby, 'run', 'x', 'true'))[0], 69, 'run on a standby: status 69');
@@ -310,6 +312,6 @@ settings(synchronous_standby_names => '*');
 $primary->poll_query_until('postgres', q{SELECT sync_state = 'sync' FROM pg_stat_replication});
 doctor('ok', 'replication +a synchronous standby confirms', 'a synchronous standby');
 $node = $standby;
-doctor('warning', 'replication +this server is a standby', 'on a standby');
+doctor('warning', 'replication +this server is a standby: it shows leases, but cannot grant or renew them; connect to the primary$', 'on a standby');
 $_->stop for $standby, $primary;
 done_testing();

@@ -41,10 +41,10 @@ my $app = start('postgres', '-U', 'app', '--json');
 my $old = start('old');
 is($run->status(120), 0, 'status 0') or diag($run->out, $run->err);
 is(names($run, 'ok'), "@promises", 'each promise holds');
-is($run->err, "leasectl: trying the promises with 8 sessions and --seed 7, which takes about 5 seconds\n", 'first it says how long it takes');
+is($run->err, "leasectl: testing the guarantees with 8 sessions and --seed 7, which takes about 5 seconds\n", 'first it says how long it takes');
 is($app->status(120), 0, 'a role without privileges: status 0') or diag($app->out, $app->err);
 is_deeply([ map { $_->{result} } @{ decode_json($app->out) } ], [ ('ok') x 9 ], '--json');
-like($app->err, qr/could not delete the leases whose names begin with "doctor [^"]+": permission denied for table dist_lock$/m, 'it tells that rows are left');
+like($app->err, qr/could not delete the test leases whose names begin with "doctor [^"]+": permission denied for table dist_lock; leasectl purge can delete them later$/m, 'it tells that rows are left');
 is($node->safe_psql('postgres', q{SELECT string_agg(DISTINCT state, ' ') FROM leases}), 'free', 'all of free leases');
 is($old->status(120), 0, 'version 1.0: status 0') or diag($old->out, $old->err);
 is(names($old, 'skipped'), 'all-or-none', 'without the functions that it does not have');
@@ -55,7 +55,7 @@ my $unlocked = start('unlocked');
 is($unlocked->status(120), 1, 'a server whose row locks do nothing: status 1');
 my $broken = names($unlocked, 'broken');
 like($broken, qr/\b$_\b/, "$_ is broken") for 'fence', 'one-holder', 'release';
-like($unlocked->out, qr/^broken +one-holder +at most one owner holds a lease: \d owners got the lease together in round \d+$/m, 'the line tells what has happened');
+like($unlocked->out, qr/^broken +one-holder +at most one owner holds a lease: \d owners held the lease at the same time in round \d+$/m, 'the line tells what has happened');
 is(names($unlocked, 'ok'), 'clock expiry rollback tokens', 'the other promises hold');
 is(leases('unlocked'), 0, 'no row is left');
 
@@ -67,7 +67,7 @@ open my $file, '+<:raw', $offset or die $!;
 syswrite $file, pack 'q', -3_000_000 or die $!;
 close $file;
 is($clock->status(120), 1, 'the clock is set back: status 1');
-like($clock->out, qr/^broken +clock +the clock of the server does not jump: it has jumped by (?:3|2\.\d+) s$/m, 'which it reports');
+like($clock->out, qr/^broken +clock +the server's clock does not jump: it has jumped by (?:3|2\.\d+) s$/m, 'which it reports');
 is(leases(), 0, 'a check that has found a jump of the clock leaves no row');
 
 # It is interrupted.

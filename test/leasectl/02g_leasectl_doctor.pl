@@ -42,13 +42,13 @@ ok(!-e "$dir/X", 'no suggested command runs a part of a name');
 
 sql('CREATE ROLE app LOGIN; CREATE ROLE app_clone LOGIN IN ROLE app');
 leasectl(qw(run rotated -U app_clone true));
-like(warned('rights'), qr/: ALTER ROLE app_clone SET role = app\z/, 'doctor names logins that alternate');
+like(warned('rights'), qr/^role app cannot renew the leases of its member app_clone; if password rotation alternates between them: ALTER ROLE app_clone SET role = app\z/, 'doctor names logins that alternate');
 sql(warned('rights') =~ /(ALTER .*)/);
 like(leasectl('doctor', '-U', 'app_clone'), qr/^0\|/, 'doctor accepts logins that act as one role');
 
 sql('REVOKE SELECT ON leases FROM PUBLIC; REVOKE EXECUTE ON ROUTINE lease_acquire FROM PUBLIC; GRANT SELECT ON dist_lock_note TO app');
 like(warned('rights'), qr/^$_;/m, "doctor tells that $_")
-  for 'app may not use leases, but may use dist_lock_note', 'PUBLIC may not use lease_acquire, but may use lease_acquire_all';
+  for 'app is denied leases, but can bypass that through dist_lock_note', 'PUBLIC is denied lease_acquire, but can bypass that through lease_acquire_all';
 sql($_) for warned('rights') =~ /(REVOKE .*)/g;
 is(warned('rights'), '', 'the suggested REVOKE closes what was open');
 
@@ -67,7 +67,7 @@ is((Lease::Node::answer($node, 'BEGIN; SET LOCAL ROLE app; LOCK leases'))[1], '4
 sql('REVOKE ALL ON leases FROM app');
 
 sql('CREATE ROLE anon; CREATE ROLE authenticated');
-like(warned('rights'), qr/^visitors of a web API can read or block leases as anon, authenticated;/, 'doctor names the roles of a web API');
+like(warned('rights'), qr/^clients of a web API can read or block leases as anon, authenticated;/, 'doctor names the roles of a web API');
 
 SKIP:
 {
@@ -78,7 +78,7 @@ SKIP:
 	$node->safe_psql('first', 'ALTER SCHEMA public RENAME TO elsewhere');
 	is(leasectl(qw(-d first -U app run job --wait 1min --note n true)), '0||', 'the first hosted script is found outside of search_path');
 	like(leasectl(qw(-d first run job --once k true)), qr/^69\|\|.*run the current lease-hosted/, 'a run with a key asks for the current script');
-	like(warned('rights', qw(-d first -U app)), qr/as anon, authenticated;.*run the current lease-hosted.*lock_down/,
+	like(warned('rights', qw(-d first -U app)), qr/as anon, authenticated;.*run the current lease-hosted-plain\.sql, .*lock_down/,
 		'doctor tells how to close the first hosted script');
 }
 
@@ -93,10 +93,10 @@ if ($ENV{HOSTED})
 	is(leasectl(qw(run job -U other --once k true)), '0||', 'the suggested call admits an application');
 
 	sql('ALTER DATABASE postgres RESET client_connection_check_interval');
-	like(warned('waiters'), qr/^a waiting client that has gone/, 'doctor warns if the server does not notice dead waiters');
+	like(warned('waiters'), qr/^a waiter that has disconnected may still acquire the lease/, 'doctor warns if the server does not notice dead waiters');
 	sql(warned('waiters') =~ /(ALTER .*)/);
 	sql(q{CALL lease_internal.configure('recovery_grace', '1 min')});
-	like(leasectl('doctor', '-U', 'app'), qr/^0\|.*in force: max_ttl = 00:00:00, recovery_grace = 00:01:00$/ms, 'doctor shows the settings of the script');
+	like(leasectl('doctor', '-U', 'app'), qr/^0\|.*in effect: max_ttl = 00:00:00, recovery_grace = 00:01:00$/ms, 'doctor shows the settings of the script');
 }
 else
 {
@@ -133,8 +133,8 @@ else
 			my ($kind, $libraries, @role) = @$case;
 			$node->append_conf('postgresql.conf', "$name = '30 seconds'\nshared_preload_libraries = '$libraries'");
 			$node->restart;
-			like(leasectl('doctor', @role), qr/^1\|warning +settings .*$name.*30 seconds.*in force: .*$name = 0\b/,
-				"doctor fails for an invalid $name of $kind library, and shows the value in force");
+			like(leasectl('doctor', @role), qr/^1\|warning +settings .*$name.*30 seconds.*; set it to a value such as '30s' or '5min', and reload the configuration; in effect: .*$name = 0\b/,
+				"doctor fails for an invalid $name of $kind library, and shows the value in effect");
 		}
 		$node->adjust_conf('postgresql.conf', $name, undef);
 	}

@@ -154,7 +154,7 @@ $node->poll_query_until('postgres', q{SELECT current_setting('fsync')::boolean})
 my $healthy = leasectl('doctor');
 like($healthy, qr/\A0\|(?:ok .*\n)+\|\z/, 'doctor gives no hint below a million idle leases');
 sql(q{SELECT lease_release('held', 'a')});
-is(leasectl('doctor'), substr($healthy, 0, -1) . "hint     purge        at least 1,000,000 leases are idle; to delete names that are used once, run each minute: "
+is(leasectl('doctor'), substr($healthy, 0, -1) . "hint     purge        at least 1,000,000 leases are idle; to delete single-use names, run this every minute: "
 	  . qq{leasectl purge --prefix "shop:order-" --older-than 10min\n|}, 'from a million, it adds a hint with their prefix up to the date, and keeps its status');
 
 Lease::Node::unhurt($node);

@@ -32,8 +32,8 @@ bool is_inside_run_of(const std::string &name, const std::string &owner) {
 // A hand-over without a response counts as a loss. The successor may already be running, even if a
 // failover has undone the hand-over and the old owner's renewals succeed.
 void give_up(const std::string &name, const std::string &owner) {
-    say("the hand-over got no answer, so " + quoted(owner) + " must treat " + quoted(name) +
-        " as lost");
+    say("the server did not confirm the hand-over, so " + quoted(owner) + " must treat " +
+        quoted(name) + " as lost");
     if (is_inside_run_of(name, owner))
         report_loss(static_cast<pid_t>(std::strtol(variable("LEASECTL_PID").c_str(), nullptr, 10)));
 }

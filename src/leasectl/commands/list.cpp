@@ -157,7 +157,7 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
         const std::vector<Row> rows = reader.query({sql, name});
         show(view, rows, line.has("json"), false);
         if (limit > 0 && !line.has("limit") && rows.size() == static_cast<std::size_t>(limit))
-            say("these are the newest " + std::to_string(limit) + "; --limit 0 lists all");
+            say("showing only the newest " + std::to_string(limit) + " runs; --limit 0 lists all");
         return exit_ok;
     });
 }

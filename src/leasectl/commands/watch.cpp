@@ -63,9 +63,9 @@ void run_hook(const std::string &command, const Row &change) {
     while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
     }
     if (status != 0)
-        say("the command of --exec failed" +
-            (WIFEXITED(status) ? " with status " + std::to_string(WEXITSTATUS(status))
-                               : " by signal " + std::to_string(WTERMSIG(status))));
+        say("the --exec command" +
+            (WIFEXITED(status) ? " failed with status " + std::to_string(WEXITSTATUS(status))
+                               : " was killed by signal " + std::to_string(WTERMSIG(status))));
 }
 
 void report_change(const WatchOptions &options, const Row &change) {

@@ -17,15 +17,17 @@ const std::string is_recent = " OPERATOR(pg_catalog.>) (pg_catalog.clock_timesta
 // script has an advisory lock instead, and its first version a row lock.
 constexpr const char *fences_query =
     "SELECT name, pg_catalog.format('%s, open since %s, has %s the lease: until it ends, no other"
-    " owner gets the lease, and no release or break completes', who, since, CASE"
-    " WHEN kind OPERATOR(pg_catalog.=) 'fence' THEN 'fenced' ELSE 'locked' END),"
+    " owner can acquire it, and releases and breaks wait; %s', who, since, CASE"
+    " WHEN kind OPERATOR(pg_catalog.=) 'fence' THEN 'fenced' ELSE 'locked' END, remedy),"
     " pg_catalog.count(*) OVER () FROM ("
-    "SELECT name, kind, since, pg_catalog.format('a transaction of process %s', pid) AS who"
+    "SELECT name, kind, since, pg_catalog.format('a transaction of process %s', pid) AS who,"
+    " pg_catalog.format('if it hangs, run: SELECT pg_terminate_backend(%s)', pid) AS remedy"
     " FROM @.lease_waiters WHERE pid IS NOT NULL AND (kind OPERATOR(pg_catalog.=) 'fence'"
     " OR kind OPERATOR(pg_catalog.=) 'busy')"
     " UNION "
     "SELECT name, pg_catalog.min(kind), p.prepared, pg_catalog.format('the prepared transaction "
-    "%L', p.gid)"
+    "%L', p.gid),"
+    " 'finish it with COMMIT PREPARED or ROLLBACK PREPARED'"
     " FROM (SELECT w.name, w.kind, l.virtualtransaction"
     "  FROM @.lease_waiters AS w JOIN pg_catalog.pg_locks AS l"
     "  ON l.objsubid OPERATOR(pg_catalog.=) 27649 AND l.pid IS NULL AND w.pid IS NULL"
@@ -103,24 +105,25 @@ void Examination::fences() {
 }
 
 void Examination::expired() {
-    warn_each("expired",
-              read("SELECT name, pg_catalog.format('expired at %s, and no owner has taken it since:"
-                   " the holder died or did not renew it', expiry), pg_catalog.count(*) OVER ()"
-                   " FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'expired'"
-                   " AND expiry OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
-                   "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
-                   " AND expiry" +
-                   is_recent + " ORDER BY name LIMIT 20"),
-              "no lease expired in the last 7 days without a new holder", [](const Row &lease) {
-                  return "leasectl run " + shell_operands({*lease[0]}) + " true";
-              });
+    warn_each(
+        "expired",
+        read("SELECT name, pg_catalog.format('expired at %s, and nobody has acquired it since:"
+             " the holder died or stopped renewing, so check its job', expiry),"
+             " pg_catalog.count(*) OVER ()"
+             " FROM @.leases WHERE state OPERATOR(pg_catalog.=) 'expired'"
+             " AND expiry OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp()"
+             "  OPERATOR(pg_catalog.-) '1 minute'::pg_catalog.interval)"
+             " AND expiry" +
+             is_recent + " ORDER BY name LIMIT 20"),
+        "no lease expired in the last 7 days without a new holder",
+        [](const Row &lease) { return "leasectl run " + shell_operands({*lease[0]}) + " true"; });
 }
 
 void Examination::idle_names() {
     for (const Row &row : probe(idle_prefix_query))
         hint("purge", std::string("at least 1,000,000 leases are idle") +
                           (row[0] ? "" : ", and their names have no common prefix") +
-                          "; to delete names that are used once, run each minute: "
+                          "; to delete single-use names, run this every minute: "
                           "leasectl purge --prefix " +
                           (row[0] ? shell_word(*row[0]) : "PREFIX") + " --older-than 10min");
 }

@@ -36,7 +36,7 @@ const std::string web_roles_query = privileges + R"(
 // Lists each grant that bypasses a revoked privilege through an equivalent object. The owner of the
 // database and the readers of dist_lock need the notes for a dump.
 const std::string bypasses_query = privileges + R"(
-    SELECT format('%1$s may not use %2$s, but may use %3$s; to close this: '
+    SELECT format('%1$s is denied %2$s, but can bypass that through %3$s; to fix this: '
                   'REVOKE %4$s %5$s.%3$s FROM %1$s',
                   CASE role_id WHEN 0 THEN 'PUBLIC' ELSE quote_ident(role) END,
                   closed, name, right_on, $1::text)
@@ -56,8 +56,8 @@ const std::string bypasses_query = privileges + R"(
 // A dump of version 1.2 can revoke the view, but leave the table readable by the owner of the new
 // database.
 constexpr const char *database_owner_query = R"(
-    SELECT format('the owner of the database may not use leases, but may use dist_lock; to close this, '
-                  'if it makes no dumps: REVOKE SELECT ON %s.dist_lock FROM pg_database_owner', $1::text)
+    SELECT format('the owner of the database is denied leases, but can bypass that through dist_lock; '
+                  'unless it runs pg_dump, fix this with: REVOKE SELECT ON %s.dist_lock FROM pg_database_owner', $1::text)
     FROM pg_database
     WHERE datname = current_database()
       AND has_table_privilege('pg_database_owner', to_regclass($1::text || '.dist_lock'), 'SELECT')
@@ -76,7 +76,7 @@ constexpr const char *open_views_query = R"(
 // With both INSERT and UPDATE on one view, ON CONFLICT DO UPDATE reaches the runs of other roles. A
 // dump of version 1.2 can restore that.
 constexpr const char *upserts_query = R"(
-    SELECT DISTINCT format('%1$s has %2$s on %3$s, and so can change the runs of other roles; to close '
+    SELECT DISTINCT format('%1$s has %2$s on %3$s, and so can change the runs of other roles; to fix '
                            'this: REVOKE %2$s ON %4$s.%3$s FROM %1$s',
                            CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
                            privilege_type, relname, $1::text)
@@ -90,7 +90,7 @@ constexpr const char *upserts_query = R"(
 // With these privileges, LOCK TABLE follows a view into dist_lock. They serve no other purpose
 // there.
 constexpr const char *locks_query = R"(
-    SELECT format('%1$s may lock dist_lock through %2$s, and so can stop all renewals; to close this: '
+    SELECT format('%1$s may lock dist_lock through %2$s, and so can stop all renewals; to fix this: '
                   'REVOKE %3$s ON %4$s.%2$s FROM %1$s',
                   CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, relname,
                   string_agg(DISTINCT privilege_type, ', '), $1::text)
@@ -104,8 +104,8 @@ constexpr const char *locks_query = R"(
 // Password rotation alternates between a login role and a member with a longer name, such as
 // app_clone.
 constexpr const char *rotating_roles_query = R"(
-    SELECT DISTINCT format('the login %1$I cannot renew the leases of its member %2$I; if they '
-                           'alternate: ALTER ROLE %2$I SET role = %1$I', p.rolname, c.rolname)
+    SELECT DISTINCT format('role %1$I cannot renew the leases of its member %2$I; if password rotation '
+                           'alternates between them: ALTER ROLE %2$I SET role = %1$I', p.rolname, c.rolname)
     FROM pg_auth_members AS m JOIN pg_roles AS p ON p.oid = m.roleid
                               JOIN pg_roles AS c ON c.oid = m.member
     WHERE p.rolcanlogin AND c.rolcanlogin AND starts_with(c.rolname, p.rolname)
@@ -123,10 +123,10 @@ void Examination::web_roles() {
         remedy = "grant the functions and views to each application, and revoke them from PUBLIC "
                  "and these roles";
     else if (!script_version_)
-        remedy = "run the current lease-hosted.sql, " + remedy;
+        remedy = "run the current lease-hosted-plain.sql, " + remedy;
     for (const Row &row : probe(web_roles_query, {client_.session().schema()}))
-        warn("rights", "visitors of a web API can read or block leases as " + *row[0] +
-                           "; to close this, as the owner: " + remedy);
+        warn("rights", "clients of a web API can read or block leases as " + *row[0] +
+                           "; to fix this, as the owner: " + remedy);
 }
 
 void Examination::bypasses() {
@@ -141,9 +141,10 @@ void Examination::views_of_runs() {
     const std::string update =
         session.is_extension() && !session.has_periods() ? "update the extension to 1.3, or " : "";
     for (const Row &row : probe(open_views_query, {session.schema()}))
-        warn("rights", "PUBLIC may neither call lease_try nor read leases, but may write " +
-                           *row[0] + "; to close this, " + update +
-                           "grant their rights to each application, and then: REVOKE ALL ON " +
+        warn("rights", "PUBLIC may neither call lease_try nor read leases, but may write to " +
+                           *row[0] + "; to fix this, " + update +
+                           "grant the privileges on these views to each application, and then: "
+                           "REVOKE ALL ON " +
                            *row[0] + " FROM PUBLIC");
     if (session.has_periods())
         for (const Row &row : probe(upserts_query, {session.schema()}))

@@ -42,7 +42,8 @@ std::string last_runs(const Session &session) {
 
 // A job stays in the list only for a week, because it may have been retired.
 constexpr const char *failed_runs = R"(
-    SELECT name, format('the last run %s%s: attempt %s for the key "%s", started at %s%s',
+    SELECT name, format('the last run %s%s: attempt %s for the key "%s", started at %s%s; check the job''s log, '
+                        'and if no attempts are left, use leasectl forget to let the key run again',
                         replace(state, 'lost', 'was lost'), ' (' || left(detail, 1000) || ')', attempt,
                         key, date_trunc('second', started_at), ' by ' || owner), count(*) OVER ()
     FROM last_run
@@ -51,7 +52,7 @@ constexpr const char *failed_runs = R"(
 
 constexpr const char *long_runs = R"(
     SELECT l.name, format('the run for the key "%s" has lasted for %s, which is two periods or more: '
-                          'stop its command%s, and limit it by --timeout',
+                          'stop its command%s, and add --timeout',
                           key, date_trunc('second', now() - started_at), ' (owner ' || l.owner || ')'),
            count(*) OVER ()
     FROM @.leases AS l, LATERAL (SELECT key, started_at, period FROM @.lease_runs
@@ -61,7 +62,8 @@ constexpr const char *long_runs = R"(
 
 // A time that is less than a minute ahead does little harm, and passes soon.
 constexpr const char *future_leases = R"(
-    SELECT name, format('the lease is %s until %s, because the server''s clock showed %s', state,
+    SELECT name, format('the lease is %s until %s, because it was acquired or renewed when the '
+                        'server''s clock showed %s, which is in the future', state,
                         date_trunc('second', expiry), date_trunc('second', shown)),
            count(*) OVER (), state
     FROM @.leases, LATERAL (SELECT greatest(acquired_at, renewed_at)) AS t (shown)
@@ -92,7 +94,7 @@ void Examination::runs() {
         client_.session().has_periods() ? probe(long_runs) : std::vector<Row>();
     warn_each("runs", lasting, nullptr);
     warn_each("runs", probe(last_runs(client_.session()) + failed_runs),
-              lasting.empty() ? "no job of the last 7 days has ended with a failed run" : nullptr);
+              lasting.empty() ? "no job's last run has failed in the past 7 days" : nullptr);
 }
 
 void Examination::clock() {

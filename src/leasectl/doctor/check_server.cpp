@@ -42,6 +42,14 @@ constexpr const char *standbys_query = R"(
 
 constexpr const char *invalid_parameter_value = "22023";
 
+std::string with_next_step(const Response &failure) {
+    if (!failure.hint.empty())
+        return failure.with_hint();
+    if (failure.sqlstate == insufficient_privilege)
+        return failure.error + "; grant that privilege, or run doctor as another role";
+    return failure.error + "; check the server log";
+}
+
 } // namespace
 
 // Until a call has loaded the library, the server shows the raw value of a setting, valid or not.
@@ -55,7 +63,7 @@ void Examination::settings() {
             return;
     }
     for (const Row &row : probe(script_version_ ? script_settings : extension_settings)) {
-        settings_ += (settings_.empty() ? "; in force: " : ", ") + *row[0] + " = " + *row[1];
+        settings_ += (settings_.empty() ? "; in effect: " : ", ") + *row[0] + " = " + *row[1];
         if (row[0]->find("recovery_grace") != std::string::npos && row[2] == "t" &&
             client_.session().has("lease_recovery_end"))
             recovery_grace_ = *row[1];
@@ -66,7 +74,8 @@ void Examination::settings() {
 // The library warns of an invalid value when it is loaded. If it was loaded before, only
 // pg_file_settings shows the error, and only to privileged roles.
 void Examination::refused_settings(const std::vector<Notice> &notices) {
-    const std::string advice = " (write for example '30s' or '5min')" + settings_;
+    const std::string advice =
+        "; set it to a value such as '30s' or '5min', and reload the configuration" + settings_;
     const std::size_t before = findings_.size();
     for (const Notice &notice : notices)
         if (notice.sqlstate == invalid_parameter_value)
@@ -94,11 +103,10 @@ bool Examination::extension() {
         return false;
     }
     const std::string version =
-        here ? "version " + *here
-             : "the functions of lease-hosted.sql " + script_version_.value_or("1.1");
+        here ? "version " + *here : "hosted script version " + script_version_.value_or("1.1");
     if (!first_call_.ok) {
         warn("extension", version + " in database " + database +
-                              ", but a call of its functions failed: " + first_call_.with_hint());
+                              ", but calling lease_token failed: " + with_next_step(first_call_));
         return false;
     }
     if (here && files && here != files)
@@ -120,27 +128,28 @@ void Examination::durability() {
     for (const std::string name : {"fsync", "full_page_writes"}) {
         if (setting(name) == "on" || (is_neon && name == "fsync"))
             continue;
-        warn(check,
-             name + " is off: after a crash of the system, two owners may hold the same lease");
+        warn(check, name + " is off: after an operating system crash or power failure, two owners "
+                           "may hold the same lease; turn it on in the server's configuration");
         good = false;
     }
     if (good)
         ok(check, recovery_grace_.empty() || !client_.session().is_extension()
-                      ? "grants and renewals survive a crash"
+                      ? "acquisitions and renewals survive a crash"
                       : "after a crash, the server grants no lease for " + recovery_grace_);
 }
 
 void Examination::replication() {
     const char *check = "replication";
     if (is_true("SELECT pg_catalog.pg_is_in_recovery()")) {
-        warn(check, "this server is a standby: it shows leases, but cannot grant or renew them");
+        warn(check, "this server is a standby: it shows leases, but cannot grant or renew them; "
+                    "connect to the primary");
         return;
     }
     const Row row = client_.query(standbys_query)[0];
-    const std::string remedy =
-        client_.session().is_extension() ? "set lease.recovery_grace, or"
-        : script_version_ ? "CALL lease_internal.configure('recovery_grace', '1 min'), or set"
-                          : "set";
+    const std::string remedy = client_.session().is_extension() ? "set lease.recovery_grace, or "
+                               : script_version_
+                                   ? "CALL lease_internal.configure('recovery_grace', '1 min'), or "
+                                   : "";
     const bool waits_for_standby = row[2] == "t";
     if (row[0] == "0" && !waits_for_standby)
         ok(check, "no standby");
@@ -149,13 +158,14 @@ void Examination::replication() {
     else if (!waits_for_standby)
         warn(check, *row[0] +
                         " standby(s), none of them synchronous: after a failover, two owners may "
-                        "hold the same lease (" +
-                        remedy + " synchronous_standby_names)");
+                        "hold the same lease; " +
+                        remedy + "add a standby to synchronous_standby_names");
     else if (row[1] != "0")
-        ok(check, "a synchronous standby confirms grants and renewals");
+        ok(check, "a synchronous standby confirms acquisitions and renewals");
     else if (row[3] == "t")
         warn(check, "synchronous_standby_names is set, but no such standby is connected: "
-                    "grants and renewals wait until one connects");
+                    "acquisitions and renewals wait until one connects; start the standby, or "
+                    "correct the setting");
     else
         ok(check, "synchronous_standby_names is set (only pg_read_all_stats may see whether a "
                   "standby is connected)");
@@ -165,7 +175,7 @@ void Examination::recovery() {
     const char *check = "recovery";
     const std::optional<RecoveryPeriod> period = find_recovery_period(client_.session());
     if (period)
-        warn(check, period->message);
+        warn(check, period->message + "; wait until then");
     else
         ok(check, "leases are granted");
 }
@@ -177,9 +187,10 @@ void Examination::dead_waiters() {
     for (const Row &row :
          probe("SELECT quote_ident(current_database())"
                " WHERE current_setting('client_connection_check_interval', true) = '0'"))
-        warn("waiters", "a waiting client that has gone may still get the lease, and block it for "
-                        "a TTL; to prevent this: ALTER DATABASE " +
-                            *row[0] + " SET client_connection_check_interval = '1s'");
+        warn("waiters",
+             "a waiter that has disconnected may still acquire the lease, and block it for "
+             "a TTL; to prevent this: ALTER DATABASE " +
+                 *row[0] + " SET client_connection_check_interval = '1s'");
 }
 
 } // namespace leasectl

@@ -55,7 +55,7 @@ std::vector<Row> Conformance::run() {
         else
             results.push_back(row_for(promise.name, promise.text, find_violation(promise)));
     }
-    results.push_back(row_for("clock", "the clock of the server does not jump", clock_violation_));
+    results.push_back(row_for("clock", "the server's clock does not jump", clock_violation_));
     return results;
 }
 
@@ -102,8 +102,8 @@ void Conformance::clean_up() {
                       " WHERE name OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.text[])",
                       {all[0]}, boot_now() + response_timeout);
     } catch (const std::exception &error) {
-        say("could not delete the leases whose names begin with " + quoted(prefix_) + ": " +
-            error.what());
+        say("could not delete the test leases whose names begin with " + quoted(prefix_) + ": " +
+            error.what() + "; leasectl purge can delete them later");
     }
 }
 
@@ -117,7 +117,7 @@ std::vector<Row> check_promises(ConnectionOptions &options, unsigned seed) {
     Reader(client).exec_or_give_up({"SELECT FROM @.leases LIMIT 0", {}});
     if (const std::optional<RecoveryPeriod> period = find_recovery_period(client.session()))
         throw Failure(exit_unavailable, period->message);
-    say("trying the promises with " + std::to_string(session_count) + " sessions and --seed " +
+    say("testing the guarantees with " + std::to_string(session_count) + " sessions and --seed " +
         std::to_string(seed) + ", which takes " + duration);
     return Conformance(options, client, seed).run();
 }

@@ -12,12 +12,12 @@ namespace leasectl {
 const std::vector<Promise> promises = {
     {"one-holder", "at most one owner holds a lease", &Trial::one_holder},
     {"tokens", "each new holder gets a larger token", &Trial::tokens},
-    {"failed-try", "a failed try waits for no transaction", &Trial::failed_try},
+    {"failed-try", "a failed lease_try does not wait for other transactions", &Trial::failed_try},
     {"expiry", "an expired lease is available, and its old holder cannot renew it", &Trial::expiry},
     {"fence", "no other owner gets a fenced lease before the transaction ends", &Trial::fence},
     {"release", "a release or break waits for fenced transactions", &Trial::release},
-    {"rollback", "a rollback undoes a grant", &Trial::rollback},
-    {"all-or-none", "several leases are taken together or not at all", &Trial::all_or_none,
+    {"rollback", "a rollback undoes an acquisition", &Trial::rollback},
+    {"all-or-none", "several leases are acquired together or not at all", &Trial::all_or_none,
      "lease_try_all"}};
 
 namespace {
@@ -64,7 +64,7 @@ bool Trial::acquires(std::size_t member) {
 // Acquires the free lease, and returns its token.
 std::string Trial::acquire(std::size_t member) {
     start_try(member);
-    expect(acquired(member), "nobody held the lease, but a try failed");
+    expect(acquired(member), "nobody held the lease, but lease_try failed");
     const Value token =
         group_.exec(member, "SELECT @.lease_token($1, $2)", {lease_, owner(member)});
     expect(token.has_value(), "the holder has no token");
@@ -120,7 +120,7 @@ void Trial::one_holder() {
         members.resize(2 + random_() % (members.size() - 1));
         const std::vector<std::size_t> holders = find_holders(members, random_() % 2 == 0);
         expect(holders.size() <= 1, std::to_string(holders.size()) +
-                                        " owners got the lease together in round " +
+                                        " owners held the lease at the same time in round " +
                                         std::to_string(round));
         for (const std::size_t each : holders)
             release_by(each);
@@ -146,7 +146,7 @@ void Trial::failed_try() {
     for (std::size_t i = 1; i < group_.size(); i++)
         start_try(i);
     for (std::size_t i = 1; i < group_.size(); i++)
-        expect(!acquired(i), "another owner got the lease beside an uncommitted grant");
+        expect(!acquired(i), "another owner got the lease despite an uncommitted acquisition");
     group_.exec(0, "COMMIT");
 }
 
@@ -155,7 +155,7 @@ void Trial::expiry() {
     let_expire(0);
     expect(!renews(0), "the old holder renewed the expired lease");
     expect(acquires(1), "no other owner got the expired lease");
-    expect(!renews(0), "the old holder renewed the lease of the next one");
+    expect(!renews(0), "the old holder renewed the new holder's lease");
 }
 
 void Trial::fence() {
@@ -188,8 +188,8 @@ void Trial::wait_for_fence(const std::string &function, const std::string &argum
     const Response response = group_.response(2);
     if (response.sqlstate == insufficient_privilege) // usual for lease_break
         return;
-    expect(first_value(response) == "t", function + " did not end the tenure");
-    expect(waits, function + " ended the tenure while a fenced transaction was open");
+    expect(first_value(response) == "t", function + " did not release the lease");
+    expect(waits, function + " released the lease while a fenced transaction was open");
 }
 
 void Trial::rollback() {
@@ -205,7 +205,7 @@ void Trial::all_or_none() {
     bool was_granted = false;
     for (int round = 1; round <= min_rounds || boot_now() < end; round++)
         was_granted = compete_for_several() || was_granted;
-    expect(was_granted, "no owner got several free leases");
+    expect(was_granted, "lease_try_all failed for every owner, although the leases were free");
 }
 
 // Each owner tries to acquire some of the leases, in any order, at the same time. Returns true if
@@ -228,7 +228,8 @@ bool Trial::compete_for_several() {
     for (std::size_t i = 0; i < group_.size(); i++) {
         const std::string granted = first_value(tries[i]).value_or("0");
         const std::string found = first_value(held[i]).value_or("0");
-        expect(found == granted, "an owner does not hold exactly the leases that it has got");
+        expect(found == granted,
+               "an owner does not hold exactly the leases that lease_try_all reported");
         was_granted = was_granted || granted != "0";
     }
     group_.exec_all(

@@ -13,7 +13,7 @@ Value first_value(const Response &response) {
     if (kind == "25" || response.sqlstate == insufficient_privilege)
         throw RequestError(response);
     if (!response.ok)
-        throw Violation("the server answered: " + response.error);
+        throw Violation("the server returned an error: " + response.error);
     return response.rows.empty() ? Value() : response.rows[0][0];
 }
 
@@ -96,7 +96,7 @@ bool SessionGroup::responds_within(std::size_t member, Usec time) {
 
 Response SessionGroup::response(std::size_t member) {
     if (!responds_within(member, response_timeout))
-        throw Violation("the server did not answer within " + format_duration(response_timeout));
+        throw Violation("the server did not respond within " + format_duration(response_timeout));
     const Response &response = *members_[member].response;
     if (response.disconnected)
         throw RequestError(response);

@@ -22,12 +22,12 @@ void explain_exec_error(const RunOptions &options, int error) {
         say("its first line names the interpreter " + quoted(*interpreter) +
             ", which does not exist");
     else if (program.find('\r') != std::string::npos)
-        say("the file that calls leasectl has Windows line ends (CRLF)");
+        say("the file that calls leasectl has Windows line endings (CRLF)");
     else if (program.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos)
         say("to run a shell command, use: sh -c 'COMMAND'");
     else if (options.has_late_separator)
-        say(shown + " stands before \"--\" and belongs to no option: put a name or value "
-                    "with blanks in quotes");
+        say(shown + " was taken as the command, although it comes before \"--\": quote a name or "
+                    "value that contains spaces");
 }
 
 bool explain_line_ends(const std::string &program, int status) {
@@ -37,7 +37,7 @@ bool explain_line_ends(const std::string &program, int status) {
     const bool has_crlf = interpreter_line(program).find('\r') != std::string::npos;
     if (has_crlf)
         say(quoted(program) +
-            " has Windows line ends (CRLF): convert it, for example with dos2unix");
+            " has Windows line endings (CRLF): convert it, for example with dos2unix");
     return has_crlf;
 }
 

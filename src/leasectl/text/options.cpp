@@ -71,8 +71,8 @@ void find_mistake(CommandLine &line, const Option &before, const std::string &wo
     const std::string joined = line.text(before.name).value_or("") + word;
     const bool is_time = kind == "DURATION" || kind == "PERIOD" || kind == "TIME";
     if (is_time && parse_period(line.text(before.name).value_or("") + " " + word))
-        line.mistake = std::string("a duration is one argument: write --") + before.name + " " +
-                       printable(joined);
+        line.mistake = std::string("a duration must be a single argument: write --") + before.name +
+                       " " + printable(joined);
     else if (before.letter == 'w' && line.syntax->takes_command && parse_duration(word))
         line.mistake =
             "-w means --no-password: to wait for the lease, write --wait " + printable(word);

@@ -4,7 +4,7 @@ namespace leasectl {
 
 namespace {
 
-constexpr Operand lease = {"NAME", "the name of a lease"};
+constexpr Operand lease = {"NAME", "the lease's name"};
 constexpr Operand any_lease = {"[NAME]", nullptr};
 constexpr Operand owner = {"OWNER", "the owner"};
 
