@@ -43,7 +43,7 @@ tests:
           - exp_labels: {severity: critical, name: leader, team: ops}
             exp_annotations:
               summary: No process holds the lease leader
-              description: Check that the processes that can lead are running and try to take the lease.
+              description: Check that the candidates for leader are running and can reach the database.
 
   - name: the leader's lease and the job's lease have no row
     interval: 1m
@@ -72,8 +72,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, name: job}
             exp_annotations:
-              summary: No process has done the job job in the last 1d 2h 0m 0s
-              description: Check leasectl runs, the timer and the log of the job. If a purge deletes the row of the lease between two runs, purge later.
+              summary: No process has completed the job job in the last 1d 2h 0m 0s
+              description: Check the output of leasectl runs, the scheduler and the job's log. If a purge deletes the lease between two runs, raise its --older-than.
 
   - name: a job that takes its lease but always fails is missed, and a job that succeeds is not
     interval: 1m
@@ -102,7 +102,7 @@ tests:
           - exp_labels: {severity: critical, name: job}
             exp_annotations:
               summary: A run of the job job has lasted for two periods
-              description: No other run starts until it ends. leasectl runs names its machine. End the process there, and give the job a --timeout.
+              description: No other run can start until it finishes. Find its machine with leasectl runs, stop the process there, and give the job a --timeout.
       - {eval_time: 12m, alertname: LeaseRunLong, exp_alerts: []}
 
   - name: the holder dies, and another process takes the lease
@@ -117,7 +117,7 @@ tests:
           - exp_labels: {severity: warning, name: job}
             exp_annotations:
               summary: A holder of the lease job died or renewed too late
-              description: Its tenure expired, and a new tenure has begun. The column last_owner of the view leases names this holder. Its writes without a fence may have come late.
+              description: The lease expired and was acquired again. Find the previous holder in the last_owner column of the leases view, and check whether it made unfenced writes after the expiry.
       - {eval_time: 30m, alertname: LeaseLost, exp_alerts: []}
 
   - name: the holder dies, and no process takes the lease
@@ -131,8 +131,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, name: job}
             exp_annotations:
-              summary: The lease job expired, and no process has taken it since
-              description: The last holder died or did not renew the lease. Its job may not be running.
+              summary: The lease job expired, and no process has acquired it since
+              description: The last holder died or did not renew the lease. Check whether its job is still running, and restart it if not.
 
   - name: late renewals, a long wait and open transactions
     interval: 1m
@@ -149,28 +149,28 @@ tests:
           - exp_labels: {severity: warning, name: job}
             exp_annotations:
               summary: The holder renewed the lease job only 9s before its expiry
-              description: Renew when a third of the ttl has passed, or use a longer ttl.
+              description: Renew every third of the TTL, or use a longer TTL.
       - eval_time: 1m
         alertname: LeaseWaitLong
         exp_alerts:
           - exp_labels: {severity: warning, kind: acquire}
             exp_annotations:
               summary: A session has waited 15m 1s for a lease
-              description: The view lease_waiters shows the session and the lease.
+              description: Find the session and the lease with leasectl waiters, and the holder with leasectl ls.
       - eval_time: 1m
         alertname: LeaseFenceLong
         exp_alerts:
           - exp_labels: {severity: warning, kind: fence}
             exp_annotations:
-              summary: A transaction with a fence has been open for 1m 1s
-              description: No other owner gets the lease until the transaction ends. The view lease_waiters shows its session.
+              summary: A fenced transaction has been open for 1m 1s
+              description: No other owner can acquire the lease until the transaction ends. Find its session in the lease_waiters view, and terminate it if it hangs.
       - eval_time: 1m
         alertname: LeaseBusyLong
         exp_alerts:
           - exp_labels: {severity: warning, kind: busy}
             exp_annotations:
-              summary: A transaction has not committed its change of a lease for 1m 1s
-              description: No other owner gets the lease until the transaction ends. The view lease_waiters shows its session. A row without pid is a prepared transaction.
+              summary: A transaction that changed a lease has been open for 1m 1s
+              description: No other owner can acquire the lease until the transaction ends. Find its session in the lease_waiters view, and terminate it if it hangs. A row without a pid is a prepared transaction.
 
   - name: the server has recovered
     interval: 1m
@@ -182,8 +182,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: The database has recovered, and grants no lease for another 30s
-              description: A job that is due now may not run. The setting lease.recovery_grace is the length of this period.
+              summary: After a crash or failover, no lease can be acquired for another 30s
+              description: Wait for this recovery period to pass, and then check that the jobs that were due have run. The setting lease.recovery_grace determines its length.
       - {eval_time: 2m, alertname: LeaseRecovery, exp_alerts: []}
 
   - name: one of the exporter's queries fails
@@ -198,7 +198,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: Metrics of leases are missing
+              summary: Lease metrics are missing
               description: Check that postgres_exporter is running. Its log shows queries that failed.
 
   - name: the exporter is down, and only one alert tells so
@@ -214,7 +214,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: Metrics of leases are missing
+              summary: Lease metrics are missing
               description: Check that postgres_exporter is running. Its log shows queries that failed.
       - {eval_time: 19m, alertname: LeaseLeaderMissing, exp_alerts: []}
       - {eval_time: 19m, alertname: LeaseJobMissed, exp_alerts: []}
