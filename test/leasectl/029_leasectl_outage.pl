@@ -40,6 +40,10 @@ for my $name (sort keys %looking)
 	ok(Lease::Ctl::wait_for(sub { $looking{$name}->out =~ /first/ }), "$name shows the lease");
 }
 my $locking = $primary->background_psql('postgres');
+my ($pid, $role) = split /\|/, $locking->query_safe('SET application_name = migrate; SELECT pg_backend_pid(), current_user');
+my %blocker = (
+	'watch'      => '',
+	'ls --watch' => "leasectl: waiting for a lock: process $pid (migrate, role $role) has locked dist_lock; let it finish, or run: SELECT pg_terminate_backend($pid)\n");
 $locking->query_safe('BEGIN; LOCK dist_lock');
 ok(Lease::Ctl::wait_for(sub { logged($primary, 'due to lock timeout') >= 6 && !grep { !reports($_) } values %looking }, 60), 'a lock_timeout ends their queries, and they ask again');
 $locking->query_safe(q{SELECT lease_break('job'); SELECT lease_try('job', 'second', '5 min'); COMMIT});
@@ -47,7 +51,7 @@ $locking->quit;
 for my $name (sort keys %looking)
 {
 	ok(Lease::Ctl::wait_for(sub { $looking{$name}->out =~ /second/ }), "$name continues") or diag($looking{$name}->err);
-	is($looking{$name}->err, "leasectl: retrying: canceling statement due to lock timeout\n", "$name reports it in one line");
+	is($looking{$name}->err, "$blocker{$name}leasectl: retrying: canceling statement due to lock timeout\n", "$name reports it only once");
 	$looking{$name}->signal('TERM');
 	is($looking{$name}->status, 'killed by 15', "$name goes on until it is ended");
 }

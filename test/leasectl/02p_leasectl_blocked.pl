@@ -44,7 +44,8 @@ $vacuum->send('VACUUM FULL dist_lock');
 $node->poll_query_until('postgres', "SELECT cardinality(pg_blocking_pids($vacuum_pid)) = 1") or BAIL_OUT('VACUUM does not wait');
 
 my %lists = (
-	(map { $_ => start($_) } qw(ls runs waiters)),
+	(map { $_ => start($_) } qw(ls runs)),
+	$ENV{HOSTED} ? () : (waiters => start('waiters')),    # this lock does not block the hosted view
 	'ls with one connection and no privileges' => start(qw(ls -U lister)),
 	$pooler ? ('ls through PgBouncer' => start('ls', pooled('session'))) : ());
 my %doctors = (

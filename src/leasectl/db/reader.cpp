@@ -73,6 +73,7 @@ std::vector<Row> Reader::query(const Statement &statement, Usec deadline) {
 
 Response Reader::exec_or_give_up(const Statement &statement, SearchPath path) {
     notices_.clear();
+    is_blocked_ = false;
     if (std::optional<Response> response = try_briefly(statement, path, never))
         return *std::move(response);
     Response response = exec(statement, path, doctor_lock_timeout - lock_report_delay, never);
@@ -86,9 +87,12 @@ Response Reader::exec_or_give_up(const Statement &statement, SearchPath path) {
 std::optional<Response> Reader::try_briefly(const Statement &statement, SearchPath path,
                                             Usec deadline) {
     Response response = exec(statement, path, lock_report_delay, deadline);
-    if (response.sqlstate != lock_timeout_state)
+    const bool was_blocked = is_blocked_;
+    is_blocked_ = response.sqlstate == lock_timeout_state;
+    if (!is_blocked_)
         return response;
-    say("waiting for a lock: " + describe_blockers(deadline));
+    if (!was_blocked)
+        say("waiting for a lock: " + describe_blockers(deadline));
     return std::nullopt;
 }
 

@@ -37,6 +37,7 @@ private:
 
     Client &client_;
     bool allows_transactions_;
+    bool is_blocked_ = false; // so that --watch does not log the same lock at every retry
     std::vector<Notice> notices_;
 };
 
