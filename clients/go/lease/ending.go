@@ -62,7 +62,7 @@ func (l *Lease) end(failure error) *ending {
 		r.run()
 		return &ending{err: loss}
 	}
-	l.awaitRollback(failure)
+	l.awaitRollback(l.fenced.Load(), failure)
 	switch {
 	case l.RunAttempt == 0:
 		return l.releaseAndReport(nil)
@@ -76,6 +76,9 @@ func (l *Lease) end(failure error) *ending {
 // run a success, so completeRun checks the outcome instead, provided that the transaction has ended.
 func (l *Lease) completeRun() *ending {
 	tx := l.finishTx.Load()
+	if tx != l.fenced.Load() { // The callback has fenced another transaction since.
+		l.awaitRollback(tx, nil)
+	}
 	hasFinishEnded := tx != nil && !tx.isOpen()
 	var recordErr error
 	if l.hasOpenRun() {

@@ -11,8 +11,8 @@ import (
 
 // A txWatch shows whether a transaction of the application is still open.
 type txWatch struct {
-	isOpen          func() bool // It sends nothing to the server, and any goroutine may call it.
-	endsWithContext bool        // Another goroutine rolls the transaction back when its context ends.
+	isOpen func() bool // It sends nothing to the server, and any goroutine may call it.
+	sqlTx  any         // This is a *sql.Tx or a wrapper around one. It is nil for pgx.
 }
 
 // watchSQL returns nil unless the transaction comes from database/sql. It probes with a statement of another DB, which
@@ -24,7 +24,7 @@ func watchSQL(tx any) *txWatch {
 	if !isTx {
 		return nil
 	}
-	return &txWatch{endsWithContext: true, isOpen: func() bool {
+	return &txWatch{sqlTx: tx, isOpen: func() bool {
 		return !errors.Is(found.StmtContext(context.Background(), new(sql.Stmt)).Close(), sql.ErrTxDone)
 	}}
 }
@@ -60,19 +60,38 @@ func (l *Lease) hasOpenFence() bool {
 	return tx != nil && tx.isOpen()
 }
 
+// contextOfTx returns the context whose end rolls back a *sql.Tx, or nil if it cannot be found. It reads a private
+// field, which never changes, because database/sql has no method for it.
+func contextOfTx(tx any) context.Context {
+	if inner := valueOf(tx, "Tx"); inner != nil { // This is a wrapper, such as that of GORM's PrepareStmt.
+		return contextOfTx(inner)
+	}
+	unwrapped, _ := tx.(*sql.Tx)
+	private := field(unwrapped, "ctx")
+	if !private.CanAddr() {
+		return nil
+	}
+	ctx, _ := reflect.NewAt(private.Type(), private.Addr().UnsafePointer()).Elem().Interface().(context.Context)
+	return ctx
+}
+
 // awaitRollback runs after the lease's context was cancelled. A transaction with that context looks open until a
-// goroutine of database/sql has run, and would be mistaken for one that the caller commits after Run. Nothing
-// distinguishes the two in advance, so it only yields, except after a failure or Finish, where the mistake matters
-// most.
-func (l *Lease) awaitRollback(failure error) {
-	tx := l.fenced.Load()
-	if tx == nil || !tx.endsWithContext || !tx.isOpen() {
+// goroutine of database/sql has run, and would be mistaken for one that the caller commits after Run. It only yields,
+// except after a failure or Finish, where the mistake matters most. It then waits for the rollback, unless the
+// transaction's own context is known to be alive.
+func (l *Lease) awaitRollback(tx *txWatch, failure error) {
+	if tx == nil || tx.sqlTx == nil || !tx.isOpen() {
 		return
 	}
 	runtime.Gosched()
-	shouldWait := failure != nil || l.isFinished.Load()
+	if failure == nil && !l.isFinished.Load() {
+		return
+	}
+	if ctx := contextOfTx(tx.sqlTx); ctx != nil && ctx.Err() == nil {
+		return
+	}
 	// Counting the sleeps keeps a pause of the whole process from using up the timeout.
-	for left := rollbackTimeout; shouldWait && left > 0 && tx.isOpen(); left -= rollbackPollInterval {
+	for left := rollbackTimeout; left > 0 && tx.isOpen(); left -= rollbackPollInterval {
 		time.Sleep(rollbackPollInterval)
 	}
 }

@@ -101,11 +101,15 @@ func TestLockerOfGocronLogsAJobThatAnErrorSkips(t *testing.T) {
 	}
 }
 
+func (s *stage) gorm(prepares bool) *gorm.DB {
+	return must(gorm.Open(postgres.New(postgres.Config{Conn: s.db}), &gorm.Config{PrepareStmt: prepares, Logger: logger.Discard}))
+}
+
 func TestTransactionOfGormIsFencedAndFinishesARun(t *testing.T) {
 	test(t, func(s *stage) {
 		s.makeInvoices()
 		for _, prepares := range []bool{false, true} {
-			db := must(gorm.Open(postgres.New(postgres.Config{Conn: s.db}), &gorm.Config{PrepareStmt: prepares, Logger: logger.Discard}))
+			db := s.gorm(prepares)
 			held := s.hold("invoices", time.Minute, lease.Once(fmt.Sprint(prepares)))
 			s.contains(lease.FenceGorm(held.ctx, held.Lease, db), "needs a transaction")
 			ended, end := context.WithCancel(background)

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"gorm.io/gorm"
+
 	"lease"
 )
 
@@ -93,4 +95,81 @@ func TestRolledBackFinishIsNoSuccessThoughAnotherFenceDefersTheRelease(t *testin
 		s.contains(held.end(nil), "the transaction that called Finish did not commit")
 		s.is(other.Commit(), nil)
 	})
+}
+
+// checkNoSleep calls Run inside new transactions until one call is too short to have slept for the rollback timeout, so
+// a busy machine only needs more calls. begin returns the callback, and the function that commits after Run.
+func (s *stage) checkNoSleep(expected error, begin func() (work func(context.Context, *lease.Lease) error, commit func() error)) {
+	s.Helper()
+	const rollbackTimeout = 50 * time.Millisecond
+	s.until(func() bool {
+		work, commit := begin()
+		began := time.Now()
+		err := s.leases.Run(background, fmt.Sprint(began.UnixNano()), time.Hour, work, lease.Once("key"))
+		elapsed := time.Since(began)
+		s.is(err, expected)
+		s.is(commit(), nil)
+		return elapsed < rollbackTimeout
+	})
+}
+
+func TestFailureDoesNotSleepInTheTransactionOfTheCaller(t *testing.T) {
+	test(t, func(s *stage) {
+		s.checkNoSleep(io.EOF, func() (func(context.Context, *lease.Lease) error, func() error) {
+			tx := s.begin()
+			return func(ctx context.Context, l *lease.Lease) error {
+				s.is(l.Fence(ctx, tx), nil)
+				return io.EOF
+			}, tx.Commit
+		})
+	}, "postgres")
+}
+
+func TestFinishDoesNotSleepInTheTransactionOfTheCaller(t *testing.T) {
+	test(t, func(s *stage) {
+		for _, prepares := range []bool{true, false} {
+			db := s.gorm(prepares)
+			s.checkNoSleep(nil, func() (func(context.Context, *lease.Lease) error, func() error) {
+				tx := db.Begin()
+				finish := func(ctx context.Context, l *lease.Lease) error { return lease.FinishGorm(ctx, l, tx) }
+				return finish, func() error { return tx.Commit().Error }
+			})
+		}
+		s.equal(s.query("SELECT bool_and(state = 'succeeded') FROM lease_runs"), "true")
+	}, "pgx/v5")
+}
+
+// An opaqueTx hides its transaction from the library. Its own context says nothing about a rollback.
+type opaqueTx struct {
+	hiddenTx
+	ctx context.Context
+}
+
+type hiddenTx interface{ gorm.Tx }
+
+func TestFinishOfAWrapperThatEndsWithTheContextOfTheWorkIsNoSuccess(t *testing.T) {
+	test(t, func(s *stage) {
+		db := s.gorm(true)
+		for i := range 10 {
+			held := s.hold("job", time.Hour, lease.Once(fmt.Sprint(i)))
+			tx := db.WithContext(held.ctx).Begin()
+			if i%2 == 0 {
+				tx.Statement.ConnPool = &opaqueTx{tx.Statement.ConnPool.(gorm.Tx), background}
+			}
+			s.is(lease.FinishGorm(held.ctx, held.Lease, tx), nil)
+			s.contains(held.end(nil), "the transaction of Finish has not committed")
+		}
+	}, "pgx/v5")
+}
+
+func TestFinishThatEndsWithTheContextIsNoSuccessThoughALaterFenceStaysOpen(t *testing.T) {
+	test(t, func(s *stage) {
+		for i := range 10 {
+			held, other := s.hold(fmt.Sprint(i), time.Hour, lease.Once("key")), s.begin()
+			s.is(held.Finish(held.ctx, must(s.db.BeginTx(held.ctx, nil))), nil)
+			s.is(held.Fence(held.ctx, other), nil)
+			s.contains(held.end(nil), "the transaction of Finish has not committed")
+			s.is(other.Commit(), nil)
+		}
+	}, "pgx/v5")
 }
