@@ -296,9 +296,21 @@ The TTL counts from when the last successful renewal was sent, including any tim
 A second process, *lease-guard*, sends the same signals at the same times if *leasectl* is suspended or hangs. If *leasectl* is killed, the guard sends TERM immediately, and KILL after *--grace*.
 If both get KILL, the command continues without a lease. *pkill leasectl* does not match the guard, but *pidof /usr/bin/leasectl* does.
 
-*leasectl* cannot stop the following, so use *lease_fence()* to reject their writes:
+## Steps in other process groups
 
-- Processes that leave the group, such as daemons, *setsid*(1), *timeout*(1) in a script without *--foreground*, or the command of a nested *leasectl run* if it ignores TERM.
+Some steps of a script run in their own process group, for example under *timeout*(1) or a nested *leasectl run*. On Linux, stopping the command also stops the groups in the same session that descend from it, up to 65,536 of them.
+This applies after *--timeout* or a lost lease, when the guard acts, when *leasectl* forwards TERM or INT, and when the exit status shows that the command died of another forwarded signal.
+
+These groups get TERM once the command's own group is empty, so that a supervisor can stop its workers in order, and KILL at the same time as that group. After a forwarded signal, they first get *--grace* to finish.
+*leasectl* releases the lease when they are gone, or one second after KILL.
+
+## What keeps running
+
+*leasectl* does not stop the following, so use *lease_fence()* to reject their writes:
+
+- Processes that start a new session. Use *setsid*(1) for a daemon that must survive a stopped job. *su -c* also starts a session, so change users with *runuser -u* instead. If such a process outlives a stopped job, *leasectl* logs its PID and name.
+- Other process groups, if the command exits by itself or dies of a signal that did not come from *leasectl*, such as ^C in a terminal.
+- A process in another group whose parent had exited before the command was stopped.
 - Other users' processes, for example under *sudo*(8).
 - Anything started elsewhere, such as a database query or a job on another host.
 
@@ -312,7 +324,7 @@ If both get KILL, the command continues without a lease. *pkill leasectl* does n
 
 ## Containers
 
-*leasectl* reaps orphaned processes, so *docker run* does not need *--init*. Without a */proc* for its own PID namespace, it mistakes zombies for live processes, which delays the release by twice *--grace* plus one second.
+*leasectl* reaps orphaned processes, so *docker run* does not need *--init*. Without a */proc* for its own PID namespace, it stops only the command's own process group. It then also mistakes zombies for live processes, which delays the release by twice *--grace* plus one second.
 
 # PORTABILITY
 
@@ -320,7 +332,7 @@ On macOS and the BSDs, *leasectl* uses portable system calls, which are tested o
 
 - After a suspend, the command can run for up to 100 ms on an expired lease. On FreeBSD and NetBSD, whose clock may stop during a suspend, it can run until the next renewal.
 - The guard keeps the program's name, so *pkill -KILL leasectl* can kill both processes. Send KILL only by process ID.
-- Zombies can delay the release, as in a container without */proc*.
+- As in a container without */proc*, only the command's own process group is stopped, and zombies can delay the release. In scripts, use *timeout --foreground*, which stays in that group.
 - On macOS and OpenBSD, *run* treats any URG signal as a *hand-over* without a response, and terminates the command.
 - Warnings from libpq and the server while connecting go to standard error even without *--verbose*. This also applies to Linux without glibc.
 

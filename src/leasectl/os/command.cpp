@@ -3,9 +3,7 @@
 #include "leasectl/os/descriptors.hpp"
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
-#include "leasectl/os/guard.hpp"
 #include "leasectl/os/program.hpp"
-#include "leasectl/os/system.hpp"
 
 #include <cerrno>
 #include <cstdlib>
@@ -106,10 +104,6 @@ void Command::poll_status() {
         exec_error_ = ENOENT;
         wait_status_ = exit_not_found;
     }
-}
-
-bool Command::has_group() const {
-    return group_exists(pid_) && !has_only_zombies(pid_);
 }
 
 void Command::forward_interrupt() const {

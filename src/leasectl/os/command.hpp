@@ -27,9 +27,6 @@ public:
     // Checks whether the command has ended or was stopped.
     void poll_status();
     bool has_ended() const { return wait_status_.has_value(); }
-    // Returns true if the group has processes. Zombies do not count if /proc shows them, because in
-    // some containers no process reaps them.
-    bool has_group() const;
     bool was_run() const { return exec_error_ == 0; }
     int exec_error() const { return exec_error_; }
     int exit_status() const;

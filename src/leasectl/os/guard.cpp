@@ -15,22 +15,11 @@
 
 namespace leasectl {
 
-bool group_exists(pid_t group) noexcept {
-    return kill(-group, 0) == 0 || errno == EPERM;
-}
-
-void signal_group(pid_t group, int signal) noexcept {
-    kill(-group, signal);
-    if (signal != SIGKILL)
-        kill(-group, SIGCONT); // a stopped process handles the signal only after CONT
-}
-
 namespace {
 
 // The memory from which ps(1) and pkill(1) read the arguments of this process.
 char *title = nullptr;
 std::size_t title_size = 0;
-constexpr const char *guard_name = "lease-guard";
 
 enum class Kind : char { deadline, only_kill };
 
@@ -44,8 +33,8 @@ struct Message {
 // forked.
 class Watch {
 public:
-    Watch(int fd, int timer, pid_t group, Deadline deadline, Usec grace) noexcept
-        : fd_(fd), timer_(timer), group_(group), deadline_(deadline), grace_(grace) {}
+    Watch(int fd, int timer, Job &job, Deadline deadline, Usec grace) noexcept
+        : fd_(fd), timer_(timer), job_(job), deadline_(deadline), grace_(grace) {}
 
     [[noreturn]] void run() noexcept {
         for (;;) {
@@ -59,18 +48,20 @@ public:
 
 private:
     void act(Usec now) noexcept {
-        if (orphaned_ && (!group_exists(group_) || now >= deadline_.kill_at + guard_exit_timeout))
+        if (orphaned_ && (!job_.has_processes() || now >= deadline_.kill_at + guard_exit_timeout))
             _exit(0);
         if (!sent_term_ && now >= term_time()) {
             sent_term_ = true;
             notify_parent();
-            signal_group(group_, SIGTERM);
+            job_.terminate_command();
         }
+        if (sent_term_ && now < deadline_.kill_at)
+            job_.terminate_steps();
         if (now >= deadline_.kill_at && (!sent_kill_ || orphaned_)) {
             if (!sent_kill_)
                 notify_parent();
             sent_kill_ = true;
-            signal_group(group_, SIGKILL);
+            job_.kill_all();
         }
     }
 
@@ -86,7 +77,8 @@ private:
             return boot_now() + guard_poll_interval;
         if (sent_kill_)
             return never;
-        return sent_term_ ? deadline_.kill_at : std::min(term_time(), deadline_.kill_at);
+        return std::min(sent_term_ ? boot_now() + guard_poll_interval : term_time(),
+                        deadline_.kill_at);
     }
 
     void read_messages() noexcept {
@@ -129,7 +121,7 @@ private:
 
     int fd_;
     int timer_;
-    pid_t group_;
+    Job &job_;
     Deadline deadline_;
     Usec grace_;
     bool sent_term_ = false;
@@ -154,8 +146,7 @@ void close_all_but(int kept, int also) noexcept {
             close(fd);
 }
 
-[[noreturn]] void run_guard(int fd, int timer, pid_t group, Deadline deadline,
-                            Usec grace) noexcept {
+[[noreturn]] void run_guard(int fd, int timer, Job &job, Deadline deadline, Usec grace) noexcept {
     setsid();
     // Otherwise pkill(1) with the name or the arguments of leasectl would kill the guard, too.
     name_process(guard_name);
@@ -166,7 +157,7 @@ void close_all_but(int kept, int also) noexcept {
     close_all_but(fd, timer);
     if (chdir("/") != 0)
         _exit(1);
-    Watch(fd, timer, group, deadline, grace).run();
+    Watch(fd, timer, job, deadline, grace).run();
 }
 
 } // namespace
@@ -177,7 +168,7 @@ void save_argv(int argc, char **argv) {
     title_size = static_cast<std::size_t>(last - title) + std::strlen(last);
 }
 
-Guard::Guard(pid_t group, Deadline deadline, Usec grace) {
+Guard::Guard(Job &job, Deadline deadline, Usec grace) {
     const int timer = make_timer();
     int ends[2] = {};
     try {
@@ -188,7 +179,7 @@ Guard::Guard(pid_t group, Deadline deadline, Usec grace) {
     }
     pid_ = fork();
     if (pid_ == 0)
-        run_guard(ends[1], timer, group, deadline, grace);
+        run_guard(ends[1], timer, job, deadline, grace);
     const int error = errno;
     close(ends[1]);
     close(timer);

@@ -12,6 +12,7 @@
 
 #include <poll.h>
 #include <sys/types.h>
+#include <unistd.h>
 
 #if defined(__linux__) && !defined(LEASECTL_PORTABLE)
 #define LEASECTL_LINUX
@@ -42,7 +43,38 @@ void name_process(const char *name) noexcept;
 // Closes all descriptors from this number on. Returns false if the system has no call for that.
 bool close_from(int first) noexcept;
 
-// Returns true if the system can confirm that only zombies are left in the group.
-bool has_only_zombies(pid_t group);
+// Returns false without /proc, and if /proc shows another PID namespace, where the same IDs belong
+// to other processes. The results of read_process() and ProcessIds are then meaningless.
+bool proc_is_ours();
+
+struct Process {
+    pid_t parent;
+    pid_t group;
+    Usec started; // in boot time, rounded down to a clock tick
+    bool is_zombie;
+    char name[16];
+};
+
+std::optional<Process> read_process(pid_t pid) noexcept;
+
+// Lists the processes in /proc. Unlike opendir(), it does not allocate memory.
+class ProcessIds {
+public:
+    ProcessIds() noexcept;
+    ~ProcessIds() { close(fd_); }
+    ProcessIds(const ProcessIds &) = delete;
+    ProcessIds &operator=(const ProcessIds &) = delete;
+
+    pid_t next() noexcept; // 0: the end of the list, or an error
+    bool is_complete() const noexcept { return size_ == 0; }
+
+private:
+    int fd_ = -1;
+    long size_ = -1; // the result of the last read into the buffer
+#ifdef LEASECTL_LINUX
+    long offset_ = 0;
+    alignas(8) char buffer_[4096] = {};
+#endif
+};
 
 } // namespace leasectl

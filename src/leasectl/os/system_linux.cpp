@@ -3,13 +3,14 @@
 
 #ifdef LEASECTL_LINUX
 
-#include <cctype>
 #include <cerrno>
+#include <charconv>
+#include <cstring>
 #include <fstream>
-#include <sstream>
+#include <string_view>
 #include <system_error>
 
-#include <dirent.h>
+#include <fcntl.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/syscall.h>
@@ -20,30 +21,44 @@ namespace leasectl {
 
 namespace {
 
-// Returns false in a chroot without /proc, and if /proc shows another PID namespace, where these
-// process IDs belong to other processes. The line NSpid has an ID for each namespace, from that of
-// /proc to that of leasectl.
-bool proc_is_ours() {
-    std::ifstream file("/proc/self/status");
-    const std::string ours = "NSpid:\t" + std::to_string(getpid());
-    std::string line;
-    while (std::getline(file, line))
-        if (line == ours)
-            return true;
-    return false;
+// A record of getdents64(2). Not every C library declares it.
+struct DirectoryEntry {
+    std::uint64_t inode;
+    std::int64_t offset;
+    std::uint16_t size;
+    std::uint8_t type;
+    char name[256];
+};
+
+// Returns the number at the start of the text, or 0 if there is none.
+template <typename Number> Number leading_number(std::string_view text) noexcept {
+    Number number = 0;
+    std::from_chars(text.data(), text.data() + text.size(), number);
+    return number;
 }
 
-// Reads /proc/PID/stat. Its second field, a name in parentheses, may contain any characters.
-bool is_live_member(const std::string &pid, pid_t group) {
-    std::ifstream file("/proc/" + pid + "/stat");
-    std::string line;
-    std::getline(file, line);
-    std::istringstream fields(line.substr(line.rfind(')') + 1));
-    char state = 0;
-    pid_t parent = 0;
-    pid_t process_group = 0;
-    return fields >> state >> parent >> process_group && process_group == group && state != 'Z' &&
-           state != 'X';
+// Parses /proc/PID/stat. Its second field, a name in parentheses, may contain any characters.
+std::optional<Process> parse_stat(std::string_view line) noexcept {
+    enum Field { state = 3, parent = 4, group = 5, threads = 20, start_time = 22 }; // see proc(5)
+    const std::size_t name_start = line.find('(') + 1;
+    const std::size_t name_end = line.rfind(')');
+    std::string_view fields[start_time + 1];
+    std::size_t position = name_end;
+    for (int field = state; field <= start_time; field++) {
+        position = line.find(' ', position);
+        if (position == std::string_view::npos)
+            return std::nullopt;
+        fields[field] = line.substr(++position);
+    }
+    Process process = {};
+    process.parent = leading_number<pid_t>(fields[parent]);
+    process.group = leading_number<pid_t>(fields[group]);
+    process.started = leading_number<Usec>(fields[start_time]) * second / sysconf(_SC_CLK_TCK);
+    // The state is that of the main thread, which can exit before the others.
+    process.is_zombie = (fields[state][0] == 'Z' || fields[state][0] == 'X') &&
+                        leading_number<int>(fields[threads]) <= 1;
+    line.copy(process.name, std::min(name_end - name_start, sizeof process.name - 1), name_start);
+    return process;
 }
 
 } // namespace
@@ -98,16 +113,46 @@ bool close_from([[maybe_unused]] int first) noexcept {
 #endif
 }
 
-bool has_only_zombies(pid_t group) {
-    DIR *processes = proc_is_ours() ? opendir("/proc") : nullptr;
-    if (processes == nullptr)
-        return false;
-    bool found = false;
-    while (const dirent *each = readdir(processes))
-        found = found || (std::isdigit(static_cast<unsigned char>(each->d_name[0])) != 0 &&
-                          is_live_member(each->d_name, group));
-    closedir(processes);
-    return !found;
+// The line NSpid has an ID for each namespace, from that of /proc to that of leasectl.
+bool proc_is_ours() {
+    std::ifstream file("/proc/self/status");
+    const std::string ours = "NSpid:\t" + std::to_string(getpid());
+    std::string line;
+    while (std::getline(file, line))
+        if (line == ours)
+            return true;
+    return false;
+}
+
+std::optional<Process> read_process(pid_t pid) noexcept {
+    constexpr char file[] = "/stat";
+    char path[32] = "/proc/";
+    char *end = std::to_chars(path + std::strlen(path), std::end(path) - sizeof file, pid).ptr;
+    std::memcpy(end, file, sizeof file);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return std::nullopt;
+    char line[1024]; // twice as much as the fields up to the start time can take
+    const ssize_t size = read(fd, line, sizeof line);
+    close(fd);
+    return size > 0 ? parse_stat({line, static_cast<std::size_t>(size)}) : std::nullopt;
+}
+
+ProcessIds::ProcessIds() noexcept : fd_(open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC)) {}
+
+pid_t ProcessIds::next() noexcept {
+    for (;;) {
+        if (offset_ >= size_) {
+            offset_ = 0;
+            size_ = syscall(SYS_getdents64, fd_, buffer_, sizeof buffer_);
+            if (size_ <= 0)
+                return 0;
+        }
+        const auto *entry = reinterpret_cast<const DirectoryEntry *>(buffer_ + offset_);
+        offset_ += entry->size;
+        if (const auto pid = leading_number<pid_t>(entry->name))
+            return pid;
+    }
 }
 
 } // namespace leasectl

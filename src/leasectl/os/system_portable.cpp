@@ -99,8 +99,19 @@ bool close_from(int) noexcept {
     return false;
 }
 
-bool has_only_zombies(pid_t) {
+bool proc_is_ours() {
     return false;
+}
+
+std::optional<Process> read_process(pid_t) noexcept {
+    return std::nullopt;
+}
+
+ProcessIds::ProcessIds() noexcept = default;
+
+pid_t ProcessIds::next() noexcept {
+    size_ = -1; // POSIX cannot list processes
+    return 0;
 }
 
 } // namespace leasectl

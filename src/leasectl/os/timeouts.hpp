@@ -83,6 +83,9 @@ constexpr Usec outage_log_delay = 30 * second;
 // No signal reports that a process group has become empty, so leasectl and the guard poll.
 constexpr Usec group_poll_interval = 20 * millisecond;
 constexpr Usec guard_poll_interval = 10 * millisecond;
+// A process group that was the job's this recently needs no new proof, so that it stays the job's
+// while its members are replaced, or while the command is dying of a signal.
+constexpr Usec step_recheck_interval = 500 * millisecond;
 // Processes that survive KILL for this long belong to another user or are blocked in the kernel.
 constexpr Usec kill_timeout = second;
 // The guard sends TERM this much later than leasectl, so that the command usually gets only one.

@@ -1,6 +1,7 @@
 #include "leasectl/run/supervision.hpp"
 
 #include "leasectl/os/command.hpp"
+#include "leasectl/os/daemons.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/os/guard.hpp"
 #include "leasectl/run/bad_command.hpp"
@@ -13,6 +14,7 @@
 #include "leasectl/text/output.hpp"
 
 #include <memory>
+#include <set>
 #include <system_error>
 
 #include <sys/wait.h>
@@ -43,15 +45,17 @@ public:
 
 private:
     void handle_signals();
+    void forward(int signal);
     void handle_renewals();
     void handle_deadline();
     void handle_command();
     void reap_orphans() const;
     void lose(State state, const std::string &why);
     void end_overdue_processes();
-    void end_group(Usec kill_at);
-    void kill_group();
-    bool group_is_gone() const;
+    void terminate_job(Usec kill_at);
+    void kill_job();
+    bool job_is_gone();
+    void report_survivors() const;
     void ensure_guard();
     int record_end();
     void release_lease();
@@ -68,10 +72,13 @@ private:
     Renewals renewals_;
     Poller poller_;
     Command command_;
+    Job job_;
+    Daemons daemons_;
     std::unique_ptr<Guard> guard_;
     State state_ = State::held;
     Outcome outcome_;
-    // The process group is terminated in these steps, each of which schedules the next.
+    std::set<int> signal_statuses_; // the exit statuses that mean death by a forwarded signal
+    // The job is terminated in these stages, each of which schedules the next.
     Usec term_at_;
     Usec kill_at_ = never;
     Usec gone_by_ = never;
@@ -96,7 +103,7 @@ Supervision::Supervision(const RunOptions &options, Session &session, Signals &s
     : options_(options), session_(session), signals_(signals), attempt_(attempt),
       tenure_(std::move(tenure)), renewals_(session, tenure_, options.verbose),
       command_(options.command, environment_of(options, tenure_, attempt), signals),
-      term_at_(later(boot_now(), options.timeout)) {
+      job_(command_.group()), term_at_(later(boot_now(), options.timeout)) {
     ensure_guard();
 }
 
@@ -116,9 +123,11 @@ int Supervision::run() {
         if (boot_now() >= term_at_)
             end_overdue_processes();
         if (boot_now() >= kill_at_)
-            kill_group();
+            kill_job();
+        else if (kill_at_ != never)
+            job_.terminate_steps();
         reap_orphans();
-        if (group_is_gone())
+        if (job_is_gone())
             break;
         ensure_guard();
         poller_.wait({{signals_.fd(), POLLIN, 0},
@@ -128,6 +137,7 @@ int Supervision::run() {
     }
     guard_.reset();
     const int status = is_lost() ? exit_lost : record_end();
+    report_survivors();
     release_lease();
     report_renewals(renewals_, tenure_, is_lost(), options_.verbose);
     command_.forward_interrupt();
@@ -140,8 +150,20 @@ int Supervision::run() {
     return status;
 }
 
-bool Supervision::group_is_gone() const {
-    return command_.has_ended() && (!command_.has_group() || boot_now() >= gone_by_);
+bool Supervision::job_is_gone() {
+    return command_.has_ended() && (!job_.has_live_processes() || boot_now() >= gone_by_);
+}
+
+void Supervision::report_survivors() const {
+    if (!job_.is_stopping())
+        return;
+    for (const auto &[pid, process] : daemons_.running())
+        say("process " + std::to_string(pid) + " (" + printable(process.name) +
+            ") keeps running without the lease, because it started a new session; "
+            "if the job uses su -c, use runuser -u instead");
+    if (job_.has_missed_steps())
+        say("the command started more than " + std::to_string(Job::max_steps) +
+            " process groups, so some may keep running without the lease");
 }
 
 // Starts the guard, or replaces it if it has died. If the system cannot start a process, the next
@@ -150,8 +172,7 @@ void Supervision::ensure_guard() {
     if (guard_ && guard_->is_alive())
         return;
     try {
-        auto successor =
-            std::make_unique<Guard>(command_.group(), tenure_.deadlines(), tenure_.grace);
+        auto successor = std::make_unique<Guard>(job_, tenure_.deadlines(), tenure_.grace);
         if (guard_)
             say("the guard process has died and was replaced");
         guard_ = std::move(successor);
@@ -170,11 +191,22 @@ void Supervision::handle_signals() {
             term_at_ = 0; // cuts short the grace of the remaining processes
         else if (each == loss_signal)
             lose(State::handed_over, "a hand-over got no answer");
-        else if (each == SIGCONT)
+        else if (each == SIGCONT && job_.has_command_group())
             command_.resume();
         else if (each != SIGCHLD && each != SIGTTOU)
-            kill(-command_.group(), each);
+            forward(each);
     }
+}
+
+// TERM and INT stop the job. Another signal does so only if the command dies of it.
+void Supervision::forward(int signal) {
+    daemons_.note(job_);
+    if (outcome_.interrupted_by != 0)
+        job_.begin_stop();
+    else
+        job_.note_steps();
+    signal_statuses_.insert(ended_by(signal));
+    job_.forward(signal);
 }
 
 void Supervision::handle_renewals() {
@@ -199,12 +231,17 @@ void Supervision::handle_command() {
     if (command_.has_ended())
         return;
     command_.poll_status();
-    // Other processes of the group may still be writing the command's output, as in "> >(gzip
-    // >file)".
-    if (command_.has_ended() && kill_at_ == never)
-        term_at_ = boot_now() + tenure_.grace;
-    else if (command_.stopped_as_job())
+    if (command_.has_ended()) {
+        if (signal_statuses_.count(command_.exit_status()) > 0)
+            job_.begin_stop();
+        job_.handle_exit();
+        // Other processes may still be writing the command's output, as in "> >(gzip >file)".
+        if (kill_at_ == never)
+            term_at_ = boot_now() + tenure_.grace;
+    } else if (command_.stopped_as_job()) {
+        job_.note_steps(); // if leasectl is killed now, the kernel sends HUP to the stopped command
         command_.stop_leasectl();
+    }
 }
 
 void Supervision::lose(State state, const std::string &why) {
@@ -212,16 +249,16 @@ void Supervision::lose(State state, const std::string &why) {
     state_ = std::max(state_, state);
     if (!is_first)
         return;
-    end_group(std::min(boot_now() + tenure_.grace, tenure_.deadlines().kill_at));
+    terminate_job(std::min(boot_now() + tenure_.grace, tenure_.deadlines().kill_at));
     say("lost the lease " + tenure_.label() + ", ending the command: " + why);
 }
 
 // Terminates a command that has timed out, or the processes that a command has left behind, because
 // they must not continue without the lease.
 void Supervision::end_overdue_processes() {
-    if (group_is_gone())
+    if (job_is_gone())
         return;
-    end_group(boot_now() + tenure_.grace);
+    terminate_job(boot_now() + tenure_.grace);
     if (command_.has_ended()) {
         outcome_.left_processes = true;
         say("the command has left processes behind, ending them (see --grace)");
@@ -231,18 +268,21 @@ void Supervision::end_overdue_processes() {
     }
 }
 
-void Supervision::end_group(Usec kill_at) {
+void Supervision::terminate_job(Usec kill_at) {
     const Usec now = boot_now();
     term_at_ = never;
     kill_at_ = std::min(kill_at_, kill_at);
     if (is_lost())
         guard_->only_kill({now, kill_at_});
+    daemons_.note(job_);
     if (kill_at_ > now)
-        signal_group(command_.group(), SIGTERM);
+        job_.terminate_command();
 }
 
-void Supervision::kill_group() {
-    signal_group(command_.group(), SIGKILL);
+void Supervision::kill_job() {
+    if (!is_lost()) // after a loss, KILL is too urgent for another search
+        daemons_.note(job_);
+    job_.kill_all();
     kill_at_ = boot_now() + kill_timeout;
     gone_by_ = std::min(gone_by_, kill_at_);
 }

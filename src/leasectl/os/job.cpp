@@ -1,0 +1,253 @@
+#include "leasectl/os/job.hpp"
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <system_error>
+
+#include <sys/mman.h>
+#include <unistd.h>
+
+namespace leasectl {
+
+namespace {
+
+// The phase changes only once.
+enum class Phase { running, stopping, exited };
+
+struct Step {
+    std::atomic<pid_t> group; // 0: the entry is free
+    std::atomic<Usec> seen;   // when this ID was last known to be the job's
+};
+
+// A set of steps that needs neither the heap nor a lock.
+struct Steps {
+    Step *begin() noexcept { return entries; }
+    Step *end() noexcept { return entries + used; }
+
+    bool contains(pid_t group) noexcept {
+        return std::any_of(begin(), end(), [&](const Step &step) { return step.group == group; });
+    }
+
+    // If both processes add the same group, they meet at the first free entry.
+    void add(pid_t group) noexcept {
+        for (std::size_t i = 0; i < Job::max_steps; i++) {
+            std::size_t old_used = i;
+            used.compare_exchange_strong(old_used, i + 1);
+            if (entries[i].group == 0)
+                entries[i].seen = boot_now();
+            pid_t old_group = 0;
+            if (entries[i].group.compare_exchange_strong(old_group, group) || old_group == group)
+                return;
+        }
+        overflowed = true;
+    }
+
+    std::atomic<std::size_t> used;
+    std::atomic<bool> overflowed;
+    Step entries[Job::max_steps];
+};
+
+bool group_exists(pid_t group) noexcept {
+    return kill(-group, 0) == 0 || errno == EPERM;
+}
+
+void signal_group(pid_t group, int signal) noexcept {
+    kill(-group, signal);
+    if (signal != SIGKILL)
+        kill(-group, SIGCONT); // a stopped process handles the signal only after CONT
+}
+
+bool is_zombie(pid_t pid) noexcept {
+    const std::optional<Process> process = read_process(pid);
+    return process && process->is_zombie;
+}
+
+// Returns true if /proc confirms that only zombies are left in the groups that `matches` accepts.
+template <typename Predicate> bool has_only_zombies(Predicate matches) noexcept {
+    ProcessIds all;
+    while (const pid_t pid = all.next())
+        if (matches(getpgid(pid)) && !is_zombie(pid))
+            return false;
+    return all.is_complete();
+}
+
+bool has_member_older_than(pid_t group, Usec time) noexcept {
+    ProcessIds all;
+    while (const pid_t pid = all.next()) {
+        const auto member = getpgid(pid) == group ? read_process(pid) : std::nullopt;
+        if (member && member->started < time)
+            return true;
+    }
+    return false;
+}
+
+// Returns true if the group that had this ID at the time `seen` still exists. A group that has
+// reused the ID consists of younger processes.
+bool is_same_group(pid_t group, Usec seen) noexcept {
+    if (!group_exists(group))
+        return false;
+    if (const std::optional<Process> leader = read_process(group))
+        return leader->started <= seen;
+    return boot_now() < seen + step_recheck_interval || has_member_older_than(group, seen);
+}
+
+void *map_shared(std::size_t size) {
+    void *memory = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANON, -1, 0);
+    if (memory == MAP_FAILED)
+        throw std::system_error(errno, std::generic_category(), "could not map shared memory");
+    return memory;
+}
+
+} // namespace
+
+// All fields start as the zeros of a new mapping, whose unused pages cost no memory.
+struct Job::Shared {
+    void leave_running(Phase next) noexcept {
+        Phase expected = Phase::running;
+        phase.compare_exchange_strong(expected, next);
+    }
+
+    std::atomic<Phase> phase;
+    std::atomic<bool> command_group_is_gone;
+    std::atomic<bool> steps_got_term;
+    Steps steps;
+};
+
+Job::Job(pid_t command)
+    : command_(command), session_(getsid(0)), callers_group_(getpgrp()),
+      shared_(static_cast<Shared *>(map_shared(sizeof(Shared)))) {
+    if (const auto process = proc_is_ours() ? read_process(command) : std::nullopt)
+        started_ = process->started;
+}
+
+Job::~Job() {
+    munmap(shared_, sizeof(Shared));
+}
+
+void Job::note_steps() noexcept {
+    if (!started_ || shared_->phase == Phase::exited || !has_processes())
+        return;
+    // The cheap checks come first, so that a machine with many processes does not delay KILL.
+    ProcessIds all;
+    while (const pid_t pid = all.next()) {
+        const pid_t group = getpgid(pid);
+        if (getsid(pid) == session_ && !has_group(group) && is_ancestor_of(pid) &&
+            has_created(group))
+            shared_->steps.add(group);
+    }
+}
+
+void Job::begin_stop() noexcept {
+    note_steps();
+    shared_->leave_running(Phase::stopping);
+}
+
+void Job::handle_exit() noexcept {
+    shared_->leave_running(Phase::exited);
+}
+
+bool Job::is_stopping() const noexcept {
+    return shared_->phase == Phase::stopping;
+}
+
+bool Job::has_missed_steps() const noexcept {
+    return shared_->steps.overflowed;
+}
+
+void Job::forward(int signal) noexcept {
+    if (has_command_group())
+        kill(-command_, signal);
+}
+
+void Job::terminate_command() noexcept {
+    begin_stop();
+    if (has_command_group())
+        signal_group(command_, SIGTERM);
+}
+
+void Job::terminate_steps() noexcept {
+    if (!started_ || !is_stopping())
+        return;
+    note_steps();
+    if (has_command_group() && !has_only_zombies([&](pid_t group) { return group == command_; }))
+        return;
+    if (!shared_->steps_got_term.exchange(true))
+        signal_steps(SIGTERM);
+}
+
+void Job::kill_all() noexcept {
+    begin_stop();
+    forward(SIGKILL);
+    signal_steps(SIGKILL);
+}
+
+void Job::signal_steps(int signal) noexcept {
+    forget_finished_steps();
+    for (const Step &step : shared_->steps)
+        if (const pid_t group = step.group)
+            signal_group(group, signal);
+}
+
+bool Job::has_command_group() noexcept {
+    if (!group_exists(command_))
+        shared_->command_group_is_gone = true;
+    return !shared_->command_group_is_gone;
+}
+
+bool Job::has_processes() noexcept {
+    forget_finished_steps();
+    return has_command_group() || std::any_of(shared_->steps.begin(), shared_->steps.end(),
+                                              [](const Step &step) { return step.group != 0; });
+}
+
+bool Job::has_live_processes() noexcept {
+    return has_processes() &&
+           !(started_ && has_only_zombies([&](pid_t group) { return has_group(group); }));
+}
+
+bool Job::is_ancestor_of(pid_t pid) const noexcept {
+    std::optional<Process> process = read_process(pid);
+    while (process && process->started >= started_.value_or(never)) {
+        if (has_group(process->group))
+            return true;
+        process = read_process(process->parent);
+    }
+    return false;
+}
+
+bool Job::has_group(pid_t group) const noexcept {
+    if (group == command_ && !shared_->command_group_is_gone)
+        return true;
+    return group > 0 && shared_->steps.contains(group);
+}
+
+// A descendant can also join a group that is not the job's. A group from outside the PID namespace
+// has the ID 0, and kill() would take the ID 1 to mean all processes.
+bool Job::has_created(pid_t group) const noexcept {
+    if (group <= 1 || group == callers_group_)
+        return false;
+    if (read_process(group))
+        return is_ancestor_of(group);
+    return !has_member_older_than(group, started_.value_or(never));
+}
+
+// Also forgets the steps that were noted for a signal which the command has survived, such as a
+// reload by HUP, because they may have detached from the command since then.
+void Job::forget_finished_steps() noexcept {
+    const bool has_survived =
+        shared_->phase == Phase::running && getpgid(command_) > 0 && !is_zombie(command_);
+    for (Step &step : shared_->steps) {
+        pid_t group = step.group;
+        if (group == 0)
+            continue;
+        const Usec now = boot_now();
+        const bool is_outdated = has_survived && now >= step.seen + step_recheck_interval;
+        if (shared_->phase == Phase::exited || is_outdated || !is_same_group(group, step.seen))
+            step.group.compare_exchange_strong(group, 0);
+        else if (!has_survived)
+            step.seen = now;
+    }
+}
+
+} // namespace leasectl

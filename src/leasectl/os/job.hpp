@@ -1,0 +1,66 @@
+// The processes that must not outlive the lease: the command's process group and, if the command is
+// stopped, its steps. A step is another process group of the same session that descends from the
+// command, such as that of timeout(1). Without a usable /proc, a job has no steps.
+// Invariant: a group that has been seen empty is never signaled again, because its ID can be
+// reused.
+//
+// leasectl and the guard keep the state in shared memory, so that either can finish what the other
+// has begun. There is no lock, because its holder could be suspended or killed. The noexcept
+// functions use only system calls, because the guard calls them after a fork.
+#pragma once
+
+#include "leasectl/os/system.hpp"
+
+#include <cstddef>
+
+namespace leasectl {
+
+class Job {
+public:
+    static constexpr std::size_t max_steps = 65536; // at the same time
+
+    explicit Job(pid_t command); // throws std::system_error
+    ~Job();
+    Job(const Job &) = delete;
+    Job &operator=(const Job &) = delete;
+
+    // Call this before a signal that may kill the command, because the ancestry disappears with it.
+    void note_steps() noexcept;
+    // Notes the steps, and makes them part of the job, unless the command has exited by itself.
+    void begin_stop() noexcept;
+    // Unless a stop has begun, the command has exited by itself, and its steps are left alone.
+    void handle_exit() noexcept;
+    bool is_stopping() const noexcept;
+    bool has_missed_steps() const noexcept; // there were more than max_steps
+
+    void forward(int signal) noexcept; // to the command's group
+    void terminate_command() noexcept; // sends TERM to the command's group
+    // Sends TERM to the steps, at most once, if the command's group is empty. Until then, a
+    // supervisor may be stopping them in its own order. Poll this after terminate_command().
+    void terminate_steps() noexcept;
+    void kill_all() noexcept;
+
+    bool has_command_group() noexcept; // zombies count
+    bool has_processes() noexcept;     // zombies count
+    // Zombies do not count if /proc shows them, because in some containers no process reaps them.
+    bool has_live_processes() noexcept;
+
+    // Returns true if the process or one of its ancestors is in the command's group or in a step.
+    bool is_ancestor_of(pid_t pid) const noexcept;
+
+private:
+    struct Shared;
+
+    bool has_group(pid_t group) const noexcept;
+    bool has_created(pid_t group) const noexcept;
+    void forget_finished_steps() noexcept;
+    void signal_steps(int signal) noexcept;
+
+    pid_t command_;
+    pid_t session_;
+    pid_t callers_group_;
+    std::optional<Usec> started_; // when the command started; empty without a usable /proc
+    Shared *shared_;
+};
+
+} // namespace leasectl
