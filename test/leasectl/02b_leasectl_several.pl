@@ -108,7 +108,7 @@ is(sql(q{SELECT string_agg(grants::text, ' ' ORDER BY name) FROM leases WHERE na
 $both = start('a', '--also', 'b', '--ttl', '6s');
 sql(q{SELECT lease_break('a')});
 is($both->status, 76, 'one of them is broken: status 76');
-like($both->err, qr/lost the lease "a", "b", ending the command: the server reports that a tenure has ended$/m, 'with a message');
+like($both->err, qr/lost the lease "a", "b", ending the command: one of the leases has expired or was broken$/m, 'with a message');
 is(states(), q{a free, b free, it's held}, 'the other one is released');
 is((leasectl('run', 'a', '--also', 'b', '--keep', '1h', 'true'))[0], 0, '--keep');
 is(states(), q{a cooling, b cooling, it's held}, 'applies to both');

@@ -46,7 +46,7 @@ $relay->order('swallow lease_hand_over\(');
 append_to_file("$dir/step down", '');
 is($new->status . $new->out, "0leads\n", 'the successor works although the hand-over got no answer');
 is($old->status . $old->out, "76on\n", 'a hand-over without an answer ends the command before its next step');
-like($old->err, qr/lost the lease "leader", ending the command: a hand-over got no answer/, 'the run names the hand-over as the cause');
+like($old->err, qr/lost the lease "leader", ending the command: the server did not respond to a hand-over, so the lease may have a new holder/, 'the run names the hand-over as the cause');
 
 # No session waits, so the server still names the old holder, as after a failover that has lost the hand-over.
 $relay->order('swallow lease_hand_over\(');

@@ -190,7 +190,8 @@ void Supervision::handle_signals() {
         if (interrupts && command_.has_ended() && term_at_ != never)
             term_at_ = 0; // cuts short the grace of the remaining processes
         else if (each == loss_signal)
-            lose(State::handed_over, "a hand-over got no answer");
+            lose(State::handed_over,
+                 "the server did not respond to a hand-over, so the lease may have a new holder");
         else if (each == SIGCONT && job_.has_command_group())
             command_.resume();
         else if (each != SIGCHLD && each != SIGTTOU)
@@ -217,8 +218,8 @@ void Supervision::handle_renewals() {
     if (result == Renewals::Result::renewed && !is_lost())
         guard_->extend(tenure_.deadlines());
     if (result == Renewals::Result::lost)
-        lose(State::ended, std::string("the server reports that ") +
-                               (tenure_.is_multi() ? "a tenure" : "the tenure") + " has ended");
+        lose(State::ended, std::string(tenure_.is_multi() ? "one of the leases" : "the lease") +
+                               " has expired or was broken");
 }
 
 void Supervision::handle_deadline() {
