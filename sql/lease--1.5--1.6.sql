@@ -1,27 +1,6 @@
 -- Updates lease from 1.5 to 1.6.
 \echo Use "ALTER EXTENSION lease UPDATE TO '1.6'" to load this file. \quit
 
--- Commenting on a table waits for VACUUM and REINDEX, which normally delays no job. But an update that started before
--- version 1.4 has already locked the views of the runs, so it gives up instead of keeping jobs blocked.
-DO $$
-DECLARE
-    lock_timeout CONSTANT text := pg_catalog.current_setting('lock_timeout');
-BEGIN
-    PERFORM FROM pg_catalog.pg_locks
-      WHERE pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()
-        AND relation OPERATOR(pg_catalog.=) 'lease_runs'::regclass
-        AND mode OPERATOR(pg_catalog.=) 'AccessExclusiveLock';
-    IF FOUND THEN
-        SET LOCAL lock_timeout TO '200ms';
-        LOCK ONLY dist_lock, ONLY dist_lock_note, ONLY dist_lock_run IN SHARE UPDATE EXCLUSIVE MODE;
-        PERFORM pg_catalog.set_config('lock_timeout', lock_timeout, true);
-    END IF;
-EXCEPTION WHEN lock_not_available THEN
-    RAISE lock_not_available USING MESSAGE := 'could not lock the tables of extension "lease"',
-        DETAIL := 'A command such as VACUUM or REINDEX is using them, and waiting for it would block running jobs.',
-        HINT := 'Run ALTER EXTENSION lease UPDATE TO ''1.5'' first, and then repeat this command.';
-END $$;
-
 -- In these functions, only a hint or a detail has changed.
 
 CREATE OR REPLACE FUNCTION lease_period(
@@ -207,25 +186,6 @@ COMMENT ON PROCEDURE lease_purge_batches(interval, bigint) IS
 'Deletes the rows of leases that have had no holder for at least "idle", as lease_purge does, but commits after each batch of a few hundred rows. Returns the number of deleted rows.';
 COMMENT ON FUNCTION dist_lock_purge_leases(text[], interval) IS
 'Internal. Purges those of the given leases that are idle. Requires the EXECUTE privilege on lease_purge_batches().';
-COMMENT ON COLUMN dist_lock.owner IS 'Current or most recent holder; NULL once the lease was released or broken.';
-COMMENT ON COLUMN dist_lock.expiry IS
-'When the lease expires or, after a release with "keep", becomes available again. NULL means that it is available.';
-COMMENT ON COLUMN dist_lock.token IS 'Fencing token of the latest acquisition. Each acquisition gets a higher token.';
-COMMENT ON COLUMN dist_lock.granted_to IS
-'Role that last acquired the lease. If NULL, as in a manually inserted row, the lease is not restricted to a role.';
-COMMENT ON COLUMN dist_lock.acquired_at IS 'When the lease was last acquired.';
-COMMENT ON COLUMN dist_lock.renewed_at IS 'When the lease was last acquired or renewed.';
-COMMENT ON COLUMN dist_lock.ttl IS 'Time to live that the last acquisition or renewal asked for.';
-COMMENT ON COLUMN dist_lock.session_pid IS 'Process ID of the session that the lease is attached to, if any.';
-COMMENT ON COLUMN dist_lock.grants IS 'How many times the lease was acquired.';
-COMMENT ON COLUMN dist_lock.takeovers IS
-'How many times the lease was acquired after its previous holder had let it expire.';
-COMMENT ON COLUMN dist_lock.min_margin IS
-'Shortest time to expiry at any renewal since the lease was last acquired; NULL before the first renewal. Use it to choose the TTL.';
-COMMENT ON COLUMN dist_lock.last_owner IS 'Most recent owner that is recorded as having released or lost the lease.';
-COMMENT ON COLUMN dist_lock.last_end IS 'How last_owner stopped holding the lease: released, expired or broken.';
-COMMENT ON TABLE dist_lock_note IS 'The notes of lease_set_note(). The view "leases" shows those of current holders.';
-COMMENT ON COLUMN dist_lock_note.token IS 'Fencing token of the holder that set the note.';
 COMMENT ON SEQUENCE dist_lock_recovery IS
 'Internal. Detects a crash, failover or restore, which resets this unlogged sequence. Otherwise holds a time in microseconds since 2000: if positive, when a session checked for a recovery, and if negative, when the recovery period ends.';
 COMMENT ON COLUMN lease_waiters.kind IS
@@ -281,13 +241,43 @@ COMMENT ON FUNCTION dist_lock_add_run(text, text, text, integer, bigint) IS
 'Internal. Kept for calls of version 1.2 that are in progress during an update, and for dumps that grant privileges on this function.';
 COMMENT ON FUNCTION lease_run_finish(text, bigint, boolean, text) IS
 'Checks "token" with lease_fence(), and records the outcome of the run that was started with it, including the first 1000 characters of "detail". Fails if the token has no unfinished run.';
-COMMENT ON TABLE dist_lock_run IS 'One row for each run of a job. Read it through the view "lease_runs".';
 COMMENT ON VIEW lease_runs IS 'One row for each run of a job, with its outcome.';
 
+-- Commenting on a table waits for VACUUM and REINDEX, which normally delays no job. But an update that started before
+-- version 1.4 has already locked the views of the runs, so it skips these comments instead of keeping jobs blocked.
 DO $$
 DECLARE
+    lock_timeout CONSTANT text := pg_catalog.current_setting('lock_timeout');
     command text;
 BEGIN
+    PERFORM FROM pg_catalog.pg_locks
+      WHERE pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()
+        AND relation OPERATOR(pg_catalog.=) 'lease_runs'::regclass
+        AND mode OPERATOR(pg_catalog.=) 'AccessExclusiveLock';
+    IF FOUND THEN
+        SET LOCAL lock_timeout TO '200ms';
+    END IF;
+
+    COMMENT ON COLUMN dist_lock.owner IS 'Current or most recent holder; NULL once the lease was released or broken.';
+    COMMENT ON COLUMN dist_lock.expiry IS
+    'When the lease expires or, after a release with "keep", becomes available again. NULL means that it is available.';
+    COMMENT ON COLUMN dist_lock.token IS 'Fencing token of the latest acquisition. Each acquisition gets a higher token.';
+    COMMENT ON COLUMN dist_lock.granted_to IS
+    'Role that last acquired the lease. If NULL, as in a manually inserted row, the lease is not restricted to a role.';
+    COMMENT ON COLUMN dist_lock.acquired_at IS 'When the lease was last acquired.';
+    COMMENT ON COLUMN dist_lock.renewed_at IS 'When the lease was last acquired or renewed.';
+    COMMENT ON COLUMN dist_lock.ttl IS 'Time to live that the last acquisition or renewal asked for.';
+    COMMENT ON COLUMN dist_lock.session_pid IS 'Process ID of the session that the lease is attached to, if any.';
+    COMMENT ON COLUMN dist_lock.grants IS 'How many times the lease was acquired.';
+    COMMENT ON COLUMN dist_lock.takeovers IS
+    'How many times the lease was acquired after its previous holder had let it expire.';
+    COMMENT ON COLUMN dist_lock.min_margin IS
+    'Shortest time to expiry at any renewal since the lease was last acquired; NULL before the first renewal. Use it to choose the TTL.';
+    COMMENT ON COLUMN dist_lock.last_owner IS 'Most recent owner that is recorded as having released or lost the lease.';
+    COMMENT ON COLUMN dist_lock.last_end IS 'How last_owner stopped holding the lease: released, expired or broken.';
+    COMMENT ON TABLE dist_lock_note IS 'The notes of lease_set_note(). The view "leases" shows those of current holders.';
+    COMMENT ON COLUMN dist_lock_note.token IS 'Fencing token of the holder that set the note.';
+    COMMENT ON TABLE dist_lock_run IS 'One row for each run of a job. Read it through the view "lease_runs".';
     FOR command IN
         SELECT pg_catalog.format('COMMENT ON COLUMN %s.%I IS %L', attrelid::regclass, attname, c.column2)
           FROM (VALUES ('key', 'Identifies the work that should succeed only once, such as the period of a scheduled job.'),
@@ -300,4 +290,9 @@ BEGIN
     LOOP
         EXECUTE command;
     END LOOP;
+
+    PERFORM pg_catalog.set_config('lock_timeout', lock_timeout, true);
+EXCEPTION WHEN lock_not_available THEN
+    RAISE WARNING 'the tables of extension "lease" keep their old comments'
+        USING DETAIL := 'A command such as VACUUM has locked them. The rest of the update is complete, and no action is needed.';
 END $$;

@@ -71,8 +71,13 @@ $reader->must('COMMIT');
 install('extension', '1.3');
 my ($vacuum, $job) = map { Lease::Session->connect($node) } 1 .. 2;
 $vacuum->must('BEGIN; ANALYZE dist_lock_run');    # This holds the same lock as VACUUM.
-is($admin->query('ALTER EXTENSION lease UPDATE'), '55P03', 'the update from 1.3 gives up rather than block jobs during a VACUUM');
-$admin->must(q{ALTER EXTENSION lease UPDATE TO '1.5'});
+my ($status, undef, $warning) = $node->psql('postgres', 'ALTER EXTENSION lease UPDATE');
+is($status, 0, 'the update from 1.3 does not wait for a VACUUM, because that would block jobs');
+like($warning, qr/WARNING:  the tables of extension "lease" keep their old comments/, 'it reports what it has skipped');
+$vacuum->must('COMMIT');
+
+install('extension', '1.5');
+$vacuum->must('BEGIN; ANALYZE dist_lock_run');
 $admin->send('ALTER EXTENSION lease UPDATE');
 ok(eventually($reader, "SELECT $vacuum->{pid} = ANY (pg_blocking_pids($admin->{pid}))"), 'the update from 1.5 waits for the VACUUM');
 is($job->query(q{BEGIN; SELECT lease_run_finish('job', lease_try_once_per('job', 'a', '1 h', '1 h')), true}), '|t', 'a job runs meanwhile');
