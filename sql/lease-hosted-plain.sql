@@ -8,7 +8,7 @@ DO $script$
 DECLARE
     script_version CONSTANT integer[] := '{1,6}';
     installed integer[];            -- the version before this run, or NULL
-    is_current boolean := false;    -- this version is installed, and has all its objects
+    is_current boolean := false;    -- this version is installed, with all its objects and their search paths
     target pg_catalog.regnamespace; -- the schema for the names that users call
     old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
     last_old_token bigint;          -- of an installation whose table was dropped
@@ -65,9 +65,13 @@ IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
                              array_to_string(installed, '.')),
             HINT = 'Use the scripts of the installed version.';
     END IF;
-    target := (SELECT pronamespace FROM pg_proc
-                WHERE proname = 'lease_try' AND pg_get_userbyid(proowner) = current_user
-                  AND 'search_path=lease_internal, pg_temp' = ANY (proconfig));
+    IF to_regproc('lease_internal.home') IS NOT NULL THEN
+        target := (SELECT schema FROM lease_internal.home());
+    ELSE -- version 1.1, or dist_lock was dropped
+        target := (SELECT DISTINCT pronamespace FROM pg_proc
+                    WHERE proname = 'lease_try' AND pg_get_userbyid(proowner) = current_user
+                      AND 'search_path=lease_internal, pg_temp' = ANY (proconfig));
+    END IF;
     old_objects := ARRAY(
         SELECT proname FROM pg_proc WHERE oid IN (SELECT lease_internal.public_routines(target))
         UNION ALL
@@ -82,7 +86,8 @@ IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
         old_objects := old_objects || ARRAY['lease_internal']
             || ARRAY(SELECT oid::regclass::text FROM pg_class WHERE relnamespace = to_regnamespace('lease_internal'));
         IF installed = script_version THEN
-            is_current := ARRAY(SELECT name FROM lease_internal.public_names()) <@ old_objects;
+            is_current := ARRAY(SELECT name FROM lease_internal.public_objects()) <@ old_objects
+                AND lease_internal.search_paths(target) = lease_internal.installed_search_paths();
         END IF;
     END IF;
 END IF;
@@ -127,87 +132,107 @@ BEGIN
 END $$;
 
 -- Lists the routines, tables and views that users see.
--- Invariant: the script adopts no object that it did not create.
+-- Invariant: a listed routine has the same argument types in every version, which drop.sql relies on.
 
 -- `privileges` is what an application gets, and NULL for the objects of administrators. If an upgrade adds the object,
 -- only the roles that may use `model` get these privileges. So a new object opens nothing that was closed.
--- A model stands before the objects that follow it.
-CREATE OR REPLACE FUNCTION lease_internal.public_names() RETURNS TABLE (name text, privileges text, model text)
+-- A model stands before the objects that follow it. `arguments` is NULL for a table or view.
+CREATE OR REPLACE FUNCTION lease_internal.public_objects()
+RETURNS TABLE (name text, privileges text, model text, arguments text)
 LANGUAGE sql IMMUTABLE AS $$
-    VALUES ('dist_lock', NULL, NULL),
-           ('dist_lock_note', 'SELECT', 'lease_activity'),
-           ('leases', 'SELECT', 'lease_activity'),
-           ('lease_recovery', 'SELECT', 'lease_activity'),
-           ('lease_waiters', 'SELECT', 'lease_activity'),
-           ('lease_acquire', 'EXECUTE', NULL),
-           ('lease_acquire_all', 'EXECUTE', NULL),
-           ('lease_activity', 'EXECUTE', NULL),
-           ('lease_attach', 'EXECUTE', NULL),
-           ('lease_break', NULL, NULL),
-           ('lease_detach', 'EXECUTE', NULL),
-           ('lease_fence', 'EXECUTE', NULL),
-           ('lease_fenced', 'EXECUTE', NULL),
-           ('lease_hand_over', 'EXECUTE', NULL),
-           ('lease_purge', NULL, NULL),
-           ('lease_purge_batches', NULL, NULL),
-           ('lease_recovery_end', 'EXECUTE', NULL),
-           ('lease_release', 'EXECUTE', NULL),
-           ('lease_release_all', 'EXECUTE', NULL),
-           ('lease_release_each', 'EXECUTE', 'lease_release'),
-           ('lease_release_nowait', 'EXECUTE', 'lease_release'),
-           ('lease_renew', 'EXECUTE', NULL),
-           ('lease_renew_all', 'EXECUTE', NULL),
-           ('lease_renew_each', 'EXECUTE', 'lease_renew'),
-           ('lease_reopen', 'EXECUTE', NULL),
-           ('lease_set_note', 'EXECUTE', NULL),
-           ('lease_token', 'EXECUTE', NULL),
-           ('lease_try', 'EXECUTE', NULL),
-           ('lease_try_all', 'EXECUTE', NULL),
-           ('lease_try_any', 'EXECUTE', NULL),
-           ('lease_try_each', 'EXECUTE', 'lease_try'),
-           ('lease_watch', 'EXECUTE', NULL),
+    VALUES ('dist_lock', NULL, NULL, NULL),
+           ('dist_lock_note', 'SELECT', 'lease_activity', NULL),
+           ('leases', 'SELECT', 'lease_activity', NULL),
+           ('lease_recovery', 'SELECT', 'lease_activity', NULL),
+           ('lease_waiters', 'SELECT', 'lease_activity', NULL),
+           ('lease_acquire', 'EXECUTE', NULL, '{text, text, interval, interval, bigint}'),
+           ('lease_acquire_all', 'EXECUTE', NULL, '{text[], text, interval, interval, bigint[]}'),
+           ('lease_activity', 'EXECUTE', NULL, '{}'),
+           ('lease_attach', 'EXECUTE', NULL, '{text, text}'),
+           ('lease_break', NULL, NULL, '{text}'),
+           ('lease_detach', 'EXECUTE', NULL, '{text, text}'),
+           ('lease_fence', 'EXECUTE', NULL, '{text, bigint}'),
+           ('lease_fenced', 'EXECUTE', NULL, '{}'),
+           ('lease_hand_over', 'EXECUTE', NULL, '{text, text, text, bigint}'),
+           ('lease_purge', NULL, NULL, '{interval}'),
+           ('lease_purge_batches', NULL, NULL, '{interval, bigint}'),
+           ('lease_recovery_end', 'EXECUTE', NULL, '{}'),
+           ('lease_release', 'EXECUTE', NULL, '{text, text, interval, bigint}'),
+           ('lease_release_all', 'EXECUTE', NULL, '{text}'),
+           ('lease_release_each', 'EXECUTE', 'lease_release', '{text[], text[], interval[]}'),
+           ('lease_release_nowait', 'EXECUTE', 'lease_release', '{text, text, interval, bigint}'),
+           ('lease_renew', 'EXECUTE', NULL, '{text, text, interval, bigint}'),
+           ('lease_renew_all', 'EXECUTE', NULL, '{text[], text, interval}'),
+           ('lease_renew_each', 'EXECUTE', 'lease_renew', '{text[], text[], interval[], bigint[]}'),
+           ('lease_reopen', 'EXECUTE', NULL, '{text}'),
+           ('lease_set_note', 'EXECUTE', NULL, '{text, text, text, bigint}'),
+           ('lease_token', 'EXECUTE', NULL, '{text, text}'),
+           ('lease_try', 'EXECUTE', NULL, '{text, text, interval}'),
+           ('lease_try_all', 'EXECUTE', NULL, '{text[], text, interval}'),
+           ('lease_try_any', 'EXECUTE', NULL, '{text[], text, interval}'),
+           ('lease_try_each', 'EXECUTE', 'lease_try', '{text[], text[], interval[]}'),
+           ('lease_watch', 'EXECUTE', NULL, '{text, bigint, interval, bigint}'),
            -- runs
-           ('dist_lock_run', NULL, 'dist_lock'),
-           ('dist_lock_guard', NULL, NULL),
-           ('dist_lock_held_run', 'SELECT, UPDATE', 'lease_try'),
-           ('dist_lock_own_run', 'SELECT, DELETE', 'lease_try'),
-           ('lease_runs', 'SELECT', 'leases'),
-           ('dist_lock_require', 'EXECUTE', 'leases'),
-           ('lease_period', 'EXECUTE', 'leases'),
-           ('lease_run_due', 'EXECUTE', 'leases'),
-           ('dist_lock_add_run', 'EXECUTE', 'lease_try'),
-           ('dist_lock_prepare_write', 'EXECUTE', 'lease_try'),
-           ('lease_run_finish', 'EXECUTE', 'lease_try'),
-           ('lease_run_forget', 'EXECUTE', 'lease_try'),
-           ('lease_run_purge', 'EXECUTE', 'lease_try'),
-           ('lease_run_start', 'EXECUTE', 'lease_try'),
-           ('lease_try_once', 'EXECUTE', 'lease_try'),
-           ('dist_lock_check_run', 'EXECUTE', 'lease_run_due'),
-           ('dist_lock_is_related', 'EXECUTE', 'dist_lock_check_run'),
-           ('dist_lock_overdue', 'EXECUTE', 'dist_lock_check_run'),
-           ('dist_lock_overlap', 'EXECUTE', 'dist_lock_check_run'),
-           ('dist_lock_period_of', 'EXECUTE', 'dist_lock_check_run'),
-           ('dist_lock_new_run', 'INSERT', 'dist_lock_add_run'),
-           ('dist_lock_purge_runs', 'EXECUTE', 'lease_run_purge'),
-           ('dist_lock_purge_keys', 'EXECUTE', 'dist_lock_purge_runs'),
-           ('dist_lock_start_run', 'EXECUTE', 'dist_lock_add_run'),
-           ('lease_purge_all', 'EXECUTE', 'lease_run_purge'),
-           ('dist_lock_purge_leases', 'EXECUTE', 'lease_purge_all'),
-           ('lease_purge_prefix', 'EXECUTE', 'lease_purge_all'),
-           ('lease_run_check', 'EXECUTE', 'lease_run_due'),
-           ('lease_run_start_per', 'EXECUTE', 'lease_run_start'),
-           ('lease_try_once_per', 'EXECUTE', 'lease_try_once')
+           ('dist_lock_run', NULL, 'dist_lock', NULL),
+           ('dist_lock_guard', NULL, NULL, NULL),
+           ('dist_lock_held_run', 'SELECT, UPDATE', 'lease_try', NULL),
+           ('dist_lock_own_run', 'SELECT, DELETE', 'lease_try', NULL),
+           ('lease_runs', 'SELECT', 'leases', NULL),
+           ('dist_lock_require', 'EXECUTE', 'leases', '{boolean, text, text}'),
+           ('lease_period', 'EXECUTE', 'leases', '{interval, text, interval, timestamptz}'),
+           ('lease_run_due', 'EXECUTE', 'leases', '{text, text, integer}'),
+           ('dist_lock_add_run', 'EXECUTE', 'lease_try', '{text, text, text, integer, bigint}'),
+           ('dist_lock_prepare_write', 'EXECUTE', 'lease_try', '{text, bigint}'),
+           ('lease_run_finish', 'EXECUTE', 'lease_try', '{text, bigint, boolean, text}'),
+           ('lease_run_forget', 'EXECUTE', 'lease_try', '{text, text}'),
+           ('lease_run_purge', 'EXECUTE', 'lease_try', '{interval, text}'),
+           ('lease_run_start', 'EXECUTE', 'lease_try', '{text, text, text, integer}'),
+           ('lease_try_once', 'EXECUTE', 'lease_try', '{text, text, interval, text, integer}'),
+           ('dist_lock_check_run', 'EXECUTE', 'lease_run_due', '{text, interval, text, interval, integer, text}'),
+           ('dist_lock_is_related', 'EXECUTE', 'dist_lock_check_run', '{name}'),
+           ('dist_lock_overdue', 'EXECUTE', 'dist_lock_check_run', '{text, interval}'),
+           ('dist_lock_overlap', 'EXECUTE', 'dist_lock_check_run', '{text, text, interval, timestamptz, timestamptz}'),
+           ('dist_lock_period_of', 'EXECUTE', 'dist_lock_check_run', '{text, interval, text, interval}'),
+           ('dist_lock_new_run', 'INSERT', 'dist_lock_add_run', NULL),
+           ('dist_lock_purge_runs', 'EXECUTE', 'lease_run_purge', '{interval, text, boolean, timestamptz}'),
+           ('dist_lock_purge_keys', 'EXECUTE', 'dist_lock_purge_runs', '{text[], text[], timestamptz, boolean}'),
+           ('dist_lock_start_run', 'EXECUTE', 'dist_lock_add_run',
+            '{text, text, bigint, interval, text, interval, integer, text}'),
+           ('lease_purge_all', 'EXECUTE', 'lease_run_purge', '{interval, text, boolean, bigint, bigint}'),
+           ('dist_lock_purge_leases', 'EXECUTE', 'lease_purge_all', '{text[], interval}'),
+           ('lease_purge_prefix', 'EXECUTE', 'lease_purge_all', '{interval, text, boolean, bigint, bigint}'),
+           ('lease_run_check', 'EXECUTE', 'lease_run_due', '{text, interval, text, interval, integer, text}'),
+           ('lease_run_start_per', 'EXECUTE', 'lease_run_start',
+            '{text, text, interval, text, interval, integer, text}'),
+           ('lease_try_once_per', 'EXECUTE', 'lease_try_once',
+            '{text, text, interval, interval, text, interval, integer, text}')
 $$;
 
--- Returns the routines of this schema that have one of these names. Each version has this function and the next.
+-- Tells a routine of the script from one with the same name that the user has added.
+CREATE OR REPLACE FUNCTION lease_internal.has_listed_signature(routine oid) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT arguments::regtype[]::oid[] = ARRAY(SELECT unnest(proargtypes))
+              FROM pg_proc JOIN lease_internal.public_objects() ON name = proname WHERE oid = routine) IS TRUE;
+END $$;
+
+-- Finds the objects of an installation in the catalog.
+-- Invariant: the script adopts no object that it did not create.
+
+DROP FUNCTION IF EXISTS lease_internal.public_names(); -- the list of versions 1.2 to 1.5, without argument types
+
+-- Returns the routines of this schema that names.sql lists. Each version has this function and the next.
 CREATE OR REPLACE FUNCTION lease_internal.public_routines(schema regnamespace) RETURNS SETOF regprocedure
 LANGUAGE sql STABLE AS $$
-    SELECT oid FROM pg_proc WHERE pronamespace = schema AND proname IN (SELECT name FROM lease_internal.public_names())
+    SELECT oid FROM pg_proc
+     WHERE pronamespace = schema AND proname = ANY (ARRAY(SELECT name::name FROM lease_internal.public_objects()))
+       AND lease_internal.has_listed_signature(oid)
 $$;
 
 CREATE OR REPLACE FUNCTION lease_internal.public_relations(schema regnamespace) RETURNS SETOF regclass
 LANGUAGE sql STABLE AS $$
-    SELECT oid FROM pg_class WHERE relnamespace = schema AND relname IN (SELECT name FROM lease_internal.public_names())
+    SELECT oid FROM pg_class
+     WHERE relnamespace = schema AND relname IN (SELECT name FROM lease_internal.public_objects() WHERE arguments IS NULL)
 $$;
 
 -- Returns all objects of an installation in this schema, as GRANT names them. `name` is NULL for internal objects.
@@ -874,7 +899,7 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     schema oid := (SELECT home.schema FROM home());
 BEGIN
-    IF (SELECT bool_and(has_function_privilege(caller(), oid, 'EXECUTE'))
+    IF (SELECT bool_and(has_function_privilege(caller(), oid, 'EXECUTE') OR NOT has_listed_signature(oid))
                AND has_schema_privilege(caller(), schema, 'USAGE')
           FROM pg_proc WHERE proname = routine AND pronamespace = schema) IS NOT TRUE THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for %s %s', kind, routine);
@@ -3449,7 +3474,7 @@ BEGIN
          WHERE NOT has_schema_privilege(required(role, 'role'), home.schema, 'USAGE')
         UNION ALL
         SELECT format('GRANT %s ON %s %s TO %I', privileges, kind, object, role)
-          FROM home(), objects(home.schema) JOIN public_names() USING (name) WHERE privileges IS NOT NULL));
+          FROM home(), objects(home.schema) JOIN public_objects() USING (name) WHERE privileges IS NOT NULL));
     PERFORM share_internals();
 END $$;
 
@@ -3473,6 +3498,9 @@ BEGIN
     PERFORM warn_of_web_roles();
 END $$;
 
+-- Completes the SET clauses of the routines, and records their search paths.
+-- Invariant: if an administrator changes the search_path of a routine, the next run of the script restores it.
+
 -- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
 PERFORM lease_internal.run_each(ARRAY(
     SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
@@ -3480,6 +3508,27 @@ PERFORM lease_internal.run_each(ARRAY(
       FROM pg_proc
      WHERE prosecdef
        AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
+
+-- The script has redefined all routines except these, whose bodies hold the state of the installation.
+ALTER FUNCTION lease_internal.home() RESET search_path;
+ALTER FUNCTION lease_internal.seed() RESET search_path;
+ALTER FUNCTION lease_internal.max_ttl() RESET search_path;
+ALTER FUNCTION lease_internal.recovery_grace() RESET search_path;
+
+-- Returns the search_path of each routine that has one. It must work with any search_path of its own.
+CREATE OR REPLACE FUNCTION lease_internal.search_paths(schema regnamespace) RETURNS text[]
+LANGUAGE sql STABLE AS $$
+    SELECT ARRAY(
+        SELECT format('%s %s', proname, setting) FROM pg_proc, unnest(proconfig) AS setting
+         WHERE (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(schema)))
+           AND starts_with(setting, 'search_path=')
+         ORDER BY proname, setting)
+$$;
+
+DROP FUNCTION IF EXISTS lease_internal.installed_search_paths(); -- its own search_path must not be recorded
+EXECUTE format('CREATE FUNCTION lease_internal.installed_search_paths() RETURNS text[] STABLE RETURN %L::text[]',
+               lease_internal.search_paths(target));
+
 END IF;
 
 -- Sets the rights on new objects. A new installation has the rights of the extension, unless the server has roles of a
@@ -3498,7 +3547,7 @@ PERFORM lease_internal.run_each(ARRAY(
 DECLARE
     heir record;
 BEGIN
-    FOR heir IN SELECT * FROM lease_internal.public_names() WHERE old_objects <> '{}' AND name <> ALL (old_objects) LOOP
+    FOR heir IN SELECT * FROM lease_internal.public_objects() WHERE old_objects <> '{}' AND name <> ALL (old_objects) LOOP
         PERFORM lease_internal.run_each(ARRAY(
             SELECT format('GRANT %s ON %s %s TO %s', COALESCE(heir.privileges, m.privilege), o.kind, o.object, m.role)
               FROM lease_internal.objects(target) AS o, lease_internal.rights() AS m
@@ -3510,7 +3559,7 @@ END;
 PERFORM lease_internal.run_each(ARRAY(
     -- With more than its listed privileges on such a view, a role could change the runs of other roles.
     SELECT format('REVOKE %s ON %s FROM %s CASCADE', r.privilege, r.object, r.role)
-      FROM lease_internal.rights() AS r JOIN lease_internal.public_names() AS n USING (name)
+      FROM lease_internal.rights() AS r JOIN lease_internal.public_objects() AS n USING (name)
      WHERE name LIKE 'dist_lock_%_run' AND r.kind = 'TABLE' AND r.privilege <> 'SELECT' AND strpos(n.privileges, r.privilege) = 0
     UNION ALL -- a role that could dump the internal tables still can
     SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
@@ -3518,7 +3567,7 @@ PERFORM lease_internal.run_each(ARRAY(
      WHERE o.object <> ALL (old_objects) AND m.object = 'lease_internal.gate' AND m.privilege = 'SELECT'
     UNION ALL
     SELECT format('GRANT %s ON %s %s TO PUBLIC', n.privileges, o.kind, o.object)
-      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
+      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_objects() AS n USING (name)
      WHERE old_objects = '{}' AND n.privileges IS NOT NULL AND NOT EXISTS (SELECT FROM lease_internal.web_roles())));
 
 -- With this right, the schema never looks as after a restore without privileges.

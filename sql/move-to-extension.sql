@@ -10,7 +10,7 @@ DO $$ BEGIN
 END $$;
 
 -- Brings both forms to the same version. After a restore, the owner may lack the right for that.
-SELECT nspowner::regrole AS owner, pronamespace::regnamespace AS schema,
+SELECT DISTINCT nspowner::regrole AS owner, pronamespace::regnamespace AS schema,
        NOT has_schema_privilege(nspowner, pronamespace, 'CREATE') AS lacks_right
   FROM pg_proc JOIN pg_namespace ON nspowner = proowner AND nspname = 'lease_internal'
  WHERE proname = 'lease_try' AND 'search_path=lease_internal, pg_temp' = ANY (proconfig) \gset

@@ -63,7 +63,7 @@ BEGIN
          WHERE NOT has_schema_privilege(required(role, 'role'), home.schema, 'USAGE')
         UNION ALL
         SELECT format('GRANT %s ON %s %s TO %I', privileges, kind, object, role)
-          FROM home(), objects(home.schema) JOIN public_names() USING (name) WHERE privileges IS NOT NULL));
+          FROM home(), objects(home.schema) JOIN public_objects() USING (name) WHERE privileges IS NOT NULL));
     PERFORM share_internals();
 END $$;
 

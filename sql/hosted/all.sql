@@ -7,7 +7,7 @@ DO $script$
 DECLARE
     script_version CONSTANT integer[] := '{@version@}';
     installed integer[];            -- the version before this run, or NULL
-    is_current boolean := false;    -- this version is installed, and has all its objects
+    is_current boolean := false;    -- this version is installed, with all its objects and their search paths
     target pg_catalog.regnamespace; -- the schema for the names that users call
     old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
     last_old_token bigint;          -- of an installation whose table was dropped
@@ -23,6 +23,7 @@ BEGIN
 IF NOT is_current THEN
 \ir version.sql
 \ir names.sql
+\ir objects.sql
 SET LOCAL lock_timeout = '10s'; -- for all rounds together
 \ir lock.sql
 SET LOCAL lock_timeout = '2s';
@@ -58,13 +59,7 @@ SET LOCAL lock_timeout = '2s';
 SET LOCAL search_path = pg_catalog, pg_temp;
 
 \ir admission.sql
--- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
-PERFORM lease_internal.run_each(ARRAY(
-    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
-                  oid::regprocedure)
-      FROM pg_proc
-     WHERE prosecdef
-       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
+\ir routine-settings.sql
 END IF;
 
 \ir rights.sql

@@ -14,7 +14,7 @@ PERFORM lease_internal.run_each(ARRAY(
 DECLARE
     heir record;
 BEGIN
-    FOR heir IN SELECT * FROM lease_internal.public_names() WHERE old_objects <> '{}' AND name <> ALL (old_objects) LOOP
+    FOR heir IN SELECT * FROM lease_internal.public_objects() WHERE old_objects <> '{}' AND name <> ALL (old_objects) LOOP
         PERFORM lease_internal.run_each(ARRAY(
             SELECT format('GRANT %s ON %s %s TO %s', COALESCE(heir.privileges, m.privilege), o.kind, o.object, m.role)
               FROM lease_internal.objects(target) AS o, lease_internal.rights() AS m
@@ -26,7 +26,7 @@ END;
 PERFORM lease_internal.run_each(ARRAY(
     -- With more than its listed privileges on such a view, a role could change the runs of other roles.
     SELECT format('REVOKE %s ON %s FROM %s CASCADE', r.privilege, r.object, r.role)
-      FROM lease_internal.rights() AS r JOIN lease_internal.public_names() AS n USING (name)
+      FROM lease_internal.rights() AS r JOIN lease_internal.public_objects() AS n USING (name)
      WHERE name LIKE 'dist_lock_%_run' AND r.kind = 'TABLE' AND r.privilege <> 'SELECT' AND strpos(n.privileges, r.privilege) = 0
     UNION ALL -- a role that could dump the internal tables still can
     SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
@@ -34,7 +34,7 @@ PERFORM lease_internal.run_each(ARRAY(
      WHERE o.object <> ALL (old_objects) AND m.object = 'lease_internal.gate' AND m.privilege = 'SELECT'
     UNION ALL
     SELECT format('GRANT %s ON %s %s TO PUBLIC', n.privileges, o.kind, o.object)
-      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_names() AS n USING (name)
+      FROM lease_internal.objects(target) AS o JOIN lease_internal.public_objects() AS n USING (name)
      WHERE old_objects = '{}' AND n.privileges IS NOT NULL AND NOT EXISTS (SELECT FROM lease_internal.web_roles())));
 
 -- With this right, the schema never looks as after a restore without privileges.

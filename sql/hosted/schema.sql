@@ -45,9 +45,13 @@ IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
                              array_to_string(installed, '.')),
             HINT = 'Use the scripts of the installed version.';
     END IF;
-    target := (SELECT pronamespace FROM pg_proc
-                WHERE proname = 'lease_try' AND pg_get_userbyid(proowner) = current_user
-                  AND 'search_path=lease_internal, pg_temp' = ANY (proconfig));
+    IF to_regproc('lease_internal.home') IS NOT NULL THEN
+        target := (SELECT schema FROM lease_internal.home());
+    ELSE -- version 1.1, or dist_lock was dropped
+        target := (SELECT DISTINCT pronamespace FROM pg_proc
+                    WHERE proname = 'lease_try' AND pg_get_userbyid(proowner) = current_user
+                      AND 'search_path=lease_internal, pg_temp' = ANY (proconfig));
+    END IF;
     old_objects := ARRAY(
         SELECT proname FROM pg_proc WHERE oid IN (SELECT lease_internal.public_routines(target))
         UNION ALL
@@ -62,7 +66,8 @@ IF to_regproc('lease_internal.public_routines') IS NOT NULL THEN
         old_objects := old_objects || ARRAY['lease_internal']
             || ARRAY(SELECT oid::regclass::text FROM pg_class WHERE relnamespace = to_regnamespace('lease_internal'));
         IF installed = script_version THEN
-            is_current := ARRAY(SELECT name FROM lease_internal.public_names()) <@ old_objects;
+            is_current := ARRAY(SELECT name FROM lease_internal.public_objects()) <@ old_objects
+                AND lease_internal.search_paths(target) = lease_internal.installed_search_paths();
         END IF;
     END IF;
 END IF;

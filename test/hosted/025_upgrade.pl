@@ -31,7 +31,7 @@ my $state = qq{SELECT d::text, note FROM dist_lock d JOIN leases USING (name) WH
 	SELECT relname, relacl::text FROM pg_class WHERE relname IN ('dist_lock', 'dist_lock_note', 'leases', 'gate') ORDER BY 1};
 my $before = $owner->must($state);
 
-is($owner->query("CREATE FUNCTION lease_period() RETURNS int RETURN 1; $plain"), '42710', 'an upgrade adopts no function that has a new name');
+is($owner->query("CREATE FUNCTION lease_period(interval, text, interval, timestamptz) RETURNS int RETURN 1; $plain"), '42710', 'an upgrade adopts no function that has the signature of a new one');
 $fenced->must("BEGIN; SELECT lease_fence('held', $token)");
 is($owner->query($plain), '55P03', 'an upgrade gives up while a fence of version 1.1 stays open');
 is($owner->must(q{SELECT to_regproc('lease_renew_each')}), '', 'an upgrade that gave up has changed nothing');

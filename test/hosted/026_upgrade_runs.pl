@@ -1,4 +1,4 @@
-# The script upgrades versions 1.2 to 1.4, and runs again, while jobs start runs.
+# The script upgrades versions 1.2 to 1.5, and runs again, while jobs start runs.
 use strict;
 use warnings;
 use FindBin;
@@ -19,12 +19,19 @@ my ($owner, $app) = map { Lease::Session->connect($node, user => $_) } qw(tenant
 my $purge = q{SELECT prosrc FROM pg_proc WHERE proname = 'dist_lock_purge_keys'};
 my $current_purge = $owner->must($purge);
 
-for my $version ('1.2', '1.3', '1.4')
+for my $version ('1.2', '1.3', '1.4', '1.5')
 {
 	my $released = "../build/$version/sql/lease-hosted";
 	is(script('remove-hosted') . script($released), '', "version $version is installed");
 	$owner->must(q{CALL lease_internal.admit('app'); CALL lease_internal.lock_down()});
 	my $token = $app->must(q{SELECT lease_try_once('long', 'a', '1 h', 'key')});
+	$app->must(q{SELECT lease_set_note('long', 'a', 'a note')});
+	$owner->must(q{GRANT EXECUTE ON FUNCTION lease_break TO guest WITH GRANT OPTION; CALL lease_internal.configure('max_ttl', '2 h')});
+	my $newest = $owner->must('SELECT max(oid) FROM pg_proc');
+	my $state = qq{SELECT d::text, concat(note, lease_internal.max_ttl()) FROM dist_lock d JOIN leases USING (name) WHERE name = 'long' UNION ALL
+		SELECT proname, proacl::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND oid <= $newest UNION ALL
+		SELECT relname, relacl::text FROM pg_class WHERE relname IN ('dist_lock', 'dist_lock_run', 'leases', 'lease_runs') ORDER BY 1};
+	my $before = $owner->must($state);
 
 	my $load = Lease::Node::pgbench_start($node, '-U app -c 4', slurp_file("$Lease::Hosted::top/test/upgrade/runs.pgbench"));
 	for my $what ("upgrades version $version", ('runs again') x 4)
@@ -36,6 +43,7 @@ for my $version ('1.2', '1.3', '1.4')
 	Lease::Node::pgbench_stop($load, 'no call fails meanwhile');
 	eventually($owner, q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'pgbench'}) or BAIL_OUT('the jobs do not end');
 
+	is($owner->must($state), $before, "the upgrade from $version keeps leases, notes, settings and privileges");
 	is($app->query("SELECT lease_run_finish('long', $token), lease_run_start_per('long', 'a', '1 h'), lease_run_purge('1 d')"),
 		'|1|0', "a run of $version is finished, and the next has a period");
 	is($owner->must(q{SELECT r, has_table_privilege(r, 'dist_lock_held_run', 'INSERT'), has_table_privilege(r, 'dist_lock_new_run', 'INSERT'),

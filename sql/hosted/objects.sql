@@ -1,0 +1,47 @@
+-- Finds the objects of an installation in the catalog.
+-- Invariant: the script adopts no object that it did not create.
+
+DROP FUNCTION IF EXISTS lease_internal.public_names(); -- the list of versions 1.2 to 1.5, without argument types
+
+-- Returns the routines of this schema that names.sql lists. Each version has this function and the next.
+CREATE OR REPLACE FUNCTION lease_internal.public_routines(schema regnamespace) RETURNS SETOF regprocedure
+LANGUAGE sql STABLE AS $$
+    SELECT oid FROM pg_proc
+     WHERE pronamespace = schema AND proname = ANY (ARRAY(SELECT name::name FROM lease_internal.public_objects()))
+       AND lease_internal.has_listed_signature(oid)
+$$;
+
+CREATE OR REPLACE FUNCTION lease_internal.public_relations(schema regnamespace) RETURNS SETOF regclass
+LANGUAGE sql STABLE AS $$
+    SELECT oid FROM pg_class
+     WHERE relnamespace = schema AND relname IN (SELECT name FROM lease_internal.public_objects() WHERE arguments IS NULL)
+$$;
+
+-- Returns all objects of an installation in this schema, as GRANT names them. `name` is NULL for internal objects.
+CREATE OR REPLACE FUNCTION lease_internal.objects(schema regnamespace)
+RETURNS TABLE (kind text, object text, name text, owner oid, acl aclitem[])
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+    SELECT 'SCHEMA', nspname::text, NULL, nspowner, nspacl FROM pg_namespace WHERE nspname = 'lease_internal'
+    UNION ALL
+    SELECT 'TABLE', oid::regclass::text, CASE WHEN relnamespace = schema THEN relname::text END, relowner, relacl
+      FROM pg_class
+     WHERE relnamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_relations(schema))
+    UNION ALL
+    SELECT 'ROUTINE', oid::regprocedure::text, CASE WHEN pronamespace = schema THEN proname::text END, proowner,
+           COALESCE(proacl, acldefault('f', proowner))
+      FROM pg_proc
+     WHERE pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(schema))
+$$;
+
+DECLARE
+    found_object pg_catalog.text;
+BEGIN
+    SELECT object INTO found_object FROM lease_internal.objects(target)
+     WHERE name IS NOT NULL AND (name = ANY (old_objects) AND pg_get_userbyid(owner) = current_user) IS NOT TRUE;
+    IF FOUND THEN
+        RAISE duplicate_object USING MESSAGE = format('%s already exists', found_object),
+            HINT = 'Rename it, or put another schema first in "search_path".';
+    END IF;
+END;
+
+PERFORM set_config('search_path', target::text || ', pg_temp', true);

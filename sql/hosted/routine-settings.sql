@@ -1,0 +1,30 @@
+-- Completes the SET clauses of the routines, and records their search paths.
+-- Invariant: if an administrator changes the search_path of a routine, the next run of the script restores it.
+
+-- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
+PERFORM lease_internal.run_each(ARRAY(
+    SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
+                  oid::regprocedure)
+      FROM pg_proc
+     WHERE prosecdef
+       AND (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(target)))));
+
+-- The script has redefined all routines except these, whose bodies hold the state of the installation.
+ALTER FUNCTION lease_internal.home() RESET search_path;
+ALTER FUNCTION lease_internal.seed() RESET search_path;
+ALTER FUNCTION lease_internal.max_ttl() RESET search_path;
+ALTER FUNCTION lease_internal.recovery_grace() RESET search_path;
+
+-- Returns the search_path of each routine that has one. It must work with any search_path of its own.
+CREATE OR REPLACE FUNCTION lease_internal.search_paths(schema regnamespace) RETURNS text[]
+LANGUAGE sql STABLE AS $$
+    SELECT ARRAY(
+        SELECT format('%s %s', proname, setting) FROM pg_proc, unnest(proconfig) AS setting
+         WHERE (pronamespace = 'lease_internal'::regnamespace OR oid IN (SELECT lease_internal.public_routines(schema)))
+           AND starts_with(setting, 'search_path=')
+         ORDER BY proname, setting)
+$$;
+
+DROP FUNCTION IF EXISTS lease_internal.installed_search_paths(); -- its own search_path must not be recorded
+EXECUTE format('CREATE FUNCTION lease_internal.installed_search_paths() RETURNS text[] STABLE RETURN %L::text[]',
+               lease_internal.search_paths(target));
