@@ -157,7 +157,7 @@ func TestFinishOfAWrapperThatEndsWithTheContextOfTheWorkIsNoSuccess(t *testing.T
 				tx.Statement.ConnPool = &opaqueTx{tx.Statement.ConnPool.(gorm.Tx), background}
 			}
 			s.is(lease.FinishGorm(held.ctx, held.Lease, tx), nil)
-			s.contains(held.end(nil), "the transaction of Finish has not committed")
+			s.contains(held.end(nil), "the transaction that called Finish did not commit")
 		}
 	}, "pgx/v5")
 }
@@ -168,7 +168,7 @@ func TestFinishThatEndsWithTheContextIsNoSuccessThoughALaterFenceStaysOpen(t *te
 			held, other := s.hold(fmt.Sprint(i), time.Hour, lease.Once("key")), s.begin()
 			s.is(held.Finish(held.ctx, must(s.db.BeginTx(held.ctx, nil))), nil)
 			s.is(held.Fence(held.ctx, other), nil)
-			s.contains(held.end(nil), "the transaction of Finish has not committed")
+			s.contains(held.end(nil), "the transaction that called Finish did not commit")
 			s.is(other.Commit(), nil)
 		}
 	}, "pgx/v5")
