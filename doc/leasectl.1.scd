@@ -236,7 +236,7 @@ The other subcommands exit with 0 on success.
 	The command line is invalid, or the server rejected a value, for example because of *lease.max_ttl*. The command was not started.
 
 *69*
-	The connection failed, the lease functions are missing, or the server returned an error. This includes a server that does not respond within 10 seconds (or the TTL, if shorter) after *--wait* has run out.
+	The connection failed, the lease functions are missing, or the server returned an error. This includes a server that does not respond within 10 seconds (or the TTL, if shorter) after *--wait* has run out, unless the request succeeds on a new connection.
 
 *74*
 	The output could not be written.
@@ -277,6 +277,12 @@ Behind a pooler, a waiting run opens a second connection about every half minute
 
 If a table lock blocks *ls*, *runs*, *waiters* or *doctor* for 3 seconds, for example because VACUUM FULL is queued behind a dump, they name the blocking sessions on standard error, except through a pooler in statement mode.
 *doctor* gives up after 10 seconds, with a warning or, under *--conformance*, with status 69. The others keep waiting.
+
+If one connection hangs, as after a failover behind a proxy, *run* repeats the request on a new one:
+
+- An acquisition is repeated after 10 seconds, or 5 seconds after the end of *--wait*. With *--owner*, *run* exits with 69 instead, because the lease might belong to another run.
+- The start of a recorded run is repeated after 10 seconds, until the lease would expire or *--within* has passed. This needs a TTL above 10 seconds. If it fails, *run* says that the attempt may be used up, and how to rerun the job.
+- A release, or the record of a failure, gets three more seconds on a new connection after its first five.
 
 *connect_timeout* defaults to 10 seconds per host. For *run*, the default is a sixth of the TTL, between 2 and 10 seconds.
 

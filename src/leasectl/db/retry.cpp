@@ -12,10 +12,9 @@ bool is_final(const Response &response) {
            response.sqlstate == not_in_prerequisite_state;
 }
 
-RetryResult retry(Session &session, const std::string &sql, const std::vector<Value> &parameters,
-                  Usec until) {
-    RetryResult result;
-    result.response.error = "the server does not answer";
+namespace {
+
+void retry_until(Session &session, Statement statement, Usec until, RetryResult &result) {
     Poller poller;
     Usec open_at = 0;
     bool in_flight = false;
@@ -25,7 +24,7 @@ RetryResult retry(Session &session, const std::string &sql, const std::vector<Va
         if (response && (in_flight || response->disconnected)) {
             result.response = *response;
             if (is_final(*response))
-                break;
+                return;
             result.in_doubt |= std::exchange(in_flight, false) && response->disconnected;
             session.close();
         }
@@ -35,10 +34,27 @@ RetryResult retry(Session &session, const std::string &sql, const std::vector<Va
         }
         if (session.state() == Session::State::idle) {
             in_flight = true;
-            session.send({sql, parameters}, until);
+            // The server would warn about the effect of the request whose response was lost.
+            statement.is_quiet = result.in_doubt;
+            session.send(statement, until);
         }
         const Usec next = session.state() == Session::State::closed ? open_at : session.deadline();
         poller.wait({session.poll_fd()}, std::min(next, until));
+    }
+    result.in_doubt |= in_flight;
+}
+
+} // namespace
+
+RetryResult retry(Session &session, const std::string &sql, const std::vector<Value> &parameters,
+                  Usec until, Usec expiry) {
+    RetryResult result;
+    result.response.error = "the server does not answer";
+    retry_until(session, {sql, parameters}, until, result);
+    if (session.awaits_response() && boot_now() < expiry) {
+        session.close();
+        retry_until(session, {sql, parameters}, std::min(boot_now() + repeat_timeout, expiry),
+                    result);
     }
     return result;
 }

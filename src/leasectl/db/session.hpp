@@ -62,6 +62,7 @@ public:
     void set_timeout(Usec timeout) { timeout_ = timeout; }
 
     State state() const { return state_; }
+    bool awaits_response() const { return state_ == State::opening || state_ == State::busy; }
     bool is_pooled() const { return is_pooled_; }
     // Returns true if opening needs a password, and leasectl may ask for it.
     bool wants_password() const { return wants_password_; }

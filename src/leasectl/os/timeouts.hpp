@@ -16,6 +16,8 @@ constexpr Usec connect_timeout = 10 * second;
 constexpr Usec wait_slack = 5 * second; // The response to lease_acquire may be this late.
 constexpr Usec cancel_timeout = 2 * second;
 constexpr Usec release_timeout = 5 * second;
+// If a release or the record of a run has had no response, a new connection gets this long.
+constexpr Usec repeat_timeout = 3 * second;
 // The queries that explain an error get little time, because the exit status does not need them.
 constexpr Usec advice_timeout = 2 * second;
 // With --watch, this replaces response_timeout for the query of ls, runs and waiters.

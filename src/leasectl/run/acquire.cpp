@@ -105,7 +105,8 @@ KeyState Acquisition::check_key() {
             throw Failure(exit_not_acquired, key.reason);
         if (!key.is_open)
             throw conflict(key.reason);
-        requests_.set_wait_end(std::min(requests_.until(), key.start_by));
+        start_by_ = key.start_by;
+        requests_.set_wait_end(std::min(requests_.until(), start_by_));
         return key;
     }
     return {};
@@ -118,6 +119,9 @@ bool Acquisition::acquire_leases() {
         Response response = request_grant();
         const Usec sent_at = requests_.sent_at();
         if (response.ok && (response.rows.empty() || !response.rows[0][0])) {
+            // The transaction of the request that hangs may be what keeps the lease unavailable.
+            if (requests_.has_hung())
+                throw requests_.last_failure();
             forget_tenure();
             return false;
         }
@@ -149,7 +153,8 @@ Response Acquisition::request_grant() {
                        // Sessions that watch the lease see the note together with the grant.
                        options_.note ? Commit::after_next : Commit::immediate};
     if (left == 0 && !options_.owner_is_shared)
-        return requests_.exec(grant);
+        return requests_.exec(grant, requests_.has_hung() ? in_doubt_timeout(tenure_.ttl)
+                                                          : session_.timeout());
     grant.sql = multi ? acquire_all_query : acquire_query;
     grant.parameters.push_back(until == never ? Value() : interval_literal(left));
     if (!multi)
@@ -177,23 +182,42 @@ bool Acquisition::start_run() {
     while (confirm_tenure()) {
         if (!attempt_.needs_start())
             return true;
-        if (check_key().retry_at) {
+        if (!may_have_started_ && check_key().retry_at) {
             release_leases();
             return false;
         }
-        connect();
-        const Response response = requests_.exec(attempt_.start());
-        if (response.sqlstate == stale_token)
+        if (!request_start())
             break;
-        if (!response.ok)
-            requests_.handle_failure(response, attempt_.describe(response));
-        else if (!attempt_.read_start(response))
-            throw conflict("the server has refused the start");
+    }
+    if (requests_.has_hung()) {
+        may_be_held_ = false;
+        throw requests_.last_failure();
     }
     forget_tenure();
     if (boot_now() >= requests_.until())
         throw conflict("the lease expired before its grant was confirmed");
     return false;
+}
+
+// Makes one request to start the run. Returns false if the tenure has ended.
+bool Acquisition::request_start() {
+    connect();
+    const Response response = requests_.exec(attempt_.start());
+    if (response.sqlstate == stale_token)
+        return false;
+    if (response.ok && !attempt_.read_start(response)) {
+        may_have_started_ = false;
+        throw conflict("the server has refused the start");
+    }
+    // From now on, giving up costs an attempt. The end of the retries is set only once, because
+    // renewals would postpone it forever if a lock blocks every start.
+    if (!may_have_started_ && (response.ok || response.disconnected)) {
+        may_have_started_ = true;
+        requests_.extend_retries(std::min(tenure_.deadline(), start_by_));
+    }
+    if (!response.ok)
+        requests_.handle_failure(response, attempt_.describe(response));
+    return true;
 }
 
 // The grant happened at some point between the request and the response. If that span was long, a
@@ -219,6 +243,9 @@ void Acquisition::release_leases() {
 }
 
 void Acquisition::forget_tenure() {
+    if (may_have_started_)
+        attempt_.report_unused_start();
+    may_have_started_ = false;
     may_be_held_ = false;
     tenure_.tokens.clear();
     attempt_.forget_start();

@@ -27,6 +27,7 @@ private:
     Response request_grant();
     void wait_for_recovery();
     bool start_run();
+    bool request_start();
     bool confirm_tenure();
     void forget_tenure();
     void connect() { requests_.connect(may_be_held_); }
@@ -38,7 +39,9 @@ private:
     Attempt &attempt_;
     Requests requests_;
     Tenure tenure_;
-    bool may_be_held_ = false; // also true while an attempt is in doubt
+    bool may_be_held_ = false;      // also true while an attempt is in doubt
+    bool may_have_started_ = false; // the server has recorded a start, or its response was lost
+    Usec start_by_ = never;         // when the window of --within closes
 };
 
 } // namespace leasectl

@@ -166,6 +166,13 @@ std::string Attempt::describe(const Response &failure) const {
     return (once_.period ? "--once-per: " : "--once: ") + failure.with_hint();
 }
 
+void Attempt::report_unused_start() const {
+    say("the command was not started, but an attempt for the key " + quoted(*once_.key) +
+        " may be used up; to check, run: leasectl runs " + shell_operands({options_.name}));
+    say("if no other attempt has run the job, start it again after: leasectl forget " +
+        shell_operands({options_.name, *once_.key}));
+}
+
 std::vector<std::string> Attempt::environment() const {
     if (!number_)
         return {};
@@ -213,7 +220,7 @@ void Attempt::abandon(const Tenure &tenure, const std::string &detail) {
         return;
     const Response response =
         retry(session_, finish_query, {options_.name, tenure.token_of(options_.name), "f", detail},
-              std::min(tenure.deadline(), boot_now() + release_timeout))
+              std::min(tenure.deadline(), boot_now() + release_timeout), tenure.deadline())
             .response;
     // After a lost response, the retry finds the run finished.
     if (!response.ok && response.sqlstate != not_in_prerequisite_state)

@@ -37,6 +37,7 @@ public:
     std::string describe(const Response &failure) const;
 
     void forget_start() { number_.reset(); } // the tenure has ended
+    void report_unused_start() const; // the command will not run, but a start may be on record
 
     std::vector<std::string> environment() const;
     std::string label() const; // names the attempt in messages
@@ -47,7 +48,7 @@ public:
     int finish(const Tenure &tenure, Renewals &renewals, const Signals &signals,
                const Outcome &outcome);
 
-    // Records a failure of a run whose command did not start. Gives up after the release timeout.
+    // Records a failure of a run whose command did not start. Gives up as a release does.
     void abandon(const Tenure &tenure, const std::string &detail);
 
 private:

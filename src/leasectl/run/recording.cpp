@@ -33,7 +33,7 @@ Response Recording::exec(const Statement &first, const Statement &again) {
     Response last = failure("", "the server does not answer");
     failures_ = 0;
     retry_at_ = 0;
-    while (boot_now() < until()) {
+    while (boot_now() < until() || replace_connection()) {
         if (const std::optional<Response> response = receive()) {
             last = *response;
             if (is_final(last))
@@ -102,6 +102,18 @@ void Recording::handle_failure(const Response &response) {
         session_.close(); // after a failover, another server is the primary
 }
 
+// Closes a connection that may be hanging, and extends the time once for the renewals to open a new
+// one. Returns false if leasectl has to give up instead.
+bool Recording::replace_connection() {
+    if (repeat_until_ != 0 || !session_.awaits_response() || boot_now() >= tenure_.deadline())
+        return false;
+    session_.close();
+    repeat_until_ = boot_now() + repeat_timeout;
+    turn_ = Turn::renewal;
+    cancel_at_ = never;
+    return true;
+}
+
 void Recording::handle_signals() {
     for (const int each : signals_.take())
         if (signals_.requests_exit(each))
@@ -109,7 +121,8 @@ void Recording::handle_signals() {
 }
 
 Usec Recording::until() const {
-    return std::min({tenure_.deadline(), give_up_at_, outage_deadline_});
+    const Usec limit = std::min(give_up_at_, outage_deadline_);
+    return std::min(tenure_.deadline(), std::max(limit, repeat_until_));
 }
 
 Usec Recording::next() const {

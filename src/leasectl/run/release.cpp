@@ -8,9 +8,11 @@ namespace leasectl {
 
 std::optional<bool> release(Session &session, const Tenure &tenure, std::optional<Usec> keep,
                             Usec until) {
+    // Without tokens, the server has not responded to the acquisition or its retries either.
+    const Usec expiry = tenure.tokens.empty() ? until : tenure.deadline();
     const auto [response, in_doubt] = retry(
         session, for_each_lease("@.lease_release(l.name, $3, $4::pg_catalog.interval, l.token)"),
-        lease_parameters(tenure, keep ? Value(interval_literal(*keep)) : Value()), until);
+        lease_parameters(tenure, keep ? Value(interval_literal(*keep)) : Value()), until, expiry);
     if (!response.ok)
         say("could not release " + tenure.label() +
             ", so it stays held until the end of the TTL: " + response.error);

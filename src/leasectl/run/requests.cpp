@@ -15,11 +15,12 @@ Requests::Requests(RunOptions &options, Session &session, Signals &signals)
 }
 
 void Requests::connect(bool extend_wait) {
-    const Usec deadline = later(until_, extend_wait ? in_doubt_timeout(options_.ttl) : 0);
+    const Usec in_doubt_end = later(std::max(until_, lost_at_), in_doubt_timeout(options_.ttl));
+    const Usec deadline = extend_wait ? std::max(in_doubt_end, retry_until_) : until_;
     for (throw_if_signaled(); session_.state() != Session::State::idle; throw_if_signaled()) {
         const Usec now = boot_now();
         if (outage_.is_ongoing() && now >= deadline)
-            throw Failure(exit_unavailable, outage_.reason());
+            throw last_failure();
         if (now < open_at_)
             sleep_until(open_at_);
         else
@@ -77,6 +78,8 @@ Response Requests::exec(const Statement &statement, Usec timeout) {
         if (!response && pooler_check_.is_lost())
             response = session_.give_up("the pooler has lost the connection to the server");
     }
+    if (response->disconnected && lost_at_ < until_)
+        lost_at_ = boot_now();
     // A failure begins a new outage, unless the server refused immediately, as a standby does.
     if (!response->ok && boot_now() - sent_at_ >= reconnect_interval) {
         outage_.end();
@@ -89,7 +92,10 @@ void Requests::handle_failure(const Response &failure, const std::string &messag
     throw_if_signaled();
     if (is_final_error(failure.sqlstate))
         throw Failure(status_of_error(failure.sqlstate), message);
-    if (outage_.add(failure.error) && boot_now() < until_)
+    // The retries after the wait are not logged unless they outlast the in-doubt timeout.
+    const Usec now = boot_now();
+    const bool is_prolonged = now < retry_until_ && now - until_ >= in_doubt_timeout(options_.ttl);
+    if (outage_.add(failure.error) && (now < until_ || is_prolonged))
         say("retrying: " + failure.error);
     session_.close();
 }

@@ -19,8 +19,14 @@ public:
     void set_wait_end(Usec until) { until_ = until; }
 
     // Opens the session if it is closed. With `extend_wait`, keeps trying for the in-doubt timeout
-    // after the wait has ended.
+    // after the wait has ended. If a response is lost after the wait, that timeout starts again,
+    // once, so that a request that hangs is repeated too.
     void connect(bool extend_wait);
+    void extend_retries(Usec end) { retry_until_ = end; } // the earliest end of an extended wait
+
+    // Returns true if a request has hung through the wait and the in-doubt timeout.
+    bool has_hung() const { return lost_at_ >= later(until_, in_doubt_timeout(options_.ttl)); }
+    Failure last_failure() const { return {exit_unavailable, outage_.reason()}; }
 
     // Needs an open session. Returns the response, even if a signal has arrived meanwhile.
     Response exec(const Statement &statement);
@@ -50,6 +56,8 @@ private:
     PoolerCheck pooler_check_;
     Outage outage_;
     Usec until_;
+    Usec retry_until_ = 0;
+    Usec lost_at_ = 0; // when the first response after the wait was lost, or else the latest one
     Usec open_at_ = 0; // earliest time of the next connection attempt
     Usec sent_at_ = 0;
     int signal_ = 0;          // the signal that has interrupted the wait, or 0

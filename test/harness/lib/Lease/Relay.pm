@@ -53,6 +53,10 @@ sub new
 #   slow_logins SECONDS   the first answer on a new connection takes that long
 #   swallow PATTERN   the next statement like that reaches the server, but its answer is lost, and the
 #                     connection breaks
+#   requests          returns the names of the requests so far: "connect", or the first lease function or view
+#                     that a statement qualifies with a schema, or "query". Repeats are NAME#2, NAME#3 and so on.
+#   fault drop|hang request|response NAME
+#                     at that request, or at its response, the connection breaks or stalls
 #   linger            cancel requests reach the server, but their connections stay open, as with a busy pooler
 #   cancels           returns "open" for each of these connections, or "closed" if its client has gone
 sub order
@@ -95,10 +99,28 @@ sub _end
 	return;
 }
 
+# Adds a request to the list, and returns the fault that was ordered for it, or an empty string.
+sub _note_request
+{
+	my ($self, $data) = @_;
+	my $is_startup = $data =~ /^\0...\0\x03/s;
+	return '' if !$is_startup && $data !~ /^P/;
+	my $name = $is_startup ? 'connect' : $data =~ /\.(lease\w+)/ ? $1 : 'query';
+	my $count = ++$self->{counts}{$name};
+	$name .= "#$count" if $count > 1;
+	$self->{requests} .= "$name ";
+	return $self->{faults}{$name} // '';
+}
+
 sub _read_client
 {
 	my ($self, $link) = @_;
 	sysread $link->{client}, my $data, 65536 or return _end($self, $link);
+	my $fault = _note_request($self, $data);
+	return _end($self, $link) if $fault eq 'drop request';
+	$link->{is_swallowed} = 1 if $fault eq 'drop response';
+	$link->{is_stalled} = 1 if $fault =~ /^hang/;
+	return if $fault eq 'hang request';
 	if (defined $self->{pattern} && $data =~ /$self->{pattern}/)
 	{
 		$link->{is_swallowed} = 1;
@@ -150,10 +172,12 @@ sub _obey
 		reject => sub { $self->{rejects_until} = time + $argument },
 		slow_logins => sub { $self->{login_delay} = $argument },
 		swallow => sub { $self->{pattern} = $argument },
+		requests => sub { $self->{requests} // '' },
+		fault => sub { my ($fault, $name) = $argument =~ /(.*) (.*)/; $self->{faults}{$name} = $fault },
 		linger => sub { $self->{cancels} = [] },
 		cancels => sub { join ' ', map { $_->{is_over} ? 'closed' : 'open' } @{ $self->{cancels} } });
 	my $answer = $carry_out{$order}->();
-	return syswrite $self->{control}, $order =~ /^(?:cancels|delayed)$/ ? "$answer\n" : "\n";
+	return syswrite $self->{control}, $order =~ /^(?:cancels|delayed|requests)$/ ? "$answer\n" : "\n";
 }
 
 sub _relay
@@ -172,7 +196,8 @@ sub _relay
 		@links = grep { !$_->{is_over} } @links;
 		my @sockets = grep { defined } $self->{control}, $self->{is_frozen} ? undef : $self->{listener},
 		  map { ($_->{client}, $self->{is_mute} || $_->{is_drained} ? () : $_->{server}) } @links;
-		my $pause = max 0, min 0.05, map { $_->{due} - time } map { $_->{answers}[0] // () } @links;
+		# A signal can come just before the wait. An order always ends it, so hundreds of relays need not poll.
+		my $pause = max 0, min $self->{control} ? 10 : 0.05, map { $_->{due} - time } map { $_->{answers}[0] // () } @links;
 		Time::HiRes::sleep($pause) if !@sockets;    # can_read() of nothing does not wait
 		my %is_ready = map { $_ => 1 } IO::Select->new(@sockets)->can_read($pause);
 
