@@ -72,7 +72,8 @@ is_deeply(decode_json((Lease::Ctl::run($node, qw(runs --json --limit 0)))[1]), d
 	'runs --json prints the view lease_runs');
 
 my %cause = (
-	'--once-per 1d' => 'zone', '--once-per 1d --zone Mars/Olympus' => 'Mars/Olympus', '--once-per 0' => 'period|every', '--once-per 1M' => 'invalid period',
+	'--once-per 1d' => '--once-per: a period of more than one hour needs a time zone; add --zone, for example --zone Europe/Berlin or --zone UTC$',
+	'--once-per 1d --zone Mars/Olympus' => 'Mars/Olympus', '--once-per 0' => 'period|every', '--once-per 1M' => 'invalid period',
 	'--once ' . 'k' x 256 => '255', '--once=' => 'key', '--once k --attempts 0' => 'invalid number', '--once k --once-per 1h' => 'together',
 	'--attempts 2' => 'needs --once', '--once k --zone UTC' => 'needs --once-per', '--once k --within 1h' => 'needs --once-per',
 	'--once-per 1h --within 0' => 'more than 0', '--timeout 0' => 'more than 0', '--retry-after 1h' => 'needs --once',
