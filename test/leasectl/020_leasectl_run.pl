@@ -182,7 +182,7 @@ my $unblocked = sql('SELECT clock_timestamp()');
 $node->poll_query_until('postgres', "SELECT renewed_at > timestamptz '$unblocked' + '1 s' FROM $schema.leases WHERE name = 'slow'");
 append_to_file("$dir/slow", '');
 is($slow->status, 0, 'a renewal of 0.7 s');
-like($slow->err, qr/warning: the TTL of 6 s is less than ten times the latency of renewals \(p99 [\d.]+ m?s\)/,
+like($slow->err, qr/warning: the TTL of 6 s is less than ten times the latency of renewals \(p99 [\d.]+ m?s\); raise --ttl/,
 	'a warning reports that the TTL is too short');
 
 # No program reads its messages, as after ^S. The pipe is full, but leasectl renews the lease.

@@ -282,7 +282,7 @@ SKIP:
 		$sees->(qr/no password was given\r\nstatus 1(?:43|29)/, "$signal ends it");
 	}
 	$type->("leasectl run tty -U typist --wait 1s true\n");
-	$sees->(qr/Password: .*no password was given within the time of --wait.*ready> /s, 'so does the end of the wait');
+	$sees->(qr/Password: .*no password was given before --wait ran out.*ready> /s, 'so does the end of the wait');
 	$type->("sh -c 'set -m; (while kill -0 \$\$ 2>/dev/null; do sleep 0.05; done; exec leasectl run tty -U typist true) &'\n");
 	$sees->(qr/\A(?!.*Password: ).*no password supplied/s, 'it is not asked for where no shell could bring leasectl to the foreground');
 	$type->("setsid -w leasectl run tty -U typist true\n");

@@ -73,7 +73,7 @@ $locking->quit;
 is($slow->status, 0, 'a slow answer to the first query does not cost the job');
 
 is($frozen->status, 76, 'a server that is silent from the first renewal on: status 76');
-like($frozen->err, qr/^leasectl: no renewal succeeded, \d+ attempts? had no answer\n\z/m, 'and no figures about renewals');
+like($frozen->err, qr/^leasectl: no renewal succeeded, \d+ attempts? got no response\n\z/m, 'and no figures about renewals');
 
 SKIP:
 {

@@ -20,7 +20,7 @@ $node->safe_psql('postgres', 'CREATE DATABASE hosted');
 Lease::Unlocked::create($node, 'hosted', $schema);
 my ($status, $out, $err) = leasectl('run', 'job', 'true');
 is($status, 69, 'no function in search_path: status 69');
-like($err, qr/the extension lease is not installed in database "hosted": run CREATE EXTENSION lease, or lease-hosted.sql on a hosted server$/, 'with the reason');
+like($err, qr/the extension lease is not installed in database "hosted": run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL$/, 'with the reason');
 
 sql(qq{ALTER DATABASE hosted SET search_path = other, $schema});
 is_deeply([ leasectl('run', 'job', 'sh', '-c', 'echo "$LEASE_TOKEN"') ], [ 0, "1\n", '' ], 'a function in search_path: run takes the lease');
@@ -32,7 +32,7 @@ for my $case ([ 'no function lease_acquire', 'run', 'job', '--wait', '1s', 'true
 	my ($missing, @args) = @$case;
 	($status, $out, $err) = leasectl(@args);
 	is("$status$out", 69, "$missing: status 69");
-	is($err, qq{leasectl: schema "Odd 'n' ""schema" has $missing: run the current lease-hosted.sql\n}, 'with one line');
+	is($err, qq{leasectl: schema "Odd 'n' ""schema" has $missing: run the current lease-hosted-plain.sql\n}, 'with one line');
 }
 
 # A missing privilege.

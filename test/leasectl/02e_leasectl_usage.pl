@@ -101,7 +101,7 @@ for my $case (
 	[ '%2F for /', '-d', "postgresql://$host:SECRET/x\@$host/jobs" ],
 	[ 'missing "="', '-d', 'password=my SECRET' ],
 	[ 'option "Database"', '-d', 'Database=jobs;Password=SECRET' ],
-	[ 'by blanks', '-d', 'dbname=jobs;password=SECRET' ],
+	[ 'separate the parts of a connection string with spaces, not with ";"', '-d', 'dbname=jobs;password=SECRET' ],
 	[ '-h: pass a URL', '-h', "$dir password=SECRET" ],
 	[ 'PGDATABASE: pass a URL', { PGDATABASE => "postgresql://me:SECRET\@$host/jobs" } ],
 	[ 'database "me:..."', '-d', 'me:SECRET@there/jobs' ],

@@ -41,10 +41,10 @@ sql('ALTER ROLE locked_out NOLOGIN');
 my $vacuum = Lease::Session->connect($node);
 $vacuum->must('BEGIN; LOCK TABLE dist_lock_run');
 append_to_file("$dir/end", '');
-my $waits = "leasectl: the record of the run waits, and the renewals go on: ";
+my $waits = "leasectl: still renewing the lease until the run can be recorded: ";
 ok(Lease::Ctl::wait_for(sub { index($runs{$_}->err, $waits) >= 0 }), "$_: leasectl says that the record waits") for sort keys %runs;
 # The reason is that of the second request, and a busy server can leave one without an answer.
-like(join('', map { $_->err } values %runs), qr/\Q$waits\Eanother transaction has locked the runs\n/, 'the line names the lock');
+like(join('', map { $_->err } values %runs), qr/\Q$waits\Eblocked by a lock that another transaction holds\n/, 'the line names the lock');
 my $expiry = sql('SELECT max(expiry) FROM leases');
 
 my ($broken, $impatient) = delete @runs{qw(broken impatient)};

@@ -44,7 +44,7 @@ void check_part(const std::string &keyword, const std::string &value) {
     const bool is_host_name = keyword == "host" && value.find('/') == std::string::npos;
     const std::size_t sign = value.find('@', 1); // at the start, it marks an abstract socket
     if (keyword != "password" && strcasestr(value.c_str(), ";password=") != nullptr)
-        refuse("-d", "separate the parts of a connection string by blanks, not by \";\"");
+        refuse("-d", "separate the parts of a connection string with spaces, not with \";\"");
     if ((is_host_name && sign != std::string::npos && value[sign - 1] != ',') ||
         (keyword == "port" && value.find_first_not_of("0123456789,+ ") != std::string::npos))
         refuse("-d",

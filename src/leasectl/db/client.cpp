@@ -63,7 +63,9 @@ void Client::handle_signals() {
         session_.cancel_request();
     }
     if (boot_now() >= give_up_at_)
-        throw Failure(ended_by(signal_), "the server did not confirm the cancellation");
+        throw Failure(
+            ended_by(signal_),
+            "the server did not confirm the cancellation, so the request may still take effect");
 }
 
 std::vector<Row> Client::query(const std::string &sql, const std::vector<Value> &parameters,

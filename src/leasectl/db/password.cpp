@@ -54,7 +54,7 @@ std::optional<std::string> PasswordPrompt::ask(Usec until) {
         if (std::optional<std::string> line = take_line())
             return line;
         if (boot_now() >= until)
-            throw Failure(exit_unavailable, "no password was given within the time of --wait");
+            throw Failure(exit_unavailable, "no password was given before --wait ran out");
     }
 }
 

@@ -49,7 +49,7 @@ void retry_until(Session &session, Statement statement, Usec until, RetryResult 
 RetryResult retry(Session &session, const std::string &sql, const std::vector<Value> &parameters,
                   Usec until, Usec expiry) {
     RetryResult result;
-    result.response.error = "the server does not answer";
+    result.response.error = "the server did not respond";
     retry_until(session, {sql, parameters}, until, result);
     if (session.awaits_response() && boot_now() < expiry) {
         session.close();

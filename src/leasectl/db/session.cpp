@@ -288,10 +288,10 @@ void Session::explain_missing(Response &response) const {
             continue;
         const std::string lack = (is_function ? " has no function " : " has no view ") + name;
         response.hint.clear();
-        response.error = is_extension_
-                             ? "the extension lease of this database" + lack +
-                                   ": run ALTER EXTENSION lease UPDATE"
-                             : "schema " + schema_ + lack + ": run the current lease-hosted.sql";
+        response.error =
+            is_extension_ ? "the extension lease of this database" + lack +
+                                ": run ALTER EXTENSION lease UPDATE"
+                          : "schema " + schema_ + lack + ": run the current lease-hosted-plain.sql";
         return;
     }
 }
@@ -360,7 +360,8 @@ Response Session::give_up(const std::string &reason) {
 
 Response Session::timed_out() {
     const Usec timed_out_after = boot_now() - sent_at_;
-    Response response = give_up("no answer for " + format_duration(timed_out_after));
+    Response response =
+        give_up("the server did not respond within " + format_duration(timed_out_after));
     response.timed_out_after = timed_out_after;
     return response;
 }

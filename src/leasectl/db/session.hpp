@@ -45,7 +45,7 @@ struct Statement {
 };
 
 inline constexpr const char *how_to_install =
-    "run CREATE EXTENSION lease, or lease-hosted.sql on a hosted server";
+    "run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL";
 
 class Session {
 public:

@@ -195,7 +195,7 @@ bool Acquisition::start_run() {
     }
     forget_tenure();
     if (boot_now() >= requests_.until())
-        throw conflict("the lease expired before its grant was confirmed");
+        throw conflict("the lease expired or was broken before the command could start");
     return false;
 }
 
@@ -207,7 +207,8 @@ bool Acquisition::request_start() {
         return false;
     if (response.ok && !attempt_.read_start(response)) {
         may_have_started_ = false;
-        throw conflict("the server has refused the start");
+        throw conflict(
+            "the job has already succeeded or used up its attempts; to check, run: leasectl runs");
     }
     // From now on, giving up costs an attempt. The end of the retries is set only once, because
     // renewals would postpone it forever if a lock blocks every start.

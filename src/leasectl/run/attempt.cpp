@@ -211,7 +211,7 @@ int Attempt::finish(const Tenure &tenure, Renewals &renewals, const Signals &sig
         return exit_ok;
     if (state == "failed") {
         if (succeeded)
-            say("the command exited with 0, but " + label() + " is on record as failed");
+            say("the command exited with 0, but " + label() + " was already recorded as failed");
         return exit_no;
     }
     report_no_record(outcome.detail(), response);

@@ -30,7 +30,7 @@ Recording::Recording(Session &session, const Tenure &tenure, Renewals &renewals,
       outage_deadline_(outcome.is_success() ? never : boot_now() + release_timeout) {}
 
 Response Recording::exec(const Statement &first, const Statement &again) {
-    Response last = failure("", "the server does not answer");
+    Response last = failure("", "the server did not respond");
     failures_ = 0;
     retry_at_ = 0;
     while (boot_now() < until() || replace_connection()) {
@@ -54,7 +54,7 @@ Response Recording::exec(const Statement &first, const Statement &again) {
 std::optional<Response> Recording::receive() {
     if (turn_ != Turn::in_flight) {
         if (renewals_.receive() == Renewals::Result::lost)
-            return failure(stale_token, "the server reports that the tenure has ended");
+            return failure(stale_token, "the lease has expired or was broken");
         return std::nullopt;
     }
     std::optional<Response> response = session_.advance();
@@ -94,8 +94,8 @@ void Recording::handle_failure(const Response &response) {
     const bool is_locked =
         response.sqlstate == lock_not_available || response.sqlstate == query_canceled;
     if (++failures_ == 2)
-        say("the record of the run waits, and the renewals go on: " +
-            (is_locked ? "another transaction has locked the runs" : response.error));
+        say("still renewing the lease until the run can be recorded: " +
+            (is_locked ? "blocked by a lock that another transaction holds" : response.error));
     if (is_locked)
         outage_deadline_ = std::max(outage_deadline_, boot_now() + release_timeout);
     else

@@ -15,10 +15,10 @@ std::optional<bool> release(Session &session, const Tenure &tenure, std::optiona
         lease_parameters(tenure, keep ? Value(interval_literal(*keep)) : Value()), until, expiry);
     if (!response.ok)
         say("could not release " + tenure.label() +
-            ", so it stays held until the end of the TTL: " + response.error);
+            ", so it may stay held until it expires: " + response.error);
     // A killed command's query keeps running on the server, and keeps its fence.
     if (!response.ok && session.state() == Session::State::busy)
-        say("an open transaction may keep the lease; to see it, run: leasectl waiters");
+        say("to see whether an open transaction is blocking the release, run: leasectl waiters");
     if (!response.ok || (in_doubt && !response.is_true()))
         return std::nullopt;
     return response.is_true();

@@ -13,7 +13,7 @@ std::string statistics(const Renewals &renewals, const Tenure &tenure, bool lost
     const std::uint64_t timed_out = latency.count() - renewals.succeeded();
     std::string line = counted(renewals.succeeded(), "renewal");
     if (timed_out > 0)
-        line += " and " + counted(timed_out, "attempt") + " without an answer";
+        line += " and " + counted(timed_out, "attempt") + " without a response";
     line += ", p50 " + format_duration(latency.percentile(50)) + ", p99 " +
             format_duration(latency.percentile(99));
     if (!lost) // a lost lease had no time left
@@ -28,7 +28,8 @@ void report_renewals(const Renewals &renewals, const Tenure &tenure, bool lost, 
     const Latency &latency = renewals.latency();
     if (renewals.succeeded() == 0) {
         if (latency.count() > 0)
-            say("no renewal succeeded, " + counted(latency.count(), "attempt") + " had no answer");
+            say("no renewal succeeded, " + counted(latency.count(), "attempt") +
+                " got no response");
         else if (verbose)
             say(renewals.error().empty() ? "no renewals: the command ended before the first one"
                                          : "no renewal succeeded: " + renewals.error());
@@ -39,7 +40,8 @@ void report_renewals(const Renewals &renewals, const Tenure &tenure, bool lost, 
     const Usec p99 = latency.percentile(99);
     if (tenure.ttl < 10 * p99)
         say("warning: the TTL of " + format_duration(tenure.ttl) +
-            " is less than ten times the latency of renewals (p99 " + format_duration(p99) + ")");
+            " is less than ten times the latency of renewals (p99 " + format_duration(p99) +
+            "); raise --ttl");
 }
 
 } // namespace leasectl

@@ -47,7 +47,7 @@ void Requests::open(Usec deadline) {
         } else if (boot_now() >= connect_by) {
             throw Failure(exit_unavailable, outage_.is_ongoing()
                                                 ? outage_.reason()
-                                                : "no connection within the time of --wait");
+                                                : "could not connect before --wait ran out");
         }
         sleep_until(std::min(session_.deadline(), connect_by));
     }
