@@ -18,10 +18,10 @@ lease:
   metrics:
     - name: {usage: LABEL, description: "Name of the lease"}
     - held: {usage: GAUGE, description: "1 if an owner holds the lease, else 0"}
-    - expired: {usage: GAUGE, description: "1 if the last tenure expired and no owner has taken the lease since, else 0"}
+    - expired: {usage: GAUGE, description: "1 if the lease has expired and nobody has acquired it since, else 0"}
     - waiters: {usage: GAUGE, description: "Number of sessions in the queue"}
-    - acquired_total: {usage: COUNTER, description: "Number of tenures"}
-    - lost_total: {usage: COUNTER, description: "Number of tenures that followed an expired tenure"}
+    - acquired_total: {usage: COUNTER, description: "Number of acquisitions"}
+    - lost_total: {usage: COUNTER, description: "Number of acquisitions that followed an expiry"}
     - acquired_timestamp_seconds: {usage: GAUGE, description: "Time of the last grant, in seconds since 1970"}
 
 lease_renewal:
@@ -34,7 +34,7 @@ lease_renewal:
        AND name ^@ ANY (ARRAY(SELECT string_to_table(current_setting('lease_exporter.skip_prefix', true), ',', ''))) IS NOT TRUE
   metrics:
     - name: {usage: LABEL, description: "Name of the lease"}
-    - margin_seconds: {usage: GAUGE, description: "Shortest time that was left at a renewal of the current tenure"}
+    - margin_seconds: {usage: GAUGE, description: "Shortest time that was left at a renewal by the current holder"}
     - ttl_seconds: {usage: GAUGE, description: "ttl of the last renewal"}
 
 lease_activity:
@@ -101,6 +101,6 @@ lease_run:
     - success_timestamp_seconds: {usage: GAUGE, description: "End of the last successful run, in seconds since 1970, or 0"}
     - succeeded: {usage: GAUGE, description: "Runs that succeeded in the last hour"}
     - failed: {usage: GAUGE, description: "Runs that failed in the last hour"}
-    - lost: {usage: GAUGE, description: "Runs that started in the last 24 hours, and whose tenure ended first"}
+    - lost: {usage: GAUGE, description: "Runs that started in the last 24 hours, and lost their lease before recording an outcome"}
     - running: {usage: GAUGE, description: "1 during a run, else 0"}
     - overdue: {usage: GAUGE, description: "1 if a run has lasted for two periods and at least an hour, else 0"}
