@@ -294,7 +294,7 @@ A *statement_timeout* sends a waiting run to the back of the queue, and an *idle
 ## Stopping the command
 
 The command runs in its own process group. When it exits, the rest of the group gets *--grace* to finish, and then TERM and KILL. This is logged, but does not change the outcome.
-*leasectl* then releases the lease within five seconds.
+*leasectl* then releases the lease, and gives up after at most eight seconds.
 
 If the server reports the lease as lost, the group gets TERM immediately. If renewals fail, it gets TERM and then, after *--grace*, KILL. KILL is timed to come before the expiry, by a fiftieth of the TTL (20 to 500 ms).
 The TTL counts from when the last successful renewal was sent, including any time that the machine was suspended.
