@@ -60,8 +60,8 @@ build_progress() {
     printf 'all: %s; %s\n%%.o: ; true -c -o $@\n' "$(echo {1..25}.o)" "$1" >"$dir/build.mk"
     status_of test/harness/progress make -f "$dir/build.mk" 2>/dev/null | xargs
 }
-ok 'a log shows every tenth file of a build' test "$(build_progress true)" = 'Compiling file 10 of 25 Compiling file 20 of 25 0'
-ok 'a failed build keeps its exit status' test "$(build_progress false)" = 'Compiling file 10 of 25 Compiling file 20 of 25 2'
+ok 'a log shows every tenth file of a build' test "$(build_progress true)" = 'Compiling file 10 of up to 25 Compiling file 20 of up to 25 0'
+ok 'a failed build keeps its exit status' test "$(build_progress false)" = 'Compiling file 10 of up to 25 Compiling file 20 of up to 25 2'
 ok 'without apt-get, one message lists all that is missing' diff <(lacks_on_bare_machine | sed -E 's/-[0-9]+\b//g') - <<'END'
 There is no apt-get here, so install the equivalents of these packages of Debian:
   needed: g++ perl postgresql-server-dev
