@@ -258,7 +258,8 @@ BEGIN
      WHERE name IS NOT NULL AND (name = ANY (old_objects) AND pg_get_userbyid(owner) = current_user) IS NOT TRUE;
     IF FOUND THEN
         RAISE duplicate_object USING MESSAGE = format('%s already exists', found_object),
-            HINT = 'Rename it, or put another schema first in "search_path".';
+            HINT = 'Rename it, or put another schema first in "search_path". '
+                   'If pg_restore --clean left it behind, see "Restore a dump of an older version" in doc/hosted.md.';
     END IF;
 END;
 

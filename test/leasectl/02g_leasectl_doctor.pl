@@ -86,6 +86,11 @@ if ($ENV{HOSTED})
 {
 	sql(warned('rights') =~ /and then (CALL .*)/);
 	is(warned('rights'), '', 'the suggested call shuts out the roles of a web API');
+	sql(q{CREATE FUNCTION lease_try(text, text) RETURNS boolean RETURN lease_try($1, $2, '30 s')});
+	is(warned('rights'), '', q{a wrapper with the caller's privileges causes no warning});
+	sql('ALTER FUNCTION lease_try(text, text) SECURITY DEFINER');
+	like(warned('rights'), qr/^clients of a web API can read or block leases as anon, authenticated;/, 'a SECURITY DEFINER wrapper does');
+	sql('DROP FUNCTION lease_try(text, text)');
 	sql($_) for leasectl(qw(purge --older-than 1d -U app)) =~ /can run: (.*)/g;
 	like(leasectl(qw(purge --older-than 1d -U app)), qr/^0\|/, 'the suggested statements allow a purge');
 	sql('CREATE ROLE other LOGIN');

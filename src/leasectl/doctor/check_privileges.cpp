@@ -24,13 +24,15 @@ const std::string privileges = R"(
               ELSE has_function_privilege(role, id, 'EXECUTE') END
     ))";
 
+// A wrapper function that runs with the caller's privileges gives no access, so it does not count.
 const std::string web_roles_query = privileges + R"(
     SELECT string_agg(DISTINCT role::text, ', ') FROM may
     WHERE role IN ('anon', 'anonymous', 'authenticated', 'web_anon')
       AND has_schema_privilege(role, $1::text::regnamespace, 'USAGE')
       AND (right_on = 'SELECT ON'
            OR name IN ('lease_try', 'lease_try_any', 'lease_acquire', 'lease_break', 'lease_purge',
-                       'lease_activity'))
+                       'lease_activity')
+              AND id IN (SELECT oid FROM pg_proc WHERE prosecdef OR prokind = 'p' OR probin IS NOT NULL))
     HAVING count(*) > 0)";
 
 // Lists each grant that bypasses a revoked privilege through an equivalent object. The owner of the
