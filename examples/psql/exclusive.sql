@@ -4,9 +4,8 @@
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try('nightly-report', :'owner', '10 min') AS got \gset
 \if :got
-    -- An error must stop report.sql, but not this script. For this script, psql uses the value that
-    -- ON_ERROR_STOP had at the start of the line, so keep the line with \ir in one piece.
-    -- It sets "reported" only if the report succeeds.
+    -- If report.sql fails, psql stops it, skips the command that sets "reported", and continues below.
+    -- This works only while the line with \ir stays one line, and begins with ON_ERROR_STOP off.
     \set ON_ERROR_STOP off
     \set ON_ERROR_STOP on \ir report.sql \set reported true
     \if :{?reported}
