@@ -1511,10 +1511,12 @@ public:
     // Returns the text of Lost, for a lease that is no longer held.
     std::string loss_message() {
         if (!is_in_this_process())
-            return "the parent process holds " + claim.title;
+            return "lost " + claim.title +
+                   ": a child of fork() does not inherit leases, so acquire it in the child";
         const std::lock_guard guard(mutex_);
-        const char *const how = state_ == State::ended ? "handed over" : "released";
-        return loss_.empty() ? "lost " + claim.title + ": it was " + how : loss_;
+        const char *const how = state_ == State::ended ? "this process handed it over"
+                                                       : "this process already released it";
+        return loss_.empty() ? "lost " + claim.title + ": " + how : loss_;
     }
 
     void check() {
@@ -1745,7 +1747,8 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (is_done)
         return true;
     if (response.is_in_doubt())
-        tenure.lose("it may have been handed over: " + response.message);
+        tenure.lose("your hand-over may have succeeded, so stop using the lease: " +
+                    response.message);
     else if (response.is_ok() && response.value.empty())
         tenure.lose("it has expired, was broken, or belongs to another role" +
                     claim.user_hint(PQuser(connection)));
@@ -1955,7 +1958,8 @@ private:
         // libpq's own message would quote the URI, which can contain a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
         if (parsed == nullptr && settings_.find("://") != std::string::npos)
-            throw Error("invalid connection URI");
+            throw Error(
+                "invalid connection URI: check its syntax, and percent-encode special characters");
         PQconninfoFree(parsed);
         const std::map<std::string, std::string> defaults = {
             {"fallback_application_name", "pg_lease"},
@@ -2232,7 +2236,10 @@ public:
             slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
         if (needs_slot && (time_left(request.until, request.interrupt) <= 0s ||
                            !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
-            return {Response::Kind::no_slot, "", "no connection became available in time", ""};
+            return {Response::Kind::no_slot, "",
+                    "no connection became available in time: all are in use (raise the option "
+                    "connections)",
+                    ""};
 
         std::unique_ptr<Session> session = check_out(request.use);
         const Finally afterwards([&] { check_in(request.use, std::move(session)); });
@@ -3539,8 +3546,8 @@ private:
 
     void warn_of_retry(const Claim &claim, const Response &response) {
         components_.events.warn(claim.log, "record",
-                                "could not yet record the run of " + claim.title + ": " +
-                                    response.message);
+                                "could not yet record the run of " + claim.title +
+                                    ", retrying: " + response.message);
     }
 
     Response query_state(Session &session, const Tenure &tenure) const {

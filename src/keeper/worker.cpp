@@ -148,8 +148,10 @@ void connect_worker(Oid database, const KeeperArguments &arguments) {
 void register_boot_keepers(const char *databases) {
     List *names = NIL;
     if (!SplitIdentifierString(pstrdup(databases), ',', &names))
-        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("invalid list syntax in parameter \"lease.keeper_databases\"")));
+        ereport(ERROR,
+                (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                 errmsg("invalid list syntax in parameter \"lease.keeper_databases\""),
+                 errhint("Separate the database names with commas, and close each double quote.")));
     ListCell *cell = nullptr;
     foreach (cell, names) {
         KeeperArguments arguments = {InvalidOid, "", false};

@@ -74,7 +74,8 @@ RowStatus lock_tuple(LeaseTuple &lease) {
         ereport(
             ERROR,
             (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
-             errmsg("cannot change a lease in a statement that changes its row in \"dist_lock\"")));
+             errmsg("cannot change a lease in a statement that changes its row in \"dist_lock\""),
+             errhint("Call the lease function in a separate statement.")));
     }
     pg_unreachable();
 }

@@ -73,7 +73,8 @@ void find_relation(const char *name, Oid schema, Oid function, Oid *relation) {
     const Oid extension = getExtensionOfObject(RelationRelationId, *relation);
     if (!OidIsValid(extension) || extension != getExtensionOfObject(ProcedureRelationId, function))
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-                        errmsg("relation \"%s\" does not belong to extension \"lease\"", name)));
+                        errmsg("relation \"%s\" does not belong to extension \"lease\"", name),
+                        errhint("Restore the extension's own relation under this name.")));
 }
 
 // Does the same for a relation that version 1.0 does not have. Stores InvalidOid if there is none.

@@ -135,7 +135,7 @@ for my $survivor ($forgotten, $terminated)
 {
 	sleep 0.01 while time - $survivor->{began} < 6;
 	ok(!$survivor->ends(0), 'the command continues for longer than a TTL');
-	like($survivor->err, qr/could not renew, retrying: .*\nleasectl: renewed again/, 'a new connection was made');
+	like($survivor->err, qr/could not renew, retrying: .*\nleasectl: renewed again, so the lease is still held; the earlier error was: /, 'a new connection was made');
 	$survivor->signal('TERM');
 	is($survivor->status, 143, 'until it is ended');
 }
@@ -153,7 +153,7 @@ sql(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_n
 ok(Lease::Ctl::wait_for(sub { $full->err =~ /retrying: could not create a pipe/ }), 'leasectl reports the reason') or diag($full->err);
 ok(!$full->ends(0), 'the command continues');
 is(system('prlimit', '--pid', $full->{pid}, '--nofile=1024:'), 0, 'descriptors again');
-ok(Lease::Ctl::wait_for(sub { $full->err =~ /renewed again/ }), 'a new connection was made') or diag($full->err);
+ok(Lease::Ctl::wait_for(sub { $full->err =~ /renewed again, so the lease is still held; the earlier error was: / }), 'a new connection was made') or diag($full->err);
 $full->signal('TERM');
 is($full->status, 143, 'until it is ended');
 

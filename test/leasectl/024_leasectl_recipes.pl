@@ -253,7 +253,7 @@ SKIP:
 	$type->("leasectl run tty -W true\n");
 	$sees->(qr/Password: /, 'a password is asked for');
 	$type->("\cC");
-	$sees->(qr/no password was given.*ready> /s, '^C ends the question');
+	$sees->(qr/the password prompt was interrupted; to connect without a prompt, use ~\/\.pgpass or PGPASSWORD.*ready> /s, '^C ends the question');
 	sql(q{CREATE ROLE typist LOGIN PASSWORD 'open sesame'});
 	Lease::Ctl::require_password($node, 'typist');
 	$type->("leasectl run tty -W -U typist echo come in\n");
@@ -279,10 +279,10 @@ SKIP:
 		$type->("leasectl run tty -U typist true; echo status \$?\n");
 		$sees->(qr/Password: /, 'a question');
 		kill $signal => Lease::Ctl::processes($node);
-		$sees->(qr/no password was given\r\nstatus 1(?:43|29)/, "$signal ends it");
+		$sees->(qr/the password prompt was interrupted; to connect without a prompt, use ~\/\.pgpass or PGPASSWORD\r\nstatus 1(?:43|29)/, "$signal ends it");
 	}
 	$type->("leasectl run tty -U typist --wait 1s true\n");
-	$sees->(qr/Password: .*no password was given before --wait ran out.*ready> /s, 'so does the end of the wait');
+	$sees->(qr/Password: .*--wait ran out at the password prompt; to connect without a prompt, use ~\/\.pgpass or PGPASSWORD.*ready> /s, 'so does the end of the wait');
 	$type->("sh -c 'set -m; (while kill -0 \$\$ 2>/dev/null; do sleep 0.05; done; exec leasectl run tty -U typist true) &'\n");
 	$sees->(qr/\A(?!.*Password: ).*no password supplied/s, 'it is not asked for where no shell could bring leasectl to the foreground');
 	$type->("setsid -w leasectl run tty -U typist true\n");

@@ -73,7 +73,7 @@ like((leasectl('run', 'job', '-v', '-U', 'stranger', 'true'))[2],
 $first->signal('TERM');
 $first->status;
 like((leasectl('run', 'limited', '-v', 'true'))[2],
-	qr/^leasectl: "limited" is cooling until $time, acquired at $time by owner "[^"]*", role "\Q$user\E"\n.*: leasectl reopen "limited"\n\z/,
+	qr/^leasectl: "limited" is cooling \(released, but kept unavailable\) until $time, acquired at $time by owner "[^"]*", role "\Q$user\E"\n.*: leasectl reopen "limited"\n\z/,
 	'a lease that is kept: until when, and after whose run');
 
 # The role that held the lease last can end the cooling time.

@@ -73,7 +73,7 @@ cmp_ok($retries, '<=', 6, 'refused renewals are retried less and less often');
 cmp_ok($retries, '>=', 2, 'but they are retried');
 is(reports($refused), 1, 'which is reported in one line');
 sql(q{ALTER DATABASE postgres RESET lease.max_ttl});
-ok(Lease::Ctl::wait_for(sub { $refused->err =~ /renewed again/ }), 'a renewal that is accepted is reported');
+ok(Lease::Ctl::wait_for(sub { $refused->err =~ /renewed again, so the lease is still held; the earlier error was: / }), 'a renewal that is accepted is reported');
 $refused->signal('TERM');
 is($refused->status, 143, 'the command was not ended before');
 

@@ -31,7 +31,10 @@ public:
             slot.emplace(renewals_).wait(now() + request.timeout / 2, request.interrupt);
         if (needs_slot && (time_left(request.until, request.interrupt) <= 0s ||
                            !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
-            return {Response::Kind::no_slot, "", "no connection became available in time", ""};
+            return {Response::Kind::no_slot, "",
+                    "no connection became available in time: all are in use (raise the option "
+                    "connections)",
+                    ""};
 
         std::unique_ptr<Session> session = check_out(request.use);
         const Finally afterwards([&] { check_in(request.use, std::move(session)); });

@@ -75,7 +75,8 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (is_done)
         return true;
     if (response.is_in_doubt())
-        tenure.lose("it may have been handed over: " + response.message);
+        tenure.lose("your hand-over may have succeeded, so stop using the lease: " +
+                    response.message);
     else if (response.is_ok() && response.value.empty())
         tenure.lose("it has expired, was broken, or belongs to another role" +
                     claim.user_hint(PQuser(connection)));

@@ -171,8 +171,8 @@ private:
 
     void warn_of_retry(const Claim &claim, const Response &response) {
         components_.events.warn(claim.log, "record",
-                                "could not yet record the run of " + claim.title + ": " +
-                                    response.message);
+                                "could not yet record the run of " + claim.title +
+                                    ", retrying: " + response.message);
     }
 
     Response query_state(Session &session, const Tenure &tenure) const {

@@ -78,7 +78,8 @@ private:
         // libpq's own message would quote the URI, which can contain a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
         if (parsed == nullptr && settings_.find("://") != std::string::npos)
-            throw Error("invalid connection URI");
+            throw Error(
+                "invalid connection URI: check its syntax, and percent-encode special characters");
         PQconninfoFree(parsed);
         const std::map<std::string, std::string> defaults = {
             {"fallback_application_name", "pg_lease"},

@@ -40,10 +40,12 @@ public:
     // Returns the text of Lost, for a lease that is no longer held.
     std::string loss_message() {
         if (!is_in_this_process())
-            return "the parent process holds " + claim.title;
+            return "lost " + claim.title +
+                   ": a child of fork() does not inherit leases, so acquire it in the child";
         const std::lock_guard guard(mutex_);
-        const char *const how = state_ == State::ended ? "handed over" : "released";
-        return loss_.empty() ? "lost " + claim.title + ": it was " + how : loss_;
+        const char *const how = state_ == State::ended ? "this process handed it over"
+                                                       : "this process already released it";
+        return loss_.empty() ? "lost " + claim.title + ": " + how : loss_;
     }
 
     void check() {

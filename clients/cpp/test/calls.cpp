@@ -31,8 +31,9 @@ BOOST_AUTO_TEST_CASE(a_hand_over_to_a_named_successor_is_no_loss) {
     BOOST_REQUIRE(Leases().run("job", options, [&](Lease &lease) {
         lease.on_lost([] { std::abort(); });
         BOOST_REQUIRE(lease.hand_over(db.get(), "next"));
-        BOOST_REQUIRE(throws<Lost>("it was handed over", [&] { lease.check(); }));
-        BOOST_REQUIRE(throws<Lost>("it was handed over", [&] { lease.hand_over(db.get()); }));
+        BOOST_REQUIRE(throws<Lost>("this process handed it over", [&] { lease.check(); }));
+        BOOST_REQUIRE(
+            throws<Lost>("this process handed it over", [&] { lease.hand_over(db.get()); }));
     }));
     BOOST_REQUIRE(column("owner", "job") == "next");
 }
@@ -98,8 +99,9 @@ BOOST_AUTO_TEST_CASE(bad_input_fails_before_a_lease_is_taken) {
     BOOST_CHECK(throws("single lease", [&] { leases.run({"a", "b"}, once, nothing); }));
     BOOST_CHECK(throws("need run()", [&] { leases.acquire("a", once).check(); }));
     BOOST_CHECK(throws("connections", [] { Leases("", {0}).close(); }));
-    BOOST_CHECK(throws("invalid connection URI",
-                       [] { Leases("postgresql://app:secret%zz@/jobs").run("a", 30s, nothing); }));
+    BOOST_CHECK(
+        throws("invalid connection URI: check its syntax, and percent-encode special characters",
+               [] { Leases("postgresql://app:secret%zz@/jobs").run("a", 30s, nothing); }));
     BOOST_CHECK(column("count(*)", "a") == "0");
 }
 
@@ -137,7 +139,9 @@ bool works_in_child(const Leases &leases, const Lease &parent, const std::atomic
               " AND application_name = 'family' HAVING count(*) > 1");
     });
     leases.close();
-    return has_run && told == getpid() && throws<Lost>("parent process", [&] { parent.release(); });
+    return has_run && told == getpid() &&
+           throws<Lost>("a child of fork() does not inherit leases, so acquire it in the child",
+                        [&] { parent.release(); });
 }
 
 BOOST_AUTO_TEST_CASE(a_forked_child_shares_nothing_with_its_parent) {

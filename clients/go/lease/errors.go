@@ -25,7 +25,7 @@ var (
 	errPoolIsFull   = fmt.Errorf("%w: the pool has no free connection, or the server is unresponsive; "+
 		"use lease.Open or lease.OpenConnector to give the library its own connections", errNoConnection)
 	errPoolHasLimit = fmt.Errorf("%w: the pool has no free connection, "+
-		"and the CONNECTION LIMIT of the role or database allows no extra one", errNoConnection)
+		"and the CONNECTION LIMIT of the role or database allows no extra one; raise that limit", errNoConnection)
 	errNotInstalled = stateError{"42704", "lease is not installed in this database: " +
 		"run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL"}
 	errNoRuns = stateError{"0A000", "Once and OncePer need lease 1.2 or later in the database: " +

@@ -36,13 +36,14 @@ func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (boo
 	case hasState(err, rolledBack...):
 		return false, err
 	case err != nil:
-		return false, l.lose("it may have been handed over: "+oneLine(err), nil)
+		return false, l.lose("your hand-over may have succeeded, so stop using the lease: "+oneLine(err), nil)
 	case outcome == "held":
 		return false, l.Err()
 	case outcome == "ended":
 		return false, l.lose("it has expired, was broken, or belongs to another role", nil)
 	}
-	loss := l.beginRelease("it was handed over") // The clock may have signalled a loss in the meantime.
+	// The clock may have signalled a loss in the meantime.
+	loss := l.beginRelease("this process handed it over")
 	l.components.renewer.remove(l)
 	if loss == nil {
 		l.emit("release", began)

@@ -63,8 +63,8 @@ func (r *record) write(deadline func() instant) error {
 	for hasState(err, "55P03") && now() < deadline() {
 		if !r.hasWaited {
 			r.hasWaited = true
-			r.leases.log.warnThrottled("record", fmt.Errorf("could not yet record the run of lease %s: "+
-				"waiting for a lock, and still renewing the lease", quoteNames(r.Names)))
+			r.leases.log.warnThrottled("record", fmt.Errorf("could not yet record the run of lease %s, retrying: "+
+				"another transaction holds a table or row lock (see pg_locks if this persists)", quoteNames(r.Names)))
 		}
 		err = r.retryInSlot(deadline, err)
 	}

@@ -28,7 +28,7 @@ func TestHandOverTellsEachOutcome(t *testing.T) {
 		end()
 		s.equal(try(ended, "next"), "false context canceled")
 		s.equal(try(held.ctx, "it's next"), "true <nil>")
-		s.equal(try(held.ctx, "next"), `false lost lease "given": it was handed over`)
+		s.equal(try(held.ctx, "next"), `false lost lease "given": this process handed it over`)
 		s.is(held.ctx.Err(), context.Canceled)
 		s.is(held.end(held.ctx.Err()), nil)
 		s.equal(s.query("SELECT owner FROM leases WHERE name = 'given'"), "it's next")

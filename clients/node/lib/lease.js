@@ -165,7 +165,9 @@ class Lease {
       const values = [this.name, this.owner, successor, this.token];
       return (await this.#queryWithTimeout(db, tenure.sql.handOver, values))[0].outcome;
     } catch (error) {
-      if (!isRolledBack(error)) throw tenure.lose(`it may have been handed over: ${summaryOf(error)}`, error);
+      if (!isRolledBack(error)) {
+        throw tenure.lose(`your hand-over may have succeeded, so stop using the lease: ${summaryOf(error)}`, error);
+      }
       if (tenure.mayHold) throw error;
       return 'ended';
     } finally {

@@ -43,8 +43,10 @@ class Records {
     const outage = new Outage(tenure.events);
     const horizon = () => Math.min(tenure.expiry, now() + timing.RECORD_BACKOFF_HORIZON);
     /** @param {unknown} error */
-    const retryAt = (error) => outage.retryAt('yet record the run of', tenure.title, error, horizon());
-    const warning = new Alarm(() => retryAt('waiting for the server, which may be blocked by a lock'));
+    const retryAt = (error) => outage.retryAt('yet record the run of', `${tenure.title}, retrying`, error, horizon());
+    const warning = new Alarm(() =>
+      retryAt('no response yet, perhaps because of a table or row lock (see pg_locks if this persists)'),
+    );
     deadline.set(now() + this.#timeout);
     warning.set(now() + timing.RECORD_WARNING_DELAY);
     this.#deadlines.add(deadline);

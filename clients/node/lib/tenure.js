@@ -137,8 +137,8 @@ class Tenure {
 
   /** The error for an application that uses the lease although `isOver` is true. */
   get overError() {
-    const message = this.#wasHandedOver ? `lost ${this.title}: it was handed over` : `${this.title} was released`;
-    return this.loss ?? new Lost(message);
+    const reason = this.#wasHandedOver ? 'this process handed it over' : 'this process already released it';
+    return this.loss ?? new Lost(`lost ${this.title}: ${reason}`);
   }
 
   /**

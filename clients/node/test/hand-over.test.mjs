@@ -9,8 +9,8 @@ test('handOver() to a named successor is no loss, with a pool and with a client'
   for (const [name, client] of Object.entries({ pool, db })) {
     const ran = await own.run(name, async (lease) => {
       assert.equal(await lease.handOver(client, 'next'), true);
-      assert.throws(() => lease.check(), /^Lost: .*it was handed over/);
-      await assert.rejects(lease.handOver(client), /^Lost: .*it was handed over/);
+      assert.throws(() => lease.check(), /^Lost: .*this process handed it over/);
+      await assert.rejects(lease.handOver(client), /^Lost: .*this process handed it over/);
       assert.equal(lease.signal.aborted, false);
     });
     assert.equal(ran, true);

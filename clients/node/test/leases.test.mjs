@@ -32,7 +32,7 @@ test('a lease that was released is lost', async () => {
     assert.equal(lease.lost, false);
     kept = lease;
   });
-  assert.throws(() => kept?.check(), /lease "released" was released/);
+  assert.throws(() => kept?.check(), /lost lease "released": this process already released it/);
   assert.equal(kept?.signal.aborted, false);
 });
 
@@ -46,7 +46,7 @@ test('a renewal that is answered after the work tells no loss', async () => {
     void setTimeout(100).then(() => db.query('COMMIT'));
   });
   await setTimeout(4500); // longer than that renewal lets the work run
-  assert.throws(() => kept?.check(), /lease "late" was released/);
+  assert.throws(() => kept?.check(), /lost lease "late": this process already released it/);
   assert.equal(kept?.signal.aborted, false);
 });
 

@@ -106,7 +106,7 @@ test('release() applies keep, and ends check()', async () => {
   const ran = await leases.run('early', { keep: 600_000 }, async (lease) => {
     await Promise.all([lease.release(), lease.release()]);
     assert.equal(await state('early'), 'cooling, released');
-    assert.throws(() => lease.check(), /was released/);
+    assert.throws(() => lease.check(), /this process already released it/);
   });
   assert.equal(ran, true);
 });

@@ -21,6 +21,7 @@ from ._timeouts import MAX_SLEEP, Seconds, seconds
 # After these SQLSTATEs, a statement has certainly changed nothing. Other errors can follow a
 # commit.
 _ROLLED_BACK = ("22", "42", "0A", "25006", "40001", "40P01", "55P03")
+_HAND_OVER_IN_DOUBT = "your hand-over may have succeeded, so stop using the lease"
 
 ONE_BLOCK = 'call acquire() for each "with" block'
 
@@ -140,8 +141,9 @@ class BaseLease:
 
     def _loss(self) -> Lost:
         tenure = self._tenure
-        ended = "it was handed over" if tenure.is_handed_over else "it was released"
-        reason = tenure.loss_reason or (ended if tenure.is_local else "the parent process holds it")
+        ended = "handed it over" if tenure.is_handed_over else "already released it"
+        forked = "a child of fork() does not inherit leases, so acquire it in the child"
+        reason = tenure.loss_reason or (f"this process {ended}" if tenure.is_local else forked)
         return Lost(f"lost {tenure.title}: {reason}")
 
     def _lose_refused(self) -> Lost:
@@ -259,7 +261,7 @@ class BaseLease:
         self.check()
 
         def give_up() -> None:
-            tenure.lose("it may have been handed over: the server did not answer in time")
+            tenure.lose(f"{_HAND_OVER_IN_DOUBT}: the server did not answer in time")
             disconnect()
 
         with fence.disconnector(db) as disconnect:
@@ -282,7 +284,7 @@ class BaseLease:
             yield
         except BaseException as error:
             if not sqlstate(error).startswith(_ROLLED_BACK):
-                tenure.lose(f"it may have been handed over: {one_line(error)}")
+                tenure.lose(f"{_HAND_OVER_IN_DOUBT}: {one_line(error)}")
             raise
         finally:
             tenure.end_hand_over()

@@ -52,8 +52,8 @@ class Record:
 
         releases.renewer.share(tenure, late)
         waits = (
-            f"could not yet record the run of {tenure.title}:"
-            " waiting for a lock, and still renewing the lease"
+            f"could not yet record the run of {tenure.title}, retrying:"
+            " another transaction holds a table or row lock (see pg_locks if this persists)"
         )
         warning = "" if is_behind_app else waits
         call = yield from release.send("record the run of", finish, deadline, lock_warning=warning)

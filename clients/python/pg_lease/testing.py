@@ -38,7 +38,9 @@ def free_all(leases: BaseLeases) -> None:
             session.query(_FORGET, {}, until)
 
     if leases._source.needs_loop:
-        raise TypeError("free_all() cannot wait for an AsyncConnectionPool")
+        raise TypeError(
+            "free_all() cannot use an AsyncConnectionPool: pass a Leases with a connection string"
+        )
     reason = "a test simulated its loss"
     leases._end_components(reason)
     try:

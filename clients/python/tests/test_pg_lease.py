@@ -155,7 +155,7 @@ class Calls(unittest.TestCase):
     def test_released_lease_is_lost(self) -> None:
         with Leases(DSN).acquire("released") as lease:
             self.assertFalse(lease.lost)
-        self.assertRaisesRegex(Lost, "it was released", lease.check)
+        self.assertRaisesRegex(Lost, "this process already released it", lease.check)
 
     def test_forgotten_lease_is_released(self) -> None:
         lease = Leases(DSN).try_acquire("forgotten")
@@ -179,8 +179,8 @@ class HandOver(unittest.TestCase):
         with self.assertNoLogs("pg_lease"), Leases(DSN).acquire("named") as lease:
             lease.on_lost(on_lost)
             self.assertTrue(lease.hand_over(self.db, "next"))
-            self.assertRaisesRegex(Lost, "it was handed over", lease.check)
-            self.assertRaisesRegex(Lost, "it was handed over", lease.hand_over, self.db)
+            self.assertRaisesRegex(Lost, "this process handed it over", lease.check)
+            self.assertRaisesRegex(Lost, "this process handed it over", lease.hand_over, self.db)
         on_lost.assert_not_called()
         self.assertEqual(sql("SELECT owner FROM leases WHERE name = 'named'"), "next")
 
@@ -274,13 +274,14 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 self.assertFalse(await lease.hand_over(db))
                 self.assertTrue(await lease.hand_over(db, "next task"))
                 await asyncio.sleep(0.2)
-                self.assertRaisesRegex(Lost, "it was handed over", lease.check)
+                self.assertRaisesRegex(Lost, "this process handed it over", lease.check)
             self.assertEqual(await leases.release_all("next task"), ["task"])
             await db.close()
 
     async def test_cancelled_hand_over_is_a_loss(self) -> None:
         db = await asyncpg.connect(database="jobs")
-        with self.assertRaisesRegex(Lost, "may have been handed over"):
+        reason = "your hand-over may have succeeded, so stop using the lease"
+        with self.assertRaisesRegex(Lost, reason):
             async with await aio.Leases(DSN).acquire("interrupted") as lease:
                 call = asyncio.create_task(lease.hand_over(db, "next"))
                 await asyncio.sleep(0)  # starts the call

@@ -83,8 +83,9 @@ bool explain_conflict(Session &session, const std::string &name) {
         say(quoted(name) + " is held by " + holder(rows[0]) + ", since " +
             rows[0][3].value_or("an unknown time"));
     } else if (state == "cooling") {
-        say(quoted(name) + " is cooling until " + rows[0][4].value_or("infinity") +
-            ", acquired at " + rows[0][3].value_or("an unknown time") + " by " + holder(rows[0]));
+        say(quoted(name) + " is cooling (released, but kept unavailable) until " +
+            rows[0][4].value_or("infinity") + ", acquired at " +
+            rows[0][3].value_or("an unknown time") + " by " + holder(rows[0]));
         say("to make it available now, run: leasectl reopen " + shell_operands({name}));
     } else {
         return false;

@@ -54,7 +54,8 @@ std::optional<std::string> PasswordPrompt::ask(Usec until) {
         if (std::optional<std::string> line = take_line())
             return line;
         if (boot_now() >= until)
-            throw Failure(exit_unavailable, "no password was given before --wait ran out");
+            throw Failure(exit_unavailable, "--wait ran out at the password prompt; to connect "
+                                            "without a prompt, use ~/.pgpass or PGPASSWORD");
     }
 }
 
@@ -87,7 +88,8 @@ void PasswordPrompt::hide() {
 void PasswordPrompt::handle_signals() {
     for (const int each : signals_.take()) {
         if (signals_.requests_exit(each))
-            throw Failure(ended_by(each), "no password was given");
+            throw Failure(ended_by(each), "the password prompt was interrupted; to connect without "
+                                          "a prompt, use ~/.pgpass or PGPASSWORD");
         if (each == SIGTSTP || each == SIGCONT)
             hide(); // a shell may have changed the terminal, so ask() shows the prompt again
         if (each == SIGTSTP)

@@ -48,7 +48,8 @@ Renewals::Result Renewals::handle(const Response &response) {
     succeeded_++;
     tenure_.counted_from = sent_at_;
     if (outage_.was_reported())
-        say("renewed again after: " + outage_.reason());
+        say("renewed again, so the lease is still held; the earlier error was: " +
+            outage_.reason());
     outage_.end();
     return Result::renewed;
 }

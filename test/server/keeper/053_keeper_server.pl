@@ -197,6 +197,7 @@ $log = new_log($node);
 $node->append_conf('postgresql.conf', q{lease.keeper_databases = '"postgres'});
 is($node->start(fail_ok => 1), 0, 'a list without its end: the server does not start');
 like(slurp_file($node->logfile, $log), qr/invalid list syntax in parameter "lease.keeper_databases"/, 'and says why');
+like(slurp_file($node->logfile, $log), qr/HINT:  Separate the database names with commas, and close each double quote\./, 'and what to do');
 
 Lease::Node::unhurt($node);
 done_testing();

@@ -154,7 +154,9 @@ class Connections:
         if self._attempts[Route.BORROW] and (not error or isinstance(error, Unconnected)):
             reason = "the pool has no free connection"
             return Unconnected(f"{reason}, and connecting failed: {error}" if error else reason)
-        return error or Unconnected("no connection became available in time: all are in use")
+        return error or Unconnected(
+            "no connection became available in time: all are in use (raise the option connections)"
+        )
 
     def close_idle(self) -> None:
         """Closes the idle connections, except the one reserved for the renewer."""

@@ -237,7 +237,8 @@ public final class Lease implements AutoCloseable {
         if (Errors.has(error, ROLLED_BACK)) {
           throw error;
         }
-        tenure.lose("it may have been handed over: " + Errors.oneLine(error));
+        tenure.lose("your hand-over may have succeeded, so stop using the lease: "
+            + Errors.oneLine(error));
         throw loss(error);
       } finally {
         tenure.endHandOver("handed over".equals(outcome), sent);
@@ -424,7 +425,8 @@ public final class Lease implements AutoCloseable {
   }
 
   Lost loss(Throwable cause) {
-    String end = tenure.isHandedOver ? "it was handed over" : "it was released";
+    String end =
+        tenure.isHandedOver ? "this process handed it over" : "this process already released it";
     String reason = tenure.isLost() ? tenure.lossReason : end;
     return new Lost(this, "lost " + tenure.title() + ": " + reason, cause);
   }

@@ -83,8 +83,8 @@ final class Records {
 
   private long nextAttempt(SQLException error) {
     if (backoff.errors == 0) {
-      Log.warn("could not yet record the run of " + tenure.title() + ": " + Errors.oneLine(error),
-          null);
+      Log.warn("could not yet record the run of " + tenure.title() + ", retrying: "
+          + Errors.oneLine(error), null);
     }
     return backoff.next(deadline.getAsLong());
   }

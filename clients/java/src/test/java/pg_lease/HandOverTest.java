@@ -20,7 +20,7 @@ final class HandOverTest extends Fixture {
       assertTrue(leases.run("given", TTL, lease -> {
         assertFalse(lease.handOver(db));
         assertTrue(lease.handOver(db, "it's next"));
-        assertEquals("lost lease \"given\": it was handed over",
+        assertEquals("lost lease \"given\": this process handed it over",
             assertThrows(Lost.class, lease::check).getMessage());
         assertThrows(Lost.class, () -> lease.handOver(db));
         lease.sleep(TTL);

@@ -95,7 +95,7 @@ final class LeasesTest extends Fixture {
     assertFalse(lease.lost());
     lease.close();
     Throwable lost = assertThrows(Lost.class, lease::check);
-    assertEquals("lost lease \"released\": it was released", lost.getMessage());
+    assertEquals("lost lease \"released\": this process already released it", lost.getMessage());
   }
 
   @Test
