@@ -113,7 +113,18 @@ const isOpen = (tracker) => tracker.isTransactionActive === true || tracker.isCo
 const hasOpenFence = (tenure) => tenure.fences?.some(isOpen) ?? false;
 
 /**
- * Sends a statement that includes the tenure's fence, and remembers the transaction for the release.
+ * Remembers a fenced transaction for the release.
+ *
+ * @param {import('./tenure.js').Tenure} tenure
+ * @param {unknown} tracker
+ */
+function noteFence(tenure, tracker) {
+  const others = tenure.fences?.filter((other) => other !== tracker && isOpen(other)) ?? [];
+  tenure.fences = [...others, tracker];
+}
+
+/**
+ * Sends a statement that includes the tenure's fence.
  *
  * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} transaction
@@ -125,9 +136,7 @@ const fence = (tenure, transaction, call, text, values) =>
   withClient(transaction, async (client) => {
     if (!showsTransaction(client) && !(await hasHiddenTransaction(client)))
       throw new Error(`${call} needs a client in a transaction: run BEGIN first`);
-    const tracker = trackerOf(transaction, client);
-    const others = tenure.fences?.filter((other) => other !== tracker && isOpen(other)) ?? [];
-    tenure.fences = [...others, tracker];
+    noteFence(tenure, trackerOf(transaction, client));
     try {
       await client.query(text, values);
     } catch (error) {
@@ -136,14 +145,17 @@ const fence = (tenure, transaction, call, text, values) =>
   });
 
 /**
- * Queues a fence for a holder that has been told to stop, if the client exposes its transaction status.
+ * Queues a fence for a holder that has been told to stop, if the client exposes its transaction status. A refusal does
+ * not count as a loss, because the holder may have released the lease.
  *
  * @param {import('./tenure.js').Tenure} tenure
  * @param {unknown} transaction
  */
-async function queueFence({ sql, names, tokens }, transaction) {
+async function queueFence(tenure, transaction) {
   const client = clientOf(transaction);
-  if (showsTransaction(client)) await client?.query(sql.fence, [names, tokens]);
+  if (!showsTransaction(client)) return;
+  noteFence(tenure, transactionOf(client));
+  await client?.query(tenure.sql.fence, [tenure.names, tenure.tokens]);
 }
 
 /**

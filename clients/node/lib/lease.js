@@ -93,7 +93,8 @@ class Lease {
 
   /**
    * Throws like check(), but still queues a fence, because the caller may already have queued writes and a COMMIT.
-   * That fence aborts the transaction only if the lease has ended on the server.
+   * That fence aborts the transaction only if the lease has ended on the server. It records no success even for
+   * finish(), because a caller that sees the error may skip its work and still commit.
    *
    * @param {Api.Transaction} transaction
    */

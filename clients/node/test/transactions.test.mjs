@@ -12,6 +12,8 @@ import { breakLease, database, leases, open, pool, sql, state, until } from './s
 
 const FENCE_TIME = 190; // for which a release awaits the fence of another session
 
+const serverLog = () => readFileSync(process.env.LEASE_LOG, 'utf8');
+
 /** Returns a client of the pool in a transaction. */
 async function begin(t) {
   const client = await pool.connect();
@@ -58,7 +60,22 @@ for (const cause of ['an abort', 'close()'])
     });
     await assert.rejects(run, cause === 'an abort' ? { name: 'AbortError' } : Lost);
     assert.equal(command, 'COMMIT');
+    assert.notEqual(await sql('SELECT state FROM lease_runs WHERE name = $1', `interrupted by ${cause}`), 'succeeded');
   });
+
+test('a release knows of a fence that was queued after an abort, and logs no error on the server', async (t) => {
+  const client = await begin(t);
+  const stop = new AbortController();
+  const before = serverLog().length;
+  const run = leases.run('fenced after an abort', { signal: stop.signal }, async (lease) => {
+    stop.abort();
+    await lease.fence(client).finally(() => client.query('SELECT'));
+  });
+  await assert.rejects(run, { name: 'AbortError' });
+  await client.query('ROLLBACK');
+  await until("SELECT state = 'free' FROM leases WHERE name = 'fenced after an abort'");
+  assert.doesNotMatch(serverLog().slice(before), /ERROR:/);
+});
 
 test('a failed run can be repeated at once, although the client of finish() has a new transaction', async (t) => {
   const client = await begin(t);
@@ -130,7 +147,6 @@ test('many fences in one transaction add one listener to the client, until it en
 
 test('an error after a savepoint keeps the fence, and the release behind it logs no error on the server', async (t) => {
   const client = await begin(t);
-  const serverLog = () => readFileSync(process.env.LEASE_LOG, 'utf8');
   const lease = await leases.acquire('aborted');
   await lease.fence(client);
   await client.query('SAVEPOINT work');
