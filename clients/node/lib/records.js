@@ -78,7 +78,8 @@ class Records {
   query(tenure, statement, values, stop, { isNowait = false } = {}) {
     const { subject, timeouts, mayHold } = tenure;
     return this.#connections.useForRun({ timeouts, mayHold, stop }, async (session, until) => {
-      const mayWait = !isNowait && !session.isShared && !(mayHold && now() < this.#nowaitUntil);
+      const isAborted = statement === 'start' && tenure.stop.isSet;
+      const mayWait = !isNowait && !isAborted && !session.isShared && !(mayHold && now() < this.#nowaitUntil);
       const sql = mayWait ? session.sql.runs : session.sql.runsNowait;
       // A start that has been sent may have used up an attempt, so an abort can cancel it, but must not abandon it.
       if (statement === 'start') tenure.stop.interrupt = mayWait ? () => void session.cancel() : undefined;

@@ -4,7 +4,7 @@
 const { inspect } = require('#host').util;
 
 const { Stop, now } = require('./clock.js');
-const { summaryOf } = require('./errors.js');
+const { NoAnswer, isRefusal, summaryOf } = require('./errors.js');
 const { FAILURE_RECORD_TIMEOUT, interval } = require('./timeouts.js');
 
 /** @import { Options } from '../index.js' */
@@ -89,8 +89,13 @@ class Run {
     // An abort abandons the start only until Records.query() has sent it.
     tenure.stop.interrupt = () => stop.set(tenure.stop.reason);
     const send = () => this.#queryWithRules('start', [tenure.owner], stop);
+    // If the connection breaks, the server may have counted the attempt, so even an aborted start is sent once more.
+    // After a timeout, Connections.use() has already done that.
+    let resends = 1;
+    /** @param {unknown} error */
+    const mayResend = (error) => !isRefusal(error) && !(error instanceof NoAnswer) && resends-- > 0;
     const [attempt] = await this.#records
-      .retry(tenure, send, () => tenure.isLost || tenure.stop.isSet, stop)
+      .retry(tenure, send, (error) => tenure.isLost || (tenure.stop.isSet && !mayResend(error)), stop)
       .catch((error) => {
         tenure.stop.throwIfSet();
         throw error;

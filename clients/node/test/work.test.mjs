@@ -1,6 +1,7 @@
 // The arguments of run(), and work that blocks, nests, releases early or is done once.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import pg from 'pg';
@@ -207,3 +208,33 @@ test("freeAll() needs no administrator, and leaves other roles' leases and runs"
   assert.deepEqual(await runsOf('foreign'), ['succeeded']);
   assert.throws(() => lose(own, 'done'), /does not hold/);
 });
+
+for (const isLocked of [false, true])
+  test(`an aborted start is resent after a reset${isLocked ? ', but waits for no lock' : ''}`, async (t) => {
+    const name = `reset start ${isLocked}`;
+    const stop = new AbortController();
+    const starts = [];
+    class LosesFirstStart extends Socket {
+      _writev(chunks, done) {
+        if (chunks.some(({ chunk }) => chunk.includes('lease_run_start'))) starts.push(this);
+        starts[0]?.pause();
+        super._writev(chunks, done);
+      }
+    }
+    const [own] = open(t, { database, stream: () => new LosesFirstStart() });
+    let attempt;
+    const run = own.run(name, { once: 'key', signal: stop.signal }, (lease) => {
+      attempt = lease.runAttempt;
+      lease.check();
+    });
+    await until(`EXISTS (SELECT FROM lease_runs WHERE name = '${name}')`);
+    if (isLocked) {
+      await db.query('BEGIN; LOCK TABLE dist_lock_run');
+      t.after(() => db.query('ROLLBACK'));
+    }
+    stop.abort();
+    starts[0].destroy();
+    await assert.rejects(run, { name: 'AbortError' });
+    assert.equal(attempt, isLocked ? undefined : 1);
+    assert.equal(starts.length, 2); // A start that waited would time out and be sent a third time.
+  });
