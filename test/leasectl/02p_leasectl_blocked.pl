@@ -37,6 +37,12 @@ my $has_pgbouncer = grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
 my $pooler = $has_pgbouncer && Lease::Pooler->start($node, transaction => 1, session => 1, statement => 1);
 sub pooled { my ($mode) = @_; return ('-p', $pooler->port, '-d', $mode) }
 
+sub through_pooler
+{
+	my ($mode, $query) = @_;
+	return $node->safe_psql('postgres', $query, connstr => sprintf 'host=%s port=%s dbname=%s', $pooler->host, $pooler->port, $mode);
+}
+
 my ($dump, undef, $dump_label) = session('pg_dump');
 my ($vacuum, $vacuum_pid, $vacuum_label) = session('vacuumdb');
 $dump->must($_) for 'BEGIN', 'LOCK dist_lock IN ACCESS SHARE MODE';
@@ -47,7 +53,7 @@ my %lists = (
 	(map { $_ => start($_) } qw(ls runs)),
 	$ENV{HOSTED} ? () : (waiters => start('waiters')),    # this lock does not block the hosted view
 	'ls with one connection and no privileges' => start(qw(ls -U lister)),
-	$pooler ? ('ls through PgBouncer' => start('ls', pooled('session'))) : ());
+	$pooler ? (map { ("ls in $_ mode" => start('ls', pooled($_))) } qw(session statement)) : ());
 my %doctors = (
 	'doctor with one connection and no privileges' => start(qw(doctor --json -U examiner)),
 	$pooler ? ('doctor through PgBouncer' => start(qw(doctor --json), pooled('transaction'))) : ());
@@ -57,7 +63,7 @@ my %all = (%lists, %doctors, 'ls --watch' => $watch);
 
 my $waiting = 'leasectl: waiting for a lock';
 my $gave_up = 'gave up waiting for a lock, and skipped the remaining checks';
-my $queued = "$vacuum_label is queued to lock dist_lock behind $dump_label; to cancel it, run: SELECT pg_cancel_backend($vacuum_pid)";
+my $queued = "$vacuum_label is queued to lock dist_lock behind $dump_label; to cancel the queued statement, run: SELECT pg_cancel_backend($vacuum_pid)";
 is(first_message($all{$_}), "$waiting: $queued\n", "$_ names both sessions") for sort keys %all;
 for my $name (sort keys %doctors)
 {
@@ -75,10 +81,11 @@ $watch->status;
 
 SKIP:
 {
-	skip '!!! pgbouncer IS NOT INSTALLED', 3 if !$pooler;
+	skip '!!! pgbouncer IS NOT INSTALLED', 4 if !$pooler;
+	my $backend = through_pooler('statement', 'SELECT pg_backend_pid()');
 	like((Lease::Ctl::run($node, 'ls', pooled($_)))[1], qr/^job +held/m, "ls works in $_ mode") for qw(statement transaction);
-	is($node->safe_psql('postgres', 'SHOW lock_timeout', connstr => sprintf 'host=%s port=%s dbname=transaction', $pooler->host, $pooler->port),
-		0, "the pooler's next client inherits no lock_timeout");
+	is(through_pooler('statement', 'SELECT pg_backend_pid()'), $backend, 'the pooler keeps its server connection');
+	is(through_pooler('transaction', 'SHOW lock_timeout'), 0, "the pooler's next client inherits no lock_timeout");
 	$pooler->stop;
 }
 

@@ -34,7 +34,8 @@ void Client::connect() {
     }
 }
 
-Response Client::exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline) {
+Response Client::exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline,
+                      Usec cancel_at) {
     if (!is_connected())
         connect();
     session_.send({sql, parameters}, deadline);
@@ -47,8 +48,13 @@ Response Client::exec(const std::string &sql, const std::vector<Value> &paramete
                 throw RequestError(*response);
             return *std::move(response);
         }
+        if (boot_now() >= cancel_at) {
+            cancel_at = never;
+            session_.cancel_request();
+            finish_canceling(); // a late request would cancel the next statement
+        }
         poller_.wait({session_.poll_fd(), {signals_ ? signals_->fd() : -1, POLLIN, 0}},
-                     std::min(session_.deadline(), give_up_at_));
+                     std::min({session_.deadline(), give_up_at_, cancel_at}));
     }
 }
 

@@ -28,8 +28,9 @@ public:
                            Usec deadline = never);
 
     // Returns SQL errors as responses. Throws RequestError only if the connection is lost, or if no
-    // response comes by `deadline`.
-    Response exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline);
+    // response comes by `deadline`. Cancels the statement if it is still running at `cancel_at`.
+    Response exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline,
+                  Usec cancel_at = never);
 
     Session &session() { return session_; }
 

@@ -1,6 +1,7 @@
 // Runs the queries of ls, runs, waiters and doctor, and names the sessions whose locks block them.
 // Invariant: it needs no second connection, and changes settings only within a transaction, so it
-// works under a connection limit and through a pooler.
+// works under a connection limit and through a pooler. query() begins no transaction, because a
+// pooler in statement mode forbids that.
 #pragma once
 
 #include "leasectl/db/client.hpp"
@@ -20,7 +21,7 @@ enum class SearchPath { unchanged, catalog_only };
 // side effects.
 class Reader {
 public:
-    explicit Reader(Client &client); // the client must be connected
+    explicit Reader(Client &client) : client_(client) {}
 
     // Like Client::query(), this keeps waiting for a lock until `deadline`.
     std::vector<Row> query(const Statement &statement, Usec deadline = never);
@@ -31,12 +32,10 @@ public:
     const std::vector<Notice> &notices() const { return notices_; } // raised by exec_or_give_up()
 
 private:
-    std::optional<Response> try_briefly(const Statement &statement, SearchPath path, Usec deadline);
-    Response exec(const Statement &statement, SearchPath path, Usec lock_timeout, Usec deadline);
-    std::string describe_blockers(Usec deadline);
+    Response exec(const Statement &statement, SearchPath path, Usec lock_timeout);
+    Response find_blockers(Usec deadline = never);
 
     Client &client_;
-    bool allows_transactions_;
     bool is_blocked_ = false; // so that --watch does not log the same lock at every retry
     std::vector<Notice> notices_;
 };
