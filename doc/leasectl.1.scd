@@ -275,8 +275,9 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* gives the longest outage that a command can survive.
 Behind a pooler, a waiting run opens a second connection about every half minute to check that its wait is still alive.
 
-If a table lock blocks *ls*, *runs*, *waiters* or *doctor* for 3 seconds, for example because VACUUM FULL is queued behind a dump, they name the blocking sessions on standard error, except through a pooler in statement mode.
-*doctor* gives up after 10 seconds, with a warning or, under *--conformance*, with status 69. The others keep waiting.
+If a table lock blocks *ls*, *runs*, *waiters* or *doctor* for 3 seconds, for example because VACUUM FULL is queued behind a dump, they name the blocking sessions on standard error.
+*doctor* gives up after 10 seconds, with a warning or, under *--conformance*, with status 69. The others keep waiting. To look for a lock, they cancel a query that has taken 3 seconds, and then send it again.
+*doctor* needs transactions, so it fails through a pooler in statement mode.
 
 If one connection hangs, as after a failover behind a proxy, *run* repeats the request on a new one:
 
@@ -310,13 +311,18 @@ This applies after *--timeout* or a lost lease, when the guard acts, when *lease
 These groups get TERM once the command's own group is empty, so that a supervisor can stop its workers in order, and KILL at the same time as that group. After a forwarded signal, they first get *--grace* to finish.
 *leasectl* releases the lease when they are gone, or one second after KILL.
 
+A shell runs a trap only after its foreground step has finished, so a script with a TERM trap should use *timeout --foreground*, or start the step with *& wait*. A HUP trap should end with *exit 129*, or the steps are not stopped.
+If the command of a nested run has steps, set the outer *--grace* to more than twice the inner one, or the inner run is killed before it records its result and releases its lease.
+
 ## What keeps running
 
 *leasectl* does not stop the following, so use *lease_fence()* to reject their writes:
 
-- Processes that start a new session. Use *setsid*(1) for a daemon that must survive a stopped job. *su -c* also starts a session, so change users with *runuser -u* instead. If such a process outlives a stopped job, *leasectl* logs its PID and name.
+- Processes that start a new session. Use *setsid*(1) for a daemon that must survive a stopped job. *su -c* also starts a session, so change users with *runuser -u* instead. If such a process outlives a stopped job, *leasectl* logs its PID and name, unless its parent had already exited or *leasectl* got KILL.
 - Other process groups, if the command exits by itself or dies of a signal that did not come from *leasectl*, such as ^C in a terminal.
 - A process in another group whose parent had exited before the command was stopped.
+- A step that starts and loses its parent between two searches of */proc*. *leasectl* searches just before it sends a signal, and then every 20 ms, slowing to once a second if the command keeps running. On a busy machine, a script that starts many steps per second should therefore use *timeout --foreground*.
+- A step that starts more than 497 days after the command.
 - Other users' processes, for example under *sudo*(8).
 - Anything started elsewhere, such as a database query or a job on another host.
 

@@ -131,6 +131,14 @@ subtest 'after a forwarded signal, the step first gets --grace' => sub {
 	is($run->status, 143, 'leasectl exits with the step');
 };
 
+subtest 'a step that starts after a forwarded TERM is stopped' => sub {
+	my $run = start('trap', q{trap 'perl work cleanup group=0 & until [ -s cleanup ]; do sleep 0.05; done; sleep 1; exit 1' TERM; perl work $0});
+	$run->signal('TERM');
+	is($run->status, 1, 'the trap exits');
+	is(log_of('cleanup'), 'TERM ', 'its step got one TERM');
+	ok(!runs('cleanup'), 'and is gone');
+};
+
 subtest 'a lost lease stops steps of every kind' => sub {
 	my $run = start('lost', <<'END', qw(--ttl 4 --grace 1));
 set -m

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
+#include <cstdint>
 #include <system_error>
 
 #include <sys/mman.h>
@@ -15,9 +16,19 @@ namespace {
 // The phase changes only once.
 enum class Phase { running, stopping, exited };
 
+// The time since the command started, at the resolution of /proc. Some 32-bit processors have no
+// wider atomics. It saturates after 497 days, when new steps start to look like reused IDs.
+using Ticks = std::uint32_t;
+constexpr Usec tick = 10 * millisecond;
+static_assert(std::atomic<Ticks>::is_always_lock_free, "two processes share these atomics");
+
+Ticks to_ticks(Usec elapsed) noexcept {
+    return static_cast<Ticks>(std::clamp<Usec>(elapsed / tick, 0, UINT32_MAX));
+}
+
 struct Step {
     std::atomic<pid_t> group; // 0: the entry is free
-    std::atomic<Usec> seen;   // when this ID was last known to be the job's
+    std::atomic<Ticks> seen;  // when this ID was last known to be the job's
 };
 
 // A set of steps that needs neither the heap nor a lock.
@@ -30,12 +41,12 @@ struct Steps {
     }
 
     // If both processes add the same group, they meet at the first free entry.
-    void add(pid_t group) noexcept {
+    void add(pid_t group, Ticks seen) noexcept {
         for (std::size_t i = 0; i < Job::max_steps; i++) {
             std::size_t old_used = i;
             used.compare_exchange_strong(old_used, i + 1);
             if (entries[i].group == 0)
-                entries[i].seen = boot_now();
+                entries[i].seen = seen;
             pid_t old_group = 0;
             if (entries[i].group.compare_exchange_strong(old_group, group) || old_group == group)
                 return;
@@ -134,7 +145,7 @@ void Job::note_steps() noexcept {
         const pid_t group = getpgid(pid);
         if (getsid(pid) == session_ && !has_group(group) && is_ancestor_of(pid) &&
             has_created(group))
-            shared_->steps.add(group);
+            shared_->steps.add(group, to_ticks(boot_now() - *started_));
     }
 }
 
@@ -242,11 +253,12 @@ void Job::forget_finished_steps() noexcept {
         if (group == 0)
             continue;
         const Usec now = boot_now();
-        const bool is_outdated = has_survived && now >= step.seen + step_recheck_interval;
-        if (shared_->phase == Phase::exited || is_outdated || !is_same_group(group, step.seen))
+        const Usec seen = started_.value_or(0) + step.seen * tick;
+        const bool is_outdated = has_survived && now >= seen + step_recheck_interval;
+        if (shared_->phase == Phase::exited || is_outdated || !is_same_group(group, seen))
             step.group.compare_exchange_strong(group, 0);
         else if (!has_survived)
-            step.seen = now;
+            step.seen = to_ticks(now - started_.value_or(0));
     }
 }
 

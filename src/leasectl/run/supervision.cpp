@@ -59,6 +59,7 @@ private:
     void ensure_guard();
     int record_end();
     void release_lease();
+    Usec next_job_poll() const;
     Usec next() const;
 
     bool is_lost() const { return state_ != State::held; }
@@ -78,6 +79,7 @@ private:
     State state_ = State::held;
     Outcome outcome_;
     std::set<int> signal_statuses_; // the exit statuses that mean death by a forwarded signal
+    Usec signaled_at_ = 0;
     // The job is terminated in these stages, each of which schedules the next.
     Usec term_at_;
     Usec kill_at_ = never;
@@ -126,6 +128,8 @@ int Supervision::run() {
             kill_job();
         else if (kill_at_ != never)
             job_.terminate_steps();
+        else if (job_.is_stopping())
+            job_.note_steps();
         reap_orphans();
         if (job_is_gone())
             break;
@@ -208,6 +212,7 @@ void Supervision::forward(int signal) {
         job_.note_steps();
     signal_statuses_.insert(ended_by(signal));
     job_.forward(signal);
+    signaled_at_ = boot_now();
 }
 
 void Supervision::handle_renewals() {
@@ -271,6 +276,7 @@ void Supervision::end_overdue_processes() {
 
 void Supervision::terminate_job(Usec kill_at) {
     const Usec now = boot_now();
+    signaled_at_ = now;
     term_at_ = never;
     kill_at_ = std::min(kill_at_, kill_at);
     if (is_lost())
@@ -301,10 +307,21 @@ void Supervision::reap_orphans() const {
     }
 }
 
+// A command can start more steps while it stops. The search for them slows down, because a command
+// can also survive the signal for hours.
+Usec Supervision::next_job_poll() const {
+    const Usec now = boot_now();
+    if (command_.has_ended())
+        return now + group_poll_interval;
+    if (!job_.is_stopping())
+        return never;
+    return now + std::clamp((now - signaled_at_) / 50, group_poll_interval, second);
+}
+
 Usec Supervision::next() const {
-    return std::min(
-        {term_at_, kill_at_, command_.has_ended() ? boot_now() + group_poll_interval : never,
-         is_lost() ? never : tenure_.deadlines().term_at, is_renewed() ? renewals_.next() : never});
+    return std::min({term_at_, kill_at_, next_job_poll(),
+                     is_lost() ? never : tenure_.deadlines().term_at,
+                     is_renewed() ? renewals_.next() : never});
 }
 
 // Returns the exit status.
