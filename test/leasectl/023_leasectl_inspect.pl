@@ -149,7 +149,7 @@ $hasty = Lease::Ctl::start($node, 'watch', 'later', '-U', 'hasty');
 is($hasty->status . $hasty->out, 69, 'watch: a statement_timeout at the start does not count as a free lease');
 $locking->quit;
 my $unheard = do { local $SIG{CHLD} = 'IGNORE'; Lease::Ctl::start($node, 'watch', 'later', '--exec', 'exit 3') };
-ok(Lease::Ctl::wait_for(sub { $unheard->err =~ /--exec failed with status 3$/m }), 'watch --exec: reports failures, even if SIGCHLD was ignored');
+ok(Lease::Ctl::wait_for(sub { $unheard->err =~ /the --exec command failed with status 3$/m }), 'watch --exec: reports failures, even if SIGCHLD was ignored');
 $unheard->signal('TERM');
 $unheard->status;
 is((leasectl('break', 'none'))[0], 1, 'break: nothing to break, status 1');

@@ -108,7 +108,7 @@ sub forget
 	like(leasectl(qw(forget again b)) . keys_of('again'), qr/^0\|.*\|c\z/s, "$database: forget takes a given key");
 	is(leasectl(qw(run again --once b), @tell), "0|b/1\n|", "$database: a forgotten key runs again");
 	like(leasectl('forget', @$_), qr/^1\|"$_->[0]" has no run/, "$database: forget @$_ finds nothing") for [ 'again', q{' OR true --} ], ['unknown'];
-	my $needs = $database eq '1.2' ? '' : ': .* DELETE on "dist_lock_run".';
+	my $needs = $database eq '1.2' ? '' : ': Deleting its runs requires the privileges of the role shown in "lease_runs", or the DELETE privilege on "dist_lock_run".';
 	like(leasectl(qw(forget again -U stranger)), qr/^77\|\|.*by another role$needs\n\z/, "$database: forget leaves the runs of other roles");
 	like(leasectl(qw(run again --once d leasectl forget again -d), $database), qr/^69\|\|.*"d" .* is still running/, "$database: forget leaves a running key");
 	return;

@@ -53,8 +53,7 @@ my %scenarios = (
 		$s->lose_answer('lease_hand_over');
 		$jobs->order(hand_over => 'next');
 		fails_as_loss($s, $jobs, 'next');
-		$s->expect(scalar $jobs->messages_like('your hand-over may have succeeded, so stop using the lease'),
-			'the error says that the outcome is unknown');
+		$jobs->says('your hand-over may have succeeded, so stop using the lease');
 
 		my $lock = $s->begin('LOCK TABLE dist_lock');
 		my $began = $jobs->order(hand_over => 'late');
