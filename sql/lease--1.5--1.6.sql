@@ -222,7 +222,7 @@ COMMENT ON FUNCTION lease_run_check(text, interval, text, interval, integer, tex
 COMMENT ON FUNCTION lease_run_due(text, text, integer) IS
 'Tells whether the job still has to run for "key". Returns false if a run has succeeded, or if all allowed attempts have ended. Writes nothing.';
 COMMENT ON FUNCTION lease_period(interval, text, interval, timestamptz) IS
-'Returns the beginning of the period that contains "at", as the key of a run. Periods of up to an hour use UTC, and longer ones use the local time in "zone". "start" shifts all periods by that offset.';
+'Returns the beginning of the period that contains "at", as a string that identifies the runs of that period. Periods of up to an hour use UTC, and longer ones use the local time in "zone". "start" shifts the boundaries: with 2 hours, a day begins at 02:00.';
 COMMENT ON FUNCTION dist_lock_purge_keys(text[], text[], timestamptz, boolean) IS
 'Internal. Deletes the runs of the given keys, except for keys that are recent or still needed.';
 COMMENT ON FUNCTION lease_run_purge(interval, text) IS

@@ -54,4 +54,4 @@ BEGIN
 END $$;
 
 COMMENT ON FUNCTION lease_period(interval, text, interval, timestamptz) IS
-'Returns the beginning of the period that contains "at", as the key of a run. Periods of up to an hour use UTC, and longer ones use the local time in "zone". "start" shifts all periods by that offset.';
+'Returns the beginning of the period that contains "at", as a string that identifies the runs of that period. Periods of up to an hour use UTC, and longer ones use the local time in "zone". "start" shifts the boundaries: with 2 hours, a day begins at 02:00.';

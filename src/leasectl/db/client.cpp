@@ -71,7 +71,8 @@ void Client::handle_signals() {
     if (boot_now() >= give_up_at_)
         throw Failure(
             ended_by(signal_),
-            "the server did not confirm the cancellation, so the request may still take effect");
+            "the server did not confirm the cancellation, so the request may still take effect; "
+            "to check, run: leasectl ls");
 }
 
 std::vector<Row> Client::query(const std::string &sql, const std::vector<Value> &parameters,

@@ -367,7 +367,7 @@ public final class Lease implements AutoCloseable {
       run.succeed();
     } catch (SQLException error) {
       if (Clock.now() >= tenure.expiry && !Errors.has(error, "LEASE")) {
-        tenure.lose("it expired before its run could be recorded");
+        tenure.lose("it expired before its success was recorded, so the job may run again");
       }
       throw unlessLost(error);
     }

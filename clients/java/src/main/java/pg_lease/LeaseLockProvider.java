@@ -45,7 +45,8 @@ public final class LeaseLockProvider implements LockProvider {
   public static Lease lease() {
     Task task = current();
     if (task == null) {
-      throw new IllegalStateException("this thread is not running a ShedLock task with a lease");
+      throw new IllegalStateException("this thread has no lease: call lease() in the thread of"
+          + " a task that LeaseLockProvider has locked");
     }
     return task.lease;
   }

@@ -124,7 +124,8 @@ final class Runs {
             + " that called finish() did not commit, or the lease was handed over", null);
       }
     } catch (SQLException error) {
-      Log.warn("could not read whether the run of " + tenure.title() + " has succeeded", error);
+      Log.warn("the run of " + tenure.title() + " finished, but its recorded outcome could not be"
+          + " checked (see lease_runs)", error);
     }
   }
 
