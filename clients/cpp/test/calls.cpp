@@ -60,8 +60,10 @@ BOOST_AUTO_TEST_CASE(a_hand_over_is_a_loss_after_the_tenure_and_without_an_answe
                                [&] { ended.hand_over(db.get()); }));
     const Lease unknown = Leases().acquire("unknown");
     Database().sql("SELECT pg_terminate_backend(" + db.sql("SELECT pg_backend_pid()") + ", 30000)");
-    BOOST_REQUIRE(throws<Lost>("may have been", [&] { unknown.hand_over(db.get(), "next"); }));
-    BOOST_REQUIRE(throws<Lost>("may have been", [&] { unknown.release(); }));
+    BOOST_REQUIRE(throws<Lost>("your hand-over may have succeeded, so stop using the lease",
+                               [&] { unknown.hand_over(db.get(), "next"); }));
+    BOOST_REQUIRE(throws<Lost>("your hand-over may have succeeded, so stop using the lease",
+                               [&] { unknown.release(); }));
 }
 
 BOOST_AUTO_TEST_CASE(release_all_returns_the_names_also_after_stop) {
