@@ -218,7 +218,7 @@ Relation primary_key(Table &table) {
     if (table.primary_index->rd_index->indnatts != 1 ||
         table.primary_index->rd_index->indkey.values[0] != col_name + 1 ||
         table.primary_index->rd_indcollation[0] != C_COLLATION_OID)
-        refuse_definition("The primary key must be column \"name\" with collation \"C\".");
+        refuse_definition(R"(The primary key must be column "name" with collation "C".)");
     return table.primary_index;
 }
 
