@@ -55,7 +55,7 @@ std::string with_next_step(const Response &failure) {
 // Until a call has loaded the library, the server shows the raw value of a setting, valid or not.
 void Examination::settings() {
     first_call_ = reader_.exec_or_give_up({"SELECT @.lease_token('x', 'x')", {}});
-    // cppcheck-suppress redundantCopyLocalConst ; the next statement clears them
+    // This is a copy, because the next statement clears the notices.
     const std::vector<Notice> notices = reader_.notices();
     if (!client_.session().is_extension()) {
         script_version_ = probe(script_version).at(0)[0];
