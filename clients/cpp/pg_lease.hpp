@@ -1386,7 +1386,8 @@ public:
 
 private:
     static constexpr std::size_t max_events = 50'000;
-    static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
+    static constexpr const char *too_slow =
+        "dropped an event, because on_event is too slow: avoid blocking in it";
 
     void queue_line(const std::shared_ptr<Log> &log, const std::string &topic,
                     const std::string &line) {
@@ -3116,8 +3117,8 @@ private:
         if (results.count("f") > 0)
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
-            tenure.set_renewal_error(
-                "it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl");
+            tenure.set_renewal_error("it could not be renewed: check for a lock on its row, or a "
+                                     "TTL above lease.max_ttl");
             tenure.renew_at = now() + locked_renewal_delay;
             return;
         }

@@ -68,7 +68,8 @@ public:
 
 private:
     static constexpr std::size_t max_events = 50'000;
-    static constexpr const char *too_slow = "dropped an event, because on_event is too slow";
+    static constexpr const char *too_slow =
+        "dropped an event, because on_event is too slow: avoid blocking in it";
 
     void queue_line(const std::shared_ptr<Log> &log, const std::string &topic,
                     const std::string &line) {

@@ -164,8 +164,8 @@ private:
         if (results.count("f") > 0)
             tenure.on_refused(session.server->role);
         if (results.count("") > 0) {
-            tenure.set_renewal_error(
-                "it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl");
+            tenure.set_renewal_error("it could not be renewed: check for a lock on its row, or a "
+                                     "TTL above lease.max_ttl");
             tenure.renew_at = now() + locked_renewal_delay;
             return;
         }

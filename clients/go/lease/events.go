@@ -19,7 +19,7 @@ type Event struct {
 
 type events = mailbox[Event]
 
-var errDropped = errors.New("dropped an event, because OnEvent is too slow")
+var errDropped = errors.New("dropped an event, because OnEvent is too slow: avoid blocking in it")
 
 func newEvents(receive func(Event), log *logger, background *tasks) *events {
 	if receive == nil {

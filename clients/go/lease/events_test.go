@@ -24,7 +24,7 @@ func TestBlockedAndFailingFunctionForEventsCostsAFewLines(t *testing.T) {
 	leases.background.wait(never)
 	leases.Close()
 	log := strings.Join(lines, "\n")
-	if len(lines) > 10 || !strings.Contains(log, "too slow (and 8 more like it)") || !strings.Contains(log, "panicked: broken") {
+	if len(lines) > 10 || !strings.Contains(log, "too slow: avoid blocking in it (and 8 more like it)") || !strings.Contains(log, "panicked: broken") {
 		t.Error(log)
 	}
 }

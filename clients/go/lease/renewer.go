@@ -10,7 +10,7 @@ import (
 
 const maxRenewalSize = 250
 
-var errPostponed = errors.New("it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl")
+var errPostponed = errors.New("it could not be renewed: check for a lock on its row, or a TTL above lease.max_ttl")
 
 // The renewer renews all leases over one connection until their callbacks have returned. It continues after the clock
 // has signalled a loss, and after one of several names was lost, so that no other owner starts while the application is

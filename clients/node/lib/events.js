@@ -75,7 +75,7 @@ class Events {
   emit(kind, { names, tokens }, since) {
     if (!this.#onEvent) return;
     if (this.#queue.length >= MAX_QUEUED_EVENTS)
-      return this.logThrottled('dropped', 'dropped an event, because onEvent is too slow');
+      return this.logThrottled('dropped', 'dropped an event, because onEvent is too slow: avoid blocking in it');
     if (!this.isBusy) inBackground(() => setImmediate(() => this.#deliver()));
     const latency = now() - since;
     names.forEach((name, i) => this.#queue.push({ kind, name: String(name), token: tokens[i], latency }));

@@ -241,7 +241,7 @@ class Renewer {
     // During a hand-over, only the result of that call shows whether a refusal is a loss.
     if (results.includes('f') && !tenure.isHandingOver) tenure.loseByRefusal('it has expired or was broken', role);
     if (entry.isLocked)
-      tenure.renewalError = 'it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl';
+      tenure.renewalError = 'it could not be renewed: check for a lock on its row, or a TTL above lease.max_ttl';
     else if (results.includes('t')) {
       tenure.restartTtl(sent);
       if (!tenure.loss) tenure.events.emit('renewal', tenure, sent);

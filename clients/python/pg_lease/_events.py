@@ -68,7 +68,9 @@ class Events:
             return
         if kind == "grant":
             history.is_over = True
-        self._log.warn("drop", "dropped an event, because on_event is too slow")
+        self._log.warn(
+            "drop", "dropped an event, because on_event is too slow: avoid blocking in it"
+        )
 
     def flush(self, until: float) -> None:
         """Waits until all events reported so far have been delivered."""

@@ -22,7 +22,8 @@ def test_function_that_hangs_or_fails_costs_no_lease_and_few_lines(caplog, monke
             assert all(leases.run("other", nothing) for _ in range(50))
             until("SELECT FROM leases WHERE renewed_at > acquired_at")
         goes_on.set()
-    assert 1 <= caplog.text.count("dropped an event, because on_event is too slow") <= 4
+    dropped = "dropped an event, because on_event is too slow: avoid blocking in it"
+    assert 1 <= caplog.text.count(dropped) <= 4
     assert 1 <= caplog.text.count("on_event failed: no exporter") <= 4
 
 

@@ -43,7 +43,7 @@ my %scenarios = (
 			$lock->must('COMMIT');
 			$jobs->order(return => 'locked');
 			$jobs->ends('lost', 'locked');
-			$s->expect(scalar $jobs->messages_like('its row is locked'), 'the error names the cause') if $s->{language}{names_locks};
+			$jobs->says('it could not be renewed: check for a lock on its row, or a TTL above lease.max_ttl') if $s->{language}{names_locks};
 			$jobs->finish('next');
 			$s->expect_is($s->sql(q{SELECT takeovers FROM leases WHERE name = 'fenced'}), 0, 'tenures that have expired');
 

@@ -29,7 +29,7 @@ final class Events {
     tokens.forEach((name, token) -> {
       LeaseEvent event = new LeaseEvent(kind, name, token, latency);
       if (!queue.run(() -> deliver(event))) {
-        drops.warn("dropped an event, because onEvent is too slow", null);
+        drops.warn("dropped an event, because onEvent is too slow: avoid blocking in it", null);
       }
     });
   }

@@ -250,7 +250,8 @@ final class Pool extends Source {
   String shortage() {
     String reason = policy.refusal();
     return reason == null
-        ? super.shortage() : "the pool has no free connection, and " + reason;
+        ? super.shortage()
+        : "the pool has no free connection, and " + reason + "; fix that, or enlarge the pool";
   }
 
   /** Returns whether Spring has bound a transaction to this thread. */

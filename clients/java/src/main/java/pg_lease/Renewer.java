@@ -232,7 +232,7 @@ final class Renewer {
     }
     if (results.contains(null)) {
       retrySoon(entry,
-          "it could not be renewed: its row is locked, or its TTL exceeds lease.max_ttl");
+          "it could not be renewed: check for a lock on its row, or a TTL above lease.max_ttl");
     } else if (results.contains(true)) {
       tenure.handleRenewal(sent);
       entry.isLocked = false;

@@ -104,7 +104,7 @@ final class HikariTest extends Fixture {
     String message = assertThrows(SQLException.class,
         () -> others.acquire("refused", SHORT_TTL, Duration.ofMillis(1))).getMessage();
     assertTrue(message.matches(".*the pool has no free connection, and the library could not open"
-        + " its own connection: .*too many connections.*"), message);
+        + " its own connection: .*too many connections.*; fix that, or enlarge the pool"), message);
   }
 
   @ParameterizedTest
