@@ -1919,7 +1919,7 @@ public:
             attempt->changed.notify_one();
         });
         if (!is_started)
-            return {nullptr, unsent("no thread could be started to connect")};
+            return {nullptr, unsent("could not start a thread to connect: check the thread limit")};
         std::unique_lock lock(attempt->mutex);
         if (!await(attempt->changed, lock, until, interrupt, [&] { return attempt->result; }))
             return {nullptr, unsent("could not connect in time")};
@@ -3487,7 +3487,7 @@ public:
         if (response.is_ok())
             return true;
         const std::string reason = "its success could not be recorded: " + response.message +
-                                   tenure.claim.role_hint(response);
+                                   tenure.claim.role_hint(response) + "; the job may run again";
         if (response.sqlstate != "LEASE" && now() < tenure.expiry())
             throw Error("the run of " + tenure.claim.title + " finished, but " + reason,
                         response.sqlstate);
@@ -3533,7 +3533,8 @@ public:
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
                                 " was not recorded as a success: the transaction that called "
-                                "finish() did not commit, or the lease was handed over");
+                                "finish() did not commit, or the lease was handed over; "
+                                "the job may run again");
         log.write();
     }
 
@@ -4096,7 +4097,8 @@ public:
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
         auto lease = obtain(names, options, options.wait.value_or(Options::forever));
         if (!lease)
-            throw NotAcquired("not available: " + detail::title_of(names.all()));
+            throw NotAcquired("not available: " + detail::title_of(names.all()) +
+                              " (query the view leases to see if it is held)");
         return std::move(*lease);
     }
 

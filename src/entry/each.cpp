@@ -121,6 +121,7 @@ struct Renewals {
 void warn_of_refused_ttl(std::string_view name) {
     ereport(WARNING, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                       errmsg("ttl of lease \"%s\" was refused", pnstrdup(name.data(), name.size())),
+                      errdetail("The lease was not renewed."),
                       errhint("Call lease_renew() with this ttl to see the reason.")));
 }
 

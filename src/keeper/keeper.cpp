@@ -201,8 +201,8 @@ void report_missing_slot(Keeper &keeper) {
     if (now - keeper.told_to_end < longest_search || now - keeper.reported < pause_between_reports)
         return;
     ereport(WARNING, (errmsg("could not replace the terminated lease keeper"),
-                      errdetail("No background worker slot is free. The keeper continues until a "
-                                "slot is free, because sessions have attached leases."),
+                      errdetail("No background worker slot is free. The old keeper delays its exit "
+                                "until one is, and keeps renewing the attached leases."),
                       errhint("Increase \"max_worker_processes\".")));
     keeper.reported = now;
 }

@@ -58,7 +58,9 @@ bool tolerate(const ErrorData &error) {
         return false;
     if (!has_logged)
         ereport(LOG_SERVER_ONLY,
-                (errmsg("session cannot accept the hand-over of a lease: %s", error.message)));
+                (errmsg("session cannot accept the hand-over of a lease: %s", error.message),
+                 errdetail("The session keeps waiting, and can acquire the lease once it is "
+                           "released or expires.")));
     has_logged = true;
     return true;
 }

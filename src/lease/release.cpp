@@ -248,8 +248,9 @@ bool end_superseded_tenure(Table &table, std::string_view name, const Claim &cla
         ereport(LOG_SERVER_ONLY,
                 (errmsg("lease \"%s\" was released because the server has forgotten a later tenure",
                         pnstrdup(name.data(), name.size())),
-                 errdetail("A client tried to renew the lease with the newer token %lld, which the "
-                           "server lost in a crash, failover or restore.",
+                 errdetail("A crash, failover or restore brought back an earlier holder, but a "
+                           "client tried to renew the lease with the newer token %lld. Neither "
+                           "holds the lease now.",
                            (long long)*claim.token)));
     return done.has_value();
 }

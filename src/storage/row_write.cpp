@@ -57,7 +57,8 @@ void insert_other_entries(Table &table, HeapTuple fresh, server::IndexEntries en
     const List *unsure = server::insert_index_tuples(target, slot, estate, entries);
     if (unsure != NIL)
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                        errmsg("table \"dist_lock\" cannot have deferrable constraints")));
+                        errmsg("table \"dist_lock\" cannot have deferrable constraints"),
+                        errhint("Drop them, or recreate them as NOT DEFERRABLE.")));
 
     ExecDropSingleTupleTableSlot(slot);
     target->ri_NumIndices = opened; // so that ExecCloseIndices() closes all of them

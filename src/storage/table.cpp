@@ -74,7 +74,8 @@ void find_relation(const char *name, Oid schema, Oid function, Oid *relation) {
     if (!OidIsValid(extension) || extension != getExtensionOfObject(ProcedureRelationId, function))
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("relation \"%s\" does not belong to extension \"lease\"", name),
-                        errhint("Restore the extension's own relation under this name.")));
+                        errhint("Rename this relation, and give its name back to the "
+                                "extension's own relation.")));
 }
 
 // Does the same for a relation that version 1.0 does not have. Stores InvalidOid if there is none.
@@ -142,7 +143,8 @@ Relation open_heap(Oid function, LOCKMODE lock) {
     const Oid schema = schema_of(function);
     if (!OidIsValid(schema))
         ereport(ERROR, (errcode(ERRCODE_UNDEFINED_FUNCTION),
-                        errmsg("called function of extension \"lease\" was dropped")));
+                        errmsg("called function of extension \"lease\" was dropped"),
+                        errhint("Make sure that the extension is installed, and try again.")));
     return known.valid && known.checked && known.schema == schema
                ? open_known(lock)
                : open_found(schema, function, lock);

@@ -216,7 +216,7 @@ $node->poll_query_until('postgres', "SELECT state = 'held' FROM $schema.leases W
 sql(q{SELECT lease_break('late')});
 append_to_file("$dir/late", '');
 is($victim->status, 76, 'a loss that is noticed only at the end: status 76');
-like($victim->err, qr/warning: lease "late" .*lost before the command ended/s, 'with the reason that the server gives');
+like($victim->err, qr/warning: lease "late" .*lost before the command ended, so another run may have overlapped with it/s, 'with the reason that the server gives');
 
 # leasectl passes signals on to the command.
 for my $signal (qw(TERM INT HUP QUIT USR1 USR2))

@@ -90,7 +90,7 @@ is(leasectl(qw(reopen typo -U blind)), qq{1|"typo" was not cooling\n|}, 'a role 
 
 like(leasectl('run', 'j', script('crlf' . length, "#!$_\r\ntrue\r\n")), qr/has Windows line endings/, "CRLF after #!$_ is named")
   for '/bin/sh', '/bin/sh -e', '/usr/bin/env sh';
-like(leasectl('run', 'j', "true\r"), qr/^127\|.*calls leasectl has Windows line endings/s, 'CRLF in the calling file is named');
+like(leasectl('run', 'j', "true\r"), qr/^127\|.*calls leasectl has Windows line endings \(CRLF\): convert it, for example with dos2unix/s, 'CRLF in the calling file is named');
 like(leasectl('run', 'j', script('orphan', "#!$dir/none -x\n")), qr/^127\|.*interpreter "\S+none", which/s, 'a missing interpreter is named');
 
 my $host = $node->host =~ s{/}{%2F}gr;

@@ -152,7 +152,7 @@ leasectl(qw(run own --once k sh -c), q{psql -Xc "SELECT lease_run_finish('own', 
 is(history('own'), 'succeeded: mine', 'an end that the command has recorded itself stays');
 my $finish = q{psql -XAtc "SELECT lease_run_finish('$LEASE_NAME', $LEASE_TOKEN, $0)" >/dev/null};
 is(leasectl(qw(run own --once true sh -c), $finish, 'true'), '0||', 'a success that the command has recorded gives status 0');
-like(leasectl(qw(run own --once false sh -c), $finish, 'false'), qr/^1\|\|.*exited with 0, but .* was already recorded as failed$/, 'a failure on record never gives status 0');
+like(leasectl(qw(run own --once false sh -c), $finish, 'false'), qr/^1\|\|.*exited with 0, but .* was already recorded as failed; for the reason, run: leasectl runs "own"$/, 'a failure on record never gives status 0');
 like(leasectl(qw(run own --once gone psql -Xqc), q{DELETE FROM dist_lock_run WHERE key = 'gone'}), qr/^69\|\|.*could not record the end/,
 	'a missing record never gives status 0');
 sql('CREATE ROLE before LOGIN');

@@ -121,7 +121,7 @@ else
 	}
 
 	$node->safe_psql('closed', "DROP EXTENSION lease; CREATE EXTENSION lease VERSION '1.1'; $close ALTER EXTENSION lease UPDATE TO '1.2'");
-	like(warned('rights', qw(-d closed)), qr/^PUBLIC may neither .* public.dist_lock_held_run, public.dist_lock_own_run; .* update the extension/,
+	like(warned('rights', qw(-d closed)), qr/^leases are restricted, but every role can still write runs through public.dist_lock_held_run, public.dist_lock_own_run; .* update the extension/,
 		'doctor names what the update to 1.2 has opened');
 	$node->safe_psql('closed', 'ALTER EXTENSION lease UPDATE');
 	is(warned('rights', qw(-d closed)), '', 'the next update closes it');

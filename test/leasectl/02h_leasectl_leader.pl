@@ -56,7 +56,7 @@ is(sql(q{SELECT state FROM leases WHERE name = 'undone'}), 'held', 'a lease that
 
 sql(q{SELECT lease_try('leader', 'plain', '1 h')});
 $relay->order('swallow lease_hand_over\(');
-like(leasectl(qw(hand-over leader plain --to next -h 127.0.0.1 -p), $relay->{port}), qr/^69\|\|.*"plain" must treat "leader" as lost/,
+like(leasectl(qw(hand-over leader plain --to next -h 127.0.0.1 -p), $relay->{port}), qr/^69\|\|.*"plain" must treat "leader" as lost; to see who holds it, run: leasectl ls/,
 	'outside a run, a hand-over without an answer tells the owner to stop');
 $relay->stop;
 

@@ -105,7 +105,8 @@ leasectl(qw(run zebra --once k false));
 like(warned('runs'), qr/^"zebra": the last run failed/, 'doctor finds a failed job behind a thousand other names');
 is(warned('purge'), '', 'doctor advises no purge of few rows');
 sql(q{UPDATE dist_lock_run SET started_at = now() - interval '31 days' WHERE name = 'zebra'});
-like(warned('purge'), qr/^at least 100,000 runs .*: leasectl purge --older-than 30d/, 'doctor advises a purge of many old runs');
+like(warned('purge'), qr/^at least 100,000 runs .*: leasectl purge --older-than 30d \(add --include-last to remove jobs that no longer run\)/,
+	'doctor advises a purge of many old runs');
 like(leasectl(qw(purge --older-than 30d)) . warned('purge'), qr/^0\|deleted \d+ leases and 98899 runs\n\|\z/, 'the purge ends that advice');
 
 Lease::Node::unhurt($node);

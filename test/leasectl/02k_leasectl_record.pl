@@ -50,7 +50,9 @@ my $expiry = sql('SELECT max(expiry) FROM leases');
 my ($broken, $impatient) = delete @runs{qw(broken impatient)};
 $impatient->signal('TERM');
 sql(q{SELECT lease_break('broken')});
-like($broken->status . $broken->err, qr/^76.*could not record the end/s, 'the wait ends with the lease');
+like($broken->status . $broken->err,
+	qr/^76.*could not record the end.*the job may run again if it has attempts left; to check, run: leasectl runs/s,
+	'the wait ends with the lease');
 like($impatient->status . $impatient->err, qr/^69.*could not record the end/s, 'TERM ends the wait');
 
 await("SELECT clock_timestamp() > '$expiry'");

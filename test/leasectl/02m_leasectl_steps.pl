@@ -181,7 +181,7 @@ my %before_kill = (
 		$run->signal('HUP');
 		exits(pid_of('replaced.shell'));
 		kill KILL => guard_of($run);
-		await_true(sub { $run->err =~ /was replaced/ });
+		await_true(sub { $run->err =~ /was replaced; the command is not affected/ });
 	});
 for my $name (sort keys %before_kill)
 {
@@ -211,7 +211,7 @@ subtest 'a new session is left alone, and logged' => sub {
 	is($run->status, 143, 'the job is stopped');
 	is($run->err,
 		'leasectl: process ' . pid_of('session') . ' (a) Z 1\x09(work) keeps running without the lease, because it started a new session; '
-		  . "if the job uses su -c, use runuser -u instead\n",
+		  . "kill it unless that is intended, and if the job uses su -c, use runuser -u instead\n",
 		'with its PID and name');
 	left_alone('session', 'it continues');
 };

@@ -61,7 +61,8 @@ public:
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
         auto lease = obtain(names, options, options.wait.value_or(Options::forever));
         if (!lease)
-            throw NotAcquired("not available: " + detail::title_of(names.all()));
+            throw NotAcquired("not available: " + detail::title_of(names.all()) +
+                              " (query the view leases to see if it is held)");
         return std::move(*lease);
     }
 

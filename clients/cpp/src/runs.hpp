@@ -111,7 +111,7 @@ public:
         if (response.is_ok())
             return true;
         const std::string reason = "its success could not be recorded: " + response.message +
-                                   tenure.claim.role_hint(response);
+                                   tenure.claim.role_hint(response) + "; the job may run again";
         if (response.sqlstate != "LEASE" && now() < tenure.expiry())
             throw Error("the run of " + tenure.claim.title + " finished, but " + reason,
                         response.sqlstate);
@@ -157,7 +157,8 @@ public:
         if (state.value == "lost")
             log.add("lost", "the run of " + tenure.claim.title +
                                 " was not recorded as a success: the transaction that called "
-                                "finish() did not commit, or the lease was handed over");
+                                "finish() did not commit, or the lease was handed over; "
+                                "the job may run again");
         log.write();
     }
 

@@ -38,7 +38,7 @@ public:
             attempt->changed.notify_one();
         });
         if (!is_started)
-            return {nullptr, unsent("no thread could be started to connect")};
+            return {nullptr, unsent("could not start a thread to connect: check the thread limit")};
         std::unique_lock lock(attempt->mutex);
         if (!await(attempt->changed, lock, until, interrupt, [&] { return attempt->result; }))
             return {nullptr, unsent("could not connect in time")};

@@ -64,7 +64,8 @@ BOOST_AUTO_TEST_CASE(a_run_succeeds_only_if_the_transaction_of_its_finish_commit
     for (const bool is_due : {true, true, false})
         BOOST_CHECK_EQUAL(Leases().run("job", options, work), is_due);
     BOOST_CHECK_EQUAL(log, "the run of lease \"job\" was not recorded as a success: the transaction"
-                           " that called finish() did not commit, or the lease was handed over");
+                           " that called finish() did not commit, or the lease was handed over; "
+                           "the job may run again");
 }
 
 BOOST_AUTO_TEST_CASE(several_leases_are_taken_and_fenced_together) {

@@ -199,8 +199,8 @@ BOOST_AUTO_TEST_CASE(stop_ends_a_wait_on_a_standby_and_a_run_whose_check_hangs) 
     const Leases standby("options='-c default_transaction_read_only=on'");
     pg_lease::Options options;
     options.log = [&](const std::string &) { standby.stop(); };
-    BOOST_CHECK(
-        throws<pg_lease::NotAcquired>("", [&] { standby.acquire("job", options).check(); }));
+    BOOST_CHECK(throws<pg_lease::NotAcquired>("(query the view leases to see if it is held)",
+                                              [&] { standby.acquire("job", options).check(); }));
 
     const Database db;
     const Leases leases;

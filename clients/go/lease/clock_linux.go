@@ -27,7 +27,7 @@ func now() instant {
 	const bootTime = 7 // CLOCK_BOOTTIME
 	var boot syscall.Timespec
 	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, bootTime, uintptr(unsafe.Pointer(&boot)), 0); errno != 0 {
-		panic("lease: could not read the clock: " + errno.Error())
+		panic("lease: this system must allow clock_gettime(CLOCK_BOOTTIME), but it failed: " + errno.Error())
 	}
 	lastReading.Store(&reading{at, instant(boot.Nano())})
 	return instant(boot.Nano())

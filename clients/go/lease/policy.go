@@ -143,7 +143,7 @@ func (p *policy) isInFailureWindow() bool { return now() < instant(p.borrowUntil
 func (p *policy) recoverFromHook(err *error) {
 	if cause := recover(); cause != nil {
 		p.source.pool.hasPanicked.Store(true)
-		p.leases.log.warn(fmt.Sprintf("leases no longer borrow from the pool, because its checkout hook panicked: %v", cause))
+		p.leases.log.warn(fmt.Sprintf("the library now uses only its own connections, because the pool's checkout hook panicked: %v", cause))
 		*err = errNoConnection
 	}
 }

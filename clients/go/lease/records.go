@@ -130,7 +130,8 @@ func (r *record) interpret(ctx context.Context, s *session, err error) error {
 func (l *Lease) checkFinish() error {
 	isRecorded, _ := l.components.connections.execute(context.Background(), forCall, l.options.timeouts, l.succeededStatement())
 	if isRecorded == "false" {
-		return fmt.Errorf("the run of lease %s was not recorded as a success: the transaction that called Finish did not commit", quoteNames(l.Names))
+		return fmt.Errorf("the run of lease %s was not recorded as a success: "+
+			"the transaction that called Finish did not commit; the job may run again", quoteNames(l.Names))
 	}
 	return nil
 }

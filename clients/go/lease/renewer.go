@@ -274,7 +274,7 @@ func renewEach(ctx context.Context, s *session, leases []*Lease) ([]renewalResul
 	responses, results := elements(response), make([]renewalResult, len(leases))
 	for i, l := range leases {
 		if len(responses) < len(l.Names) {
-			return nil, errors.New("lease_renew_each returned too few results")
+			return nil, errors.New("the server returned fewer results than leases: check whether lease_renew_each was replaced or overloaded")
 		}
 		results[i] = renewed
 		for _, element := range responses[:len(l.Names)] {

@@ -102,7 +102,7 @@ func (a *acquisition) checkRun(ctx context.Context, s *session) error {
 }
 
 func (l *Lease) notDue() error {
-	return fmt.Errorf("%w: key %q has already succeeded, or has no attempts left", l.notAcquired(), l.RunKey)
+	return fmt.Errorf("%w: key %q has already succeeded, or has no attempts left (the view lease_runs shows which)", l.notAcquired(), l.RunKey)
 }
 
 // startRun retries for up to one TTL, because a start whose response was lost has already used up an attempt.

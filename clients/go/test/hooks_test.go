@@ -68,7 +68,9 @@ func TestHookThatPanicsWhileNewConnectionsFailIsCalledOnce(t *testing.T) {
 		s.leases = s.open("user="+role, lease.Fallback(pool))
 		s.exec("ALTER ROLE " + role + " NOLOGIN")
 		s.equal(sqlstate(s.run("job")), "28000")
-		s.until(func() bool { return strings.Contains(s.log(), "checkout hook panicked: no tenant") })
+		s.until(func() bool {
+			return strings.Contains(s.log(), "uses only its own connections, because the pool's checkout hook panicked: no tenant")
+		})
 		s.exec("ALTER ROLE " + role + " LOGIN")
 		s.is(s.run("job", forever), nil)
 		s.equal(calls.Load(), "1")

@@ -24,7 +24,9 @@ func TestRunIsRepeatedAfterFailuresUntilItSucceeds(t *testing.T) {
 		s.equal(held.RunKey, oddName)
 		s.equal(held.RunAttempt, "3")
 		s.is(held.end(nil), nil)
-		s.is(s.run("job", options...), lease.ErrNotAcquired)
+		err := s.run("job", options...)
+		s.is(err, lease.ErrNotAcquired)
+		s.contains(err, "has already succeeded, or has no attempts left (the view lease_runs shows which)")
 		s.equal(s.runs(), "failed it's bad?€€€€€€€€, failed the work panicked, succeeded")
 	}, allDrivers...)
 }

@@ -21,7 +21,7 @@ func (s *stage) checkReuse(finish finisher) {
 	held, other := s.hold("job", time.Hour, lease.Once("key")), s.hold("other", time.Hour, lease.Once("key"))
 	s.is(finish(held.Lease)(), nil)
 	defer finish(other.Lease)()
-	s.contains(held.end(nil), "the transaction that called Finish did not commit")
+	s.contains(held.end(nil), "the transaction that called Finish did not commit; the job may run again")
 	s.is(s.run("job"), nil)
 }
 
@@ -68,7 +68,7 @@ func TestFinishThatEndsWithTheContextOfTheWorkIsNoSuccess(t *testing.T) {
 			err := s.leases.Run(background, "job", time.Hour, func(ctx context.Context, l *lease.Lease) error {
 				return l.Finish(ctx, must(s.db.BeginTx(ctx, nil)))
 			}, lease.Once(fmt.Sprint(i)))
-			s.contains(err, "the transaction that called Finish did not commit")
+			s.contains(err, "the transaction that called Finish did not commit; the job may run again")
 			s.equal(s.state("job"), "free")
 		}
 	})
@@ -92,7 +92,7 @@ func TestRolledBackFinishIsNoSuccessThoughAnotherFenceDefersTheRelease(t *testin
 		s.is(held.Finish(background, finishing), nil)
 		s.is(finishing.Rollback(), nil)
 		s.is(held.Fence(background, other), nil)
-		s.contains(held.end(nil), "the transaction that called Finish did not commit")
+		s.contains(held.end(nil), "the transaction that called Finish did not commit; the job may run again")
 		s.is(other.Commit(), nil)
 	})
 }
@@ -157,7 +157,7 @@ func TestFinishOfAWrapperThatEndsWithTheContextOfTheWorkIsNoSuccess(t *testing.T
 				tx.Statement.ConnPool = &opaqueTx{tx.Statement.ConnPool.(gorm.Tx), background}
 			}
 			s.is(lease.FinishGorm(held.ctx, held.Lease, tx), nil)
-			s.contains(held.end(nil), "the transaction that called Finish did not commit")
+			s.contains(held.end(nil), "the transaction that called Finish did not commit; the job may run again")
 		}
 	}, "pgx/v5")
 }
@@ -168,7 +168,7 @@ func TestFinishThatEndsWithTheContextIsNoSuccessThoughALaterFenceStaysOpen(t *te
 			held, other := s.hold(fmt.Sprint(i), time.Hour, lease.Once("key")), s.begin()
 			s.is(held.Finish(held.ctx, must(s.db.BeginTx(held.ctx, nil))), nil)
 			s.is(held.Fence(held.ctx, other), nil)
-			s.contains(held.end(nil), "the transaction that called Finish did not commit")
+			s.contains(held.end(nil), "the transaction that called Finish did not commit; the job may run again")
 			s.is(other.Commit(), nil)
 		}
 	}, "pgx/v5")

@@ -33,7 +33,7 @@ async function withClient(db, action) {
   const knex = db?.client;
   if (!knex?.acquireConnection)
     throw new TypeError('expected a connection or transaction of pg, Knex, Drizzle, TypeORM or Prisma');
-  if (db.isCompleted?.()) throw new Error('the transaction has ended');
+  if (db.isCompleted?.()) throw new Error('this Knex transaction was already committed or rolled back');
   const client = await knex.acquireConnection();
   try {
     return await action(client);

@@ -75,7 +75,9 @@ function checkCallback(callback) {
 /** @param {unknown} result The callback's return value. */
 function checkResult(result) {
   if (result && isGeneratorObject(result))
-    throw new TypeError('the callback returned a generator, which would run without the lease');
+    throw new TypeError(
+      'the callback returned a generator, which would run without the lease: consume it inside the callback',
+    );
 }
 
 /**

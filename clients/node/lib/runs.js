@@ -134,7 +134,8 @@ class Run {
     if (!this.isFinishedByCallback || (await this.#state().catch(() => null)) !== 'lost') return;
     const { events, title } = this.#tenure;
     events.log(
-      `the run of ${title} was not recorded as a success: the transaction that called finish() did not commit`,
+      `the run of ${title} was not recorded as a success: ` +
+        'the transaction that called finish() did not commit; the job may run again',
     );
   }
 

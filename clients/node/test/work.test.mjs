@@ -69,7 +69,9 @@ test('another spelling of oncePer is an error, and other unknown options and set
 test('work that returns a generator has failed', async () => {
   for (const steps of [function* () {}, async function* () {}])
     for (const work of [() => steps(), async () => steps()])
-      await assert.rejects(leases.run('generator', { once: 'key', attempts: 4 }, work), /returned a generator/);
+      await assert.rejects(leases.run('generator', { once: 'key', attempts: 4 }, work), {
+        message: 'the callback returned a generator, which would run without the lease: consume it inside the callback',
+      });
   assert.equal(await sql("SELECT count(*) FROM lease_runs WHERE name = 'generator' AND state = 'failed'"), '4');
 });
 
@@ -157,7 +159,7 @@ test('a finish() that is rolled back is no success', async (t) => {
   assert.deepEqual(await runsOf('undone'), ['lost', 'failed: no paper', 'succeeded']);
   assert.match(
     lines.join('\n'),
-    /^the run of lease "undone" was not recorded as a success: the transaction that called finish\(\) did not commit$/,
+    /^the run of lease "undone" was not recorded as a success: the transaction that called finish\(\) did not commit; the job may run again$/,
   );
 });
 

@@ -37,7 +37,7 @@ def run_safely(job: Job) -> None:
     try:
         job()
     except BaseException:
-        log.exception("unexpected error in a background task")
+        log.exception("unexpected error in a background task: please report it as a bug")
 
 
 def run_round(jobs: Iterable[Job]) -> None:

@@ -77,7 +77,7 @@ class BaseLease:
         """Returns the lease of the innermost `run()` callback or `exclusive` function."""
         lease: Self | None = cls._current.get(None)
         if not lease:
-            raise Error("current() needs to be called inside run() or a decorated function")
+            raise Error("current() needs to be called inside run() or a @leases.exclusive function")
         return lease
 
     @property
@@ -103,7 +103,7 @@ class BaseLease:
     def _single(self) -> tuple[str, int]:
         leases = list(self.tokens.items())
         if len(leases) != 1:
-            raise Error("a list of leases has no single name or token: use tokens")
+            raise Error("a list of leases has no single name or token: use lease.tokens")
         return leases[0]
 
     @property

@@ -61,7 +61,9 @@ def checked(
 
 
 def not_acquired(tenure: Tenure) -> NotAcquired:
-    return NotAcquired(f"not available: {tenure.title}")
+    return NotAcquired(
+        f"not available: {tenure.title} (query the view leases to see if it is held)"
+    )
 
 
 def require_done(result: object) -> None:
@@ -72,7 +74,10 @@ def require_done(result: object) -> None:
     if isinstance(result, AsyncGeneratorType) or (
         isinstance(result, GeneratorType) and inspect.getgeneratorstate(result) == "GEN_CREATED"
     ):
-        raise TypeError("the callback returned a generator, which would run without the lease")
+        raise TypeError(
+            "the callback returned a generator, which would run without the lease:"
+            " consume it inside the callback"
+        )
 
 
 def deferred_body(result: object) -> object:

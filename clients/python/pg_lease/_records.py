@@ -60,7 +60,8 @@ class Record:
         if error := call.error:
             verb = "may not have been" if isinstance(error, Unconnected) else "was not"
             role = (yield from release.change_of_role()) if sqlstate(error) == "LEASE" else None
-            tenure.lose(f"the outcome of its run {verb} recorded: {role or with_detail(error)}")
+            cause = role or with_detail(error)
+            tenure.lose(f"the outcome of its run {verb} recorded: {cause}; the job may run again")
 
     def verify(self) -> Steps[None]:
         """Checks that `finish()` was committed. The release proves that its transaction ended."""
@@ -69,7 +70,7 @@ class Record:
         if call.result == "lost":
             self._tenure.lose(
                 "its run was not recorded as a success:"
-                " the transaction that called finish() did not commit"
+                " the transaction that called finish() did not commit; the job may run again"
             )
 
     def _finish(self, statement: str, session: Session, until: float) -> None:

@@ -56,8 +56,10 @@ class Run:
             return None
         if once_per is not None and once is not None:
             raise ValueError("pass either once or once_per, not both")
-        if not isinstance(once, str | None) or not isinstance(attempts, int | None):
-            raise TypeError("once must be a str, and attempts an int")
+        if not isinstance(once, str | None):
+            raise TypeError(f"once must be a str, not {type(once).__name__}")
+        if not isinstance(attempts, int | None):
+            raise TypeError(f"attempts must be an int, not {type(attempts).__name__}")
         period = {
             "every": None if once_per is None else _interval(once_per),
             "zone": zone and str(zone),  # The zone may be a ZoneInfo.

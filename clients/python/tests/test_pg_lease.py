@@ -115,15 +115,20 @@ class Calls(unittest.TestCase):
             ttl = sql("SELECT ttl FROM dist_lock WHERE name = 'times'")
             self.assertEqual(ttl, timedelta(minutes=1))
             lease.sleep(timedelta(milliseconds=1))
-        with self.assertRaises(NotAcquired):
+        with self.assertRaises(NotAcquired) as refusal:
             leases.acquire("times", wait=timedelta(milliseconds=1))
+        self.assertEqual(
+            str(refusal.exception),
+            'not available: lease "times"'
+            " (query the view leases to see if it is held)",
+        )
 
     def test_names_and_tokens(self) -> None:
         leases = Leases(DSN)
         with leases.acquire(["b", 'a"\\ {,', "b"], keep=60) as lease:
             self.assertEqual(list(lease.tokens), ['a"\\ {,', "b"])
             self.assertEqual(lease.tokens["b"], sql("SELECT token FROM leases WHERE name = 'b'"))
-            self.assertRaisesRegex(Error, "use tokens", lambda: lease.name)
+            self.assertRaisesRegex(Error, r"use lease\.tokens", lambda: lease.name)
         self.assertIsNone(leases.try_acquire("b"))  # because of keep
         with leases.acquire(["c"]) as lease:
             self.assertEqual({lease.name: lease.token}, lease.tokens)

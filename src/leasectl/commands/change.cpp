@@ -33,7 +33,7 @@ bool is_inside_run_of(const std::string &name, const std::string &owner) {
 // failover has undone the hand-over and the old owner's renewals succeed.
 void give_up(const std::string &name, const std::string &owner) {
     say("the server did not confirm the hand-over, so " + quoted(owner) + " must treat " +
-        quoted(name) + " as lost");
+        quoted(name) + " as lost; to see who holds it, run: leasectl ls");
     if (is_inside_run_of(name, owner))
         report_loss(static_cast<pid_t>(std::strtol(variable("LEASECTL_PID").c_str(), nullptr, 10)));
 }

@@ -114,7 +114,7 @@ void explain_conflict(Session &session, const std::vector<std::string> &names) {
         is_explained = explain_conflict(session, name) || is_explained;
     if (!is_explained)
         say(quoted(names.front()) + (names.size() > 1 ? " or another lease" : "") +
-            " was in use by another session");
+            " was in use by another session; try again, or run: leasectl waiters");
 }
 
 std::optional<RecoveryPeriod> find_recovery_period(Session &session) {

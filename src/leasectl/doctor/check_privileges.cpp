@@ -143,9 +143,9 @@ void Examination::views_of_runs() {
     const std::string update =
         session.is_extension() && !session.has_periods() ? "update the extension to 1.3, or " : "";
     for (const Row &row : probe(open_views_query, {session.schema()}))
-        warn("rights", "PUBLIC may neither call lease_try nor read leases, but may write to " +
+        warn("rights", "leases are restricted, but every role can still write runs through " +
                            *row[0] + "; to fix this, " + update +
-                           "grant the privileges on these views to each application, and then: "
+                           "give each application PUBLIC's privileges on these views, and then: "
                            "REVOKE ALL ON " +
                            *row[0] + " FROM PUBLIC");
     if (session.has_periods())

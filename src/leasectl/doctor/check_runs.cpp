@@ -117,7 +117,8 @@ void Examination::old_rows() {
     if (!probe(many_old_leases).empty())
         warn("purge", "at least 100,000 idle leases" + fix);
     if (has_runs_ && !probe(many_old_runs).empty())
-        warn("purge", "at least 100,000 runs" + fix + " (for retired names, add --include-last)");
+        warn("purge", "at least 100,000 runs" + fix +
+                          " (add --include-last to remove jobs that no longer run)");
 }
 
 } // namespace leasectl

@@ -12,7 +12,7 @@ namespace leasectl {
 unsigned long long random_number() {
     unsigned long long random = 0;
     if (getentropy(&random, sizeof random) != 0)
-        throw Failure(exit_unavailable, "could not get random bytes");
+        throw Failure(exit_unavailable, "could not get random bytes: is getentropy() blocked?");
     return random;
 }
 

@@ -211,10 +211,14 @@ int Attempt::finish(const Tenure &tenure, Renewals &renewals, const Signals &sig
         return exit_ok;
     if (state == "failed") {
         if (succeeded)
-            say("the command exited with 0, but " + label() + " was already recorded as failed");
+            say("the command exited with 0, but " + label() +
+                " was already recorded as failed; for the reason, run: leasectl runs " +
+                shell_operands({options_.name}));
         return exit_no;
     }
     report_no_record(outcome.detail(), response);
+    say("the job may run again if it has attempts left; to check, run: leasectl runs " +
+        shell_operands({options_.name}));
     return response.sqlstate == stale_token || boot_now() >= tenure.deadline()
                ? exit_lost
                : status_of_error(response.sqlstate);

@@ -22,7 +22,8 @@ void explain_exec_error(const RunOptions &options, int error) {
         say("its first line names the interpreter " + quoted(*interpreter) +
             ", which does not exist");
     else if (program.find('\r') != std::string::npos)
-        say("the file that calls leasectl has Windows line endings (CRLF)");
+        say("the file that calls leasectl has Windows line endings (CRLF): convert it, for example "
+            "with dos2unix");
     else if (program.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos)
         say("to run a shell command, use: sh -c 'COMMAND'");
     else if (options.has_late_separator)

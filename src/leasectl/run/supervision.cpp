@@ -164,10 +164,10 @@ void Supervision::report_survivors() const {
     for (const auto &[pid, process] : daemons_.running())
         say("process " + std::to_string(pid) + " (" + printable(process.name) +
             ") keeps running without the lease, because it started a new session; "
-            "if the job uses su -c, use runuser -u instead");
+            "kill it unless that is intended, and if the job uses su -c, use runuser -u instead");
     if (job_.has_missed_steps())
         say("the command started more than " + std::to_string(Job::max_steps) +
-            " process groups, so some may keep running without the lease");
+            " process groups, so some may keep running without the lease; check with ps");
 }
 
 // Starts the guard, or replaces it if it has died. If the system cannot start a process, the next
@@ -178,7 +178,7 @@ void Supervision::ensure_guard() {
     try {
         auto successor = std::make_unique<Guard>(job_, tenure_.deadlines(), tenure_.grace);
         if (guard_)
-            say("the guard process has died and was replaced");
+            say("the guard process has died and was replaced; the command is not affected");
         guard_ = std::move(successor);
     } catch (const std::system_error &) {
         if (!guard_)
@@ -346,7 +346,8 @@ void Supervision::release_lease() {
     const std::optional<bool> was_ours = release(session_, tenure_, keep, until);
     if (was_ours == false && !is_lost()) {
         state_ = State::ended;
-        say("the lease " + tenure_.label() + " was lost before the command ended");
+        say("the lease " + tenure_.label() +
+            " was lost before the command ended, so another run may have overlapped with it");
     }
 }
 

@@ -38,7 +38,9 @@ sub made
 	is(held($session, 'job'), $token, 'no worker slot is free for another keeper: the lease is kept');
 	my $warnings = () = slurp_file($node->logfile, $log) =~ /$not_replaced/g;
 	is($warnings, 1, 'a warning says so, once');
-	like(slurp_file($node->logfile, $log), qr/DETAIL:  No background worker slot is free/, 'and why');
+	like(slurp_file($node->logfile, $log),
+		qr/DETAIL:  No background worker slot is free\. The old keeper delays its exit until one is, and keeps renewing the attached leases/,
+		'and why');
 	$other->quit;
 	ok(eventually($session, "SELECT count(*) = 1 AND bool_and(pid <> $keeper) FROM $Lease::Keeper::keepers", 10),
 		'another keeper replaces it as soon as a slot is free');

@@ -69,6 +69,9 @@ connected(role => 'regress_lease_stranger')->must("SELECT lease_renew('single', 
 $renewer->must("SELECT lease_renew('single', 'b', '1 h', $_)") for 'NULL', $old{single}, $old{single} - 1;
 is(held($look, 'single', 'a'), $old{single}, 'neither another role nor a token that is not larger ends a tenure');
 is($renewer->must("SELECT lease_renew('single', 'b', '1 h', $new{single})"), 'f', 'a forgotten tenure is not renewed');
+like(PostgreSQL::Test::Utils::slurp_file($node->logfile),
+	qr/DETAIL:  A crash, failover or restore brought back an earlier holder, but a client tried to renew the lease with the newer token $new{single}\. Neither holds the lease now/,
+	'the log explains the release');
 
 $writer->must("BEGIN; SELECT lease_fence('fenced', $old{fenced})");
 is($renewer->must("SELECT lease_renew_each('{batch,fenced}', '{b,b}', '{1 h,1 h}', '{$new{batch},$new{fenced}}')"),

@@ -59,7 +59,7 @@ final class Alarm implements Comparable<Alarm> {
         }
         step.run();
       } catch (Throwable error) {
-        Log.warn("unexpected error in a background task", error);
+        Log.warn("unexpected error in a background task: please report it as a bug", error);
       }
     }
   }

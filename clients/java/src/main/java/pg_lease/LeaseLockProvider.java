@@ -131,7 +131,8 @@ public final class LeaseLockProvider implements LockProvider {
       private void checkValid() {
         if (handle != this) {
           throw new IllegalStateException(
-              "lock \"" + lease.name() + "\" was already unlocked or extended");
+              "lock \"" + lease.name() + "\" was already unlocked or extended:"
+                  + " after extend(), use the lock that it returned");
         }
       }
     }

@@ -195,7 +195,8 @@ public final class Leases implements AutoCloseable {
       throws SQLException, InterruptedException {
     Lease lease = acquireOrNull(names, options.withoutRun(), Options.FOREVER, false);
     if (lease == null) {
-      throw new NotAcquired("not available: " + String.join(", ", names));
+      throw new NotAcquired("not available: " + String.join(", ", names)
+          + " (query the view leases to see if it is held)");
     }
     return lease;
   }

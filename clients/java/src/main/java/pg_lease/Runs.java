@@ -121,7 +121,8 @@ final class Runs {
     try {
       if (!isRecorded(Clock.now() + Timeouts.RUN_TIMEOUT)) {
         Log.warn("the run of " + tenure.title() + " was not recorded as a success: the transaction"
-            + " that called finish() did not commit, or the lease was handed over", null);
+            + " that called finish() did not commit, or the lease was handed over;"
+            + " the job may run again", null);
       }
     } catch (SQLException error) {
       Log.warn("the run of " + tenure.title() + " finished, but its recorded outcome could not be"
