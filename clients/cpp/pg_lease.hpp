@@ -318,7 +318,7 @@ struct Timeouts {
         if (ttl < 1s)
             throw Error("the ttl of a lease must be at least one second", "22023");
         if (grace < 0s || grace > ttl / 2)
-            throw Error("the grace of a lease must be at most half of its ttl", "22023");
+            throw Error("the option grace must be between 0 and half of the ttl", "22023");
     }
 
     Duration ttl;
@@ -2239,7 +2239,7 @@ public:
                            !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
             return {Response::Kind::no_slot, "",
                     "no connection became available in time: all are in use (raise the option "
-                    "connections)",
+                    "\"connections\")",
                     ""};
 
         std::unique_ptr<Session> session = check_out(request.use);
@@ -2398,8 +2398,8 @@ public:
         const Response failure = connections_.with_session(request, [&](Session &session) {
             if (send_batch(session, batch, request))
                 for (const Call &call : batch.calls)
-                    responses.push_back(
-                        call.response.value_or(locked("an open transaction has locked the lease")));
+                    responses.push_back(call.response.value_or(
+                        locked("an open transaction has fenced it or locked its row")));
             return Response();
         });
         return failure.is_ok() ? responses : std::vector<Response>(claims.size(), failure);
@@ -3392,9 +3392,9 @@ public:
         if (options.once && options.once_per)
             throw Error("pass either once or once_per, not both", "22023");
         if ((options.zone || options.start) && !options.once_per)
-            throw Error("zone and start need once_per", "22023");
+            throw Error("the options zone and start need once_per", "22023");
         if (options.attempts != 1 && !options.once && !options.once_per)
-            throw Error("attempts needs once or once_per", "22023");
+            throw Error("the option attempts needs once or once_per", "22023");
         return options.once || options.once_per;
     }
 
@@ -3403,7 +3403,7 @@ public:
           every_(interval_or_null(options.once_per)), zone_(options.zone),
           start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
-            throw Error("once and once_per need a single lease", "22023");
+            throw Error("the options once and once_per need a single lease", "22023");
     }
 
     std::optional<std::string> key;
@@ -3423,7 +3423,7 @@ public:
             return send(run_statements.key_is_due, {claim.name, key, attempts_});
         });
         if (response.sqlstate == "42883")
-            throw Error("once and once_per need lease 1.2 or later in the database: "
+            throw Error("the options once and once_per need lease 1.2 or later in the database: "
                         "run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql",
                         "0A000");
         if (!response.is_ok())
@@ -3873,7 +3873,7 @@ struct Scope : NonCopyable {
     // Returns the statement of finish(). From now on, the job's transaction decides the outcome.
     const char *finish_statement() {
         if (run_attempt == 0)
-            throw Error("finish() needs the option once or once_per", "55000");
+            throw Error("finish() needs a lease from run() with once or once_per", "55000");
         is_finished = true;
         return "SELECT pg_catalog.pg_current_xact_id(), @.lease_run_finish($1, $2)";
     }
@@ -4005,11 +4005,11 @@ struct OptionalLease : std::optional<Lease> {
 
     explicit operator bool() const & { return has_value(); }
     bool has_value() const & { return std::optional<Lease>::has_value(); }
-    [[deprecated("this releases the lease at once: keep it in a variable")]] explicit
+    [[deprecated("assign the lease to a variable, or it is released immediately")]] explicit
     operator bool() const && {
         return has_value();
     }
-    [[deprecated("this releases the lease at once: keep it in a variable")]] bool
+    [[deprecated("assign the lease to a variable, or it is released immediately")]] bool
     has_value() const && {
         return has_value();
     }
@@ -4141,7 +4141,8 @@ private:
 
     std::optional<Lease> obtain(const Names &names, const Options &options, Duration wait) const {
         if (detail::Run::is_requested(options))
-            throw Error("once and once_per need run()", "22023");
+            throw Error("the options once and once_per need run(), which records the job's outcome",
+                        "22023");
         const auto shared = open();
         if (const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(nullptr))
             return Lease(shared, tenure);

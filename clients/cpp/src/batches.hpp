@@ -46,8 +46,8 @@ public:
         const Response failure = connections_.with_session(request, [&](Session &session) {
             if (send_batch(session, batch, request))
                 for (const Call &call : batch.calls)
-                    responses.push_back(
-                        call.response.value_or(locked("an open transaction has locked the lease")));
+                    responses.push_back(call.response.value_or(
+                        locked("an open transaction has fenced it or locked its row")));
             return Response();
         });
         return failure.is_ok() ? responses : std::vector<Response>(claims.size(), failure);

@@ -33,7 +33,7 @@ public:
                            !slot.emplace(calls_).wait(request.slot_until, request.interrupt)))
             return {Response::Kind::no_slot, "",
                     "no connection became available in time: all are in use (raise the option "
-                    "connections)",
+                    "\"connections\")",
                     ""};
 
         std::unique_ptr<Session> session = check_out(request.use);

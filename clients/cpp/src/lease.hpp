@@ -41,7 +41,7 @@ struct Scope : NonCopyable {
     // Returns the statement of finish(). From now on, the job's transaction decides the outcome.
     const char *finish_statement() {
         if (run_attempt == 0)
-            throw Error("finish() needs the option once or once_per", "55000");
+            throw Error("finish() needs a lease from run() with once or once_per", "55000");
         is_finished = true;
         return "SELECT pg_catalog.pg_current_xact_id(), @.lease_run_finish($1, $2)";
     }
@@ -173,11 +173,11 @@ struct OptionalLease : std::optional<Lease> {
 
     explicit operator bool() const & { return has_value(); }
     bool has_value() const & { return std::optional<Lease>::has_value(); }
-    [[deprecated("this releases the lease at once: keep it in a variable")]] explicit
+    [[deprecated("assign the lease to a variable, or it is released immediately")]] explicit
     operator bool() const && {
         return has_value();
     }
-    [[deprecated("this releases the lease at once: keep it in a variable")]] bool
+    [[deprecated("assign the lease to a variable, or it is released immediately")]] bool
     has_value() const && {
         return has_value();
     }

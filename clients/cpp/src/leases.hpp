@@ -105,7 +105,8 @@ private:
 
     std::optional<Lease> obtain(const Names &names, const Options &options, Duration wait) const {
         if (detail::Run::is_requested(options))
-            throw Error("once and once_per need run()", "22023");
+            throw Error("the options once and once_per need run(), which records the job's outcome",
+                        "22023");
         const auto shared = open();
         if (const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(nullptr))
             return Lease(shared, tenure);

@@ -16,9 +16,9 @@ public:
         if (options.once && options.once_per)
             throw Error("pass either once or once_per, not both", "22023");
         if ((options.zone || options.start) && !options.once_per)
-            throw Error("zone and start need once_per", "22023");
+            throw Error("the options zone and start need once_per", "22023");
         if (options.attempts != 1 && !options.once && !options.once_per)
-            throw Error("attempts needs once or once_per", "22023");
+            throw Error("the option attempts needs once or once_per", "22023");
         return options.once || options.once_per;
     }
 
@@ -27,7 +27,7 @@ public:
           every_(interval_or_null(options.once_per)), zone_(options.zone),
           start_(interval(options.start.value_or(0s))) {
         if (names.all().size() != 1)
-            throw Error("once and once_per need a single lease", "22023");
+            throw Error("the options once and once_per need a single lease", "22023");
     }
 
     std::optional<std::string> key;
@@ -47,7 +47,7 @@ public:
             return send(run_statements.key_is_due, {claim.name, key, attempts_});
         });
         if (response.sqlstate == "42883")
-            throw Error("once and once_per need lease 1.2 or later in the database: "
+            throw Error("the options once and once_per need lease 1.2 or later in the database: "
                         "run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql",
                         "0A000");
         if (!response.is_ok())

@@ -164,7 +164,7 @@ struct Timeouts {
         if (ttl < 1s)
             throw Error("the ttl of a lease must be at least one second", "22023");
         if (grace < 0s || grace > ttl / 2)
-            throw Error("the grace of a lease must be at most half of its ttl", "22023");
+            throw Error("the option grace must be between 0 and half of the ttl", "22023");
     }
 
     Duration ttl;

@@ -99,7 +99,8 @@ BOOST_AUTO_TEST_CASE(bad_input_fails_before_a_lease_is_taken) {
     BOOST_CHECK(throws("zero byte", [&] { leases.run(std::string("a\0b", 3), 30s, nothing); }));
     BOOST_CHECK(throws("", [&] { leases.run("a", std::chrono::hours::max(), nothing); }));
     BOOST_CHECK(throws("single lease", [&] { leases.run({"a", "b"}, once, nothing); }));
-    BOOST_CHECK(throws("need run()", [&] { leases.acquire("a", once).check(); }));
+    BOOST_CHECK(throws("the options once and once_per need run(), which records the job's outcome",
+                       [&] { leases.acquire("a", once).check(); }));
     BOOST_CHECK(throws("connections", [] { Leases("", {0}).close(); }));
     BOOST_CHECK(
         throws("invalid connection URI: check its syntax, and percent-encode special characters",

@@ -28,7 +28,7 @@ var (
 		"and the CONNECTION LIMIT of the role or database allows no extra one; raise that limit", errNoConnection)
 	errNotInstalled = stateError{"42704", "lease is not installed in this database: " +
 		"run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL"}
-	errNoRuns = stateError{"0A000", "Once and OncePer need lease 1.2 or later in the database: " +
+	errNoRuns = stateError{"0A000", "the options Once and OncePer need lease 1.2 or later in the database: " +
 		"run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql"}
 )
 

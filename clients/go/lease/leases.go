@@ -136,7 +136,7 @@ func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration, se
 	lease := newLease(detached{ctx}, l, name, ttl, append([]Option{Wait(Forever)}, settings...))
 	lease.isFromAcquire = true
 	if lease.options.run.isSet() {
-		return nil, stateError{"22023", "the options Once and OncePer need Run"}
+		return nil, stateError{"22023", "the options Once and OncePer need Run, which records the job's outcome"}
 	}
 	acquiring, cancel := context.WithCancel(ctx)
 	defer cancel()

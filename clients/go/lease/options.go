@@ -46,7 +46,7 @@ func (o *options) check() error {
 	case o.ttl < time.Second:
 		return errors.New("the ttl of a lease must be at least one second")
 	case o.grace < 0 || o.grace > o.ttl/2:
-		return errors.New("the grace of a lease must be between 0 and half of its ttl")
+		return errors.New("the option Grace must be between 0 and half of the ttl")
 	case o.wait < 0:
 		return errors.New("the wait for a lease must not be negative")
 	case strings.ContainsRune(strings.Join(o.names, ""), 0):

@@ -68,7 +68,7 @@ func (l *Lease) newRelease(timeout time.Duration) release {
 }
 
 // errSkipped stands for the 55P03 that the server does not raise when it skips a locked lease.
-var errSkipped = stateError{"55P03", "an open transaction has locked the lease"}
+var errSkipped = stateError{"55P03", "an open transaction has fenced it or locked its row"}
 
 // run performs the immediate part of the release, and leaves the rest to the background.
 func (r *release) run() (state releaseState, _ releaseResult) {

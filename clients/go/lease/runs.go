@@ -54,7 +54,7 @@ func (o *runOptions) check(names []string) error {
 	case !o.isSet() && o.attempts != nil:
 		problem = "the option Attempts needs Once or OncePer"
 	case o.isSet() && len(names) > 1:
-		problem = "Once and OncePer need a single lease"
+		problem = "the options Once and OncePer need a single lease"
 	case o.isSet() && strings.ContainsRune(fmt.Sprint(o.key, o.zone), 0):
 		problem = "the key and zone of a run must not contain a zero byte"
 	default:
@@ -201,7 +201,7 @@ func FinishGorm[DB GormTx[DB]](ctx context.Context, l *Lease, tx DB) error {
 
 func finish[Result any](ctx context.Context, l *Lease, execute func(context.Context, string, ...any) (Result, error), tx *txWatch) error {
 	if l.RunAttempt == 0 {
-		return errors.New("Finish needs the option Once or OncePer")
+		return errors.New("Finish needs a lease from Run with Once or OncePer")
 	}
 	l.isFinished.Store(true)
 	l.finishTx.Store(tx)

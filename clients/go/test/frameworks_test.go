@@ -36,7 +36,7 @@ func TestAcquiredLeaseOutlastsItsCallUntilRelease(t *testing.T) {
 		_, err = s.leases.Acquire(ctx, "job", time.Minute)
 		s.is(err, context.Canceled)
 		_, err = s.leases.Acquire(background, "run", time.Minute, lease.Once("key"))
-		s.contains(err, "need Run")
+		s.contains(err, "the options Once and OncePer need Run, which records the job's outcome")
 
 		s.is(held.Release(), nil)
 		s.is(held.Release(), nil)

@@ -83,7 +83,7 @@ class Lease {
 
   /** @param {Api.Transaction} transaction */
   async finish(transaction) {
-    if (!this.#run) throw new Error('finish() needs the option once or oncePer');
+    if (!this.#run) throw new Error('finish() needs a lease from run() with once or oncePer');
     // This holds even if the call fails and the callback continues after a ROLLBACK.
     this.#run.isFinishedByCallback = true;
     this.#checkBeforeFence(transaction);

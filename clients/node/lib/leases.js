@@ -119,7 +119,7 @@ class Leases {
   async #acquire(names, options, rejection) {
     checkOptions(options, this.#events);
     if (hasRunOptions(options))
-      throw new TypeError('once and oncePer need run(), which records the outcome of the job');
+      throw new TypeError("the options once and oncePer need run(), which records the job's outcome");
     const timeouts = timeoutsOf({ ...options, wait: options.wait ?? Infinity });
     const tenure = new Tenure(namesOf(names), timeouts, this.#events, rejection);
     const components = this.#currentComponents();
@@ -169,7 +169,7 @@ class Leases {
     // Only a lease from acquire() has `onLoss`. One from run() is still released when its callback returns.
     for (const { title, isInUse, onLoss } of this.#tenures.keys())
       if (onLoss && isInUse)
-        this.#events.logThrottled('left', `close() leaves ${title} to expire, because release() was not called`);
+        this.#events.logThrottled('left', `${title} was left to expire: call release() before close()`);
   }
 
   /**

@@ -76,8 +76,8 @@ function watchForDeadlock({ names, title, events }) {
 function warnOfOldFence({ title, events }, releasedAt) {
   if (now() < releasedAt + DEADLOCK_WARNING_DELAY) return false;
   const line =
-    `possible deadlock: an open fenced transaction still holds ${title}, 10 s after the release; ` +
-    'if it is waiting for a lease, acquire all the leases in one call, with a list of names';
+    `possible deadlock: an open fenced transaction still holds ${title}, 10 s after the release began; ` +
+    'if that transaction needs another lease, acquire all the leases in one call, with a list of names';
   events.logThrottled('old fence', line);
   return true;
 }

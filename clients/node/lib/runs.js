@@ -50,14 +50,15 @@ class Run {
    * @param {Options} options
    */
   constructor(records, tenure, { once, oncePer, zone, start, attempts = 1 }) {
-    if ((once === undefined) === (oncePer === undefined))
-      throw new TypeError('a run needs either once or oncePer, but not both');
+    if (once !== undefined && oncePer !== undefined) throw new TypeError('pass either once or oncePer, not both');
     if (once !== undefined && typeof once !== 'string')
       throw new TypeError('once must be a string that identifies the job, such as an import ID');
-    if (once !== undefined && (zone ?? start) !== undefined) throw new TypeError('zone and start need oncePer');
+    if (oncePer === undefined && (zone ?? start) !== undefined)
+      throw new TypeError('the options zone and start need oncePer');
+    if (once === undefined && oncePer === undefined) throw new TypeError('the option attempts needs once or oncePer');
     if (!Number.isInteger(attempts) || attempts < 1)
       throw new RangeError('attempts must be a whole number, at least 1');
-    if (tenure.kind !== 'one') throw new TypeError('once and oncePer need a single lease');
+    if (tenure.kind !== 'one') throw new TypeError('the options once and oncePer need a single lease');
     this.key = once;
     const period = once === undefined ? intervalOf('oncePer', oncePer) : null;
     this.#rules = [attempts, period, zone, intervalOf('start', start ?? 0)];
@@ -76,7 +77,7 @@ class Run {
     } catch (/** @type {any} */ cause) {
       if (cause?.code !== '42883') throw cause;
       const why =
-        'once and oncePer need lease 1.2 or later in the database: ' +
+        'the options once and oncePer need lease 1.2 or later in the database: ' +
         'run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql';
       throw Object.assign(new Error(why, { cause }), { code: cause.code });
     }

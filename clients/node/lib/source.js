@@ -63,7 +63,7 @@ const fromFunction = (makeClient) => ({
     const client = await makeClient();
     if (!isOwnClient(client)) {
       client?.release?.();
-      const why = 'the function must return a new pg.Client; for a pool, use new Leases(pool)';
+      const why = 'the function passed to Leases must return a new pg.Client; for a pool, use new Leases(pool)';
       throw Object.assign(new TypeError(why), { code: 'ERR_INVALID_RETURN_VALUE' });
     }
     onClient(client);

@@ -28,7 +28,7 @@ const isBetween = (value, min, max) => typeof value === 'number' && value >= min
 function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl / 4) }) {
   if (!isBetween(ttl, 1000, Number.MAX_VALUE)) throw new RangeError('ttl must be at least 1000 (milliseconds)');
   if (!isBetween(wait, 0, Infinity)) throw new RangeError('wait must be a number that is not negative');
-  if (!isBetween(grace, 0, ttl / 2)) throw new RangeError('grace must be between 0 and half of the ttl');
+  if (!isBetween(grace, 0, ttl / 2)) throw new RangeError('the option grace must be between 0 and half of the ttl');
   if (keep === Infinity) throw new RangeError('keep must be finite');
   const margin = Math.min(Math.max(ttl / 50, 20), 500);
   return {

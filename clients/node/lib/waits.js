@@ -13,7 +13,7 @@ const DEFAULT_SLOTS = 4; // This applies unless the option `waits` is set.
 const INTERRUPTIONS = ['57014', '55P03', '40001'];
 const POLLING_WARNING =
   "some waiters poll instead of joining the server's queue, to save connections: " +
-  'raise the option waits to let more of them queue';
+  'raise the option "waits" to let more of them queue';
 
 /** Each wait runs in its caller's task. A waiter needs a slot to use a connection, and polls until it has one. */
 class Waits {

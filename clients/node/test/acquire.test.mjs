@@ -20,7 +20,10 @@ test('acquire() waits without limit, and holds the lease until release()', async
   lease.check();
   await lease.release();
   assert.equal(await state('spanning'), 'cooling, released');
-  await assert.rejects(leases.acquire('spanning', { once: 'key' }), /need run\(\)/);
+  await assert.rejects(
+    leases.acquire('spanning', { once: 'key' }),
+    /the options once and oncePer need run\(\), which records the job's outcome/,
+  );
   await assert.rejects(leases.acquire('spanning', { signal: AbortSignal.timeout(10) }), { name: 'TimeoutError' });
 });
 
@@ -44,7 +47,7 @@ test('close() takes no lease from a holder that does not release it, and says so
   const [own, lines] = open(t, { database });
   const lease = await own.acquire('unreleased', { ttl: 600_000 });
   await own.close();
-  assert.equal(lines.at(-1), 'close() leaves lease "unreleased" to expire, because release() was not called');
+  assert.equal(lines.at(-1), 'lease "unreleased" was left to expire: call release() before close()');
   assert.equal(await sql("SELECT state FROM leases WHERE name = 'unreleased'"), 'held');
   await assert.rejects(lease.release(), Lost);
   assert.equal(await state('unreleased'), 'free, released');

@@ -68,7 +68,10 @@ test('a function is asked for each connection, so the password may change', asyn
 
 test('a function that returns no client of its own fails the call', async (t) => {
   for (const source of [() => {}, () => pool.connect()])
-    await assert.rejects(open(t, source)[0].run('none', { wait: Infinity }, fail), /must return a new pg.Client/);
+    await assert.rejects(
+      open(t, source)[0].run('none', { wait: Infinity }, fail),
+      /the function passed to Leases must return a new pg.Client/,
+    );
   assert.equal(pool.idleCount, pool.totalCount);
 });
 

@@ -173,5 +173,9 @@ test('only a transaction that still keeps a released lease after 10 s gets a war
   await stuck.query('COMMIT');
   assert.equal(await again, true);
   assert.equal(lines.length, 1);
-  assert.match(lines[0], /^possible deadlock: an open fenced transaction still holds lease "kept", .*list of names/);
+  assert.equal(
+    lines[0],
+    'possible deadlock: an open fenced transaction still holds lease "kept", 10 s after the release began; ' +
+      'if that transaction needs another lease, acquire all the leases in one call, with a list of names',
+  );
 });

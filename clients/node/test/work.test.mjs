@@ -38,13 +38,14 @@ test('wrong arguments fail before a lease is taken', async () => {
     await assert.rejects(leases.run(names, fail), TypeError);
   for (const rest of [[5000, fail], ['other', fail], [{}], [fail, {}], [function* () {}], [async function* () {}]])
     await assert.rejects(leases.run('wrong', ...rest), TypeError);
-  for (const options of [
-    { once: true },
-    { attempts: 3 },
-    { once: 'a', zone: 'UTC' },
-    { oncePer: '60000' },
-    { oncePer: NaN },
+  for (const [options, message] of [
+    [{ once: 'a', oncePer: '1 hour' }, 'pass either once or oncePer, not both'],
+    [{ zone: 'UTC' }, 'the options zone and start need oncePer'],
+    [{ once: 'a', zone: 'UTC' }, 'the options zone and start need oncePer'],
+    [{ attempts: 3 }, 'the option attempts needs once or oncePer'],
   ])
+    await assert.rejects(leases.run('wrong', options, fail), { name: 'TypeError', message });
+  for (const options of [{ once: true }, { oncePer: '60000' }, { oncePer: NaN }])
     await assert.rejects(leases.run('wrong', options, fail), TypeError);
   await assert.rejects(leases.run(['wrong', 'other'], { once: 'a' }, fail), /single lease/);
   await assert.rejects(leases.run('wrong', { keep: Infinity }, fail), RangeError);

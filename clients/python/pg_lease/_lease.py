@@ -154,14 +154,17 @@ class BaseLease:
         """Rejects a block that the lease would not protect. The end of any block releases it."""
         # The end of a nested block would record the success too early.
         if self._tenure.run and self._is_entered:
-            raise Error('with once or once_per, run() releases the lease: remove the inner "with"')
+            raise Error(
+                'remove "with lease:" from the callback: '
+                "run() releases the lease itself when once or once_per is set"
+            )
         if self._is_left:
             raise Error(f"{self._tenure.title} was already released: {ONE_BLOCK}")
         thread = threading.get_ident()
         user = (thread, id(task) if task else None)
         if self._block.setdefault("user", user) not in (user, (thread, None)):
             raise Error(
-                f"{self._tenure.title} is in use by another thread or task: "
+                f'{self._tenure.title} is already in a "with" block of another thread or task: '
                 f'if the blocks are nested, keep only the outer "with", and otherwise {ONE_BLOCK}'
             )
         self._is_entered = True
@@ -224,7 +227,7 @@ class BaseLease:
 
     def _begin_finish(self, is_in_transaction: bool) -> None:
         if not self._tenure.run:
-            raise Error("finish() needs the option once or once_per")
+            raise Error("finish() needs a lease from run() with once or once_per")
         fence.require_transaction(is_in_transaction, "finish")
         self._tenure.run.is_finished_by_app = True
 

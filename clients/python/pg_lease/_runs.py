@@ -49,10 +49,10 @@ class Run:
     ) -> "Run | None":
         """Validates a caller's options, or raises ValueError. The server checks their values."""
         if once_per is None and (zone is not None or start is not None):
-            raise ValueError("zone and start need once_per")
+            raise ValueError("the options zone and start need once_per")
         if once_per is None and once is None:
             if attempts is not None:
-                raise ValueError("attempts needs once or once_per")
+                raise ValueError("the option attempts needs once or once_per")
             return None
         if once_per is not None and once is not None:
             raise ValueError("pass either once or once_per, not both")
@@ -83,7 +83,7 @@ class Run:
             if sqlstate(error) != "42883":
                 raise
             raise Error(
-                "once and once_per need lease 1.2 or later in the database:"
+                "the options once and once_per need lease 1.2 or later in the database:"
                 " run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql",
                 "42883",
             ) from error

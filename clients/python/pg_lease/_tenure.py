@@ -98,7 +98,7 @@ class Tenure:
     def __post_init__(self) -> None:
         self.is_single = len(self.names) == 1
         if self.run and not self.is_single:
-            raise ValueError("once and once_per need a single lease")
+            raise ValueError("the options once and once_per need a single lease")
         self.statements = ONE if self.is_single else SEVERAL
         self.owner = self.process.new_owner()
         self.parameters = {

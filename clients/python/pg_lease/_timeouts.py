@@ -142,7 +142,7 @@ class Timing:
             raise ValueError("ttl must be at least one second")
         grace = min(2.0, ttl / 4) if grace is None else seconds(grace)
         if not 0 <= grace <= ttl / 2:
-            raise ValueError("grace must be between 0 and half of the ttl")
+            raise ValueError("the option grace must be between 0 and half of the ttl")
         wait = math.inf if wait is None else seconds(wait)
         if not wait >= 0:
             raise ValueError("wait must not be negative")

@@ -25,7 +25,7 @@ _POLLED = (
     "some waiters poll instead of joining the server's queue, to save connections"
     " (at most {limit:.0f} for waiting)"
 )
-_BY_DEFAULT = f"{_POLLED}: raise the option waits to let more of them queue"
+_BY_DEFAULT = f'{_POLLED}: raise the option "waits" to let more of them queue'
 _BY_POLICY = f"{_POLLED}: neither the pool nor the database has a connection to spare"
 _BY_GREENLETS = (
     "psycopg2 blocks all greenlets of gevent or eventlet, so waiters poll instead of joining the"

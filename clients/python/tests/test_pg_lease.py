@@ -165,7 +165,8 @@ class Calls(unittest.TestCase):
     def test_forgotten_lease_is_released(self) -> None:
         lease = Leases(DSN).try_acquire("forgotten")
         self.assertIsNotNone(lease)
-        with self.assertWarnsRegex(ResourceWarning, 'lease "forgotten" was not released'):
+        warning = 'lease "forgotten" was not released: use "with"'
+        with self.assertWarnsRegex(ResourceWarning, warning):
             del lease
         Leases(DSN).acquire("forgotten", wait=5).__exit__(None, None, None)
 

@@ -64,7 +64,11 @@ def enter(lease):
 def test_lease_refuses_a_second_thread_and_a_later_block(leases, background):
     lock = leases.acquire("k")
     with lock:
-        with pytest.raises(Error, match=r'another thread or task: .* keep only the outer "with"'):
+        with pytest.raises(
+            Error,
+            match=r'already in a "with" block of another thread or task: '
+            r'.* keep only the outer "with"',
+        ):
             background(enter, lock).result()
         assert state("k") == "held"
         enter(lock)

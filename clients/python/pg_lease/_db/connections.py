@@ -155,7 +155,8 @@ class Connections:
             reason = "the pool has no free connection"
             return Unconnected(f"{reason}, and connecting failed: {error}" if error else reason)
         return error or Unconnected(
-            "no connection became available in time: all are in use (raise the option connections)"
+            "no connection became available in time: "
+            'all are in use (raise the option "connections")'
         )
 
     def close_idle(self) -> None:

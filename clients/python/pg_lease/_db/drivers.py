@@ -178,7 +178,10 @@ class Psycopg2:
 
 def driver_for(db: Any) -> Psycopg | Psycopg2:
     if not hasattr(db, "pgconn") and not hasattr(db, "pgconn_ptr"):
-        raise TypeError(f"Leases needs a psycopg or psycopg2 connection, not {type(db).__name__}")
+        raise TypeError(
+            "the function or pool passed to Leases must return a psycopg or psycopg2 connection, "
+            f"not {type(db).__name__}"
+        )
     if db.info.transaction_status:
         db.commit()  # A hook has set up the session, for example with SET ROLE.
     return Psycopg(db) if hasattr(db, "pgconn") else Psycopg2(db)

@@ -230,7 +230,9 @@ class _Engine(_Pool):
         if engine.dialect.is_async or not engine.dialect.driver.startswith("psycopg"):
             raise TypeError("Leases needs an engine from create_engine(), with psycopg or psycopg2")
         if not isinstance(engine.pool, (pools.QueuePool, pools.NullPool)):
-            raise TypeError("Leases needs an engine with a QueuePool or NullPool")
+            raise TypeError(
+                "Leases needs an SQLAlchemy engine with poolclass=QueuePool or NullPool"
+            )
         size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
         super().__init__(engine, size, can_connect=True)
         self.driver = engine.dialect.dbapi
@@ -300,5 +302,5 @@ def source_for(origin: Any) -> Source:
         return Function(origin)
     raise TypeError(
         "Leases needs a connection string, a psycopg pool, an engine, django.db.connection,"
-        f" or a plain function that connects, not {type(origin).__name__}"
+        f" or a synchronous function that connects, not {type(origin).__name__}"
     )

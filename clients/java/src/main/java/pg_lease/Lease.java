@@ -149,7 +149,7 @@ public final class Lease implements AutoCloseable {
    */
   public void finish(Connection db) throws SQLException {
     if (run == null) {
-      throw new IllegalStateException("finish() needs the option once or oncePer");
+      throw new IllegalStateException("finish() needs a lease from run() with once or oncePer");
     }
     // This also holds if the call fails, because the callback may roll back and continue.
     run.isFinishedByCaller = true;

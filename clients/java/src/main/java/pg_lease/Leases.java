@@ -377,7 +377,8 @@ public final class Leases implements AutoCloseable {
 
     private Options withoutRun() {
       if (plan != Runs.Plan.NONE) {
-        throw new IllegalArgumentException("options such as once and oncePer need run()");
+        throw new IllegalArgumentException(
+            "options such as once and oncePer need run(), which records the job's outcome");
       }
       return this;
     }

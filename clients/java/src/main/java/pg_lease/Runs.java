@@ -51,8 +51,8 @@ final class Runs {
       return (Boolean) session.execute(until, Statements.RUN_DUE, tenure.subject(), key, attempts)
           .value();
     } catch (SQLException error) {
-      throw !Errors.has(error, "42883") ? error : new SQLException("once and oncePer need lease"
-          + " 1.2 or later in the database: run ALTER EXTENSION lease UPDATE,"
+      throw !Errors.has(error, "42883") ? error : new SQLException("the options once and oncePer"
+          + " need lease 1.2 or later in the database: run ALTER EXTENSION lease UPDATE,"
           + " or the current lease-hosted-plain.sql", "42883", error);
     }
   }
@@ -125,8 +125,8 @@ final class Runs {
             + " the job may run again", null);
       }
     } catch (SQLException error) {
-      Log.warn("the run of " + tenure.title() + " finished, but its recorded outcome could not be"
-          + " checked (see lease_runs)", error);
+      Log.warn("could not check whether the run of " + tenure.title() + " was recorded;"
+          + " the job may run again (see the view lease_runs)", error);
     }
   }
 
@@ -193,14 +193,18 @@ final class Runs {
     static final Plan NONE = new Plan(null, null, null, null, null);
 
     private void check(Tenure tenure) {
-      if ((every == null) == (key == null)) {
-        throw new IllegalArgumentException("a run needs either once or oncePer, but not both");
+      if (every != null && key != null) {
+        throw new IllegalArgumentException("pass either once or oncePer, not both");
       }
-      if (key != null && (zone != null || start != null)) {
-        throw new IllegalArgumentException("zone and start need oncePer");
+      if (every == null && (zone != null || start != null)) {
+        throw new IllegalArgumentException("the options zone and start need oncePer");
+      }
+      if (every == null && key == null) {
+        throw new IllegalArgumentException(attempts == null
+            ? "the key of once must not be null" : "the option attempts needs once or oncePer");
       }
       if (!tenure.isSingle()) {
-        throw new IllegalArgumentException("once and oncePer need a single lease");
+        throw new IllegalArgumentException("the options once and oncePer need a single lease");
       }
     }
   }

@@ -55,7 +55,7 @@ abstract class Source {
     return isBorrowing
         ? "the pool has no free connection, or cannot connect; pass a URL or a plain"
             + " HikariDataSource to give the library its own connections"
-        : "all are in use (raise the option connections), or the server is unresponsive"
+        : "all are in use (raise the option \"connections\"), or the server is unresponsive"
             + " (raise connectTimeout to allow more time)";
   }
 

@@ -192,7 +192,7 @@ final class Timeouts {
       throw new IllegalArgumentException("the time to wait must not be negative");
     }
     if (this.grace < 0 || this.grace > this.ttl / 2) {
-      throw new IllegalArgumentException("the grace must be between 0 and half of the ttl");
+      throw new IllegalArgumentException("the option grace must be between 0 and half of the ttl");
     }
   }
 

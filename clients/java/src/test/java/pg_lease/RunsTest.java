@@ -14,6 +14,7 @@ import java.time.Period;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.List;
+import java.util.Map;
 import org.junit.jupiter.api.Test;
 
 /** Work that is done once for a key or period. */
@@ -97,10 +98,14 @@ final class RunsTest extends Fixture {
         OPTIONS.oncePer(Duration.ZERO), OPTIONS.once("x".repeat(256)), TWICE.attempts(0))) {
       assertEquals("22023", sqlState(() -> leases.run("wrong", wrong, NEVER)));
     }
-    for (Leases.Options wrong : List.of(OPTIONS.attempts(2), OPTIONS.once(null),
-        TWICE.oncePer(TTL), TWICE.zone(ZoneOffset.UTC))) {
-      assertThrows(IllegalArgumentException.class, () -> leases.run("wrong", wrong, NEVER));
-    }
+    Map<Leases.Options, String> messages = Map.of(
+        OPTIONS.attempts(2), "the option attempts needs once or oncePer",
+        OPTIONS.once(null), "the key of once must not be null",
+        TWICE.oncePer(TTL), "pass either once or oncePer, not both",
+        OPTIONS.zone(ZoneOffset.UTC), "the options zone and start need oncePer",
+        TWICE.zone(ZoneOffset.UTC), "the options zone and start need oncePer");
+    messages.forEach((wrong, message) -> assertEquals(message, assertThrows(
+        IllegalArgumentException.class, () -> leases.run("wrong", wrong, NEVER)).getMessage()));
     assertThrows(IllegalArgumentException.class, () -> leases.acquire("wrong", TWICE));
     assertThrows(IllegalArgumentException.class, () -> leases.run(List.of("a", "b"), TWICE, NEVER));
     assertNull(state("wrong"));
