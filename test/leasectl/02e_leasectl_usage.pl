@@ -64,7 +64,7 @@ is(sql(q{SELECT count(*) FROM leases WHERE name IN ('never', 's', '10')}), 0, 'a
 script('s', "#!/bin/sh\n");
 is(leasectl(split(' '), { PATH => "$dir:$ENV{PATH}" }), '0||', "'$_' is valid")
   for 'run --ttl 30 s -- true', 'run -w 10 true', 'run j --ttl 30 s', 'run j true -- x', 'run -- -j true';
-like(leasectl(qw(run j --note two words -- true)), qr/^127\|.*"words" was taken as the command, although it comes before "--": quote a name or value that contains spaces$/s, 'a stray word before "--" is named');
+like(leasectl(qw(run j --note two words -- true)), qr/^127\|.*the word "words" before "--" was taken as the command: put quotes around a name or value that contains spaces$/s, 'a stray word before "--" is named');
 
 my $not_found = qq{127||leasectl: could not run "hi": No such file or directory\n};
 my $no_name = qq{"echo" was taken as the lease's name; the syntax is: leasectl run NAME -- COMMAND\n};
@@ -91,7 +91,7 @@ is(leasectl(qw(reopen typo -U blind)), qq{1|"typo" was not cooling\n|}, 'a role 
 like(leasectl('run', 'j', script('crlf' . length, "#!$_\r\ntrue\r\n")), qr/has Windows line endings/, "CRLF after #!$_ is named")
   for '/bin/sh', '/bin/sh -e', '/usr/bin/env sh';
 like(leasectl('run', 'j', "true\r"), qr/^127\|.*calls leasectl has Windows line endings \(CRLF\): convert it, for example with dos2unix/s, 'CRLF in the calling file is named');
-like(leasectl('run', 'j', script('orphan', "#!$dir/none -x\n")), qr/^127\|.*interpreter "\S+none", which/s, 'a missing interpreter is named');
+like(leasectl('run', 'j', script('orphan', "#!$dir/none -x\n")), qr/^127\|.*the script's #! line names the interpreter "\S+none", which does not exist/s, 'a missing interpreter is named');
 
 my $host = $node->host =~ s{/}{%2F}gr;
 for my $case (

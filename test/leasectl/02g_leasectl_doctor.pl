@@ -67,7 +67,7 @@ is((Lease::Node::answer($node, 'BEGIN; SET LOCAL ROLE app; LOCK leases'))[1], '4
 sql('REVOKE ALL ON leases FROM app');
 
 sql('CREATE ROLE anon; CREATE ROLE authenticated');
-like(warned('rights'), qr/^clients of a web API can read or block leases as anon, authenticated;/, 'doctor names the roles of a web API');
+like(warned('rights'), qr/^clients of a web API can read or block leases as anon, authenticated; to fix this, as the owner of the lease functions: /, 'doctor names the roles of a web API');
 
 SKIP:
 {
@@ -89,7 +89,7 @@ if ($ENV{HOSTED})
 	sql(q{CREATE FUNCTION lease_try(text, text) RETURNS boolean RETURN lease_try($1, $2, '30 s')});
 	is(warned('rights'), '', q{a wrapper with the caller's privileges causes no warning});
 	sql('ALTER FUNCTION lease_try(text, text) SECURITY DEFINER');
-	like(warned('rights'), qr/^clients of a web API can read or block leases as anon, authenticated;/, 'a SECURITY DEFINER wrapper does');
+	like(warned('rights'), qr/^clients of a web API can read or block leases as anon, authenticated; to fix this, as the owner of the lease functions: /, 'a SECURITY DEFINER wrapper does');
 	sql('DROP FUNCTION lease_try(text, text)');
 	sql($_) for leasectl(qw(purge --older-than 1d -U app)) =~ /can run: (.*)/g;
 	like(leasectl(qw(purge --older-than 1d -U app)), qr/^0\|/, 'the suggested statements allow a purge');
@@ -121,7 +121,7 @@ else
 	}
 
 	$node->safe_psql('closed', "DROP EXTENSION lease; CREATE EXTENSION lease VERSION '1.1'; $close ALTER EXTENSION lease UPDATE TO '1.2'");
-	like(warned('rights', qw(-d closed)), qr/^leases are restricted, but every role can still write runs through public.dist_lock_held_run, public.dist_lock_own_run; .* update the extension/,
+	like(warned('rights', qw(-d closed)), qr/^leases are restricted, but every role can still write runs through public.dist_lock_held_run, public.dist_lock_own_run; to fix this, update the extension to 1.3, or grant each application what PUBLIC has on these views \(psql's \\dp shows it\)/,
 		'doctor names what the update to 1.2 has opened');
 	$node->safe_psql('closed', 'ALTER EXTENSION lease UPDATE');
 	is(warned('rights', qw(-d closed)), '', 'the next update closes it');

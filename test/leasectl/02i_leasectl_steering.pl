@@ -127,7 +127,7 @@ sub purge
 	is(leasectl(qw(purge --older-than 2months)), "0|deleted 0 leases and 0 runs\n|", "$database: purge keeps younger rows");
 	is(leasectl(qw(purge a --older-than 2months)), qq{0|deleted 0 runs of "a"\n|}, "$database: purge NAME does not mention a younger success");
 	is(leasectl(qw(purge a --older-than 30d)),
-		qq{0|deleted 1 run of "a"\n|leasectl: kept the last success of "a", for the key "2"; for a retired job, add --include-last\n},
+		qq{0|deleted 1 run of "a"\n|leasectl: kept the last success of "a", for the key "2"; if the job will never run again, add --include-last to delete it\n},
 		"$database: purge NAME deletes only its runs, and says that it kept the last success");
 	is(leasectl(qw(purge --older-than 30d)) . keys_of('a') . keys_of('b'), "0|deleted 2 leases and 2 runs\n|23", "$database: purge keeps the last success of each name");
 	return;

@@ -210,7 +210,7 @@ subtest 'a new session is left alone, and logged' => sub {
 	$run->signal('TERM');
 	is($run->status, 143, 'the job is stopped');
 	is($run->err,
-		'leasectl: process ' . pid_of('session') . ' (a) Z 1\x09(work) keeps running without the lease, because it started a new session; '
+		'leasectl: process ' . pid_of('session') . ' (a) Z 1\x09(work) keeps running without the lease, because it detached with setsid; '
 		  . "kill it unless that is intended, and if the job uses su -c, use runuser -u instead\n",
 		'with its PID and name');
 	left_alone('session', 'it continues');

@@ -60,7 +60,7 @@ Row call_purge(Client &client, const Purge &purge) {
 void log_last_success(Client &client, const Purge &purge) {
     for (const Row &run : client.query(old_success_query, {purge.older_than, purge.name}))
         say("kept the last success of " + quoted(*purge.name) + ", for the key " + quoted(*run[0]) +
-            "; for a retired job, add --include-last");
+            "; if the job will never run again, add --include-last to delete it");
 }
 
 int delete_rows(Client &client, const Purge &purge) {

@@ -128,7 +128,7 @@ void Examination::web_roles() {
         remedy = "run the current lease-hosted-plain.sql, " + remedy;
     for (const Row &row : probe(web_roles_query, {client_.session().schema()}))
         warn("rights", "clients of a web API can read or block leases as " + *row[0] +
-                           "; to fix this, as the owner: " + remedy);
+                           "; to fix this, as the owner of the lease functions: " + remedy);
 }
 
 void Examination::bypasses() {
@@ -145,8 +145,8 @@ void Examination::views_of_runs() {
     for (const Row &row : probe(open_views_query, {session.schema()}))
         warn("rights", "leases are restricted, but every role can still write runs through " +
                            *row[0] + "; to fix this, " + update +
-                           "give each application PUBLIC's privileges on these views, and then: "
-                           "REVOKE ALL ON " +
+                           "grant each application what PUBLIC has on these views (psql's \\dp "
+                           "shows it), and then: REVOKE ALL ON " +
                            *row[0] + " FROM PUBLIC");
     if (session.has_periods())
         for (const Row &row : probe(upserts_query, {session.schema()}))

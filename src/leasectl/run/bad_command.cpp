@@ -19,7 +19,7 @@ void explain_exec_error(const RunOptions &options, int error) {
     if (explain_line_ends(program, exit_not_found))
         return;
     if (const std::optional<std::string> interpreter = missing_interpreter(program))
-        say("its first line names the interpreter " + quoted(*interpreter) +
+        say("the script's #! line names the interpreter " + quoted(*interpreter) +
             ", which does not exist");
     else if (program.find('\r') != std::string::npos)
         say("the file that calls leasectl has Windows line endings (CRLF): convert it, for example "
@@ -27,8 +27,9 @@ void explain_exec_error(const RunOptions &options, int error) {
     else if (program.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos)
         say("to run a shell command, use: sh -c 'COMMAND'");
     else if (options.has_late_separator)
-        say(shown + " was taken as the command, although it comes before \"--\": quote a name or "
-                    "value that contains spaces");
+        say("the word " + shown +
+            " before \"--\" was taken as the command: put quotes around a name or value that "
+            "contains spaces");
 }
 
 bool explain_line_ends(const std::string &program, int status) {

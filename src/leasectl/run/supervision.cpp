@@ -163,7 +163,7 @@ void Supervision::report_survivors() const {
         return;
     for (const auto &[pid, process] : daemons_.running())
         say("process " + std::to_string(pid) + " (" + printable(process.name) +
-            ") keeps running without the lease, because it started a new session; "
+            ") keeps running without the lease, because it detached with setsid; "
             "kill it unless that is intended, and if the job uses su -c, use runuser -u instead");
     if (job_.has_missed_steps())
         say("the command started more than " + std::to_string(Job::max_steps) +
