@@ -122,7 +122,8 @@ void warn_of_refused_ttl(std::string_view name) {
     ereport(WARNING, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                       errmsg("ttl of lease \"%s\" was refused", pnstrdup(name.data(), name.size())),
                       errdetail("The lease was not renewed."),
-                      errhint("Call lease_renew() with this ttl to see the reason.")));
+                      errhint("Pass a finite ttl that is greater than zero, has no months or "
+                              "years, and does not exceed \"lease.max_ttl\".")));
 }
 
 // Warns of the first refused ttl only, because clients repeat the call.

@@ -45,7 +45,8 @@ BackgroundWorkerHandle *register_keeper(Oid function) {
         if (waited >= longest_search)
             ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
                             errmsg("could not start the lease keeper"),
-                            errdetail("No background worker slot is free."),
+                            errdetail("No background worker slot is free. The keeper needs one to "
+                                      "renew attached leases."),
                             errhint("Increase \"max_worker_processes\".")));
         pg_usleep(10000);
     }
@@ -73,9 +74,11 @@ void start_keeper(const LOCKTAG &keeper, Oid function) {
     for (int starts = 0; !exists && starts < most_starts; starts++)
         exists = wait_for_keeper(keeper, register_keeper(function));
     if (!exists)
-        ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-                        errmsg("could not start the lease keeper"),
-                        errhint("See the server log for the reason.")));
+        ereport(ERROR,
+                (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+                 errmsg("could not start the lease keeper"),
+                 errdetail("The keeper is the background worker that renews attached leases."),
+                 errhint("See the server log for the reason.")));
 }
 
 // Reads the status from postmaster.pid, like pg_ctl. The working directory of all server processes

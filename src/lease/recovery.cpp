@@ -65,10 +65,11 @@ Usec period_end(const std::optional<std::int64_t> &recovery, Usec grace, Usec no
 }
 
 void report_period(Usec end) {
-    ereport(LOG_SERVER_ONLY,
-            (errmsg("leases are granted again at %s", timestamptz_to_str(end)),
-             errdetail("The server may have lost track of leases in a crash, failover or restore. "
-                       "It grants no new leases until those have expired.")));
+    ereport(
+        LOG_SERVER_ONLY,
+        (errmsg("leases are granted again at %s", timestamptz_to_str(end)),
+         errdetail("No lease can be acquired until then. The server may have lost track of leases "
+                   "in a crash, failover or restore, and is waiting for them to expire.")));
 }
 
 // Reads the registers, and changes them if the server has started or a recovery period has ended.

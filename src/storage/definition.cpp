@@ -62,10 +62,10 @@ bool citus_has(const char *catalog, RegProcedure comparison, Datum value) {
 
 } // namespace
 
-void refuse_definition(const char *detail) {
+void refuse_definition(const char *detail, const char *hint) {
     ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                     errmsg("table \"dist_lock\" has an unexpected definition"),
-                    errdetail_internal("%s", detail)));
+                    errdetail_internal("%s", detail), errhint("%s", hint)));
 }
 
 void check_version(Oid function) {
@@ -107,8 +107,7 @@ void check_citus(Relation heap) {
                         errhint("Connect to the coordinator, and call the function in a statement "
                                 "without distributed tables.")));
     if (citus_has("pg_dist_partition", F_OIDEQ, ObjectIdGetDatum(RelationGetRelid(heap))))
-        refuse_definition(
-            "Citus manages the table. To repair this, drop the extension and create it again.");
+        refuse_definition("Citus manages the table.", "Drop the extension and create it again.");
 }
 
 void check_sequence(Oid sequence) {

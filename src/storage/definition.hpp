@@ -7,8 +7,9 @@
 
 namespace lease {
 
-// Reports that dist_lock has an unexpected definition. `detail` is a sentence.
-[[noreturn]] void refuse_definition(const char *detail);
+// Reports that dist_lock has an unexpected definition. `detail` and `hint` are sentences.
+[[noreturn]] void refuse_definition(const char *detail,
+                                    const char *hint = "Undo the change that caused this.");
 
 // Checks the version of the extension that `function` belongs to. It can differ from that of the
 // library, because packages are upgraded before databases, and sessions keep the library that they

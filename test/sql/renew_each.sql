@@ -13,7 +13,9 @@ SELECT lease_renew_each('{z,z,z,z,y}', '{a,a,a,a,b}', '{0,1 mon,NULL,106751990 d
 
 -- Extension only: the setting
 SET lease.max_ttl = '5 h';
+\set VERBOSITY default
 SELECT lease_renew_each('{z,y}', '{a,b}', '{6 h,5 h}', '{NULL,NULL}');
+\set VERBOSITY sqlstate
 RESET lease.max_ttl;
 
 -- Other invalid arguments renew nothing.

@@ -130,6 +130,7 @@ log_is_quiet($node, $log, 'terminated and cancelled', qr/terminating connection 
 	is($state, '53400', 'no worker slot is free');
 	like($answer->{message}, qr/could not start the lease keeper/, 'the message says so');
 	my (undef, undef, $err) = $node->psql($failed->must('SELECT current_database()'), q{SELECT lease_attach('a', 'me')});
+	like($err, qr/DETAIL:  No background worker slot is free\. The keeper needs one to renew attached leases/, 'the detail says why');
 	like($err, qr/HINT:.*max_worker_processes/s, 'the hint how to help it');
 	is($failed->must(q{SELECT session_pid IS NULL, state, grants FROM leases WHERE name = 'a'}), 't|held|1', 'nothing changed');
 	is($failed->must(q{SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'advisory'}), '0', 'no lock is left');

@@ -96,6 +96,8 @@ is(wait_left($session), '', 'the recovery period is over');
 is($session->must(q{SELECT lease_try('new', 'you', '1 s')}), 't', 'the session grants leases, too');
 my $log = slurp_file($node->logfile);
 is(() = $log =~ /leases are granted again at 2/g, 1, 'the log has the start of the period once');
+like($log, qr/DETAIL:  No lease can be acquired until then\. The server may have lost track of leases in a crash, failover or restore, and is waiting for them to expire/,
+	'the log explains the period');
 is(() = $log =~ /leases are granted again$/mg, 1, 'and its end');
 
 # A trigger may write something that must be durable, also when it fires for a new row.
