@@ -14,7 +14,7 @@ endif
 
 # leasectl has a makefile of its own.
 BY_LEASECTL = leasectl install-leasectl uninstall-leasectl
-.PHONY: $(BY_LEASECTL) hosted dist script freeze
+.PHONY: $(BY_LEASECTL) hosted dist script freeze next-version release
 $(BY_LEASECTL):
 	@+$(MAKE) --no-print-directory -f $(TOP)/src/leasectl/leasectl.mk $@
 # Otherwise `make -j install` would build leasectl twice at the same time.
@@ -59,10 +59,16 @@ freeze: $(SCRIPT)
 	cp $(SCRIPT) $(FROZEN_SCRIPT)
 	cd $(TOP) && test/harness/sha256 sql/lease*--$(EXTVERSION).sql >>sql/released.sha256
 
+next-version:
+	@perl $(TOP)/release/version.pl next "$$NEXT"
+
+release:
+	@perl $(TOP)/release/version.pl release
+
 include $(TOP)/test/harness/targets.mk
 
 # The targets above work without a server. All others need PGXS.
-WITHOUT_PGXS = $(BY_LEASECTL) hosted dist script freeze $(BY_HARNESS) help help-all
+WITHOUT_PGXS = $(BY_LEASECTL) hosted dist script freeze next-version release $(BY_HARNESS) help help-all
 ifneq ($(filter-out $(WITHOUT_PGXS),$(or $(MAKECMDGOALS),all)),)
 
 MODULE_big = lease

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A released script never changes, and each release has frozen its scripts.
+# The files agree about the version, a released script never changes, and each release has frozen its scripts.
 . test/harness/tap.bash
 version=$(sed -n "s/^default_version = '\(.*\)'/\1/p" lease.control)
 script=lease--$version.sql
@@ -24,7 +24,7 @@ released_scripts() {
 
 released_scripts_are_frozen() {
     diff <(released_scripts | sort -u) <(cut -c 67- sql/released.sha256 | sort) || {
-        echo 'A release needs "make freeze".'
+        echo 'A release needs "make release".'
         return 1
     }
 }
@@ -32,10 +32,11 @@ released_scripts_are_frozen() {
 sources_match_release() {
     is_released || return 0
     make -s script && diff "sql/$script" "build/$script" && return
-    echo "Version $version is released. Open the next version before you change the SQL."
+    echo "Version $version is released. Run make next-version before you change the SQL."
     return 1
 }
 
+ok 'all files agree about the version' perl release/version.pl check
 ok 'scripts are as they were released' scripts_are_as_released
 ok 'each released script has a checksum' released_scripts_are_frozen
 ok 'the sources of a released version give its install script' sources_match_release

@@ -59,16 +59,30 @@ clean_copy() {
         --exclude='*.gc??' --exclude='./src/*.d' -cf - . | tar -C "$2" -xf -
 }
 
-# add_released_sources REPOSITORY TREE: puts the sources of each released version into build/VERSION, for the
-# tests of updates. Without the history, it copies those in the build/ of the repository, if there are any.
+# releases REPOSITORY: prints the version and commit of each earlier release, oldest first.
+releases() { grep -v '^#' "$1/release/commits.txt"; }
+
+# add_released_sources REPOSITORY TREE: puts the sources of each release into TREE/build/VERSION. They come from the git
+# history, or else from the build/ of a repository that is itself such a tree. A release that is in neither gets no folder.
 add_released_sources() {
-    local release
-    for release in 1.0:52c47f6 1.1:470f2f5 1.2:17d09bf 1.3:b02ba58 1.4:c546a30 1.5:9626cc5c; do
-        mkdir -p "$2/build/${release%:*}"
-        git -c safe.directory="$1" -C "$1" archive "${release#*:}" 2>/dev/null |
-            tar -C "$2/build/${release%:*}" -xf - 2>/dev/null ||
-            cp -r "$1/build/${release%:*}" "$2/build/" 2>/dev/null || true
-    done
+    local version commit git=(git -c safe.directory="$1" -C "$1")
+    mkdir -p "$2/build"
+    while read -r version commit; do
+        if [ -e "$1/.git" ] && "${git[@]}" rev-parse --quiet --verify "$commit^{commit}" >/dev/null; then
+            "${git[@]}" archive --prefix="$version/" "$commit" | tar -C "$2/build" -xf -
+        elif [ -d "$1/build/$version" ] && [ ! -d "$2/build/$version" ]; then
+            cp -r "$1/build/$version" "$2/build/"
+        fi
+    done < <(releases "$1")
+}
+
+# require_release VERSION: puts the sources of that release into build/VERSION of the current directory, or exits.
+require_release() {
+    local versions
+    versions=$(releases . | cut -d ' ' -f 1 | xargs)
+    [[ " $versions " == *" $1 "* ]] || die "$1 is not an earlier release. These are: $versions"
+    [ -d "build/$1/sql" ] || add_released_sources "$PWD" "$PWD"
+    [ -d "build/$1/sql" ] || die "The commit of release $1 is missing. Use a clone with the whole git history."
 }
 
 # wanted SUITE...: succeeds if SUITES names one of these.

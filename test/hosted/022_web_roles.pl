@@ -6,10 +6,12 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Hosted;
 use Lease::Node;
+use Lease::Releases qw(need_sources);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
+need_sources('1.1');
 my $node = Lease::Node::make('web');
 $node->safe_psql('postgres', "CREATE ROLE $_ LOGIN") for qw(site app anon authenticated);
 sub session { my ($database, $user) = @_; return Lease::Session->connect($node, database => $database, user => $user) }

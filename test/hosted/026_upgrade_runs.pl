@@ -1,4 +1,4 @@
-# The script upgrades versions 1.2 to 1.5, and runs again, while jobs start runs.
+# The script upgrades each release that has runs, and runs again, while jobs start runs.
 use strict;
 use warnings;
 use FindBin;
@@ -7,10 +7,12 @@ use lib "$FindBin::Bin/../harness/lib";
 use Lease::Hosted;
 use Lease::Node;
 use Lease::Queue qw(eventually);
+use Lease::Releases qw(need_sources releases_from);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
+need_sources(releases_from('1.2'));
 local $ENV{HOSTED} = 1;
 my $node = Lease::Node::make('upgrade_runs');
 sub script { my ($name) = @_; return Lease::Hosted::script($node, 'postgres', $name, '-U', 'tenant') }
@@ -19,7 +21,7 @@ my ($owner, $app) = map { Lease::Session->connect($node, user => $_) } qw(tenant
 my $purge = q{SELECT prosrc FROM pg_proc WHERE proname = 'dist_lock_purge_keys'};
 my $current_purge = $owner->must($purge);
 
-for my $version ('1.2', '1.3', '1.4', '1.5')
+for my $version (releases_from('1.2'))
 {
 	my $released = "../build/$version/sql/lease-hosted";
 	is(script('remove-hosted') . script($released), '', "version $version is installed");

@@ -7,10 +7,12 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Hosted;
 use Lease::Node;
+use Lease::Releases qw(need_sources);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
+need_sources('1.3');
 local $ENV{HOSTED} = 1;
 my $node = Lease::Node::make('replication', streaming => 'logical');
 sub script { my ($name) = @_; return Lease::Hosted::script($node, 'postgres', $name, '-U', 'tenant') }

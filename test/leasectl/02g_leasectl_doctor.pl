@@ -72,7 +72,11 @@ like(warned('rights'), qr/^clients of a web API can read or block leases as anon
 SKIP:
 {
 	local $Lease::Hosted::top = "$FindBin::Bin/../../build/1.1";
-	skip 'no sources of version 1.1', 3 if !-d "$Lease::Hosted::top/sql";
+	if (!-d $Lease::Hosted::top)
+	{
+		diag('!!! THE FIRST HOSTED SCRIPT IS NOT TESTED: that needs the git history.');
+		skip 'no sources of version 1.1', 3;
+	}
 	sql('CREATE DATABASE first');
 	Lease::Hosted::install($node, 'first');
 	$node->safe_psql('first', 'ALTER SCHEMA public RENAME TO elsewhere');

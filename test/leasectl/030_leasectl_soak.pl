@@ -1,6 +1,6 @@
 # Machines with leasectl 1.2, 1.3 and the current one do the same job once in each second, and a second job has all
 # but 1.2. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the duration,
-# SEED repeats the choice of the faults, and LONG adds leasectl 1.4 and 1.5, whose builds take too long for each run.
+# SEED repeats the choice of the faults, and LONG adds the later releases, whose builds take too long for each run.
 use strict;
 use warnings;
 use FindBin;
@@ -8,15 +8,16 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
 use Lease::Node;
+use Lease::Releases qw(need_sources releases_from);
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $seed = $ENV{SEED} // 1;
 srand $seed;
-my @steering = ('1.3', $ENV{LONG} ? ('1.4', '1.5') : (), 'current');
+my @steering = ('1.3', $ENV{LONG} ? releases_from('1.4') : (), 'current');
 my %released = map { $_ => "$FindBin::Bin/../../build/$_" } '1.2', grep { $_ ne 'current' } @steering;
-plan skip_all => '!!! THE SOURCES OF THE RELEASES ARE MISSING' if grep { !-e "$_/Makefile" } values %released;
+need_sources(sort keys %released);
 my $node = Lease::Node::make('soak', restart_after_crash => 'on');
 my $dir = $node->basedir;
 

@@ -1,5 +1,5 @@
 # meta.pl: checks that META.json follows the rules of PGXN (https://pgxn.org/meta/spec.txt, as far as they
-# apply), names existing files, and agrees with lease.control and debian/. Prints each error.
+# apply), names existing files, and has the maintainer of debian/. Prints each error.
 use strict;
 use warnings;
 use JSON::PP;
@@ -17,7 +17,6 @@ sub slurp
 }
 
 my $meta = decode_json(slurp('META.json'));
-my ($control) = slurp('lease.control') =~ /^default_version = '(.*)'/m;
 my $text = sub { defined $_[0] && !ref $_[0] && length $_[0] };
 my $version = qr/^(?:0|[1-9]\d*)\.(?:0|[1-9]\d*)\.(?:0|[1-9]\d*)(?:-[0-9A-Za-z-]+)?$/;
 my %known = map { $_ => 1 } qw(abstract description generated_by license maintainer meta-spec name
@@ -35,16 +34,6 @@ $text->($meta->{$_}) or complain("\"$_\" has to be a text") for qw(name version 
 complain('a name has two characters or more, no blank, slash or control character')
   unless $meta->{name} =~ m{^[^\s/\\[:cntrl:]]{2,}$};
 complain("version $meta->{version} is not semantic") unless $meta->{version} =~ $version;
-complain("version $meta->{version} does not begin with $control, of lease.control")
-  unless index($meta->{version}, "$control.") == 0;
-complain("version $meta->{version} is not the one in debian/changelog")
-  unless slurp('debian/changelog') =~ /^lease \(\Q$meta->{version}\E-/;
-complain("version $meta->{version} is not the one in clients/python/pyproject.toml")
-  unless slurp('clients/python/pyproject.toml') =~ /^version = "\Q$meta->{version}\E"$/m;
-complain("version $meta->{version} is not the one in clients/node/package.json")
-  unless decode_json(slurp('clients/node/package.json'))->{version} eq $meta->{version};
-complain("version $meta->{version} is not the one in clients/java/pom.xml")
-  unless slurp('clients/java/pom.xml') =~ m{^  <version>\Q$meta->{version}\E</version>$}m;
 complain("version of the specification is not 1.0.x") unless $meta->{'meta-spec'}{version} =~ /^1\.0\.\d+$/;
 complain("license \"$meta->{license}\" is not the one in LICENSE")
   unless $meta->{license} eq 'postgresql' && slurp('LICENSE') =~ /^PostgreSQL License/i;
@@ -66,7 +55,6 @@ for (@{ $meta->{tags} })
 complain('it has to provide lease alone') unless join(' ', keys %{ $meta->{provides} }) eq 'lease';
 for my $provided (values %{ $meta->{provides} })
 {
-	complain('another version is provided') unless $provided->{version} eq $meta->{version};
 	-e or complain("there is no $_") for @$provided{qw(file docfile)};
 }
 for my $phase (keys %{ $meta->{prereqs} })

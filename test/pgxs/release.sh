@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the parts of a release: META.json, make freeze, and the archive for PGXN, which
+# Checks the parts of a release: META.json, make next-version, make release, and the archive for PGXN, which
 # PGXN's client installs.
 . test/pgxs/lib.bash
 dir=$(mktemp -d)
@@ -10,31 +10,56 @@ ok 'META.json keeps to the rules' perl test/pgxs/meta.pl
 # Takes a copy through the life of a version: it opens 9.0, releases it, and opens 9.1.
 copy_sources "$dir/freeze"
 pushd "$dir/freeze" >/dev/null || exit
-open_version() { sed -i "s/^default_version = .*/default_version = '$2'/" lease.control && echo "-- $2" >"sql/lease--$1--$2.sql"; }
+commit() { git add --all && git -c user.name=test -c user.email=test@localhost commit -q --allow-empty -m test; }
+describe_version() { sed -i 's/^## .Unreleased.$/&\n\nNews./' CHANGELOG.md; }
+# declines REASON ARGUMENT...: make fails with this reason, and changes no file.
+declines() {
+    local output
+    git add --all
+    ! output=$(make "${@:2}" 2>&1) && grep "$1" <<<"$output" && git ls-files --modified --others --exclude-standard | none
+}
 accepted() { ! test/consistency/scripts.sh | grep -A 9 '^not ok'; }
 refused() { test/consistency/scripts.sh | grep "^not ok.*$1"; }
-# refused_after_change FILE CHECK
+# refused_after_change FILE CHECK [SED-SCRIPT]
 refused_after_change() {
     local status=0
-    cp "$1" "$dir/original" && echo '-- changed' >>"$1"
+    cp "$1" "$dir/original" && sed -i "${3:-\$a -- changed}" "$1"
     refused "$2" || status=1
     cp "$dir/original" "$1"
     return "$status"
 }
 installs() { make -n install LEASECTL= | grep -E "install.* $1 "; }
-[ -e "sql/lease--$version.sql" ] || make -s freeze >/dev/null
-open_version "$version" 9.0
-echo '## [Unreleased]' >CHANGELOG.md
+[ -e "sql/lease--$version.sql" ] || { describe_version && make -s release >/dev/null; }
+git init -q && commit
+for next in '' 9 9.0.0 9.01 1.0 "$version"; do
+    ok "make next-version refuses NEXT=$next" declines 'Name a version' next-version "NEXT=$next"
+done
+ok 'make next-version' make next-version NEXT=9.0
+ok 'it lists HEAD as a release that has no tag' grep -x "$version $(git rev-parse HEAD)" release/commits.txt
+ok 'it regenerates the hosted script' sql/hosted/generate --check
 ok 'an open version needs no checksums' accepted
-echo '## [9.0.0] - 2000-01-01' >CHANGELOG.md
-ok 'a release without make freeze is refused' refused 'has a checksum'
-ok 'make freeze' make freeze
+for file in $(git diff --name-only -G'9\.0'); do
+    ok "another version in $file is refused" refused_after_change "$file" 'agree about the version' 's/9\.0/8.0/'
+done
+ok 'an unlisted release is refused' refused_after_change release/commits.txt 'agree about the version' "/^$version /d"
+ok 'make next-version refuses to skip a release' declines 'not released' next-version NEXT=9.1
+ok 'make release refuses an empty changelog' declines 'Describe version' release
+describe_version
+ok 'a release without make freeze is refused' refused_after_change CHANGELOG.md 'has a checksum' 's/Unreleased/9.0.0/'
+commit
+ok 'make release' make release
+ok 'it dates the changelog' grep -Ex '## \[9.0.0\] - [0-9]{4}(-[0-9]{2}){2}' CHANGELOG.md
+ok 'neither command commits or tags' test "$(git rev-list --count HEAD)$(git tag)" = 2
+ok 'a second make release is refused' declines 'already released' release
 ok 'a frozen release is accepted' accepted
 ok 'make install takes the frozen script' installs '[^ ]*sql/lease--9.0.sql'
 ok 'a second make freeze is refused' grep 'is frozen' <<<"$(make freeze 2>&1)"
 ok 'a change of the sources is refused after the release' refused_after_change sql/runs/start.sql 'give its install script'
 ok 'so is a change of the update script' refused_after_change "sql/lease--$version--9.0.sql" 'as they were released'
-open_version 9.0 9.1
+ok 'make next-version refuses an uncommitted release' declines 'Commit the release' next-version NEXT=9.1
+commit && git tag v9.0.0 && commit
+ok 'make next-version after a tag' make next-version NEXT=9.1
+ok 'it lists the tagged commit' grep -x "9.0 $(git rev-parse v9.0.0)" release/commits.txt
 echo '-- changed' >>sql/runs/start.sql
 ok 'the next version may change the sources' accepted
 ok 'it builds its own install script' installs '[^ ]*build/lease--9.1.sql'

@@ -1,5 +1,5 @@
 # Takes databases of each released version, with data and changed rights, through update, dump, restore and pg_upgrade.
-# They are made by the files of release 1.1, which include the script of 1.0, and by the released scripts of 1.3 to 1.5.
+# They are made by the files of release 1.1, which include the script of 1.0, and by the released scripts of 1.3 and later.
 # 064_from_1_0.pl runs the library of 1.0.
 use strict;
 use warnings;
@@ -7,12 +7,14 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
+use Lease::Releases qw(need_sources releases_from);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $repository = "$FindBin::Bin/../../..";
 my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
-plan skip_all => '!!! RELEASE 1.1 CANNOT BE BUILT OR LOADED HERE' if !$places || !-e "$repository/build/1.1/Makefile";
+plan skip_all => '!!! RELEASE 1.1 CANNOT BE LOADED HERE' if !$places;
+need_sources('1.1');
 my $dir = PostgreSQL::Test::Utils::tempdir();
 system_or_bail('make', '-s', '-j2', '-C', "$repository/build/1.1", "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$dir/files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
 $places =~ s{\Q$ENV{LEASE_DEST}\E}{$dir/files}g;
@@ -89,10 +91,12 @@ is(differences($released{v1_1}, copy('v1_1', 'old_1_1')),
 	'dist_lock_note|pg_database_owner|INSERT|f, dist_lock_note|pg_database_owner|SELECT|f, dist_lock|pg_database_owner|SELECT|f', 'so does a dump of 1.1');
 sql('postgres', 'DROP DATABASE old_1_0; DROP DATABASE old_1_1');
 
-# The next update replaces the routine whose privileges are changed here.
-for my $case ([ 'v1_3', '1.3', 'dist_lock_check_run' ], [ 'v1_4', '1.4', 'dist_lock_purge_keys' ], [ 'v1_5', '1.5', 'lease_run_forget' ])
+# The privileges of one routine are changed, if possible of one that the next update replaces.
+my %replaced = ('1.3' => 'dist_lock_check_run', '1.4' => 'dist_lock_purge_keys');
+for my $version (releases_from('1.3'))
 {
-	my ($database, $version, $routine) = @$case;
+	my $database = "v$version" =~ tr/./_/r;
+	my $routine = $replaced{$version} // 'lease_run_forget';
 	sql('postgres', "CREATE DATABASE $database OWNER stranger");
 	sql($database, qq{CREATE EXTENSION lease VERSION '$version'; $changes $notes;
 		REVOKE EXECUTE ON FUNCTION $routine FROM PUBLIC; GRANT EXECUTE ON FUNCTION $routine TO app, leaver;
@@ -102,11 +106,12 @@ for my $case ([ 'v1_3', '1.3', 'dist_lock_check_run' ], [ 'v1_4', '1.4', 'dist_l
 	push @databases, $database;
 }
 
+my @late = map { "late_$_" } grep { $_ ne 'damaged' } @databases;
 my %updated;
 for my $database (@databases)
 {
 	sql($database, 'ALTER EXTENSION lease UPDATE');
-	is(differences($released{$database}, $database), $database =~ /^v1_[0345]$/ ? '' : 'dist_lock_note|app|INSERT|f',
+	is(differences($released{$database}, $database), $database =~ /^(?:v1_1|damaged)$/ ? 'dist_lock_note|app|INSERT|f' : '',
 		"$database: an update keeps data and rights, and adds only what a restore needs");
 	$updated{$database} = contents($database);
 }
@@ -123,7 +128,7 @@ for my $use ('TABLE dist_lock_note', 'TABLE dist_lock_run', q{CALL lease_acquire
 is(sql('v1_0', q{SELECT count(*) FROM pg_extension, unnest(extconfig) AS t WHERE has_table_privilege('stranger', t, 'SELECT')
 	OR NOT has_table_privilege('app', t, 'SELECT') OR NOT has_table_privilege('app', t, 'INSERT')}), 0, 'each dumped table has the rights of dist_lock');
 
-sql($_, 'DROP OWNED BY leaver') for @databases, qw(late_v1_0 late_v1_1 late_v1_3 late_v1_4 late_v1_5);
+sql($_, 'DROP OWNED BY leaver') for @databases, @late;
 sql('postgres', 'DROP ROLE leaver');
 for my $database (@databases)
 {
@@ -147,7 +152,7 @@ is(sql('postgres', $objects), sql('owned', $objects), 'an updated database of 1.
 # pg_upgrade checks libraries with LOAD, which uses dynamic_library_path only for a name without a directory.
 if ($places =~ /dynamic_library_path/)
 {
-	sql($_, q{UPDATE pg_proc SET probin = 'lease' WHERE probin LIKE '%/lease'}) for @databases, qw(postgres owned late_v1_0 late_v1_1 late_v1_3 late_v1_4 late_v1_5);
+	sql($_, q{UPDATE pg_proc SET probin = 'lease' WHERE probin LIKE '%/lease'}) for @databases, @late, qw(postgres owned);
 }
 Lease::Node::unhurt($node);
 $node->stop;
@@ -159,7 +164,7 @@ command_ok([ 'pg_upgrade', '--no-sync', '-d', $node->data_dir, '-D', $next->data
 $node = $next;
 $node->start;
 is_deeply(contents($_), $updated{$_}, "$_: pg_upgrade keeps data and rights") for @databases;
-for my $database (qw(v1_0 v1_1 v1_3 v1_4 v1_5))
+for my $database (map { s/^late_//r } @late)
 {
 	sql("late_$database", 'ALTER EXTENSION lease UPDATE');
 	is_deeply(contents("late_$database"), $updated{$database}, "$database: an update after pg_upgrade has the same result");

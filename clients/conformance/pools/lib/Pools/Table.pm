@@ -9,8 +9,8 @@ use Exporter 'import';
 our @EXPORT_OK = qw(@parts %reasons);
 
 # The marks of a cell:
-#   2 3 4   The libraries of 1.2, 1.3 or 1.4 have passed it, so those of 1.5 and today have to pass it.
-#   +       The libraries of 1.5 and today have to pass it, although no earlier release is known to.
+#   2 3 4   The libraries of 1.2, 1.3 or 1.4 have passed it, so those of 1.5 and later have to pass it.
+#   +       The libraries of 1.5 and later have to pass it, although no earlier release is known to.
 #   A-Z     The reason why no version passes it.
 #   ?       Its result is reported but not judged, because it can pass by chance, or because the cell is new.
 #   *       CI runs it.
