@@ -3334,7 +3334,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON PROCEDURE lease_purge_all(interval, text, boolean, bigint, bigint) IS
-'Purges leases like lease_purge_batches() and runs like lease_run_purge(), committing after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease whose runs are all older than "older_than".';
+'Deletes the leases and runs that ended more than "older_than" ago, committing after each batch, and returns how many it deleted. With "name", it deletes only the runs of that lease. The last successful run of each lease is kept, unless "keep_last" is false and all runs of that lease are older than "older_than".';
 
 -- Deletes the leases and runs of names that are used once.
 -- Invariant: it reads only the rows of the prefix, and keeps all rows that lease_purge_all() keeps.
@@ -3494,6 +3494,8 @@ BEGIN
        AND CASE WHEN o.name = 'lease_renew' THEN NOT has_function_privilege(r.oid, o.object, 'EXECUTE') END;
     IF FOUND THEN
         RAISE object_in_use USING MESSAGE = format('role "%s" holds a lease, and could not renew it', holder),
+            DETAIL = 'lock_down() would leave this role without the privilege to call lease_renew(), '
+                     'so its lease would expire while its job is running. No privileges were changed.',
             HINT = format('Run CALL lease_internal.admit(%L) first, or break its leases.', holder);
     END IF;
     PERFORM warn_of_web_roles();

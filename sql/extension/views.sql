@@ -6,7 +6,7 @@ RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'lease_activity'
 LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_activity() IS
-'The rows of the view "lease_waiters", without positions.';
+'Lists the sessions that wait for, watch or fence a lease. The views "leases" and "lease_waiters" call this function, so query those instead.';
 
 CREATE VIEW lease_waiters AS
 SELECT a.name,

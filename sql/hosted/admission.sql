@@ -82,6 +82,8 @@ BEGIN
        AND CASE WHEN o.name = 'lease_renew' THEN NOT has_function_privilege(r.oid, o.object, 'EXECUTE') END;
     IF FOUND THEN
         RAISE object_in_use USING MESSAGE = format('role "%s" holds a lease, and could not renew it', holder),
+            DETAIL = 'lock_down() would leave this role without the privilege to call lease_renew(), '
+                     'so its lease would expire while its job is running. No privileges were changed.',
             HINT = format('Run CALL lease_internal.admit(%L) first, or break its leases.', holder);
     END IF;
     PERFORM warn_of_web_roles();

@@ -154,4 +154,4 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON PROCEDURE lease_purge_all(interval, text, boolean, bigint, bigint) IS
-'Purges leases like lease_purge_batches() and runs like lease_run_purge(), committing after each batch. With "name", purges only the runs of this lease. Unless "keep_last" is true, also deletes the last success of a lease whose runs are all older than "older_than".';
+'Deletes the leases and runs that ended more than "older_than" ago, committing after each batch, and returns how many it deleted. With "name", it deletes only the runs of that lease. The last successful run of each lease is kept, unless "keep_last" is false and all runs of that lease are older than "older_than".';
