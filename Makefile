@@ -63,7 +63,7 @@ next-version:
 	@perl $(TOP)/release/version.pl next "$$NEXT"
 
 release:
-	@perl $(TOP)/release/version.pl release
+	@MAKEFLAGS= perl $(TOP)/release/version.pl release
 
 include $(TOP)/test/harness/targets.mk
 
