@@ -1761,9 +1761,8 @@ BEGIN
     RETURN false;
 END $$;
 
-CREATE OR REPLACE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
-RETURNS boolean
-LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+CREATE OR REPLACE FUNCTION lease_internal.release_one(name text, owner text, keep interval, token bigint)
+RETURNS boolean LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
 DECLARE
     is_intact boolean;
@@ -1795,6 +1794,13 @@ BEGIN
     keep := checked_duration(keep, 'keep');
     PERFORM require_read_write('lease_release');
     RETURN end_tenure('release', name COLLATE "C", owner, token, keep);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
+RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    RETURN release_one(name, owner, keep, token);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_release_nowait(name text, owner text, keep interval DEFAULT NULL,
@@ -2065,8 +2071,8 @@ EXCEPTION WHEN SQLSTATE 'LUNDO' OR data_exception OR lock_not_available THEN
     RETURN NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION lease_release_each(names text[], owners text[], keeps interval[]) RETURNS bigint[]
-LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+CREATE OR REPLACE FUNCTION lease_internal.release_batch(names text[], owners text[], keeps interval[]) RETURNS bigint[]
+LANGUAGE plpgsql AS $$
 DECLARE
     answers bigint[] := array_fill(NULL::bigint, ARRAY[COALESCE(cardinality(names), 0)]);
     i integer;
@@ -2082,6 +2088,56 @@ BEGIN
         answers[i] := release_unless_locked(names[i] COLLATE "C", owners[i] COLLATE "C", keeps[i]);
     END LOOP;
     RETURN answers;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_release_each(names text[], owners text[], keeps interval[]) RETURNS bigint[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    RETURN release_batch(names, owners, keeps);
+END $$;
+
+-- Lets the client libraries release leases without waiting for the WAL flush or a synchronous standby.
+-- Invariant: a crash can undo nothing but these releases, and their leases then expire within a minute.
+--
+-- PL/pgSQL cannot know what a transaction will write later, so the call has to be the transaction's only statement.
+-- That is why the public functions commit durably. Released libraries rely on this function's signature.
+
+-- Needs the privilege to call lease_release(). Returns 1 for each lease that it released, and 0 for one that was not held.
+-- A batch behaves like lease_release_each(), so it ignores `tokens`, and returns NULL for a locked lease.
+-- Any other call behaves like lease_release_nowait() for each name, so a locked lease makes all of it fail with 55P03.
+CREATE OR REPLACE FUNCTION lease_internal.release_async(names text[], owners text[], tokens bigint[], is_batch boolean)
+RETURNS bigint[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp SET lock_timeout = '10ms' AS $$
+DECLARE
+    latest_expiry CONSTANT timestamptz := clock_timestamp() + interval '1 min';
+    may_be_undone boolean := false;
+    results bigint[] := ARRAY[]::bigint[];
+BEGIN
+    IF pg_current_xact_id_if_assigned() IS NULL AND current_setting('synchronous_commit') <> 'remote_apply' THEN
+        BEGIN
+            PERFORM FROM lease_row WHERE name = ANY (names COLLATE "C") AND expiry > latest_expiry;
+            may_be_undone := NOT FOUND;
+        EXCEPTION WHEN lock_not_available THEN -- The release reports a locked table in its own way.
+        END;
+    END IF;
+
+    IF is_batch THEN
+        results := release_batch(names, owners, array_fill(NULL::interval, ARRAY[cardinality(names)]));
+    ELSE
+        PERFORM require_execute('function', 'lease_release');
+        FOR i IN 1 .. cardinality(names) LOOP
+            results[i] := release_one(names[i], owners[i], NULL, tokens[i])::integer;
+        END LOOP;
+    END IF;
+
+    -- Until the release took its locks, another session could still renew a lease or add a trigger.
+    IF may_be_undone THEN
+        PERFORM set_config('synchronous_commit', 'off', true)
+           FROM pg_class, home()
+          WHERE relname = 'dist_lock' AND relnamespace = home.schema AND NOT relhastriggers AND NOT relhasrules
+            AND NOT EXISTS (SELECT FROM lease_row WHERE name = ANY (names COLLATE "C") AND renewed_at + ttl > latest_expiry);
+    END IF;
+    RETURN results;
 END $$;
 
 -- The fence, and the trigger that requires it.
@@ -3440,13 +3496,13 @@ BEGIN
     PERFORM set_config('citus.enable_ddl_propagation', 'on', true) WHERE propagation = 'on';
 END $$;
 
--- The procedures run with the rights of their caller: see wait.sql.
+-- The procedures run with the rights of their caller: see wait.sql. The libraries call release_async().
 CREATE OR REPLACE FUNCTION lease_internal.share_internals() RETURNS void
 LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(
         SELECT DISTINCT format('GRANT USAGE ON SCHEMA lease_internal TO %1$s; GRANT EXECUTE ON ROUTINE'
             ' refusal_to_commit, may_commit, owns_transaction, acquire, acquire_round, leave_queue, watch_round,'
-            ' purge_round, caller, home, script_version, max_ttl, recovery_grace TO %1$s', role)
+            ' purge_round, release_async, caller, home, script_version, max_ttl, recovery_grace TO %1$s', role)
           FROM rights() WHERE kind = 'SCHEMA' OR (kind = 'ROUTINE' AND name IS NOT NULL)))
 $$;
 

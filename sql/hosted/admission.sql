@@ -28,13 +28,13 @@ BEGIN
     PERFORM set_config('citus.enable_ddl_propagation', 'on', true) WHERE propagation = 'on';
 END $$;
 
--- The procedures run with the rights of their caller: see wait.sql.
+-- The procedures run with the rights of their caller: see wait.sql. The libraries call release_async().
 CREATE OR REPLACE FUNCTION lease_internal.share_internals() RETURNS void
 LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(
         SELECT DISTINCT format('GRANT USAGE ON SCHEMA lease_internal TO %1$s; GRANT EXECUTE ON ROUTINE'
             ' refusal_to_commit, may_commit, owns_transaction, acquire, acquire_round, leave_queue, watch_round,'
-            ' purge_round, caller, home, script_version, max_ttl, recovery_grace TO %1$s', role)
+            ' purge_round, release_async, caller, home, script_version, max_ttl, recovery_grace TO %1$s', role)
           FROM rights() WHERE kind = 'SCHEMA' OR (kind = 'ROUTINE' AND name IS NOT NULL)))
 $$;
 

@@ -42,6 +42,7 @@ SET LOCAL lock_timeout = '2s';
 \ir candidate.sql
 \ir release.sql
 \ir batch.sql
+\ir release-async.sql
 \ir fence.sql
 \ir turn.sql
 \ir wait.sql

@@ -209,8 +209,8 @@ EXCEPTION WHEN SQLSTATE 'LUNDO' OR data_exception OR lock_not_available THEN
     RETURN NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION lease_release_each(names text[], owners text[], keeps interval[]) RETURNS bigint[]
-LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+CREATE OR REPLACE FUNCTION lease_internal.release_batch(names text[], owners text[], keeps interval[]) RETURNS bigint[]
+LANGUAGE plpgsql AS $$
 DECLARE
     answers bigint[] := array_fill(NULL::bigint, ARRAY[COALESCE(cardinality(names), 0)]);
     i integer;
@@ -226,4 +226,10 @@ BEGIN
         answers[i] := release_unless_locked(names[i] COLLATE "C", owners[i] COLLATE "C", keeps[i]);
     END LOOP;
     RETURN answers;
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_release_each(names text[], owners text[], keeps interval[]) RETURNS bigint[]
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    RETURN release_batch(names, owners, keeps);
 END $$;

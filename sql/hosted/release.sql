@@ -114,9 +114,8 @@ BEGIN
     RETURN false;
 END $$;
 
-CREATE OR REPLACE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
-RETURNS boolean
-LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+CREATE OR REPLACE FUNCTION lease_internal.release_one(name text, owner text, keep interval, token bigint)
+RETURNS boolean LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
 DECLARE
     is_intact boolean;
@@ -148,6 +147,13 @@ BEGIN
     keep := checked_duration(keep, 'keep');
     PERFORM require_read_write('lease_release');
     RETURN end_tenure('release', name COLLATE "C", owner, token, keep);
+END $$;
+
+CREATE OR REPLACE FUNCTION lease_release(name text, owner text, keep interval DEFAULT NULL, token bigint DEFAULT NULL)
+RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    RETURN release_one(name, owner, keep, token);
 END $$;
 
 CREATE OR REPLACE FUNCTION lease_release_nowait(name text, owner text, keep interval DEFAULT NULL,
