@@ -17,7 +17,7 @@ use Module::Load;
 sub all
 {
 	my %all;
-	for my $subject ('Conformance::Random', map { "Conformance::Scenarios::$_" } qw(Batches Connections Crowds Endings HandOvers Holding Outages Pools Records Reports Runs Servers Waiting))
+	for my $subject ('Conformance::Random', map { "Conformance::Scenarios::$_" } qw(Batches Connections Crowds Endings Flushes HandOvers Holding Outages Pools Records Reports Runs Servers Waiting))
 	{
 		load $subject;
 		my %scenarios = $subject->scenarios;

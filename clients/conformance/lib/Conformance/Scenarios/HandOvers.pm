@@ -72,7 +72,7 @@ my %scenarios = (
 		$s->expect($s->calls('lease_renew\w*'), 'a renewal has come before the answer');
 		$jobs->finish('job');
 		$s->expect(!$jobs->clock(told => 'job'), 'the work is not told') if !$s->{language}{ends_context};
-		$s->expect_is($s->calls('lease_release\w*'), 0, 'releases');
+		$s->expect_is($s->calls('[._]release\w*'), 0, 'releases');
 		$s->expect_is($jobs->messages, '', 'the log');
 
 		hand_over_late($s, $jobs, 'late', 8, 8);

@@ -125,7 +125,7 @@ my %scenarios = (
 		my ($s) = @_;
 		$s->relay;
 		my $probe = $s->working('work');
-		$s->lose_answer('lease_release\w*');
+		$s->lose_answer('[._]release\w*');
 		$s->finish($probe);
 		$s->expect($s->is_free, 'it is released');
 	} ],
@@ -156,7 +156,7 @@ my %scenarios = (
 			my @names = $wait ? ('a', 'b') : ('c', 'd');
 			$s->lose_answer('lease_(?:try|acquire)_all');
 			my $probe = $s->working('work', name => join(',', @names), wait => $wait, ttl => 30);
-			$s->lose_answer('lease_release\w*');
+			$s->lose_answer('[._]release\w*');
 			$s->finish($probe);
 			$s->expect($s->grants($_) == 1 && $s->is_free($_), "$_: one tenure, released") for @names;
 		}
