@@ -4,23 +4,25 @@
 
 #include <hiredis/hiredis.h>
 
+#include <numeric>
+
 namespace {
 
 using namespace std::chrono_literals;
 using Clock = std::chrono::steady_clock;
+using pg_lease::Duration;
 using Body = std::function<void()>;
 // Belongs to one worker. Returns whether it got the lock.
-using Locked = std::function<bool(const std::string &name, bool waits, const Body &)>;
+using Locked = std::function<bool(const std::string &name, Duration wait, const Body &)>;
 
 const pg_lease::Leases &leases() {
     static const pg_lease::Leases all;
     return all;
 }
 
-bool by_library(const std::string &name, bool waits, const Body &body) {
+bool by_library(const std::string &name, Duration wait, const Body &body) {
     pg_lease::Options options;
-    if (waits)
-        options.wait = pg_lease::Options::forever;
+    options.wait = wait;
     return leases().run(name, options, [&](pg_lease::Lease &) { body(); });
 }
 
@@ -41,11 +43,12 @@ public:
                       ->str;
     }
 
-    bool operator()(const std::string &name, bool waits, const Body &body) {
+    bool operator()(const std::string &name, Duration wait, const Body &body) {
         const std::string owner = std::to_string(random_());
+        const Clock::time_point called = Clock::now();
         while (command("SET %s %s NX PX 30000", name.c_str(), owner.c_str())->type !=
                REDIS_REPLY_STATUS) {
-            if (!waits)
+            if (std::chrono::floor<Duration>(Clock::now() - called) >= wait)
                 return false;
             std::this_thread::sleep_for(50ms + random_() % 100 * 1ms);
         }
@@ -74,7 +77,7 @@ class ShedLock {
 public:
     explicit ShedLock(int worker) : owner_("worker " + std::to_string(worker)) {}
 
-    bool operator()(const std::string &name, bool, const Body &body) const {
+    bool operator()(const std::string &name, Duration, const Body &body) const {
         if (!updates("UPDATE shedlock SET lock_until = clock_timestamp() + '30 s', locked_at = "
                      "clock_timestamp(), locked_by = $2 WHERE name = $1 AND lock_until <= "
                      "clock_timestamp()",
@@ -128,25 +131,64 @@ double call(const std::string &order, const Locked &locked, std::size_t worker) 
         waited = seconds_since(called);
         std::this_thread::sleep_for(1ms);
     };
-    if (!locked(name, waits, body))
+    if (!locked(name, waits ? pg_lease::Options::forever : 0s, body))
         throw std::runtime_error("a call got no lock");
     return waited;
+}
+
+void in_threads(std::size_t count, const std::function<void(std::size_t)> &work) {
+    std::list<std::thread> threads;
+    for (std::size_t i = 0; i < count; i++)
+        threads.emplace_back(work, i);
+    for (std::thread &thread : threads)
+        thread.join();
 }
 
 void measure(const std::string &order, const std::vector<Locked> &workers, double seconds) {
     const Clock::time_point began = Clock::now();
     std::atomic<long> calls{0};
     std::vector<double> longest(workers.size());
-    std::list<std::thread> threads;
-    for (std::size_t i = 0; i < workers.size(); i++)
-        threads.emplace_back([&, i] {
-            for (; seconds_since(began) < seconds; calls++)
-                longest[i] = std::max(longest[i], call(order, workers[i], i));
-        });
-    for (std::thread &thread : threads)
-        thread.join();
+    in_threads(workers.size(), [&](std::size_t i) {
+        for (; seconds_since(began) < seconds; calls++)
+            longest[i] = std::max(longest[i], call(order, workers[i], i));
+    });
     std::cout << calls << ' ' << seconds_since(began) << ' '
               << *std::max_element(longest.begin(), longest.end()) << std::endl;
+}
+
+// Returns the measured duration in seconds.
+double random_sleep() {
+    thread_local std::minstd_rand random(std::random_device{}());
+    const Clock::time_point began = Clock::now();
+    std::this_thread::sleep_for(std::uniform_real_distribution<>()(random) * 20ms);
+    return seconds_since(began);
+}
+
+// Makes one request. Returns the seconds that the lock has added to it.
+double request(const Locked &locked, std::size_t worker) {
+    random_sleep();
+    const Clock::time_point called = Clock::now();
+    double slept = 0;
+    if (!locked("job " + std::to_string(worker), 10s, [&] { slept = random_sleep(); }))
+        throw std::runtime_error("a call got no lock");
+    return seconds_since(called) - slept;
+}
+
+void measure_requests(const std::vector<Locked> &workers, double seconds) {
+    const Clock::time_point began = Clock::now();
+    std::mutex mutex;
+    std::vector<double> times;
+    in_threads(workers.size(), [&](std::size_t i) {
+        while (seconds_since(began) < seconds) {
+            const double time = request(workers[i], i);
+            const std::lock_guard guard(mutex);
+            times.push_back(time);
+        }
+    });
+    std::cout << times.size() << ' ' << std::accumulate(times.begin(), times.end(), 0.0);
+    for (const double time : times)
+        std::cout << ' ' << time;
+    std::cout << std::endl;
 }
 
 } // namespace
@@ -158,12 +200,14 @@ int main(int, char **argv) {
     std::list<pg_lease::Lease> held;
     double amount = 0;
     for (std::string order; std::cin >> order >> amount;) {
-        if (order != "hold") {
+        if (order == "hold") {
+            for (int i = 0; i < amount; i++)
+                held.push_back(leases().acquire("held" + std::to_string(i)));
+            std::cout << "held" << std::endl;
+        } else if (order == "request") {
+            measure_requests(workers, amount);
+        } else {
             measure(order, workers, amount);
-            continue;
         }
-        for (int i = 0; i < amount; i++)
-            held.push_back(leases().acquire("held" + std::to_string(i)));
-        std::cout << "held" << std::endl;
     }
 }
