@@ -9,12 +9,18 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Queue;
 import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.LockSupport;
+import java.util.stream.Collectors;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
@@ -23,6 +29,9 @@ import pg_lease.Leases;
 /** The program of bench/clients/README.md for Java. The Redis lock is that of Redisson. */
 final class Bench {
   private static final Duration TTL = Duration.ofSeconds(30);
+  private static final Duration NO_WAIT = Duration.ZERO;
+  private static final Duration REQUEST_WAIT = Duration.ofSeconds(10);
+  private static final Duration LONGEST_SLEEP = Duration.ofMillis(20);
   private static final Map<String, String> ENV = System.getenv();
   private static final String URL = String.format("jdbc:postgresql://%s:%s/%s",
       ENV.get("PGHOST"), ENV.get("PGPORT"), ENV.get("PGDATABASE"));
@@ -32,6 +41,7 @@ final class Bench {
   private final Leases leases = new Leases(URL, ENV.get("PGUSER"), ENV.get("PGPASSWORD"));
   private final AtomicLong orders = new AtomicLong();
   private final AtomicLong longest = new AtomicLong();
+  private final Queue<Double> requestTimes = new ConcurrentLinkedQueue<>();
   private final int workers;
   private final ExecutorService threads;
   private final Contender contender;
@@ -74,6 +84,7 @@ final class Bench {
   private String measure(String order, double seconds) throws Exception {
     List<Callable<Long>> tasks = new ArrayList<>();
     longest.set(0);
+    requestTimes.clear();
     long began = System.nanoTime();
     for (int i = 0; i < workers; i++) {
       int worker = i;
@@ -91,28 +102,52 @@ final class Bench {
     for (Future<Long> task : threads.invokeAll(tasks)) {
       calls += task.get();
     }
+    if (order.equals("request")) {
+      return calls + " " + requestTimes.stream().reduce(0.0, Double::sum) + " "
+          + requestTimes.stream().map(String::valueOf).collect(Collectors.joining(" "));
+    }
     return calls + " " + (System.nanoTime() - began) / 1e9 + " " + longest.get() / 1e9;
   }
 
   private boolean call(String order, int worker) throws Exception {
     long called = System.nanoTime();
     return switch (order) {
-      case "known" -> contender.locked(worker, "job " + worker, false, NOTHING);
-      case "new" -> contender.locked(worker, ORDER + orders.getAndIncrement(), false, NOTHING);
-      case "queue" -> contender.locked(worker, "turn", true, () -> {
+      case "known" -> contender.locked(worker, "job " + worker, NO_WAIT, NOTHING);
+      case "new" -> contender.locked(worker, ORDER + orders.getAndIncrement(), NO_WAIT, NOTHING);
+      case "queue" -> contender.locked(worker, "turn", Leases.Options.FOREVER, () -> {
         longest.accumulateAndGet(System.nanoTime() - called, Math::max);
         Thread.sleep(1);
         return null;
       });
+      case "request" -> request(worker);
       default -> throw new IllegalArgumentException(order);
     };
   }
 
+  private boolean request(int worker) throws Exception {
+    sleep();
+    AtomicLong slept = new AtomicLong();
+    long began = System.nanoTime();
+    boolean wasLocked =
+        contender.locked(worker, "job " + worker, REQUEST_WAIT, () -> slept.addAndGet(sleep()));
+    requestTimes.add((System.nanoTime() - began - slept.get()) / 1e9);
+    return wasLocked;
+  }
+
+  /** Returns the nanoseconds that it has slept. Thread.sleep() would round to milliseconds. */
+  private static long sleep() {
+    long began = System.nanoTime();
+    long end = began + ThreadLocalRandom.current().nextLong(LONGEST_SLEEP.toNanos());
+    while (System.nanoTime() < end) {
+      LockSupport.parkNanos(end - System.nanoTime());
+    }
+    return System.nanoTime() - began;
+  }
+
   private Contender library() {
-    Leases.Options trying = new Leases.Options(TTL);
-    Leases.Options waiting = trying.waitFor(Leases.Options.FOREVER);
-    return (worker, name, waits, body) ->
-        leases.run(name, waits ? waiting : trying, lease -> body.call());
+    Leases.Options options = new Leases.Options(TTL);
+    return (worker, name, wait, body) ->
+        leases.run(name, options.waitFor(wait), lease -> body.call());
   }
 
   /** Redisson's default is a ttl of 30 s, with renewals. */
@@ -121,11 +156,12 @@ final class Bench {
     config.useSingleServer().setAddress(ENV.get("REDIS_URL"))
         .setConnectionPoolSize(workers).setConnectionMinimumIdleSize(workers);
     RedissonClient redis = Redisson.create(config);
-    return (worker, name, waits, body) -> {
+    return (worker, name, wait, body) -> {
       Lock lock = redis.getLock(name);
-      if (waits) {
+      if (wait.equals(Leases.Options.FOREVER)) {
         lock.lock();
-      } else if (!lock.tryLock()) {
+      } else if (wait.isZero() ? !lock.tryLock()
+          : !lock.tryLock(wait.toMillis(), TimeUnit.MILLISECONDS)) {
         return false;
       }
       body.call();
@@ -144,7 +180,7 @@ final class Bench {
         + " WHERE name = ? AND lock_until <= clock_timestamp()";
     String release =
         "UPDATE shedlock SET lock_until = clock_timestamp() WHERE locked_by = ? AND name = ?";
-    return (worker, name, waits, body) -> {
+    return (worker, name, wait, body) -> {
       if (!update(connections.get(worker), take, "worker " + worker, name)) {
         return false;
       }
@@ -163,6 +199,6 @@ final class Bench {
   }
 
   private interface Contender {
-    boolean locked(int worker, String name, boolean waits, Callable<?> body) throws Exception;
+    boolean locked(int worker, String name, Duration wait, Callable<?> body) throws Exception;
   }
 }
