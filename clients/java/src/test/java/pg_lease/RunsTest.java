@@ -16,6 +16,8 @@ import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** Work that is done once for a key or period. */
 final class RunsTest extends Fixture {
@@ -90,6 +92,21 @@ final class RunsTest extends Fixture {
     Object before = sql(key);
     assertTrue(leases.run(period, options,
         lease -> assertTrue(List.of(before, sql(key)).contains(lease.runKey()))));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"1d", "15min", "1 hour", "1.5 Days", "1h30m", "DAILY", "@weekly"})
+  void keyThatLooksLikePeriodWorksAndWarnsOnEachCall(String key) throws Exception {
+    assertTrue(leases.run("job", OPTIONS.once(key), Lease::check));
+    assertFalse(leases.run("job", OPTIONS.once(key), NEVER));
+    assertEquals(2, logged("lease \"job\": the key \"" + key + "\" looks like a period"));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"42", "2026-03-01", "1234d", "12D345D", "daily-42", "v1d"})
+  void otherKeyCausesNoWarning(String key) throws Exception {
+    assertTrue(leases.run("job", OPTIONS.once(key), Lease::check));
+    assertFalse(hasLogged("looks like a period"));
   }
 
   @Test
