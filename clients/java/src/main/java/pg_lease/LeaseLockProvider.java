@@ -62,10 +62,8 @@ public final class LeaseLockProvider implements LockProvider {
 
   @Override
   public Optional<SimpleLock> lock(LockConfiguration task) {
-    Leases.Options options = new Leases.Options(ttl(task.getLockAtMostFor()));
-    if (!task.getLockAtLeastFor().isZero()) {
-      options = options.keep(task.getLockAtLeastFor());
-    }
+    Leases.Options options =
+        new Leases.Options(ttl(task.getLockAtMostFor())).keep(task.getLockAtLeastFor());
     long requestedAt = Clock.now();
     try {
       return Optional.ofNullable(leases.tryUnchecked(task.getName(), options))

@@ -12,9 +12,9 @@ import javax.sql.DataSource;
 /**
  * Acquires leases in one database. Create one object, and share it between all threads.
  *
- * <p>Use {@code run} to run a job while holding a lease, {@code acquire} or {@code tryAcquire} with
- * try-with-resources, or {@link #lock} for a {@link java.util.concurrent.locks.Lock}. The library
- * renews each lease in the background. If you pass a list of names, you get all of them or none.
+ * <p>Use {@code run} to run a job while holding a lease, {@code acquire} with try-with-resources,
+ * or {@link #lock} for a {@link java.util.concurrent.locks.Lock}. The library renews each lease in
+ * the background. If you pass a list of names, you get all of them or none.
  *
  * <p>All leases share a few connections, which you can limit with {@link LeaseSettings}. Database
  * errors are thrown as the driver's SQLException. Warnings go to the System.Logger named
@@ -54,7 +54,8 @@ public final class Leases implements AutoCloseable {
    *
    * <p>With any other data source, each call borrows a connection, and one stays borrowed while a
    * lease is held or awaited. The library borrows on its own threads, so the data source must not
-   * depend on a request's ThreadLocal.
+   * depend on a request's ThreadLocal. Instead of passing Spring's AbstractRoutingDataSource,
+   * create a Leases object for each database.
    */
   public Leases(DataSource source) {
     this(source, new LeaseSettings());
@@ -129,19 +130,26 @@ public final class Leases implements AutoCloseable {
     return lease != null && lease.runAndRelease(work);
   }
 
-  /** Acquires the lease if it is available now, and returns null otherwise. */
+  /**
+   * Acquires the lease if it is available now, and returns null otherwise.
+   * <b>Check for null, because try-with-resources would run its block without the lease.</b>
+   */
   public Lease tryAcquire(String name, Duration ttl) throws SQLException, InterruptedException {
     return tryAcquire(name, new Options(ttl));
   }
 
   /**
    * Acquires the lease, or returns null if it is not available within {@link Options#waitFor}.
+   * <b>Check for null, because try-with-resources would run its block without the lease.</b>
    */
   public Lease tryAcquire(String name, Options options) throws SQLException, InterruptedException {
     return tryAcquire(List.of(name), options);
   }
 
-  /** Acquires all leases if they are available now, and returns null otherwise. */
+  /**
+   * Acquires all leases if they are available now, and returns null otherwise.
+   * <b>Check for null, because try-with-resources would run its block without the leases.</b>
+   */
   public Lease tryAcquire(List<String> names, Duration ttl)
       throws SQLException, InterruptedException {
     return tryAcquire(names, new Options(ttl));
@@ -149,6 +157,7 @@ public final class Leases implements AutoCloseable {
 
   /**
    * Acquires all leases, or returns null if that fails within {@link Options#waitFor}.
+   * <b>Check for null, because try-with-resources would run its block without the leases.</b>
    */
   public Lease tryAcquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
@@ -320,9 +329,10 @@ public final class Leases implements AutoCloseable {
     /**
      * Keeps other owners out for this long after the acquisition, even if you release sooner. It
      * takes effect at the release, so use {@code oncePer} if the limit must survive a crash.
+     * Zero turns it off.
      */
     public Options keep(Duration time) {
-      return new Options(ttl, wait, time, grace, plan);
+      return new Options(ttl, wait, Duration.ZERO.equals(time) ? null : time, grace, plan);
     }
 
     /**

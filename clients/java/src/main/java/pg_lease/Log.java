@@ -12,7 +12,11 @@ final class Log {
   }
 
   static void warn(String message, Throwable error) {
-    WRITER.run(() -> System.getLogger("pg_lease").log(System.Logger.Level.WARNING, message, error));
+    WRITER.run(() -> warnInThisThread(message, error));
+  }
+
+  static void warnInThisThread(String message, Throwable error) {
+    System.getLogger("pg_lease").log(System.Logger.Level.WARNING, message, error);
   }
 
   /** Ends the quiet periods when the server responds, so that the next outage is logged again. */

@@ -4,9 +4,11 @@ import static pg_lease.Getters.get;
 
 import java.lang.reflect.Method;
 import java.sql.SQLException;
+import java.util.Collections;
 import java.util.Objects;
 import java.util.Properties;
 import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import javax.sql.DataSource;
@@ -30,6 +32,11 @@ final class Pool extends Source {
       "org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy");
   private static final String SPRING =
       "org.springframework.transaction.support.TransactionSynchronizationManager";
+  private static final String ROUTER =
+      "org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource";
+  // An application may create a Leases object for each request.
+  private static final Set<Object> REPORTED_ROUTERS =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
   private final DataSource source;
   private volatile Target target; // The target is looked up again for each new connection.
@@ -39,6 +46,22 @@ final class Pool extends Source {
     super(source, new Policy(source), false);
     this.source = source;
     findTarget();
+    warnIfRouter(target.object);
+  }
+
+  /**
+   * Logs in the caller's thread. A thread that was started for the log would later borrow
+   * connections, with the InheritableThreadLocals of this caller instead of those of a job.
+   */
+  private static void warnIfRouter(Object pool) {
+    for (Class<?> type = pool.getClass(); type != null; type = type.getSuperclass()) {
+      if (type.getName().equals(ROUTER) && REPORTED_ROUTERS.add(pool)) {
+        Log.warnInThisThread("the data source " + pool.getClass().getName() + " is a router, and"
+            + " the library's threads may get another database from it than yours, so a job can be"
+            + " skipped or run twice: create a Leases object for each database, from its own pool",
+            null);
+      }
+    }
   }
 
   /** Looks up the pool behind the proxies, and passes it to the policy. */

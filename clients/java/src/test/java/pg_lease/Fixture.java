@@ -42,7 +42,7 @@ abstract class Fixture {
   static final Leases.Work<RuntimeException> NEVER = lease -> {
     throw new AssertionError("the work has run");
   };
-  private static final Logger LOG = Logger.getLogger("pg_lease");
+  static final Logger LOG = Logger.getLogger("pg_lease");
 
   private final Deque<AutoCloseable> resources = new ArrayDeque<>();
   private final Queue<String> messages = new ConcurrentLinkedQueue<>();
@@ -170,7 +170,8 @@ abstract class Fixture {
 
   static String url(String database, String user) {
     // The tests free all leases. So they refuse any other server that the environment names.
-    Objects.requireNonNull(System.getenv("LEASE_SOCKET_DIR"), "run in test/harness/beside-server");
+    Objects.requireNonNull(System.getenv("LEASE_SOCKET_DIR"),
+        "these tests need a temporary server: run make test-clients LANGS=java");
     return String.format("jdbc:postgresql://%s:%s/%s?user=%s",
         System.getenv("PGHOST"), System.getenv("PGPORT"), database, user);
   }

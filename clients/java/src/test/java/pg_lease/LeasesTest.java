@@ -24,6 +24,13 @@ import org.postgresql.ds.PGSimpleDataSource;
 /** Arguments, interrupts, several names, notes, and the end of a Leases object. */
 final class LeasesTest extends Fixture {
   @Test
+  void keepOfZeroMeansNoKeep() throws Exception {
+    assertTrue(leases.run("zero", OPTIONS.keep(TTL).keep(Duration.ZERO), Lease::check));
+    assertEquals("free", state("zero"));
+    assertEquals("22023", sqlState(() -> leases.run("zero", OPTIONS.keep(TTL.negated()), NEVER)));
+  }
+
+  @Test
   void clockCountsWhileTheMachineIsSuspended() {
     AtomicLong awake = new AtomicLong(5 * Timeouts.SECOND);
     AtomicLong asleep = new AtomicLong();
