@@ -1,0 +1,31 @@
+# Runs the suites that take too long for every change. Start it by hand before a release.
+name: weekly
+
+on:
+  schedule:
+    - cron: '23 2 * * 1'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  long:
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments:
+          - test HOSTED=1 SUITES=conformance
+          - test-faults
+          - test-memory MEMORY="clients leasectl valgrind"
+          - test-odd fuzz
+          - test-package
+          - test-patroni
+          - test-pools
+          - test-readme
+          - test-upgrade
+          - soak soak-failover soak-runs soak-clients MINUTES=10
+    uses: ./.github/workflows/make.yml
+    with:
+      arguments: ${{ matrix.arguments }}
+      minutes: 150
