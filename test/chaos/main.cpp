@@ -1,3 +1,15 @@
 // The entry point of the chaos: one program for all files of this directory.
 #define BOOST_TEST_MODULE chaos
 #include <boost/test/unit_test.hpp>
+
+#include <cstdlib>
+
+struct TemporaryServer {
+    TemporaryServer() {
+        if (std::getenv("LEASE_LOG") == nullptr)
+            throw boost::unit_test::framework::setup_error(
+                "These tests drop the extension and crash the server. Run: make test SUITES=chaos");
+    }
+};
+
+BOOST_TEST_GLOBAL_FIXTURE(TemporaryServer);

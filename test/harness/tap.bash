@@ -16,6 +16,11 @@ ok() {
     fi
 }
 
+# Exits unless the PG* variables lead to a temporary server, because a test could take a real job's lease or use up its run.
+require_temporary_server() {
+    [ -n "${LEASE_SOCKET_DIR:-}" ] || { echo "This test changes its server. Run: test/harness/beside-server $0" >&2 && exit 2; }
+}
+
 # Prints nothing and succeeds, or prints what it was given and fails.
 none() {
     local lines

@@ -4,6 +4,7 @@
 set -euo pipefail
 # shellcheck source=test/harness/tap.bash
 . test/harness/tap.bash
+require_temporary_server
 top=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

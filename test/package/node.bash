@@ -5,6 +5,7 @@
 set -euo pipefail
 # shellcheck source=test/harness/tap.bash
 . test/harness/tap.bash
+require_temporary_server
 
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
