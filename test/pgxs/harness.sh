@@ -50,8 +50,8 @@ idle_run() {
 # Prints what a machine without apt-get, a compiler and a server lacks for make test, and the exit status.
 lacks_on_bare_machine() {
     local program
-    mkdir "$dir/bare"
-    for program in bash cut dirname echo find realpath sed sort tail xargs; do ln -s "$(type -P "$program")" "$dir/bare/"; done
+    mkdir -p "$dir/bare"
+    for program in bash cut dirname echo find realpath sed sort tail xargs; do ln -sf "$(type -P "$program")" "$dir/bare/"; done
     PATH=$dir/bare PG_CONFIG=pg_config SUITES=regress test/harness/deps test 2>&1
     echo "status $?"
 }
@@ -62,13 +62,19 @@ build_progress() {
 }
 ok 'a log shows every tenth file of a build' test "$(build_progress true)" = 'Compiling file 10 of up to 25 Compiling file 20 of up to 25 0'
 ok 'a failed build keeps its exit status' test "$(build_progress false)" = 'Compiling file 10 of up to 25 Compiling file 20 of up to 25 2'
-ok 'without apt-get, one message lists all that is missing' diff <(lacks_on_bare_machine | sed -E 's/-[0-9]+\b//g') - <<'END'
+ok 'without apt-get, one message lists all that is missing' diff <(lacks_on_bare_machine | sed -E 's/-([0-9]+|all)\b//g') - <<'END'
 There is no apt-get here, so install the equivalents of these packages of Debian:
   needed: g++ perl postgresql-server-dev
   !!! for parts that are left out otherwise: libpq-dev
 If PostgreSQL is installed, name its pg_config: make test PG_CONFIG=path
 status 1
 END
+for program in apt-get sudo; do printf '#!/bin/sh\n: >%s/called\n' "$dir" >"$dir/bare/$program" && chmod +x "$dir/bare/$program"; done
+ok 'NO_INSTALL lists what is missing, and fails' grep -Eqz '^NO_INSTALL is set.*needed: g\+\+ .*status 1' <<<"$(NO_INSTALL=1 lacks_on_bare_machine)"
+ok 'it calls neither apt-get nor sudo' test ! -e "$dir/called"
+for script in test/package/{cpp,go,java,node,python}.bash; do
+    ok "$script refuses to run outside the harness" grep 'Run: test/harness/beside-server' <<<"$(PGHOST=$dir "$script" 2>&1)"
+done
 ok 'idle steps are counted' test "$(idle_run 'echo 2 passed, 0 failed' 'echo 3 passed, 0 failed')" = '5 passed, 0 failed: 0'
 ok 'one that fails without a count fails the run' test "$(idle_run false 'echo 3 passed, 0 failed')" = '3 passed, 1 failed: 1'
 ok 'a step follows them' test "$(THEN='echo 4 passed, 0 failed' idle_run true)" = '4 passed, 0 failed: 0'
