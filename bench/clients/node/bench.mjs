@@ -3,14 +3,16 @@ import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
 
 const TTL = 30_000;
+const REQUEST_WAIT = 10_000;
+const LONGEST_SLEEP = 20;
 const [contender, count] = process.argv.slice(2);
 
-/** Each returns `locked(worker, name, body, waits)`, whose result tells whether it got the lock. */
+/** Each returns `locked(worker, name, body, wait)`, whose result tells whether it got the lock. */
 const contenders = {
   async library() {
     const { Leases } = await import('pg-lease');
     const leases = new Leases();
-    return (worker, name, body, waits) => (waits ? leases.run(name, { wait: Infinity }, body) : leases.run(name, body));
+    return (worker, name, body, wait) => (wait ? leases.run(name, { wait }, body) : leases.run(name, body));
   },
 
   async redis() {
@@ -18,8 +20,8 @@ const contenders = {
     const { default: Redlock } = await import('redlock');
     const clients = [new Redis(process.env.REDIS_URL)];
     const [trying, waiting] = [0, -1].map((retryCount) => new Redlock(clients, { retryCount }));
-    return async (worker, name, body, waits) => {
-      const lock = await (waits ? waiting : trying).lock(name, TTL);
+    return async (worker, name, body, wait) => {
+      const lock = await (wait ? waiting : trying).lock(name, TTL);
       await body();
       await lock.unlock();
       return true;
@@ -55,7 +57,7 @@ const cases = {
       longest = Math.max(longest, (performance.now() - called) / 1000);
       return setTimeout(1);
     };
-    return locked(worker, 'turn', body, true);
+    return locked(worker, 'turn', body, Infinity);
   },
 };
 
@@ -71,6 +73,27 @@ async function measure(call, seconds) {
   return `${calls} ${elapsed()} ${longest}`;
 }
 
+/** Sleeps for a random time, and returns the milliseconds that it took. */
+async function sleep() {
+  const began = performance.now();
+  await setTimeout(Math.random() * LONGEST_SLEEP);
+  return performance.now() - began;
+}
+
+async function measureRequests(seconds) {
+  const times = [];
+  const request = async (worker) => {
+    await sleep();
+    let slept;
+    const began = performance.now();
+    const gotLock = await locked(worker, `job ${worker}`, async () => (slept = await sleep()), REQUEST_WAIT);
+    times.push((performance.now() - began - slept) / 1000);
+    return gotLock;
+  };
+  await measure(request, seconds);
+  return [times.length, times.reduce((sum, time) => sum + time, 0), ...times].join(' ');
+}
+
 const endsOfWork = []; // keeps the garbage collector from work that never ends
 
 async function hold(leases) {
@@ -84,6 +107,8 @@ async function hold(leases) {
 
 for await (const line of createInterface({ input: process.stdin })) {
   const [order, amount] = line.split(' ');
-  console.log(await (order === 'hold' ? hold(Number(amount)) : measure(cases[order], Number(amount))));
+  if (order === 'hold') console.log(await hold(Number(amount)));
+  else if (order === 'request') console.log(await measureRequests(Number(amount)));
+  else console.log(await measure(cases[order], Number(amount)));
 }
 process.exit();
