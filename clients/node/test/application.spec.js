@@ -3,6 +3,8 @@ const { afterAll, beforeEach, expect, jest: mocks, test } = require('@jest/globa
 const { Leases, Lost } = require('pg-lease');
 const { freeAll, lose } = require('pg-lease/testing');
 
+require('./guard.js'); // This checks for a test database, because freeAll() would also release real leases.
+
 const leases = new Leases({ log: () => {} });
 beforeEach(() => freeAll(leases));
 afterAll(() => leases.close());

@@ -7,6 +7,8 @@ import pg from 'pg';
 import { Leases } from 'pg-lease';
 import { freeAll } from 'pg-lease/testing';
 
+import './guard.js';
+
 export const database = 'jobs';
 export const pool = new pg.Pool({ database });
 export const db = new pg.Client({ database });
