@@ -68,7 +68,7 @@ export interface AcquireOptions {
    * because the library keeps renewing the lease. At least 1000. Default: 30000.
    */
   ttl?: number | undefined;
-  /** How long to wait for the lease. Default: 0 for `run()`, and `Infinity` for `acquire()`. */
+  /** How long to wait for the lease. Default: 0 for `run()`, and otherwise `Infinity`. */
   wait?: number | undefined;
   /**
    * Blocks the lease until this long after it was acquired, even if you release it earlier.
@@ -169,7 +169,7 @@ export interface Lease {
   handOver(client: Database, successor?: string | null): Promise<boolean>;
 }
 
-/** A lease from `acquire()`. With `await using`, it is released at the end of the block. */
+/** A lease that you release yourself. With `acquireOrThrow()` and `await using`, the end of the block releases it. */
 export interface AcquiredLease extends Lease {
   [Symbol.asyncDispose](): Promise<void>;
 }
@@ -182,6 +182,9 @@ export interface AcquiredLease extends Lease {
  * connection. `run()` then rejects with that same error, and `instanceof Lost` is true for it too.
  */
 export class Lost extends Error {}
+
+/** The error of `acquireOrThrow()` when the lease did not become available within `wait`. */
+export class NotAcquired extends Error {}
 
 /** Acquires, renews and releases leases in one database. Create one instance per process. */
 export class Leases {
@@ -222,10 +225,21 @@ export class Leases {
   /**
    * Acquires a lease that you release yourself. Returns null if it did not become available within `wait`.
    *
+   * **For `await using`, call {@link acquireOrThrow} instead.** `await using` accepts null, so the block would run
+   * without the lease.
+   *
    * The library renews the lease, and keeps the process alive, until it is released or lost. Unlike in `run()`, a lost
    * lease is no longer renewed, so it expires unless you release it.
    */
   acquire(names: Names, options: AcquireOptions): Promise<AcquiredLease | null>;
+
+  /**
+   * Works like `acquire()`, but rejects with `NotAcquired` if the lease did not become available within `wait`.
+   *
+   * @example
+   * await using lease = await leases.acquireOrThrow('order-42', { wait: 500 });
+   */
+  acquireOrThrow(names: Names, options?: AcquireOptions): Promise<AcquiredLease>;
 
   /**
    * Releases all leases of an owner, such as a dead process, and returns their names. It does not stop that process.
@@ -238,8 +252,8 @@ export class Leases {
    * up to five seconds for callbacks, releases and events, and closes the connections. A callback that takes longer
    * keeps its lease until it finishes.
    *
-   * Release the leases from `acquire()` first. The library cannot know whether you are still using them, so it would
-   * wait the full five seconds, log a warning, and leave them to expire.
+   * Release the leases from `acquire()` and `acquireOrThrow()` first. The library cannot know whether you are still
+   * using them, so it would wait the full five seconds, log a warning, and leave them to expire.
    */
   close(): Promise<void>;
 

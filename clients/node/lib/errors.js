@@ -29,6 +29,12 @@ class Lost extends Error {
   }
 }
 
+class NotAcquired extends Error {
+  get name() {
+    return 'NotAcquired';
+  }
+}
+
 /** The server did not respond in time. Applications see the name of this class when they log the error. */
 class NoAnswer extends Error {
   constructor(message = 'the server did not answer in time') {
@@ -162,6 +168,7 @@ class Outage {
 
 exports.Lost = Lost;
 exports.NoAnswer = NoAnswer;
+exports.NotAcquired = NotAcquired;
 exports.Outage = Outage;
 exports.afterLoss = afterLoss;
 exports.causesOf = causesOf;

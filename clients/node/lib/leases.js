@@ -5,7 +5,7 @@ const { setMaxListeners } = require('#host').events;
 
 const { now, sleep } = require('./clock.js');
 const { isCancelling } = require('./driver.js');
-const { afterLoss } = require('./errors.js');
+const { NotAcquired, afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
 const { runCallback, enclosing } = require('./nesting.js');
@@ -113,10 +113,19 @@ class Leases {
 
   /**
    * @param {Api.Names} names
+   * @param {Api.AcquireOptions} [options]
+   * @returns {Promise<any>}
+   */
+  acquireOrThrow(names, options = {}) {
+    return withEarlyRejection(options, (rejection) => this.#acquire(names, options, rejection, { isRequired: true }));
+  }
+
+  /**
+   * @param {Api.Names} names
    * @param {Api.AcquireOptions} options
    * @param {EarlyRejection} rejection
    */
-  async #acquire(names, options, rejection) {
+  async #acquire(names, options, rejection, { isRequired = false } = {}) {
     checkOptions(options, this.#events);
     if (hasRunOptions(options))
       throw new TypeError("the options once and oncePer need run(), which records the job's outcome");
@@ -128,8 +137,10 @@ class Leases {
     const release = () => (released ??= components.release(tenure).then(() => this.#unregister(tenure)));
     this.#register(tenure, components, options.signal);
     try {
-      if (!components.hold(tenure, await components.acquisition.acquire(tenure)))
-        return await release().then(() => null);
+      if (!components.hold(tenure, await components.acquisition.acquire(tenure))) {
+        if (!isRequired) return await release().then(() => null);
+        throw new NotAcquired(`not available: ${tenure.title} (query the view leases to see if it is held)`);
+      }
     } catch (error) {
       await release();
       throw error;

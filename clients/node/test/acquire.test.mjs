@@ -27,6 +27,19 @@ test('acquire() waits without limit, and holds the lease until release()', async
   await assert.rejects(leases.acquire('spanning', { signal: AbortSignal.timeout(10) }), { name: 'TimeoutError' });
 });
 
+test('acquireOrThrow() rejects where acquire() returns null, and waits without limit by default', async () => {
+  await holdElsewhere('busy');
+  await assert.rejects(leases.acquireOrThrow(['busy', 'idle'].values(), { wait: 0 }), {
+    name: 'NotAcquired',
+    message: 'not available: leases "busy", "idle" (query the view leases to see if it is held)',
+  });
+  const waiting = leases.acquireOrThrow('busy');
+  await queued('busy');
+  await breakLease('busy');
+  await (await waiting).release();
+  await assert.rejects(leases.acquireOrThrow('busy', { signal: AbortSignal.abort() }), { name: 'AbortError' });
+});
+
 test('an acquired lease that is lost expires, although its holder never releases it', async () => {
   const lease = await leases.acquire('forgotten', { ttl: 1000 });
   lose(leases, 'forgotten');

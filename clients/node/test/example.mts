@@ -4,7 +4,7 @@ import type { Knex } from 'knex';
 import pg from 'pg';
 import type { DataSource } from 'typeorm';
 
-import { type Lease, Leases, Lost, type Options } from 'pg-lease';
+import { type Lease, Leases, Lost, NotAcquired, type Options } from 'pg-lease';
 import { freeAll, lose } from 'pg-lease/testing';
 
 const pool = new pg.Pool();
@@ -32,7 +32,7 @@ try {
     console.log(lease.tokens.get('payments') satisfies string | undefined),
   );
 } catch (error) {
-  if (error instanceof Lost) console.error(error.message);
+  if (error instanceof Lost || error instanceof NotAcquired) console.error(error.message);
 }
 // @ts-expect-error: times are numbers
 await leases.run('invoices', { ttl: '30 s' }, write);
@@ -51,12 +51,12 @@ await new Leases(pool, { waits: 4 }).run(new Set(['invoices']), async (lease) =>
   await lease.release();
 });
 {
-  await using lease = await new Leases(pool, { onEvent: ({ kind, latency }) => console.log(kind, latency) }).acquire(
-    'a',
-  );
-  await using maybe = await leases.acquire('b', { wait: 0 });
+  const observed = new Leases(pool, { onEvent: ({ kind, latency }) => console.log(kind, latency) });
+  await using lease = await observed.acquireOrThrow('a', { wait: 0 });
+  console.log(lease.token, (await leases.acquire('b')).token);
+  const maybe = await leases.acquire('c', { wait: 0 });
   // @ts-expect-error: it may be null
-  console.log(lease.token, maybe.token);
+  console.log(maybe.token);
 }
 await freeAll(new Leases(() => new pg.Client()));
 lose(new Leases(pool.options), 'invoices');

@@ -5,14 +5,15 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { transformSync } from 'esbuild';
 
-import { Lost } from 'pg-lease';
+import { Lost, NotAcquired } from 'pg-lease';
 
 import { cancelOnLoss } from '../examples/cancel.mjs';
 import { leadUntilRelieved } from '../examples/hand-over.mjs';
 import { sendInvoices } from '../examples/invoices.mjs';
 import { runForLeader } from '../examples/leader.mjs';
-import { breakLease, db, leases, pool, sql, state, until } from './server.mjs';
+import { breakLease, db, fail, leases, pool, sql, state, until } from './server.mjs';
 
 test('example: a job', async () => {
   const job = fileURLToPath(new URL('../examples/job.mjs', import.meta.url));
@@ -26,6 +27,14 @@ test('example: a job', async () => {
 test('example: a lock', () => {
   const lock = fileURLToPath(new URL('../examples/lock.mjs', import.meta.url));
   assert.equal(execFileSync(process.execPath, [lock], { encoding: 'utf8' }), 'no other process works on order 42\n');
+});
+
+test('example: a block with "await using" runs only with the lease', async () => {
+  const source = readFileSync(new URL('../examples/using.mts', import.meta.url), 'utf8');
+  const { code } = transformSync(source, { loader: 'ts', target: 'node20' });
+  const { shipOrder } = await import(`data:text/javascript,${encodeURIComponent(code)}`);
+  await shipOrder(leases, () => assert.rejects(shipOrder(leases, fail), NotAcquired));
+  assert.equal(await state('order-42'), 'free, released');
 });
 
 test('example: fenced writes', async () => {
