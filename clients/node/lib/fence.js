@@ -5,7 +5,12 @@
 const { causesOf } = require('./errors.js');
 const { isPool } = require('./source.js');
 
-/** @typedef {{query: (text: string, values?: unknown[]) => Promise<any>, getTransactionStatus?: () => string}} Client */
+/**
+ * @typedef {object} Client
+ * @property {(text: string, values?: unknown[]) => Promise<any>} query
+ * @property {() => string} [getTransactionStatus]
+ * @property {boolean} [pipeline]
+ */
 
 /**
  * Returns an object with pg's query() for `db`, or undefined for Knex, which has to acquire a connection first.
@@ -159,6 +164,23 @@ async function queueFence(tenure, transaction) {
 }
 
 /**
+ * Fails the statements that the caller sends behind a rejected finish() without awaiting it, because a COMMIT among
+ * them would commit the writes without the success. A caller that awaits finish() finds its transaction as it was. This
+ * is only for pipeline mode, because pg has deprecated queuing statements otherwise.
+ *
+ * @param {unknown} transaction
+ */
+function failPipelined(transaction) {
+  const client = clientOf(transaction);
+  if (!client?.pipeline || !showsTransaction(client)) return;
+  client.query("SAVEPOINT pg_lease; DO $$BEGIN RAISE 'finish() was rejected'; END$$").catch(() => {});
+  // This runs before the caller can see the rejection. Unlike queueMicrotask(), fake timers do not replace it.
+  Promise.resolve()
+    .then(() => client.query('ROLLBACK TO pg_lease; RELEASE pg_lease'))
+    .catch(() => {});
+}
+
+/**
  * If the error is a failed fence, marks the lease as lost and returns the loss. Otherwise returns the error.
  *
  * @param {import('./tenure.js').Tenure} tenure
@@ -184,4 +206,4 @@ async function query(db, text, values) {
   return result.rows ?? result;
 }
 
-module.exports = { asLoss, fence, hasOpenFence, query, queueFence };
+module.exports = { asLoss, failPipelined, fence, hasOpenFence, query, queueFence };

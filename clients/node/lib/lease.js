@@ -3,7 +3,7 @@
 'use strict';
 const { now, settlesBy } = require('./clock.js');
 const { NoAnswer, isRolledBack, summaryOf } = require('./errors.js');
-const { fence, query, queueFence } = require('./fence.js');
+const { failPipelined, fence, query, queueFence } = require('./fence.js');
 const { IN_TRANSACTION } = require('./statements.js');
 
 /** @import * as Api from '../index.js' */
@@ -86,7 +86,12 @@ class Lease {
     if (!this.#run) throw new Error('finish() needs a lease from run() with once or oncePer');
     // This holds even if the call fails and the callback continues after a ROLLBACK.
     this.#run.isFinishedByCallback = true;
-    this.#checkBeforeFence(transaction);
+    try {
+      this.#checkBeforeFence(transaction);
+    } catch (error) {
+      failPipelined(transaction);
+      throw error;
+    }
     const values = [this.name, this.token, true, null];
     await fence(this.#tenure, transaction, 'finish()', this.#tenure.sql.runs.finish, values);
   }

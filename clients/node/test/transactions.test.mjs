@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import pg from 'pg';
 
 import { Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
@@ -13,6 +14,10 @@ import { breakLease, database, leases, open, pool, sql, state, until } from './s
 const FENCE_TIME = 190; // for which a release awaits the fence of another session
 
 const serverLog = () => readFileSync(process.env.LEASE_LOG, 'utf8');
+const write = (client, name) => client.query('INSERT INTO queued VALUES ($1)', [name]);
+const countWrites = (name) => sql('SELECT count(*) FROM queued WHERE name = $1', name);
+
+await sql('CREATE TABLE IF NOT EXISTS queued (name text)');
 
 /** Returns a client of the pool in a transaction. */
 async function begin(t) {
@@ -20,6 +25,26 @@ async function begin(t) {
   t.after(() => client.release(true));
   await client.query('BEGIN');
   return client;
+}
+
+/** Returns a client in pipeline mode, in a transaction. */
+async function beginPipeline(t) {
+  const client = await new pg.Client({ database, pipeline: true }).connect();
+  t.after(() => client.end());
+  await client.query('BEGIN');
+  return client;
+}
+
+/** Runs a job that is told to stop before its callback starts, and expects run() to reject for that reason. */
+async function runInterrupted(t, name, cause, callback) {
+  const [own] = open(t, { database });
+  const stop = new AbortController();
+  const run = own.run(name, { once: 'key', signal: stop.signal }, async (lease) => {
+    if (cause === 'an abort') stop.abort();
+    else await own.close();
+    await callback(lease);
+  });
+  await assert.rejects(run, cause === 'an abort' ? { name: 'AbortError' } : Lost);
 }
 
 /** Ends the transaction, and begins another one, as the next user of the pool would. */
@@ -33,35 +58,41 @@ for (const call of ['fence', 'finish'])
     test(`a write queued behind ${call}() does not commit after ${cause}`, async (t) => {
       const name = `queued ${call} after ${cause}`;
       const stop = new AbortController();
-      await sql('CREATE TABLE IF NOT EXISTS queued (name text)');
       const client = await begin(t);
       const run = leases.run(name, { once: 'key', signal: stop.signal }, async (lease) => {
         await breakLease(name);
         if (cause === 'a known loss') lose(leases, name);
         if (cause.endsWith('abort')) stop.abort();
-        const write = () => client.query('INSERT INTO queued VALUES ($1)', [name]);
-        await Promise.all([lease[call](client), write(), client.query('COMMIT')]);
+        await Promise.all([lease[call](client), write(client, name), client.query('COMMIT')]);
       });
       await assert.rejects(run, cause.endsWith('abort') ? { name: 'AbortError' } : Lost);
       await client.query('SELECT');
-      assert.equal(await sql('SELECT count(*) FROM queued WHERE name = $1', name), '0');
+      assert.equal(await countWrites(name), '0');
     });
 
-for (const cause of ['an abort', 'close()'])
-  test(`a transaction can still commit after finish() has rejected because of ${cause}`, async (t) => {
-    const client = await begin(t);
-    const [own] = open(t, { database });
-    const stop = new AbortController();
-    let command;
-    const run = own.run(`interrupted by ${cause}`, { once: 'key', signal: stop.signal }, async (lease) => {
-      if (cause === 'an abort') stop.abort();
-      else await own.close();
-      await lease.finish(client).finally(async () => ({ command } = await client.query('COMMIT')));
+for (const cause of ['an abort', 'close()']) {
+  for (const [kind, start] of Object.entries({ transaction: begin, pipeline: beginPipeline }))
+    test(`a ${kind} can still commit after finish() has rejected because of ${cause}`, async (t) => {
+      const name = `${kind} interrupted by ${cause}`;
+      const client = await start(t);
+      await runInterrupted(t, name, cause, async (lease) => {
+        await write(client, name);
+        await lease.finish(client).finally(() => client.query('COMMIT'));
+      });
+      assert.equal(await countWrites(name), '1');
+      assert.notEqual(await sql('SELECT state FROM lease_runs WHERE name = $1', name), 'succeeded');
     });
-    await assert.rejects(run, cause === 'an abort' ? { name: 'AbortError' } : Lost);
-    assert.equal(command, 'COMMIT');
-    assert.notEqual(await sql('SELECT state FROM lease_runs WHERE name = $1', `interrupted by ${cause}`), 'succeeded');
+
+  test(`a job that pipelines finish() and COMMIT writes once if it is retried after ${cause}`, async (t) => {
+    const name = `retried after ${cause}`;
+    const client = await beginPipeline(t);
+    const job = (lease) => Promise.all([write(client, name), lease.finish(client), client.query('COMMIT')]);
+    await runInterrupted(t, name, cause, job);
+    await client.query('BEGIN');
+    assert.equal(await leases.run(name, { once: 'key', attempts: 2, wait: Infinity }, job), true);
+    assert.equal(await countWrites(name), '1');
   });
+}
 
 test('a release knows of a fence that was queued after an abort, and logs no error on the server', async (t) => {
   const client = await begin(t);
