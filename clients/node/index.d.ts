@@ -71,7 +71,7 @@ export interface AcquireOptions {
   /** How long to wait for the lease. Default: 0 for `run()`, and otherwise `Infinity`. */
   wait?: number | undefined;
   /**
-   * Blocks the lease until this long after it was acquired, even if you release it earlier.
+   * Blocks the lease until this long after it was acquired, even if you release it earlier. 0 turns this off.
    * It takes effect at the release, so use `oncePer` if the limit must survive a crash.
    */
   keep?: number | undefined;

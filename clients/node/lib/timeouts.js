@@ -21,6 +21,13 @@ function interval(time) {
 const isBetween = (value, min, max) => typeof value === 'number' && value >= min && value <= max;
 
 /**
+ * Returns whether the value is 0 or a string such as '0'. Number() alone would also accept null and ''.
+ *
+ * @param {unknown} value
+ */
+const isZero = (value) => Number(value) === 0 && Number.parseFloat(String(value)) === 0;
+
+/**
  * Validates a caller's durations, and derives the timeouts that depend on the TTL. The server validates `keep`.
  *
  * @param {import('../index.js').Options} options
@@ -36,7 +43,7 @@ function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl /
     /** The TTL as an SQL interval. */
     ttlInterval: interval(ttl),
     wait,
-    keep,
+    keep: isZero(keep) ? undefined : keep,
     /** The application has this long to stop after a loss. The conformance tests compare it with leasectl's. */
     grace,
     /** The margin allows for late timers and for clock drift. The conformance tests compare it with leasectl's. */

@@ -7,7 +7,7 @@ import pg from 'pg';
 
 import { Leases, Lost } from 'pg-lease';
 
-import { breakLease, database, db, fail, leases, pool, sql, until } from './server.mjs';
+import { breakLease, database, db, fail, leases, pool, sql, state, until } from './server.mjs';
 
 test('releaseAll() returns the names', async () => {
   const names = [' ', '$1"\\ {,}\'\n', 'NULL', 'plain', '€'];
@@ -24,6 +24,18 @@ test('times are checked', async () => {
     assert.equal(await sql("SELECT ttl = '1 min' FROM dist_lock WHERE name = 'times'"), true);
   });
   assert.equal(await leases.run('times', { wait: 1 }, fail), false);
+});
+
+test('a keep of zero is no keep, and an invalid one is refused before the callback starts', async () => {
+  for (const keep of [0, -0, '0', '0.0']) {
+    assert.equal(await leases.run('zero', { keep }, () => {}), true);
+    await (await leases.acquire('zero', { keep, wait: 0 })).release();
+    assert.equal(await state('zero'), 'free, released');
+  }
+  for (const keep of [-1, NaN, null, '', '0 or so'])
+    await assert.rejects(leases.run('zero', { keep }, fail), { code: /^22/ });
+  await leases.run('zero', { keep: '600000' }, () => {});
+  assert.equal(await state('zero'), 'cooling, released');
 });
 
 test('a lease that was released is lost', async () => {
