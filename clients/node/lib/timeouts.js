@@ -21,6 +21,15 @@ function interval(time) {
 const isBetween = (value, min, max) => typeof value === 'number' && value >= min && value <= max;
 
 /**
+ * @param {string} option
+ * @param {unknown} value
+ */
+function checkNumber(option, value) {
+  if (typeof value !== 'number')
+    throw new RangeError(`${option} must be a number of milliseconds, but its type is ${typeof value}`);
+}
+
+/**
  * Returns whether the value is 0 or a string such as '0'. Number() alone would also accept null and ''.
  *
  * @param {unknown} value
@@ -33,6 +42,8 @@ const isZero = (value) => Number(value) === 0 && Number.parseFloat(String(value)
  * @param {import('../index.js').Options} options
  */
 function timeoutsOf({ ttl = 30_000, wait = 0, keep, grace = Math.min(2000, ttl / 4) }) {
+  checkNumber('ttl', ttl);
+  checkNumber('grace', grace);
   if (!isBetween(ttl, 1000, Number.MAX_VALUE)) throw new RangeError('ttl must be at least 1000 (milliseconds)');
   if (!isBetween(wait, 0, Infinity)) throw new RangeError('wait must be a number that is not negative');
   if (!isBetween(grace, 0, ttl / 2)) throw new RangeError('the option grace must be between 0 and half of the ttl');

@@ -26,6 +26,14 @@ test('times are checked', async () => {
   assert.equal(await leases.run('times', { wait: 1 }, fail), false);
 });
 
+test('the error for a time in a string asks for a number', async () => {
+  for (const option of ['ttl', 'wait', 'grace'])
+    await assert.rejects(leases.run('string', { [option]: '5000' }, fail), {
+      name: 'RangeError',
+      message: new RegExp(`^${option} must be a number`),
+    });
+});
+
 test('a keep of zero is no keep, and an invalid one is refused before the callback starts', async () => {
   for (const keep of [0, -0, '0', '0.0']) {
     assert.equal(await leases.run('zero', { keep }, () => {}), true);

@@ -67,6 +67,20 @@ test('another spelling of oncePer is an error, and other unknown options and set
   ]);
 });
 
+test('a key that looks like a period works, with a warning on each call', async (t) => {
+  const [own, lines] = open(t, { database });
+  for (const key of ['1 day', '1d', '1h30m', '1.5 Hours', '@daily', 'WEEKLY']) {
+    for (const isDue of [true, false]) assert.equal(await own.run('period', { once: key }, () => {}), isDue);
+    const warning =
+      `lease "period": the key "${key}" looks like a period, but once runs the job only once for each key; ` +
+      'to run it in every period, use oncePer';
+    assert.deepEqual(lines.splice(0), [warning, warning]);
+  }
+  for (const key of ['1234d', '12D345D', '42', '2024-01-31', 'daily-42', 'v1d', '1d\n'])
+    assert.equal(await own.run('period', { once: key }, () => {}), true);
+  assert.deepEqual(lines, []);
+});
+
 test('work that returns a generator has failed', async () => {
   for (const steps of [function* () {}, async function* () {}])
     for (const work of [() => steps(), async () => steps()])
