@@ -164,25 +164,37 @@ const resultsOf = ([[array]]) =>
     .map((result) => (result === 'NULL' ? undefined : result));
 
 /**
- * Sends a batch. Releases come first, so that an attempt can acquire a lease that the same statement releases.
+ * Runs a batch's statement. Releases come first, so that an attempt can acquire a lease that the batch releases.
+ *
+ * @param {import('./session.js').Session} session
+ * @param {Queue} batch
+ * @param {number} until
+ */
+function queryBatch(session, { releases, attempts }, until) {
+  const sql = session.sql.batch;
+  if (releases.length === 0) return session.query(sql.try, columnsOf(attempts), until);
+  if (attempts.length > 0)
+    return session.query(sql.releaseAndTry, [...columnsOf(releases), ...columnsOf(attempts)], until);
+  const hasKeep = releases.some(({ interval }) => interval !== null);
+  return session.release('batch', columnsOf(releases), hasKeep, until);
+}
+
+/**
+ * Sends a batch, and stores each result in its call.
  *
  * @param {import('./session.js').Session} session
  * @param {Queue} batch
  * @param {number} until
  */
 async function sendBatch(session, batch, until) {
-  const { sql } = session;
-  const { releases, attempts } = batch;
   const calls = callsOf(batch);
-  if (calls.length === 0 || !sql.hasBatches) return;
-  const text = attempts.length === 0 ? sql.releaseEach : releases.length === 0 ? sql.tryEach : sql.releaseAndTryEach;
-  const values = text === sql.releaseAndTryEach ? [...columnsOf(releases), ...columnsOf(attempts)] : columnsOf(calls);
+  if (calls.length === 0 || !session.sql.hasBatches) return;
   const sent = now();
   for (const call of calls) call.noteSending(session, sent);
   try {
-    const results = resultsOf(await session.query(text, values, until));
+    const results = resultsOf(await queryBatch(session, batch, until));
     calls.forEach((call, i) => (call.result = results[i]));
-    for (const { tenure } of attempts) tenure.noteSession(session);
+    for (const { tenure } of batch.attempts) tenure.noteSession(session);
   } catch (error) {
     if (!isRolledBack(error)) for (const call of calls) call.isInDoubt = true;
     throw error;

@@ -215,7 +215,7 @@ const isBlockedByFence = (error) => error?.code === '55P03';
 
 /** @type {Send} */
 async function sendAlone(session, { tenure, interval }, owner, until) {
-  const rows = await session.query(session.sql[tenure.kind].release, [tenure.subject, owner, interval], until);
+  const rows = await session.release(tenure.kind, [tenure.subject, owner, interval], interval !== null, until);
   return rows[0][0] === 't' ? '1' : '0';
 }
 
@@ -223,7 +223,7 @@ async function sendAlone(session, { tenure, interval }, owner, until) {
 async function sendAsBatch(session, call, owner, until) {
   const { names } = call.tenure;
   const columns = [names, names.map(() => owner), names.map(() => call.interval)];
-  const results = resultsOf(await session.query(session.sql.releaseEach, columns, until));
+  const results = resultsOf(await session.release('batch', columns, call.interval !== null, until));
   if (!results.includes(undefined)) return results.includes('0') ? '0' : '1';
   // The next attempt will find that the names that this one has freed are no longer held.
   call.isInDoubt ||= results.includes('1') && !results.includes('0');

@@ -36,6 +36,7 @@ class Session {
   #client;
   /** @type {Map<string, string>} The names of prepared statements, by SQL text. It is empty behind a pooler. */
   #preparedNames = new Map();
+  #hasAsyncRelease = false;
   #isDropped = false;
   #connectExtensions = MAX_CONNECT_EXTENSIONS;
   /** @type {((error: unknown) => void) | undefined} Rejects the call in progress. */
@@ -85,18 +86,19 @@ class Session {
    * @param {Stop} [stop]
    */
   async findSchema(until, stop) {
-    const [[schema, functions, pid, role] = []] = await this.query(FIND_SCHEMA, [], until, stop);
+    const [[schema, functions, pid, role, hasAsyncRelease] = []] = await this.query(FIND_SCHEMA, [], until, stop);
     const why =
       'lease is not installed in this database: ' +
       'run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL';
     if (!schema) throw Object.assign(new Error(why), { code: '42704' });
     this.sql = statementsOf(schema, functions?.match(/\w+/g) ?? []);
     this.role = String(role);
+    this.#hasAsyncRelease = hasAsyncRelease === 't';
     this.isDirect = driver.isDirect(this.#client, pid);
     if (!this.isDirect) return;
-    const { one, tryEach, releaseEach, releaseAndTryEach } = this.sql;
+    const { one, batch } = this.sql;
     const prefix = `pg_lease_${randomUUID()}`; // In PGlite, all connections share one server session.
-    for (const text of [one.try, one.release, tryEach, releaseEach, releaseAndTryEach])
+    for (const text of [one.try, one.release, one.releaseAsync, ...Object.values(batch)])
       this.#preparedNames.set(text, `${prefix}_${this.#preparedNames.size}`);
   }
 
@@ -110,6 +112,24 @@ class Session {
     return this.#call(until, this.isShared ? undefined : stop, (done) =>
       this.#client.query({ name: this.#preparedNames.get(text), text, values, rowMode: 'array', types: AS_TEXT }, done),
     );
+  }
+
+  /**
+   * Sends a statement that only releases leases. Without a `keep`, it asks the hosted script to skip the WAL flush.
+   *
+   * @param {'one' | 'several' | 'batch'} kind
+   * @param {unknown[]} values
+   * @param {boolean} hasKeep
+   * @param {number} until
+   */
+  release(kind, [names, owners, keeps], hasKeep, until) {
+    const sendOrdinary = () => this.query(this.sql[kind].release, [names, owners, keeps], until);
+    if (hasKeep || !this.#hasAsyncRelease) return sendOrdinary();
+    return this.query(this.sql[kind].releaseAsync, [names, owners], until).catch((error) => {
+      if (!/^(42|3F)/.test(error?.code)) throw error;
+      this.#hasAsyncRelease = false; // The function was revoked or dropped, or the extension has replaced the script.
+      return sendOrdinary();
+    });
   }
 
   /** @param {number} until An earlier deadline for the call in progress. */

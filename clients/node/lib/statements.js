@@ -17,12 +17,25 @@ const FEATURES = {
 };
 
 /**
+ * Whether the role can call release_async of the hosted script in schema `n`. This rules out a schema lease_internal
+ * that belongs to someone else, and a script that is installed next to the extension.
+ */
+const HAS_ASYNC_RELEASE = `EXISTS (SELECT FROM pg_catalog.pg_proc AS a
+    JOIN pg_catalog.pg_namespace AS i ON i.oid ${IS} a.pronamespace
+    JOIN pg_catalog.pg_proc AS r ON r.proowner ${IS} i.nspowner
+  WHERE a.proname ${IS} 'release_async' AND i.nspname ${IS} 'lease_internal'
+    AND r.proname ${IS} 'lease_release' AND r.pronamespace ${IS} n.oid
+    AND 'search_path=lease_internal, pg_temp' ${IS} ANY (r.proconfig)
+    AND pg_catalog.has_schema_privilege(i.oid, 'USAGE') AND pg_catalog.has_function_privilege(a.oid, 'EXECUTE'))`;
+
+/**
  * Returns the schema of the extension or hosted script, the optional functions that the role can execute, the backend's
- * process ID, and the role.
+ * process ID, the role, and whether it can release asynchronously.
  */
 const FIND_SCHEMA = `SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS f
     WHERE f.pronamespace ${IS} n.oid AND f.proname ${IS} ANY ('{${Object.values(FEATURES).flat()}}')
-      AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), pg_catalog.pg_backend_pid(), CURRENT_USER
+      AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), pg_catalog.pg_backend_pid(), CURRENT_USER,
+    ${HAS_ASYNC_RELEASE}
   FROM pg_catalog.pg_namespace AS n WHERE n.oid ${IS} COALESCE(
     (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname ${IS} 'lease'),
     (SELECT pronamespace FROM pg_catalog.pg_proc JOIN pg_catalog.pg_namespace AS i ON i.nspowner ${IS} proowner
@@ -78,6 +91,14 @@ const nowait = (call) =>
   `CASE WHEN pg_catalog.set_config('lock_timeout', '${NOWAIT_LOCK_TIMEOUT}ms', true) IS NOT NULL THEN ${call} END`;
 
 /**
+ * Returns the hosted script's statement that releases leases of the owner $2 without waiting for the WAL flush.
+ *
+ * @param {string} names The SQL expression for the array of names.
+ */
+const releaseAsync = (names) => `SELECT 1 ${IS} ALL (lease_internal.release_async(
+  ${names}, pg_catalog.array_fill($2::${TEXT}, ARRAY[pg_catalog.cardinality(${names})]), NULL, false))`;
+
+/**
  * @param {string} schema quoted
  * @param {boolean} hasPeriods
  * @param {string} name The SQL expression for the lease name in $1.
@@ -127,16 +148,21 @@ function statementsOf(schema, functions) {
       try: `SELECT ${schema}.lease_token($1, $2) WHERE ${schema}.lease_try($1, $2, ${time})`,
       acquire: `CALL ${schema}.lease_acquire($1, $2, ${time}, $4::${INTERVAL}, NULL)`,
       release: `SELECT ${release('$1')}`,
+      releaseAsync: releaseAsync(`ARRAY[$1::${TEXT}]`),
     },
     several: {
       try: `SELECT ${schema}.lease_try_all($1::${TEXT}[], $2, ${time})`,
       acquire: `CALL ${schema}.lease_acquire_all($1::${TEXT}[], $2, ${time}, $4::${INTERVAL}, NULL)`,
       release: `SELECT pg_catalog.bool_and(${release('name')}) FROM ${names}`,
+      releaseAsync: releaseAsync(`$1::${TEXT}[]`),
     },
     // Each batch returns one array. In a mixed batch, the results of the releases come first.
-    tryEach: `SELECT ${schema}.lease_try_each($1, $2, $3)`,
-    releaseEach: `SELECT ${releaseEach}`,
-    releaseAndTryEach: `SELECT pg_catalog.array_cat(${releaseEach}, ${schema}.lease_try_each($4, $5, $6))`,
+    batch: {
+      try: `SELECT ${schema}.lease_try_each($1, $2, $3)`,
+      release: `SELECT ${releaseEach}`,
+      releaseAsync: 'SELECT lease_internal.release_async($1, $2, NULL, true)',
+      releaseAndTry: `SELECT pg_catalog.array_cat(${releaseEach}, ${schema}.lease_try_each($4, $5, $6))`,
+    },
     // No tenure has token 0, so this renews nothing, but the server validates the interval as it would for a release.
     checkKeep: `SELECT ${schema}.lease_renew($1, $2, ${time}, 0)`,
     renew: `SELECT ${renew} FROM ${renewals}`,

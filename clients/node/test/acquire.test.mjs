@@ -87,7 +87,7 @@ test('the cleanup of an earlier attempt emits no release, even if it finishes af
   let blockedReleases = 0;
   class Client extends pg.Client {
     query(statement, done) {
-      if (events.length > 0 || !/lease_release\w*\(/.test(statement.text)) return super.query(statement, done);
+      if (events.length > 0 || !/release\w*\(/.test(statement.text)) return super.query(statement, done);
       blockedReleases++;
       return super.query('DO $$ BEGIN RAISE lock_not_available; END $$', done);
     }
