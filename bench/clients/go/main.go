@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"math"
+	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -24,7 +25,11 @@ import (
 	"lease"
 )
 
-const ttl = 30 * time.Second
+const (
+	ttl          = 30 * time.Second
+	requestWait  = 10 * time.Second
+	longestSleep = 20 * time.Millisecond
+)
 
 var ctx = context.Background()
 
@@ -40,14 +45,14 @@ func must[T any](value T, err error) T {
 }
 
 // A contender calls body under the lock, or ends the process.
-type contender func(worker int, name string, waits bool, body func())
+type contender func(worker int, name string, wait time.Duration, body func())
 
 func byLibrary(int) contender {
 	leases := must(lease.Open("pgx", ""))
-	return func(_ int, name string, waits bool, body func()) {
+	return func(_ int, name string, wait time.Duration, body func()) {
 		var options []lease.Option
-		if waits {
-			options = append(options, lease.Wait(lease.Forever))
+		if wait > 0 {
+			options = append(options, lease.Wait(wait))
 		}
 		check(leases.Run(ctx, name, ttl, func(context.Context, *lease.Lease) error {
 			body()
@@ -60,9 +65,9 @@ func byRedis(workers int) contender {
 	options := must(redis.ParseURL(os.Getenv("REDIS_URL")))
 	options.PoolSize = workers
 	mutexes := redsync.New(goredis.NewPool(redis.NewClient(options)))
-	return func(_ int, name string, waits bool, body func()) {
+	return func(_ int, name string, wait time.Duration, body func()) {
 		tries := 1
-		if waits {
+		if wait > 0 {
 			tries = math.MaxInt
 		}
 		mutex := mutexes.NewMutex(name, redsync.WithExpiry(ttl), redsync.WithTries(tries))
@@ -77,7 +82,7 @@ func byShedLock(workers int) contender {
 	for i := range connections {
 		connections[i] = must(pgx.Connect(ctx, ""))
 	}
-	return func(worker int, name string, _ bool, body func()) {
+	return func(worker int, name string, _ time.Duration, body func()) {
 		change := func(statement string) {
 			if must(connections[worker].Exec(ctx, statement, name, "worker "+strconv.Itoa(worker))).RowsAffected() != 1 {
 				log.Fatal("a call got no lock")
@@ -101,11 +106,11 @@ func measure(locked contender, names string, workers int, seconds float64) strin
 	for worker := range workers {
 		known := fmt.Sprint("job ", worker)
 		call := map[string]func(){
-			"known": func() { locked(worker, known, false, func() {}) },
-			"new":   func() { locked(worker, order+strconv.FormatInt(orders.Add(1), 10), false, func() {}) },
+			"known": func() { locked(worker, known, 0, func() {}) },
+			"new":   func() { locked(worker, order+strconv.FormatInt(orders.Add(1), 10), 0, func() {}) },
 			"queue": func() {
 				called := time.Now()
-				locked(worker, "turn", true, func() {
+				locked(worker, "turn", lease.Forever, func() {
 					mutex.Lock()
 					longest = max(longest, time.Since(called))
 					mutex.Unlock()
@@ -123,10 +128,41 @@ func measure(locked contender, names string, workers int, seconds float64) strin
 	return fmt.Sprintf("%d %f %f", calls.Load(), time.Since(began).Seconds(), longest.Seconds())
 }
 
+func sleepAtRandom() time.Duration {
+	began := time.Now()
+	time.Sleep(rand.N(longestSleep))
+	return time.Since(began)
+}
+
+func measureRequests(locked contender, workers int, seconds float64) string {
+	var times []string
+	var sum float64
+	var mutex sync.Mutex
+	var all sync.WaitGroup
+	began := time.Now()
+	for worker := range workers {
+		name := fmt.Sprint("job ", worker)
+		all.Go(func() {
+			for time.Since(began).Seconds() < seconds {
+				sleepAtRandom()
+				var slept time.Duration
+				called := time.Now()
+				locked(worker, name, requestWait, func() { slept = sleepAtRandom() })
+				added := (time.Since(called) - slept).Seconds()
+				mutex.Lock()
+				times, sum = append(times, fmt.Sprintf("%f", added)), sum+added
+				mutex.Unlock()
+			}
+		})
+	}
+	all.Wait()
+	return fmt.Sprintf("%d %f %s", len(times), sum, strings.Join(times, " "))
+}
+
 func hold(locked contender, count int) string {
 	held := make(chan bool)
 	for i := range count {
-		go locked(0, fmt.Sprint("held", i), false, func() {
+		go locked(0, fmt.Sprint("held", i), 0, func() {
 			held <- true
 			select {}
 		})
@@ -140,9 +176,12 @@ func main() {
 	workers := must(strconv.Atoi(os.Args[2]))
 	locked := map[string]func(int) contender{"library": byLibrary, "redis": byRedis, "shedlock": byShedLock}[os.Args[1]](workers)
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
-		if order, amount, _ := strings.Cut(input.Text(), " "); order == "hold" {
+		switch order, amount, _ := strings.Cut(input.Text(), " "); order {
+		case "hold":
 			fmt.Println(hold(locked, must(strconv.Atoi(amount))))
-		} else {
+		case "request":
+			fmt.Println(measureRequests(locked, workers, must(strconv.ParseFloat(amount, 64))))
+		default:
 			fmt.Println(measure(locked, order, workers, must(strconv.ParseFloat(amount, 64))))
 		}
 	}
