@@ -8,7 +8,7 @@ import (
 
 // A statement is SQL with "@." for the extension's schema, and up to nine values, each a string or nil for NULL. It
 // never looks up a function, type or operator in search_path. For a single name, it needs only version 1.0 of the
-// extension.
+// extension. Every argument that is not text has a cast, or the server could choose an overload of the application.
 type statement struct {
 	text   string
 	values []any
@@ -88,6 +88,10 @@ const (
 	texts1   = "pg_catalog.unnest($1::pg_catalog.text[])"
 	eachName = " FROM " + texts1 + " AS name"
 
+	// These are the names, the owner and the duration for the functions that end in _all and in _each.
+	argumentsOfAll  = "$1::pg_catalog.text[], $2, $3::interval"
+	argumentsOfEach = "$1::pg_catalog.text[], $2::pg_catalog.text[], $3::interval[]"
+
 	// fromTaggedWait selects the session that waits with the tag $1.
 	fromTaggedWait = " FROM pg_catalog.pg_stat_activity WHERE state" + equals + "'active'" +
 		" AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0"
@@ -98,25 +102,26 @@ const (
 
 // keepStatement lets the server validate the duration of Keep. It renews nothing, because no tenure has the token 0.
 func (l *Lease) keepStatement() statement {
-	return query("SELECT @.lease_renew($1, $2, $3, 0)", l.Names[0], l.Owner, interval(l.options.keep))
+	return query("SELECT @.lease_renew($1, $2, $3::interval, 0::bigint)", l.Names[0], l.Owner, interval(l.options.keep))
 }
 
 func (l *Lease) tryStatement() statement {
 	if len(l.Names) > 1 {
-		return query("SELECT @.lease_try_all($1, $2, $3)", array(l.Names), l.Owner, interval(l.options.ttl))
+		return query("SELECT @.lease_try_all("+argumentsOfAll+")", array(l.Names), l.Owner, interval(l.options.ttl))
 	}
-	return query("SELECT @.lease_token($1, $2) WHERE @.lease_try($1, $2, $3)", l.Names[0], l.Owner, interval(l.options.ttl))
+	return query("SELECT @.lease_token($1, $2) WHERE @.lease_try($1, $2, $3::interval)", l.Names[0], l.Owner, interval(l.options.ttl))
 }
 
 // batchStatement returns an array with an element for each release, followed by one for each attempt.
 func batchStatement(releases, attempts []*operation) statement {
 	switch {
 	case len(attempts) == 0:
-		return query("SELECT @.lease_release_each($1, $2, $3)", arraysOf(releases)...)
+		return query("SELECT @.lease_release_each("+argumentsOfEach+")", arraysOf(releases)...)
 	case len(releases) == 0:
-		return query("SELECT @.lease_try_each($1, $2, $3)", arraysOf(attempts)...)
+		return query("SELECT @.lease_try_each("+argumentsOfEach+")", arraysOf(attempts)...)
 	}
-	return query("SELECT pg_catalog.array_cat(@.lease_release_each($1, $2, $3), @.lease_try_each($4, $5, $6))",
+	return query("SELECT pg_catalog.array_cat(@.lease_release_each("+argumentsOfEach+"),"+
+		" @.lease_try_each($4::pg_catalog.text[], $5::pg_catalog.text[], $6::interval[]))",
 		append(arraysOf(releases), arraysOf(attempts)...)...)
 }
 
@@ -135,9 +140,9 @@ func (l *Lease) waitStatement(until instant) statement {
 	if until != never {
 		wait = interval(max(until-now(), 0))
 	}
-	text, names := "CALL @.lease_acquire(owner => $1, ttl => $2, wait => $3, name => $4)", l.Names[0]
+	text, names := "CALL @.lease_acquire(owner => $1, ttl => $2::interval, wait => $3::interval, name => $4)", l.Names[0]
 	if len(l.Names) > 1 {
-		text, names = "CALL @.lease_acquire_all(owner => $1, ttl => $2, wait => $3, names => $4)", array(l.Names)
+		text, names = "CALL @.lease_acquire_all(owner => $1, ttl => $2::interval, wait => $3::interval, names => $4::pg_catalog.text[])", array(l.Names)
 	}
 	return statement{text + "; -- " + l.tag, []any{l.Owner, interval(l.options.ttl), wait, names}, true}
 }
@@ -155,12 +160,12 @@ func (l *Lease) mayWaitStatement() statement {
 
 // renewEachStatement returns a boolean for each name of each lease, or NULL for a locked one.
 func renewEachStatement(leases []*Lease) statement {
-	return query("SELECT @.lease_renew_each($1, $2, $3, $4)", columns(leases)...)
+	return query("SELECT @.lease_renew_each("+argumentsOfEach+", $4::bigint[])", columns(leases)...)
 }
 
 // renewStatement returns whether all names were renewed.
 func (l *Lease) renewStatement(condition string) statement {
-	return query("SELECT @.lease_renew_all($1, $2, $3) OPERATOR(pg_catalog.@>) $1"+condition, array(l.Names), l.Owner, interval(l.options.ttl))
+	return query("SELECT @.lease_renew_all("+argumentsOfAll+") OPERATOR(pg_catalog.@>) $1"+condition, array(l.Names), l.Owner, interval(l.options.ttl))
 }
 
 // releaseStatement returns whether all names were held. It fails with 55P03 instead of waiting for a fence.
@@ -174,9 +179,9 @@ func (l *Lease) releaseStatement(server *server, keep time.Duration) statement {
 		function, condition = "@.lease_release", withoutWaiting
 	}
 	if len(l.Names) > 1 {
-		return query("SELECT pg_catalog.bool_and("+function+"(name, $2, $3))"+eachName+condition, array(l.Names), l.Owner, kept)
+		return query("SELECT pg_catalog.bool_and("+function+"(name, $2, $3::interval))"+eachName+condition, array(l.Names), l.Owner, kept)
 	}
-	return query("SELECT "+function+"($1, $2, $3)"+condition, l.Names[0], l.Owner, kept)
+	return query("SELECT "+function+"($1, $2, $3::interval)"+condition, l.Names[0], l.Owner, kept)
 }
 
 // releaseEachStatement returns an array with 1 or 0 for each name, or NULL where releaseStatement would fail with 55P03.
@@ -185,7 +190,7 @@ func (l *Lease) releaseEachStatement(keep time.Duration) statement {
 	for range l.Names {
 		owners, keeps = append(owners, l.Owner), append(keeps, intervalOrNull(keep))
 	}
-	return query("SELECT @.lease_release_each($1, $2, $3)", array(l.Names), array(owners), plainArray(keeps))
+	return query("SELECT @.lease_release_each("+argumentsOfEach+")", array(l.Names), array(owners), plainArray(keeps))
 }
 
 func releaseAllStatement(owner string) statement {
@@ -194,7 +199,7 @@ func releaseAllStatement(owner string) statement {
 
 func (l *Lease) fenceStatement() statement {
 	if len(l.Names) == 1 {
-		return query("SELECT @.lease_fence($1, $2)", l.Name, digits(l.Token))
+		return query("SELECT @.lease_fence($1, $2::bigint)", l.Name, digits(l.Token))
 	}
 	all := columns([]*Lease{l})
 	return query("SELECT @.lease_fence(name, token) FROM ROWS FROM ("+texts1+", pg_catalog.unnest($2::bigint[])) AS claim (name, token)", all[0], all[3])
@@ -210,7 +215,7 @@ func (l *Lease) handOverStatement(successor string) statement {
 	if successor != "" {
 		next = successor
 	}
-	return query("SELECT CASE WHEN @.lease_hand_over($1, $2, $3, $4) THEN 'handed over'"+
+	return query("SELECT CASE WHEN @.lease_hand_over($1, $2, $3, $4::bigint) THEN 'handed over'"+
 		" WHEN @.lease_token($1, $2)"+equals+"$4 THEN 'held' ELSE 'ended' END", l.Name, l.Owner, next, digits(l.Token))
 }
 
@@ -219,9 +224,9 @@ func (l *Lease) checkStatement(server *server) statement {
 	o := l.options.run
 	values := []any{l.Names[0], o.every, o.zone, o.start, o.attempts, o.key}
 	if server.supportsPeriods() {
-		return query("SELECT pg_catalog.row_to_json(c) FROM @.lease_run_check($1, $2, $3, COALESCE($4, interval '0'), COALESCE($5, 1), $6) AS c", values...)
+		return query("SELECT pg_catalog.row_to_json(c) FROM @.lease_run_check($1, $2::interval, $3, COALESCE($4, interval '0'), COALESCE($5, 1), $6) AS c", values...)
 	}
-	key := "@.lease_period($3, $4, COALESCE($5, interval '0'))"
+	key := "@.lease_period($3::interval, $4, COALESCE($5, interval '0'))"
 	if values = []any{l.Names[0], o.attempts, o.every, o.zone, o.start}; o.key != nil {
 		key, values = "COALESCE($3)", append(values[:2], o.key)
 	}
@@ -232,7 +237,7 @@ func (l *Lease) checkStatement(server *server) statement {
 func (l *Lease) startStatement(server *server) statement {
 	o := l.options.run
 	if server.supportsPeriods() {
-		return query("SELECT @.lease_run_start_per($1, $2, $3, $4, COALESCE($5, interval '0'), COALESCE($6, 1), $7)",
+		return query("SELECT @.lease_run_start_per($1, $2, $3::interval, $4, COALESCE($5, interval '0'), COALESCE($6, 1), $7)",
 			l.Name, l.Owner, o.every, o.zone, o.start, o.attempts, l.RunKey)
 	}
 	return query("SELECT @.lease_run_start($1, $2, $3, COALESCE($4, 1))", l.Name, l.Owner, l.RunKey, o.attempts)
@@ -240,7 +245,7 @@ func (l *Lease) startStatement(server *server) statement {
 
 // finishStatement records a failure with that detail, or a success for nil.
 func (l *Lease) finishStatement(failure any) statement {
-	return query("SELECT @.lease_run_finish($1, $2, $3, $4)", l.Name, digits(l.Token), strconv.FormatBool(failure == nil), failure)
+	return query("SELECT @.lease_run_finish($1, $2::bigint, $3::boolean, $4)", l.Name, digits(l.Token), strconv.FormatBool(failure == nil), failure)
 }
 
 func (l *Lease) succeededStatement() statement {
