@@ -158,6 +158,7 @@ func (l *Leases) begin(ctx, acquiring context.Context, lease *Lease) (err error)
 		lease.cancel(nil)
 		return err
 	}
+	lease.warnIfKeyIsPeriod()
 	err = lease.acquire(acquiring, ctx.Done() != nil)
 	if err != nil {
 		if ctx.Err() == nil && errors.Is(lease.Err(), ErrClosed) {

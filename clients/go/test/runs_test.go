@@ -92,3 +92,21 @@ func TestFailureAfterFinishLeavesTheRunToItsOpenTransaction(t *testing.T) {
 		s.equal(s.query("SELECT state FROM lease_runs")+s.log(), "succeeded")
 	})
 }
+
+func TestKeyThatLooksLikeAPeriodWorksWithAWarning(t *testing.T) {
+	test(t, func(s *stage) {
+		for _, key := range []string{"2026-01-01", "15", "daily-7", "1234d", "12d345d", "123456s", "1d\n"} {
+			s.is(s.run("job", lease.Once(key)), nil)
+		}
+		var expected []string
+		for _, key := range []string{"1d", "1 Day", "@daily", "1.5 hours", (24 * time.Hour).String()} {
+			s.is(s.run("job", lease.Once(key)), nil)
+			s.is(s.run("job", lease.Once(key)), lease.ErrNotAcquired)
+			warning := `lease "job": the key "` + key + `" looks like a period, but Once runs the job only once for each key; ` +
+				"to run it in every period, use OncePer"
+			expected = append(expected, warning, warning)
+		}
+		s.leases.Close() // This waits for the log.
+		s.equal(s.log(), strings.Join(expected, "\n"))
+	}, "pgx/v5")
+}
