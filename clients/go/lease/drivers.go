@@ -21,6 +21,8 @@ import (
 //     unlimited and without hooks.
 //   - The process ID of lib/pq shows that there is no pooler. Without it, waiters get no connections beyond their
 //     limit.
+//   - The transaction status of lib/pq shows that a borrowed connection is in no transaction. Without it, the hosted
+//     script flushes each release on such a connection.
 //   - The settings of a lib/pq connector have connect_timeout. Without them, the default connect timeout applies.
 
 // These substrings of import paths identify the drivers.
@@ -44,6 +46,7 @@ type pgx struct {
 // A pgConn is a *pgconn.PgConn.
 type pgConn interface {
 	PID() uint32
+	TxStatus() byte
 	ParameterStatus(string) string
 	CancelRequest(context.Context) error
 	Close(context.Context) error
@@ -129,6 +132,20 @@ func (s *session) announcedPID() (pid uint64) {
 		return nil
 	})
 	return pid
+}
+
+// isOutsideTransaction returns false if a transaction is open, or if the driver does not show its status.
+func (s *session) isOutsideTransaction() (isOutside bool) {
+	const idle = 'I'
+	if s.pgx != nil {
+		return s.pgx.conn.TxStatus() == idle
+	}
+	_ = s.conn.Raw(func(conn any) error {
+		status := field(conn, "txnStatus")
+		isOutside = status.CanUint() && status.Uint() == idle
+		return nil
+	})
+	return isOutside
 }
 
 // timeoutOfConnector returns the connect_timeout of pgx or lib/pq, or that of the environment, or 0.

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"encoding/json"
 	"errors"
+	"sync/atomic"
 	"time"
 )
 
@@ -37,6 +38,9 @@ type server struct {
 	PID    uint64
 	May    map[string]bool // It has an entry for each function that exists.
 	Role   string          // Leases that the session acquires belong to this role.
+
+	HasAsyncRelease bool        // The role may call release_async of the hosted script.
+	hasAsyncFailed  atomic.Bool // That function has since been revoked or dropped. Borrowed sessions share this flag.
 
 	user string // This is the user of the session that read the description.
 }
@@ -84,7 +88,7 @@ func (s *session) identify(ctx context.Context, timeout time.Duration) error {
 }
 
 // execute returns the first value of the response, or "" for NULL or no row. It returns errTimedOut when ctx ends or
-// the timeout passes. It retries after a serialization failure, which the hosted script can cause above READ COMMITTED.
+// the timeout passes.
 func (s *session) execute(ctx context.Context, timeout time.Duration, statement statement) (response string, err error) {
 	if ctx.Err() != nil {
 		return "", notSent{errTimedOut}
@@ -94,6 +98,36 @@ func (s *session) execute(ctx context.Context, timeout time.Duration, statement 
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
+	response, err = s.sendPreferringAsync(ctx, statement)
+	s.statements++
+	s.idleSince = now()
+	if leavesInDoubt(err) || hasMoved(err) || hasState(err, "25006", "42704") { // These come from a standby, and after DROP ROLE.
+		s.isBroken = true
+		s.source.known.Store(nil)
+	}
+	return response, err
+}
+
+// sendPreferringAsync sends the statement's asyncText if it can. If that function is no longer available, the ordinary
+// release follows immediately, and the session stays usable.
+func (s *session) sendPreferringAsync(ctx context.Context, statement statement) (string, error) {
+	if statement.asyncText != "" && s.mayReleaseAsync() {
+		response, err := s.send(ctx, query(statement.asyncText, statement.values[:2]...))
+		if !hasState(err, "42", "3F") {
+			return response, err
+		}
+		s.server.hasAsyncFailed.Store(true)
+	}
+	return s.send(ctx, statement)
+}
+
+// mayReleaseAsync is false if the application may have left a transaction open, because its commit must stay durable.
+func (s *session) mayReleaseAsync() bool {
+	return s.server.HasAsyncRelease && !s.server.hasAsyncFailed.Load() && (!s.isBorrowed || s.isOutsideTransaction())
+}
+
+// send retries after a serialization failure, which the hosted script can cause above READ COMMITTED.
+func (s *session) send(ctx context.Context, statement statement) (response string, err error) {
 	inlines := s.origin.inlinesCalls
 	if statement.isWait {
 		inlines = s.origin.inlinesWaits
@@ -108,16 +142,9 @@ func (s *session) execute(ctx context.Context, timeout time.Duration, statement 
 			response, err = s.executeAnyDriver(ctx, statement)
 		}
 		if !hasState(err, "40001") || statement.isWait || !sleep(ctx.Done(), now()+delay) {
-			break
+			return response, err
 		}
 	}
-	s.statements++
-	s.idleSince = now()
-	if leavesInDoubt(err) || hasMoved(err) || hasState(err, "25006", "42704") { // These come from a standby, and after DROP ROLE.
-		s.isBroken = true
-		s.source.known.Store(nil)
-	}
-	return response, err
 }
 
 func (s *session) executeAnyDriver(ctx context.Context, statement statement) (string, error) {

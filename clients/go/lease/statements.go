@@ -13,9 +13,21 @@ type statement struct {
 	text   string
 	values []any
 	isWait bool
+
+	// asyncText has the same response as text, but lets the hosted script commit without flushing the WAL. It is set only
+	// if the statement consists of releases without Keep, and takes the first two values: the names and the owners.
+	asyncText string
 }
 
 func query(text string, values ...any) statement { return statement{text: text, values: values} }
+
+// orAsync sets asyncText, unless a release has a Keep, which must survive a crash.
+func (s statement) orAsync(text string, hasKeep bool) statement {
+	if !hasKeep {
+		s.asyncText = text
+	}
+	return s
+}
 
 // in returns the statement for that schema. With inlines, it replaces the parameters with literals.
 func (s statement) in(schema string, inlines bool) statement {
@@ -51,7 +63,8 @@ const (
 	findServer = "SELECT pg_catalog.json_build_object('schema', pg_catalog.quote_ident(n.nspname), 'pid', pg_catalog.pg_backend_pid()" +
 		", 'role', current_user, 'may', (SELECT pg_catalog.json_object_agg(f.proname, pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))" +
 		" FROM pg_catalog.pg_proc AS f WHERE f.pronamespace" + equals + "n.oid AND f.proname" + equals + "ANY ('{lease_renew_each," +
-		"lease_release_nowait,lease_run_start,lease_run_check,lease_run_start_per,lease_try_each,lease_release_each}')))" +
+		"lease_release_nowait,lease_run_start,lease_run_check,lease_run_start_per,lease_try_each,lease_release_each}'))" +
+		", 'hasAsyncRelease', " + hasAsyncRelease + ")" +
 		" FROM pg_catalog.pg_namespace AS n WHERE n.oid" + equals + "COALESCE(" +
 		"(SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname" + equals + "'lease'), " +
 		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS i ON i.nspowner" + equals + "p.proowner" +
@@ -59,6 +72,21 @@ const (
 		" AND 'search_path=lease_internal, pg_temp'" + equals + "ANY (p.proconfig) LIMIT 1), " +
 		"(SELECT p.pronamespace FROM pg_catalog.pg_proc AS p" +
 		" WHERE p.oid" + equals + "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)')))"
+
+	// hasAsyncRelease is true if schema n has the hosted script, and the role may call its release_async. It rules out
+	// another user's schema named lease_internal, and a script that is installed next to the extension.
+	hasAsyncRelease = "EXISTS (SELECT FROM pg_catalog.pg_proc AS a JOIN pg_catalog.pg_namespace AS i ON i.oid" + equals + "a.pronamespace" +
+		" JOIN pg_catalog.pg_proc AS r ON r.proowner" + equals + "i.nspowner" +
+		" WHERE a.proname" + equals + "'release_async' AND i.nspname" + equals + "'lease_internal'" +
+		" AND r.proname" + equals + "'lease_release' AND r.pronamespace" + equals + "n.oid" +
+		" AND 'search_path=lease_internal, pg_temp'" + equals + "ANY (r.proconfig)" +
+		" AND pg_catalog.has_schema_privilege(i.oid, 'USAGE') AND pg_catalog.has_function_privilege(a.oid, 'EXECUTE'))"
+
+	// These are the values of asyncText for one name, for several names of one owner, and for lease_release_each.
+	releaseOneAsync  = "SELECT 1" + equals + "ALL (lease_internal.release_async(ARRAY[$1], ARRAY[$2], NULL, false))"
+	releaseManyAsync = "SELECT 1" + equals + "ALL (lease_internal.release_async($1::pg_catalog.text[]," +
+		" pg_catalog.array_fill($2::pg_catalog.text, ARRAY[pg_catalog.cardinality($1::pg_catalog.text[])]), NULL, false))"
+	releaseEachAsync = "SELECT lease_internal.release_async($1::pg_catalog.text[], $2::pg_catalog.text[], NULL, true)"
 
 	// limits selects the CONNECTION LIMITs of the session's user and of the database, as l.most. A superuser has none.
 	limits = " FROM (SELECT rolconnlimit, true FROM pg_catalog.pg_roles WHERE rolname" + equals + "session_user UNION ALL" +
@@ -116,13 +144,22 @@ func (l *Lease) tryStatement() statement {
 func batchStatement(releases, attempts []*operation) statement {
 	switch {
 	case len(attempts) == 0:
-		return query("SELECT @.lease_release_each("+argumentsOfEach+")", arraysOf(releases)...)
+		return query("SELECT @.lease_release_each("+argumentsOfEach+")", arraysOf(releases)...).orAsync(releaseEachAsync, anyHasKeep(releases))
 	case len(releases) == 0:
 		return query("SELECT @.lease_try_each("+argumentsOfEach+")", arraysOf(attempts)...)
 	}
 	return query("SELECT pg_catalog.array_cat(@.lease_release_each("+argumentsOfEach+"),"+
 		" @.lease_try_each($4::pg_catalog.text[], $5::pg_catalog.text[], $6::interval[]))",
 		append(arraysOf(releases), arraysOf(attempts)...)...)
+}
+
+func anyHasKeep(releases []*operation) bool {
+	for _, op := range releases {
+		if op.duration != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 func arraysOf(operations []*operation) []any {
@@ -144,7 +181,7 @@ func (l *Lease) waitStatement(until instant) statement {
 	if len(l.Names) > 1 {
 		text, names = "CALL @.lease_acquire_all(owner => $1, ttl => $2::interval, wait => $3::interval, names => $4::pg_catalog.text[])", array(l.Names)
 	}
-	return statement{text + "; -- " + l.tag, []any{l.Owner, interval(l.options.ttl), wait, names}, true}
+	return statement{text: text + "; -- " + l.tag, values: []any{l.Owner, interval(l.options.ttl), wait, names}, isWait: true}
 }
 
 func (l *Lease) cancelStatement() statement {
@@ -179,9 +216,10 @@ func (l *Lease) releaseStatement(server *server, keep time.Duration) statement {
 		function, condition = "@.lease_release", withoutWaiting
 	}
 	if len(l.Names) > 1 {
-		return query("SELECT pg_catalog.bool_and("+function+"(name, $2, $3::interval))"+eachName+condition, array(l.Names), l.Owner, kept)
+		return query("SELECT pg_catalog.bool_and("+function+"(name, $2, $3::interval))"+eachName+condition, array(l.Names), l.Owner, kept).
+			orAsync(releaseManyAsync, keep != 0)
 	}
-	return query("SELECT "+function+"($1, $2, $3::interval)"+condition, l.Names[0], l.Owner, kept)
+	return query("SELECT "+function+"($1, $2, $3::interval)"+condition, l.Names[0], l.Owner, kept).orAsync(releaseOneAsync, keep != 0)
 }
 
 // releaseEachStatement returns an array with 1 or 0 for each name, or NULL where releaseStatement would fail with 55P03.
@@ -190,7 +228,8 @@ func (l *Lease) releaseEachStatement(keep time.Duration) statement {
 	for range l.Names {
 		owners, keeps = append(owners, l.Owner), append(keeps, intervalOrNull(keep))
 	}
-	return query("SELECT @.lease_release_each("+argumentsOfEach+")", array(l.Names), array(owners), plainArray(keeps))
+	return query("SELECT @.lease_release_each("+argumentsOfEach+")", array(l.Names), array(owners), plainArray(keeps)).
+		orAsync(releaseEachAsync, keep != 0)
 }
 
 func releaseAllStatement(owner string) statement {
