@@ -19,6 +19,7 @@ type acquisition struct {
 	pollUntil    instant         // A waiter that got no connection polls until then.
 	run          runCheck
 	hasTimedOut  bool // The latest statement got no response in time.
+	isPolling    bool // Further attempts are polls.
 	hasRequested bool // A session has been requested before.
 }
 
@@ -239,7 +240,7 @@ func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired
 
 // attempt calls lease_try, in a batch if other calls are due.
 func (a *acquisition) attempt() (got grant, err error) {
-	op := &operation{lease: a.Lease, duration: a.options.ttl, timeout: a.options.attemptTimeout(), request: a.newRequest(forCall)}
+	op := &operation{lease: a.Lease, isPoll: a.isPolling, duration: a.options.ttl, timeout: a.options.attemptTimeout(), request: a.newRequest(forCall)}
 	response := a.components.batches.submit(a.ctx, op, func() { got, err = a.attemptAlone(op.request) })
 	switch response {
 	case "":

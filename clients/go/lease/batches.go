@@ -12,10 +12,12 @@ const maxBatchSize = 64 // This is a transaction's usual share of the server's l
 
 // batches collects the attempts and releases that arrive while a statement is running, and sends them as the next
 // statement, with one commit. Callers submit from their own goroutines, and each batch is sent by a new goroutine.
+// overlap.go decides when a batch need not wait for the previous statement.
 //
 // Invariant: a call gets the response that it would have got alone, or it is sent again alone.
 type batches struct {
 	connections    *connections
+	overlap        *overlap
 	unbatchedUntil atomic.Int64 // Until this instant, the server is assumed to lack the batch functions.
 
 	mutex  sync.Mutex // It guards latest, and the operations and isOpen of every batch.
@@ -39,6 +41,7 @@ type batch struct {
 type operation struct {
 	lease     *Lease
 	isRelease bool
+	isPoll    bool          // Nobody notices if a poll queues, so it is no reason to open a connection.
 	duration  time.Duration // This is the TTL of an attempt, or the Keep of a release.
 	timeout   time.Duration
 	request   request
@@ -59,7 +62,8 @@ func (b *batches) submit(ctx context.Context, op *operation, alone func()) (resp
 	case b.join(op):
 		response = b.await(ctx, op)
 	default:
-		defer close(op.batch.done)
+		defer b.end(op.batch)
+		defer b.overlap.noteResponse(op.request.began, 1)
 	}
 	if response == "" && ctx.Err() == nil {
 		alone()
@@ -78,7 +82,7 @@ func (b *batches) join(op *operation) bool {
 		if b.latest.isOpen {
 			go b.send(b.latest, before, op.request)
 		} else {
-			close(b.latest.begun)
+			b.begin(b.latest)
 		}
 	}
 	op.batch = b.latest
@@ -127,28 +131,82 @@ func (b *batches) withdraw(op *operation) bool {
 	return op.batch.isOpen
 }
 
-// send executes a batch. Unless the batch is full, it first waits for the previous statement and its callers, many of
-// which are about to submit again. If the batch gets no session, or the server rejects it, each call goes alone.
+// send executes a batch when its turn has come. If it gets no session, or the server rejects it, each call goes alone.
 func (b *batches) send(next, before *batch, req request) {
-	defer close(next.done)
-	<-before.begun
-	if !b.isFull(next) && !sleep(before.done, now()+slowBatchDelay) {
-		for i := 0; before.callers.Load() > 0 && i < maxBatchSize; i++ {
-			runtime.Gosched()
-		}
-	}
-	close(next.begun)
+	spare := b.awaitTurn(next, before)
+	b.begin(next)
+	defer b.end(next)
 	defer b.seal(next)
+	if spare != nil {
+		b.connections.callOn(spare, func(s *session) { b.sendOn(s, next) })
+		return
+	}
 	_ = b.connections.call(context.Background(), req, func(s *session) error {
-		b.seal(next)
-		if s.server.supportsBatches() && len(next.operations) > 0 {
-			next.execute(s)
-		}
-		if !s.server.supportsBatches() || isFunctionUnavailable(next.err) {
-			b.unbatchedUntil.Store(int64(now() + batchRetryInterval))
-		}
+		b.sendOn(s, next)
 		return nil
 	})
+}
+
+// awaitTurn returns a spare session as soon as the batch can overlap. Otherwise, unless the batch is full, it waits for
+// the previous statement and its callers, many of which are about to submit again, and returns nil.
+func (b *batches) awaitTurn(next, before *batch) (spare *session) {
+	<-before.begun
+	if b.isFull(next) {
+		return nil
+	}
+	late := time.NewTimer(slowBatchDelay)
+	defer late.Stop()
+	for !isClosed(before.done) {
+		if spare = b.overlap.checkOut(); spare != nil {
+			return spare
+		}
+		select {
+		case <-late.C:
+			return nil
+		case <-before.done:
+		case <-b.overlap.freed:
+		}
+		if b.overlap.mayGrow() && !b.hasOnlyPolls(next) {
+			b.overlap.grow()
+		}
+	}
+	for i := 0; before.callers.Load() > 0 && i < maxBatchSize; i++ {
+		runtime.Gosched()
+	}
+	return nil
+}
+
+func (b *batches) begin(next *batch) {
+	b.overlap.running.Add(1)
+	close(next.begun)
+}
+
+func (b *batches) end(sent *batch) {
+	b.overlap.running.Add(-1)
+	close(sent.done)
+	b.overlap.wakeBatch()
+}
+
+func (b *batches) sendOn(s *session, next *batch) {
+	b.seal(next)
+	if s.server.supportsBatches() && len(next.operations) > 0 {
+		next.execute(s)
+		b.overlap.noteResponse(next.sent, len(next.operations))
+	}
+	if !s.server.supportsBatches() || isFunctionUnavailable(next.err) {
+		b.unbatchedUntil.Store(int64(now() + batchRetryInterval))
+	}
+}
+
+func (b *batches) hasOnlyPolls(next *batch) bool {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	for _, op := range next.operations {
+		if !op.isPoll {
+			return false
+		}
+	}
+	return true
 }
 
 func (b *batches) isFull(next *batch) bool {

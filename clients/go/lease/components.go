@@ -11,7 +11,7 @@ type components struct {
 
 func (l *Leases) newComponents() *components {
 	c := newConnections(l.source, l.calls, &l.background)
-	return &components{connections: c, batches: &batches{connections: c}, renewer: newRenewer(c), recorder: newRecorder()}
+	return &components{connections: c, batches: &batches{connections: c, overlap: newOverlap(c)}, renewer: newRenewer(c), recorder: newRecorder()}
 }
 
 // connections returns the connections that new calls use.

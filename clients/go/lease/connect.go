@@ -68,6 +68,8 @@ func (c *connections) connect(ctx context.Context, req request) (*session, error
 	ended := make(chan struct{})
 	s, err := await(waiting, func() (*session, error) {
 		defer close(ended)
+		c.connecting.Add(1)
+		defer c.connecting.Add(-1)
 		return c.source.connect(req.connectTimeout)
 	}, c.adopt)
 	if err == nil {

@@ -95,22 +95,43 @@ func (c *connections) check(ctx context.Context, t timeouts, run func(*session) 
 // call is like with, but respects the setting Connections. req.until does not limit the wait for a slot, so that a
 // caller with a short wait is served among many calls, just as a single attempt is.
 func (c *connections) call(ctx context.Context, req request, call func(*session) error) error {
-	select {
-	case c.slots <- struct{}{}:
-	default:
-		if !c.awaitSlot(ctx, req) {
-			return notSent{c.source.noConnectionError()}
-		}
+	if !c.trySlot() && !c.awaitSlot(ctx, req) {
+		return notSent{c.source.noConnectionError()}
 	}
-	defer func() { <-c.slots }()
+	defer c.freeSlot()
 	return c.with(ctx, req, func(s *session) error {
 		err := call(s)
-		if err == nil && !s.isBroken {
-			c.respondedAt.Store(int64(s.idleSince))
+		if err == nil {
+			c.noteProgress(s)
 		}
 		return err
 	})
 }
+
+// callOn runs call on a session of overlap.checkOut, and then returns the session and its slot.
+func (c *connections) callOn(spare *session, call func(*session)) {
+	call(spare)
+	c.noteProgress(spare)
+	c.put(spare)
+	c.freeSlot()
+}
+
+func (c *connections) noteProgress(s *session) {
+	if !s.isBroken {
+		c.respondedAt.Store(int64(s.idleSince))
+	}
+}
+
+func (c *connections) trySlot() bool {
+	select {
+	case c.slots <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (c *connections) freeSlot() { <-c.slots }
 
 func (c *connections) awaitSlot(ctx context.Context, req request) bool {
 	timer := time.NewTimer(c.timeLeft(req))

@@ -17,6 +17,7 @@ type idleConnections struct {
 	background  *tasks
 	calls       int          // This is the maximum number of concurrent calls.
 	tenures     atomic.Int64 // This many leases are held, awaited or being released.
+	connecting  atomic.Int64 // This many sessions are being opened for requests.
 	isClosed    atomic.Bool  // After Shutdown or a switch of roles, no spare session is kept.
 	sweeper     alarm
 	prefersPool func() bool // While it returns true, no spare session is kept.
@@ -62,6 +63,30 @@ func (ic *idleConnections) take(req request, prefersNew bool) *session {
 	ic.idle = without(ic.idle, s)
 	ic.assign(s, req.purpose)
 	return s
+}
+
+// takeSpare returns an own idle session, or nil. It leaves a sound one to the renewer, and one to each of the running
+// statements, which may not have taken theirs yet.
+func (ic *idleConnections) takeSpare(running int) *session {
+	ic.mutex.Lock()
+	defer ic.mutex.Unlock()
+	last := len(ic.idle) - 1
+	if last < 1 || ic.available()-running < 2 {
+		return nil
+	}
+	spare, forRenewer := ic.idle[last], ic.idle[last-1]
+	if spare.isBorrowed || spare.server == nil || ic.isSuspect(spare) || ic.isSuspect(forRenewer) {
+		return nil
+	}
+	ic.idle = ic.idle[:last]
+	return spare
+}
+
+// isBelowLimit reports whether the setting Connections allows another session, not counting that of the renewer.
+func (ic *idleConnections) isBelowLimit() bool {
+	ic.mutex.Lock()
+	defer ic.mutex.Unlock()
+	return ic.count+int(ic.connecting.Load())-len(ic.waits)-1 < ic.calls
 }
 
 // available counts the sessions that are idle or will be soon.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"strconv"
+	"time"
 )
 
 // This file finds out how much of a CONNECTION LIMIT is free. policy.go decides what follows from that.
@@ -119,4 +120,13 @@ func (c *connections) limitHasSpare(ctx context.Context, needed int) bool {
 		return s.execute(context.Background(), statementTimeout, query(findFreeSlots))
 	}))
 	return err == nil && free > 0 && free > poolShare-c.source.pool.stats().open
+}
+
+// queryHasSpare returns "true" if the server can spare a connection that the library could do without. It never does
+// behind a pooler, whose limit the server does not know.
+func queryHasSpare(s *session, timeout time.Duration) (string, error) {
+	if !s.isDirect {
+		return "", nil
+	}
+	return s.execute(context.Background(), timeout, query(findHasSpare))
 }

@@ -9,21 +9,23 @@ import (
 
 // These apply to acquiring a lease.
 const (
-	inDoubtTimeout         = 5 * time.Second  // An attempt in doubt is retried this long after the wait, or for one TTL if that is shorter.
-	waitSlack              = 5 * time.Second  // The response to lease_acquire may arrive this long after the end of the wait.
-	backoffResetDelay      = time.Second      // A connection that fails after this long was working, so a new outage begins.
-	pollInterval           = time.Second / 10 // This paces a waiter that has no connection.
-	pollIntervalPerWaiter  = time.Millisecond // Without batches, the poll interval is at least this for each waiter, to limit the load.
-	pollingWarningDelay    = time.Second      // A waiter that may still get a connection polls this long before the library warns.
-	spareCheckInterval     = 3 * time.Second  // A waiter that got no connection polls this long before it requests one again.
-	minWaitCheckInterval   = 5 * time.Second  // A waiter checks once per TTL, but no more often than this, that the server still knows it.
-	maxWaitCheckInterval   = 30 * time.Second // Even with a long TTL, a waiter checks this often that the server still knows it.
-	deadlockWarningDelay   = 10 * time.Second // A holder that waits this long for another lease may be deadlocked.
-	cancelTimeout          = 2 * time.Second  // A cancelled attempt may still be granted, so its response is awaited this long.
-	cancelRetryInterval    = time.Second / 50 // A cancel request can overtake its statement, so it is sent again.
-	deadlineCleanupTimeout = time.Second / 20 // A caller whose deadline has passed should return on time, so the cleanup moves to the background this soon.
-	cleanupTimeout         = time.Second / 4  // A cancelled caller waits this long for the cleanup, because its process is often about to exit.
-	slowBatchDelay         = time.Second / 50 // A slow statement holds back the next batch for no longer than this.
+	inDoubtTimeout         = 5 * time.Second      // An attempt in doubt is retried this long after the wait, or for one TTL if that is shorter.
+	waitSlack              = 5 * time.Second      // The response to lease_acquire may arrive this long after the end of the wait.
+	backoffResetDelay      = time.Second          // A connection that fails after this long was working, so a new outage begins.
+	pollInterval           = time.Second / 10     // This paces a waiter that has no connection.
+	pollIntervalPerWaiter  = time.Millisecond     // Without batches, the poll interval is at least this for each waiter, to limit the load.
+	pollingWarningDelay    = time.Second          // A waiter that may still get a connection polls this long before the library warns.
+	spareCheckInterval     = 3 * time.Second      // A waiter that got no connection polls this long before it requests one again.
+	minWaitCheckInterval   = 5 * time.Second      // A waiter checks once per TTL, but no more often than this, that the server still knows it.
+	maxWaitCheckInterval   = 30 * time.Second     // Even with a long TTL, a waiter checks this often that the server still knows it.
+	deadlockWarningDelay   = 10 * time.Second     // A holder that waits this long for another lease may be deadlocked.
+	cancelTimeout          = 2 * time.Second      // A cancelled attempt may still be granted, so its response is awaited this long.
+	cancelRetryInterval    = time.Second / 50     // A cancel request can overtake its statement, so it is sent again.
+	deadlineCleanupTimeout = time.Second / 20     // A caller whose deadline has passed should return on time, so the cleanup moves to the background this soon.
+	cleanupTimeout         = time.Second / 4      // A cancelled caller waits this long for the cleanup, because its process is often about to exit.
+	slowBatchDelay         = time.Second / 50     // A slow statement holds back the next batch for no longer than this.
+	fastCallTime           = time.Millisecond / 4 // If a statement takes less than this for each of its calls, waiting for it pays.
+	fastCallWindow         = time.Second / 10     // After this long without such a statement, batches overlap.
 )
 
 // These apply to renewing, recording and releasing.
@@ -68,6 +70,7 @@ const (
 	fullPoolCheckTimeout = time.Second / 10 // A pool that is still connecting looks full, so the first call waits this long for its role.
 	idleTimeout          = time.Minute      // A router may have dropped a session that was idle this long, so it is closed or becomes suspect.
 	unusedIdleTimeout    = 10 * time.Second // An idle session is closed this soon while nothing is held or awaited.
+	overlapRetryInterval = time.Minute      // If no connection could be opened for overlap, the library tries again after this.
 	batchRetryInterval   = time.Minute      // A server that lacks the batch functions may be upgraded, so the library tries them again after this.
 )
 

@@ -103,6 +103,7 @@ func (a *acquisition) wait() (grant, error) {
 		if slots != nil && len(slots) == cap(slots) && !maySoonWait && !w.hasWarned.Swap(true) {
 			a.leases.log.warn(pollingMessage)
 		}
+		a.isPolling = true
 		return a.attempt()
 	case <-a.ctx.Done():
 		return grant{}, a.ctx.Err()
@@ -126,13 +127,10 @@ func (a *acquisition) waitBeyondSlots() (grant, error) {
 	return a.waitOnServer(freeGrowth)
 }
 
-// hasSpareConnections returns false after any error, and behind a pooler, whose limit the server does not know.
+// hasSpareConnections returns false after any error.
 func (a *acquisition) hasSpareConnections() bool {
 	response := a.components.connections.check(a.ctx, a.options.timeouts, func(s *session) (string, error) {
-		if !s.isDirect {
-			return "", nil
-		}
-		return s.execute(context.Background(), a.options.attemptTimeout(), query(findHasSpare))
+		return queryHasSpare(s, a.options.attemptTimeout())
 	})
 	return response == "true"
 }

@@ -1,0 +1,121 @@
+package test
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"lease"
+)
+
+// A distantServer counts what the library requests from it.
+type distantServer struct{ connects, spareChecks atomic.Int64 }
+
+type distantConn struct {
+	net.Conn
+	server *distantServer
+}
+
+func (c distantConn) Write(data []byte) (int, error) {
+	time.Sleep(2 * time.Millisecond)
+	if bytes.Contains(data, []byte("numbackends")) {
+		c.server.spareChecks.Add(1)
+	}
+	return c.Conn.Write(data)
+}
+
+// useDistantServer opens the two connections that calls can use, so that any further one is for overlap and passes
+// through beforeExtra.
+func (s *stage) useDistantServer(dsn string, beforeExtra func(*pgx.ConnConfig) error, settings ...lease.Setting) *distantServer {
+	server, config := new(distantServer), must(pgx.ParseConfig(s.dsn+"application_name=pg_lease "+dsn))
+	config.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		return distantConn{conn, server}, err
+	}
+	connector := stdlib.GetConnector(*config, stdlib.OptionBeforeConnect(func(_ context.Context, config *pgx.ConnConfig) error {
+		if server.connects.Add(1) <= 2 {
+			return nil
+		}
+		return beforeExtra(config)
+	}))
+	s.use(lease.OpenConnector(connector, append(settings, lease.Connections(2), lease.Log(s.note))...))
+	s.hold("leader", time.Hour)
+	s.is(s.run("job"), nil)
+	return server
+}
+
+func allowExtra(*pgx.ConnConfig) error { return nil }
+
+// serveUntil makes concurrent calls until the condition holds, and then some more. All must succeed without a warning.
+func (s *stage) serveUntil(isTrue func() bool) {
+	s.Helper()
+	serve := func() { s.crowd(4, func(name string) error { return s.run(name) }) }
+	s.until(func() bool {
+		serve()
+		return isTrue()
+	})
+	for range 10 {
+		serve()
+	}
+	s.equal(s.log(), "")
+}
+
+// testAlone runs before the parallel tests, which can use more than half of max_connections.
+func testAlone(t *testing.T, body func(*stage)) {
+	t.Run("alone", func(t *testing.T) { test(t, body, "pgx/v5") })
+}
+
+func TestOverlapOpensConnectionsUpToTheSetting(t *testing.T) {
+	testAlone(t, func(s *stage) {
+		server := s.useDistantServer("", allowExtra)
+		s.serveUntil(func() bool { return s.query("SELECT count(*)"+itsSessions) == "3" })
+		s.equal(server.connects.Load(), "3")
+	})
+}
+
+func TestOverlapOpensNoConnectionUnderALimit(t *testing.T) {
+	testAlone(t, func(s *stage) {
+		server := s.useDistantServer("user="+s.role("CONNECTION LIMIT 50"), allowExtra)
+		s.serveUntil(func() bool { return server.spareChecks.Load() > 0 })
+		s.equal(server.connects.Load(), "2")
+		s.equal(server.spareChecks.Load(), "1")
+	})
+}
+
+func TestOverlapConnectThatHangsAndFailsAffectsNoCall(t *testing.T) {
+	testAlone(t, func(s *stage) {
+		pool, failure := s.pool(""), make(chan error)
+		server := s.useDistantServer("", func(*pgx.ConnConfig) error { return <-failure }, lease.Fallback(pool))
+		hasTriedOnce := func() bool { return server.connects.Load() == 3 }
+		s.serveUntil(hasTriedOnce)
+		failure <- io.EOF
+		s.serveUntil(hasTriedOnce)
+		s.equal(server.connects.Load(), "3")
+		s.equal(s.query("SELECT count(*)"+itsSessions), "2")
+		s.equal(pool.Stats().InUse, "0")
+	})
+}
+
+func TestOverlapDiscardsAConnectionOfAnotherRole(t *testing.T) {
+	testAlone(t, func(s *stage) {
+		var hasConnected atomic.Bool
+		s.useDistantServer("", func(config *pgx.ConnConfig) error {
+			config.User = "app"
+			config.AfterConnect = func(context.Context, *pgconn.PgConn) error {
+				hasConnected.Store(true)
+				return nil
+			}
+			return nil
+		})
+		s.serveUntil(hasConnected.Load)
+		s.await("SELECT bool_and(usename <> 'app')" + itsSessions)
+	})
+}
