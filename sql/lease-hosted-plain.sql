@@ -897,12 +897,12 @@ END $$;
 -- Raises 42501 unless the caller may call this routine.
 CREATE OR REPLACE FUNCTION lease_internal.require_execute(kind text, routine name) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    schema oid := (SELECT home.schema FROM home());
 BEGIN
-    IF (SELECT bool_and(has_function_privilege(caller(), oid, 'EXECUTE') OR NOT has_listed_signature(oid))
-               AND has_schema_privilege(caller(), schema, 'USAGE')
-          FROM pg_proc WHERE proname = routine AND pronamespace = schema) IS NOT TRUE THEN
+    PERFORM FROM pg_proc, home()
+      WHERE proname = routine AND pronamespace = home.schema
+     HAVING bool_and(has_schema_privilege(caller(), pronamespace, 'USAGE')
+                     AND (has_function_privilege(caller(), oid, 'EXECUTE') OR NOT has_listed_signature(oid)));
+    IF NOT FOUND THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for %s %s', kind, routine);
     END IF;
 END $$;
