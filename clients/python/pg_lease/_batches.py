@@ -16,6 +16,7 @@ from ._db.connections import Connections
 from ._db.session import Session
 from ._db.statements import BATCH, POLLS, elements
 from ._errors import Unanswered, Unconnected, sqlstate
+from ._overlap import Overlap
 from ._process import Process
 
 _MAX_BATCH = 64  # This is a transaction's usual share of the server's lock table.
@@ -25,11 +26,12 @@ class Batches:
     """Queues calls, and sends them from at most `limit` threads at a time.
 
     Any thread may call `send`, and appends to the queues without a lock. `_lock` protects removal
-    from the queues, the set of senders and the current batch.
+    from the queues, and additions to the senders. A sender changes only its own entries.
     """
 
     def __init__(self, connections: Connections, limit: int, process: Process) -> None:
         self._connections = connections
+        self._overlap = Overlap(connections, limit)
         self._limit = limit
         self._process = process
         self._lock = threading.Lock()
@@ -37,8 +39,8 @@ class Batches:
         self._alone: deque[Call] = deque()
         self._sending: dict[int, list[Call]] = {}  # The key is the ID of the sending thread.
         self._is_starting = False  # A worker has been asked to send, but has not started yet.
-        self._batch: list[Call] | None = None  # This is the latest batch, while it is in flight.
-        self._late_at = 0.0
+        # The statement of each of these threads holds back the next batch, at most until this time.
+        self._late_at: dict[int, float] = {}
         self._progress = 0.0  # A call last succeeded at this time.
         self._alone_until = 0.0
 
@@ -57,10 +59,14 @@ class Batches:
         me = threading.get_ident()
         try:
             with self._lock:
-                if self._together or self._alone or self._batch or not self._has_capacity():
+                if self._together or self._alone or not self._has_capacity():
                     return False
+                if overlaps := self._is_held_back():
+                    if not self._overlap.is_possible():
+                        return False
+                    self._hold_back()
                 self._sending[me] = []
-            session = self._connections.check_out_own()
+            session = self._connections.check_out_own(only_spare=overlaps)
             if not session:
                 return False
             try:
@@ -69,6 +75,9 @@ class Batches:
                 self._connections.check_in(session)
         finally:
             self._sending.pop(me, None)
+            self._late_at.pop(me, None)
+        if call.sent and not call.error:
+            self._overlap.note_response(call.sent, 1)
         if self._together or self._alone:
             self._add_sender()
         call.set()
@@ -77,8 +86,20 @@ class Batches:
     def _has_capacity(self) -> bool:
         return len(self._sending) + self._is_starting < self._limit
 
+    def _hold_back(self) -> None:
+        """Makes the next batch wait for this thread's statement, unless it can overlap."""
+        self._late_at[threading.get_ident()] = clock() + timeouts.SLOW_BATCH_DELAY
+
+    def _stop_holding_back(self) -> None:
+        self._late_at.pop(threading.get_ident(), None)
+        self._add_sender()
+
+    def _is_held_back(self) -> bool:
+        late_at = self._late_at.copy()
+        return bool(late_at) and clock() < max(late_at.values())
+
     def _is_batch_due(self) -> bool:
-        return bool(self._together) and (not self._batch or clock() >= self._late_at)
+        return bool(self._together) and (not self._is_held_back() or self._overlap.is_possible())
 
     def _add_sender(self) -> None:
         """Starts another sender if it would have something to send."""
@@ -90,38 +111,45 @@ class Batches:
                 self._is_starting = True
 
     def _serve(self) -> None:
+        me = threading.get_ident()
         with self._lock:
             self._is_starting = False
-            calls = self._choose()
+            calls, spare = self._choose()
         while calls:
             if self._alone or self._together:
                 self._add_sender()
-            self._execute(calls)
+            self._execute(calls, spare)
             with self._lock:
-                if self._batch is calls:
-                    self._batch = None
-                del self._sending[threading.get_ident()]
-                calls = self._choose()
+                self._late_at.pop(me, None)
+                del self._sending[me]
+                calls, spare = self._choose()
 
-    def _choose(self) -> list[Call]:
-        """Returns the next batch or single call for this thread. The caller holds the lock."""
+    def _choose(self) -> tuple[list[Call], Session | None]:
+        """Returns the next batch or single call for this thread. The caller holds the lock.
+
+        A batch that overlaps another comes with its connection, so it never connects or borrows.
+        """
         for queue in (self._together, self._alone):
             while queue and queue[0].is_set:
                 queue.popleft()
-        calls, single = [], self._alone[0] if self._alone else None
-        if self._is_batch_due() and not (single and _precedes(single, self._together[0])):
+        calls, spare, single = [], None, self._alone[0] if self._alone else None
+        is_batch = bool(self._together) and not (single and _precedes(single, self._together[0]))
+        if is_batch and self._is_held_back():
+            spare = self._overlap.check_out()
+            is_batch = bool(spare)
+        if is_batch:
             calls = [self._together.popleft() for _ in range(min(len(self._together), _MAX_BATCH))]
-            self._batch, self._late_at = calls, clock() + timeouts.SLOW_BATCH_DELAY
+            self._hold_back()
         elif single:
             calls = [self._alone.popleft()]
         if calls:
             self._sending[threading.get_ident()] = calls
-        return calls
+        return calls, spare
 
-    def _execute(self, calls: list[Call]) -> None:
+    def _execute(self, calls: list[Call], spare: Session | None) -> None:
         try:
             timeout = max(call.connect_timeout for call in calls)
-            session = self._connections.check_out("call", timeout)
+            session = spare or self._connections.check_out("call", timeout)
         except Exception as error:
             run_round([partial(call.leave, error) for call in calls])
             return
@@ -131,11 +159,23 @@ class Batches:
                 calls = self._run_batch(session, calls, completion)
             else:
                 calls[0].run_alone(session, completion)
+            lacks_connection = self._lacks_connection()
         finally:
             self._connections.check_in(session)
-        if calls and not calls[0].error:
+        if calls and calls[0].sent and not calls[0].error:
             self._progress = clock()
+            self._overlap.note_response(calls[0].sent, len(calls))
         run_round([*[call.set for call in calls], completion.set])
+        if lacks_connection:
+            # A batch would connect or borrow while the check for spare slots uses its connection.
+            self._hold_back()
+            self._overlap.add_connection(before_connect=self._stop_holding_back)
+
+    def _lacks_connection(self) -> bool:
+        """Returns whether a caller is queued only because no connection is free for overlap."""
+        if not self._overlap.wants_connection() or not self._has_capacity():
+            return False
+        return any((item := call.item) and item.kind != "poll" for call in self._together.copy())
 
     def _run_batch(self, session: Session, calls: list[Call], completion: Latch) -> list[Call]:
         """Returns the calls that have an outcome, and queues the others to be sent alone."""

@@ -76,15 +76,39 @@ class Connections:
         self._maintained_at = clock()
         self._maintain()
 
-    def check_out_own(self) -> Session | None:
-        """Checks out an idle own connection for a call in the caller's thread.
+    def has_spare(self) -> bool:
+        """Returns whether an own connection is idle, in addition to the renewer's."""
+        spare = self._idle[self._reserved() :]
+        return bool(spare) and not spare[-1].is_borrowed
+
+    def check_out_own(self, only_spare: bool) -> Session | None:
+        """Checks out an idle own connection, for overlap or for a call in the caller's thread.
 
         It never returns a borrowed one, because a signal handler could make the pool lose it.
+        With `only_spare`, it leaves the renewer's connection alone even in a shortage.
         """
         with self._lock:
             is_own = self._idle and not self._idle[-1].is_borrowed
-            session = self._take_idle("call") if is_own else None
+            may_take = self.has_spare() if only_spare else is_own
+            session = self._take_idle("call") if may_take else None
         return session if session and self._is_alive(session) else None
+
+    def may_add_spare(self, limit: int) -> bool:
+        """`limit` is how many connections the calls may have in addition to the renewer's."""
+        with self._lock:
+            count = len(self._open) - len(self._waiting) + sum(map(len, self._attempts.values()))
+        is_ending = not self._max_idle or self.is_retired or self.connector.has_changed()
+        is_shortage = self._policy.prefers_pool or clock() < self._sharing_until
+        return count <= limit and not (is_ending or is_shortage or self.connector.blocks_process)
+
+    def add_spare(self, user: str) -> bool:
+        """Opens an idle connection. Returns false if it has another user, who could not renew."""
+        session = self.connector.open(Route.CONNECT, timeouts.CONNECT_TIMEOUT, is_optional=True)
+        if session.user != user:
+            session.close()
+            return False
+        self._adopt(session)
+        return True
 
     def check_out(self, purpose: Purpose, timeout: int, until: float = math.inf) -> Session:
         """Returns a connection, or raises Unconnected at `until` or after `total_timeout`.
@@ -333,7 +357,10 @@ class Connections:
             session.is_reusable = not is_first_in_pool
             session.close()
             return
-        session.assumes_spare_slots = route == Route.CONNECT and not policy.prefers_pool
+        self._adopt(session)
+
+    def _adopt(self, session: Session) -> None:
+        session.assumes_spare_slots = not session.is_borrowed and not self._policy.prefers_pool
         with self._lock:
             self._open.add(session)
         self.check_in(session)

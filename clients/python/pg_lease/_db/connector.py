@@ -29,13 +29,16 @@ class Connector:
         self._first: Identity | None = None
         self._user = ""  # The first successful connection had this user.
 
-    def open(self, route: Route, timeout: int) -> Session:
-        """Connects or borrows. It blocks in the driver or the pool, which nothing can interrupt."""
+    def open(self, route: Route, timeout: int, is_optional: bool = False) -> Session:
+        """Connects or borrows. It blocks in the driver or the pool, which nothing can interrupt.
+
+        The failure of an optional connection does not change the policy.
+        """
         try:
             session = self._connect(route, timeout)
             self._inspect(session, timeout)
         except Exception:
-            if route == Route.CONNECT:
+            if route == Route.CONNECT and not is_optional:
                 self._policy.note_failed_connect()
             raise
         return session

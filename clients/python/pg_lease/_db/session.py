@@ -117,7 +117,7 @@ class Session:
         return float(self._query_catalogs(sql.SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
 
     def has_spare_slots(self, until: float) -> bool:
-        """Returns whether the server can spare another connection for a waiter."""
+        """Returns whether the server can spare another connection for a waiter or for overlap."""
         pid = self._db.info.backend_pid
         return bool(self._query_catalogs(sql.HAS_SPARE_SLOTS, {"pid": pid}, until))
 

@@ -1,0 +1,66 @@
+"""Decides whether a batch may overlap the previous one, and opens connections for that.
+
+Waiting for the previous batch pays if the server is near or the batches are large, and both show as
+a short response time per call. Otherwise it only adds a round trip and a flush to each call.
+
+Invariant: overlap never borrows or takes the renewer's connection, and its errors reach nobody.
+"""
+
+import threading
+from contextlib import suppress
+
+from . import _timeouts as timeouts
+from ._clock import Job, clock
+from ._db.connections import Connections
+from ._db.session import Session
+
+
+class Overlap:
+    """All sending threads call it. The one that is adding a connection holds `_adding`.
+
+    The times need no lock, because a stale value affects only one choice.
+    """
+
+    def __init__(self, connections: Connections, limit: int) -> None:
+        self._connections = connections
+        self._limit = limit
+        self._fast_at = clock()  # The last fast response arrived at this time.
+        self._is_slow = False
+        self._adding = threading.Lock()
+        self._retry_at = 0.0
+
+    def note_response(self, sent: float, calls: int) -> None:
+        """Measures a statement for this many calls, which has just succeeded."""
+        now = clock()
+        if now - sent < calls * timeouts.FAST_CALL_TIME:
+            self._fast_at = now
+        self._is_slow = now > self._fast_at + timeouts.FAST_CALL_WINDOW
+
+    def is_possible(self) -> bool:
+        return self._is_slow and self._connections.has_spare()
+
+    def check_out(self) -> Session | None:
+        """Returns the connection for an overlapping statement, or None if that has to wait."""
+        return self._connections.check_out_own(only_spare=True) if self._is_slow else None
+
+    def wants_connection(self) -> bool:
+        return self._is_slow and clock() >= self._retry_at and not self._connections.has_spare()
+
+    def add_connection(self, before_connect: Job) -> None:
+        """Opens a connection if the server has spare slots. It blocks, but never raises."""
+        if not self._adding.acquire(blocking=False):
+            return
+        with suppress(Exception):
+            if self._connections.may_add_spare(self._limit) and (session := self.check_out()):
+                self._retry_at = clock() + timeouts.OVERLAP_RETRY_INTERVAL
+                if self._has_spare_slots(session):
+                    before_connect()
+                    if self._connections.add_spare(session.user):
+                        self._retry_at = 0
+        self._adding.release()
+
+    def _has_spare_slots(self, session: Session) -> bool:
+        try:
+            return session.has_spare_slots(clock() + timeouts.STATEMENT_TIMEOUT)
+        finally:
+            self._connections.check_in(session)
