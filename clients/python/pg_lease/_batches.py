@@ -250,5 +250,9 @@ def _query(session: Session, statement: str, items: dict[Call, BatchItem]) -> di
         for index, key in enumerate(keys.split())
     }
     until = clock() + max(call.timing.attempt_timeout for call in items)
-    results = elements(session.query(statement, arrays, until))
+    response = None
+    if not attempts and not any(arrays["keep"]):
+        leases = {"name": arrays["released"], "owner": arrays["holder"]}
+        response = session.release_async(leases, until, is_batch=True)
+    results = elements(response or session.query(statement, arrays, until))
     return {call: each for call, each in zip([*releases, *attempts], results, strict=True) if each}

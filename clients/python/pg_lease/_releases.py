@@ -164,9 +164,17 @@ class Release:
         if tenure.fenced and self.expects_lock(session):
             return self._release_or_skip(keep, session, until)
         token = None if tenure.in_doubt else params["token"]  # A late grant has another token.
+        if keep is None and session.server.has_release_async:
+            arrays = self._arrays(keep) | {"token": [token] if tenure.is_single else token}
+            if response := session.release_async(arrays, until, is_batch=False):
+                return None if "0" in elements(response) else "t"
         statement = tenure.statements.release_for(session.server.features)
         result = session.query(statement, {**params, "keep": keep, "token": token}, until)
         return None if result == "f" else result
+
+    def _arrays(self, keep: str | None) -> dict[str, object]:
+        names, owner = list(self.tenure.names), self.tenure.owner
+        return {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
 
     def send(
         self,
@@ -257,9 +265,9 @@ class Release:
 
     def _release_or_skip(self, keep: str | None, session: Session, until: float) -> str | None:
         """Releases with the batch function, which skips a fenced lease without an error."""
-        names, owner = list(self.tenure.names), self.tenure.owner
-        arrays = {"name": names, "owner": [owner] * len(names), "keep": [keep] * len(names)}
-        results = elements(session.query(RELEASE_EACH, arrays, until))
+        arrays = self._arrays(keep)
+        response = None if keep else session.release_async(arrays, until, is_batch=True)
+        results = elements(response or session.query(RELEASE_EACH, arrays, until))
         if None in results:
             # The next attempt finds a lease not held if this one has released it.
             self._can_prove_loss &= "1" not in results

@@ -9,7 +9,8 @@ import socket
 import threading
 import time
 from contextlib import suppress
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
 from .. import _timeouts as timeouts
 from .._clock import Latch, clock
@@ -19,8 +20,8 @@ from . import statements as sql
 from .drivers import Arguments, driver_for, poller
 from .sources import Handle
 
-# These errors mean that the server has become a standby, or that the functions have moved.
-_OUTDATED = ("25006", "42883", "3F000")
+_READ_ONLY = "25006"  # The server has become a standby.
+_MOVED = ("42883", "3F000")  # The functions are no longer in their schema.
 # The hosted script raises these if the default isolation is above READ COMMITTED.
 CONFLICTS = ("40001", "40P01")
 CANCELED = "57014"
@@ -48,9 +49,11 @@ def disconnect(copy: socket.socket) -> None:
         copy.shutdown(socket.SHUT_RDWR)
 
 
-class Server(NamedTuple):
+@dataclass(slots=True)
+class Server:
     schema: str = ""  # This is the quoted schema of the lease functions.
     features: frozenset[str] = frozenset()
+    has_release_async: bool = False  # A failure clears this for all sessions that share the object.
 
 
 class Session:
@@ -107,7 +110,7 @@ class Session:
         functions, _, schema = result.partition(" ")
         usable = sql.elements(functions)
         features = [name for name, needs in sql.FEATURES.items() if needs.issubset(usable)]
-        self.server = Server(schema, frozenset(features))
+        self.server = Server(schema, frozenset(features), "release_async" in usable)
 
     def connection_limit(self, until: float) -> float:
         return float(self._query_catalogs(sql.CONNECTION_LIMIT, {}, until) or math.inf)
@@ -138,11 +141,29 @@ class Session:
             try:
                 return self._send(request, until)
             except Exception as error:
+                if sqlstate(error) in _MOVED and statement != sql.RELEASE_ASYNC:
+                    self.is_reusable, self.is_outdated = False, True
                 is_retryable = sqlstate(error) in CONFLICTS and not statement.startswith("CALL")
                 if not is_retryable or clock() + pause >= until:
                     raise
             time.sleep(pause)
             pause += timeouts.SERIALIZATION_BACKOFF
+
+    def release_async(self, arrays: Arguments, until: float, *, is_batch: bool) -> str | None:
+        """Releases leases without `keep`, and returns an array of results as for a batch.
+
+        Returns None if the hosted script's function is unavailable, so an ordinary release is due.
+        """
+        if not self.server.has_release_async:
+            return None
+        arguments = {"token": None, "is_batch": is_batch, **arrays}
+        try:
+            return self.query(sql.RELEASE_ASYNC, arguments, until)
+        except Exception as error:
+            if isinstance(error, Unanswered) or not sqlstate(error).startswith(("42", "3F")):
+                raise
+        self.server.has_release_async = False
+        return None
 
     def query_or_cancel(
         self, statement: str, arguments: Arguments, until: float, timeout: float
@@ -218,7 +239,7 @@ class Session:
         # DROP ROLE does not end the role's sessions.
         has_no_role = state == "42704" and "OID" in str(error)
         is_over = self._db.closed or state.startswith(("57P", "08")) or has_no_role
-        if self._has_timed_out or is_over or state in _OUTDATED:
+        if self._has_timed_out or is_over or state == _READ_ONLY:
             self.is_reusable, self.is_outdated = False, True
         if self._has_timed_out:
             self.cancel()  # The statement may still be waiting for a lock.

@@ -17,13 +17,24 @@ FEATURES = {
     "periods": {"lease_run_check", "lease_run_start_per"},
 }
 _OPTIONAL = ",".join(sorted(name for names in FEATURES.values() for name in names))
+# Only the hosted script in schema `n` counts, and not a stranger's schema named lease_internal.
+_FIND_RELEASE_ASYNC = (
+    "SELECT a.proname FROM pg_catalog.pg_proc AS a"
+    " JOIN pg_catalog.pg_namespace AS i ON i.oid = a.pronamespace"
+    " JOIN pg_catalog.pg_proc AS r ON r.proowner = i.nspowner"
+    " WHERE a.proname = 'release_async' AND i.nspname = 'lease_internal'"
+    " AND r.proname = 'lease_release' AND r.pronamespace = n.oid"
+    " AND 'search_path=lease_internal, pg_temp' = ANY (r.proconfig)"
+    " AND pg_catalog.has_schema_privilege(i.oid, 'USAGE')"
+    " AND pg_catalog.has_function_privilege(a.oid, 'EXECUTE')"
+)
 
 # Returns the optional functions that the role may execute, and the schema. It looks for the
 # extension, then for the hosted script, and then in search_path.
 FIND_SCHEMA = (
     "SELECT pg_catalog.concat(ARRAY(SELECT f.proname FROM pg_catalog.pg_proc AS f"
     f" WHERE f.pronamespace = n.oid AND f.proname = ANY ('{{{_OPTIONAL}}}')"
-    " AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')),"
+    f" AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE') UNION ALL {_FIND_RELEASE_ASYNC}),"
     " ' ', pg_catalog.quote_ident(n.nspname))"
     " FROM pg_catalog.pg_namespace AS n WHERE n.oid = COALESCE("
     "(SELECT e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname = 'lease'),"
@@ -137,6 +148,11 @@ POLLS = (
     f" FROM UNNEST({_REQUESTS}) WITH ORDINALITY AS l (name, owner, ttl, place)"
 )
 RELEASE_EACH = f"SELECT @.lease_release_each({_NAMES}, %(owner)s::pg_catalog.text[], {_KEEP}[])"
+# Releases without waiting for the hosted script's flush, so it must be alone in its transaction.
+RELEASE_ASYNC = (
+    f"SELECT lease_internal.release_async({_NAMES}, %(owner)s::pg_catalog.text[], {_TOKENS},"
+    " %(is_batch)s::pg_catalog.bool)"
+)
 # Returns a JSON object with the role of each of these leases that another role holds.
 OTHER_ROLES = (
     "SELECT pg_catalog.json_object_agg(l.name, l.role)::pg_catalog.text"
