@@ -160,12 +160,20 @@ class BaseLease:
             )
         if self._is_left:
             raise Error(f"{self._tenure.title} was already released: {ONE_BLOCK}")
+        is_nested = bool(self._block)
         thread = threading.get_ident()
         user = (thread, id(task) if task else None)
         if self._block.setdefault("user", user) not in (user, (thread, None)):
             raise Error(
                 f'{self._tenure.title} is already in a "with" block of another thread or task: '
                 f'if the blocks are nested, keep only the outer "with", and otherwise {ONE_BLOCK}'
+            )
+        # Counting the blocks would leak the lease after ExitStack.pop_all(), so this only warns.
+        if is_nested:
+            self._tenure.process.log.warn(
+                "nested",
+                f'{self._tenure.title} is in two nested "with" blocks, and the end of the inner one'
+                ' releases it: keep only the outer "with"',
             )
         self._is_entered = True
 

@@ -344,6 +344,7 @@ class Leases(BaseLeases):
             from a signal handler ends the wait.
         keep: No other owner gets the lease until this long after it was acquired. It takes effect
             at the release, so use `run` with `once_per` if the limit must survive a crash.
+            Zero is the same as None.
         grace: How long your code needs to stop. A loss is signalled this much before the expiry.
         stop: Is called every 100 ms while waiting. If it returns true, the call raises NotAcquired,
             within about two seconds even if the server does not respond.

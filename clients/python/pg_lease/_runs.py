@@ -4,6 +4,7 @@ Invariant: a run starts only while its lease is held. `_records` records how it 
 """
 
 import json
+import re
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Literal
@@ -18,6 +19,18 @@ Period = Seconds | str
 Warn = Callable[[str], None]
 
 _MAX_DETAIL = 2000  # The server truncates the detail further.
+
+_UNIT = "s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?|w|weeks?|mons?|months?|y|years?"
+_PERIOD = re.compile(
+    "@?(hourly|daily|nightly|weekly|monthly|quarterly|yearly|annually)"
+    rf"|([0-9]{{1,5}}(\.[0-9]+)? ?({_UNIT}) ?){{1,3}}",
+    re.ASCII | re.IGNORECASE,
+)
+_COMMIT_HASH = re.compile("[0-9a-fA-F]{5,}")
+
+
+def looks_like_period(key: str) -> bool:
+    return bool(_PERIOD.fullmatch(key)) and not _COMMIT_HASH.fullmatch(key)
 
 
 def _interval(period: Period) -> str:

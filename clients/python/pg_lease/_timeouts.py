@@ -150,4 +150,4 @@ class Timing:
         if not wait >= 0:
             raise ValueError("wait must not be negative")
         wait = math.inf if wait > _MAX_WAIT else wait
-        return cls(ttl, grace, None if keep is None else seconds(keep), wait)
+        return cls(ttl, grace, None if keep is None else (seconds(keep) or None), wait)

@@ -155,3 +155,20 @@ def test_work_that_returns_after_a_loss_is_no_success(leases):
     for work in (lambda _: lose(leases, "k"), lambda _: sql("SELECT lease_break('k')")):
         pytest.raises(Lost, leases.run, "k", work, once="key", attempts=2)
     assert runs() == ["lost", "lost"]
+
+
+@pytest.mark.parametrize("key", ["1d", "1 Day", "@daily", "1h 30min", "1.5 hours"])
+def test_a_key_that_looks_like_a_period_works_with_a_warning(leases, key, caplog):
+    assert leases.run("job", nothing, once=key)
+    assert not leases.run("job", pytest.fail, once=key)
+    warning = (
+        f'lease "job": the key "{key}" looks like a period, but once runs the job only once for'
+        " each key; to run it in every period, use once_per"
+    )
+    assert caplog.messages == [warning, warning]
+
+
+def test_other_keys_cause_no_warning(leases, caplog):
+    for key in ("1234d", "12D345D", "42", "daily-42", "1d\n"):
+        assert leases.run("job", nothing, once=key)
+    assert not caplog.messages

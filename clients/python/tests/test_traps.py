@@ -330,3 +330,40 @@ def test_free_all_frees_what_its_role_has_left_and_nothing_else(db):
         assert state("foreign") == "held"
         pytest.raises(Lost, left.release)
         pytest.raises(Error, lose, leases, "held")
+
+
+def test_nested_blocks_log_a_warning(leases, caplog):
+    async def nest():
+        async with aio.Leases(DSN) as other, other.acquire("task") as lease, lease:
+            pass
+
+    asyncio.run(nest())
+    with leases, leases.acquire("thread") as lease, lease:
+        pass
+    assert caplog.messages == [
+        f'lease "{name}" is in two nested "with" blocks, and the end of the inner one releases it:'
+        ' keep only the outer "with"'
+        for name in ("task", "thread")
+    ]
+
+
+def test_the_block_of_a_callback_does_not_count_as_nested(leases, caplog):
+    def callback(lease):
+        with lease:
+            pass
+
+    with leases:
+        assert leases.run("job", callback)
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize("zero", [0, "0", timedelta(0)])
+def test_a_keep_of_zero_means_no_keep(leases, zero):
+    for names in ("a", ["a", "b"]):
+        assert leases.run(names, nothing, ttl="30", keep=zero)
+        assert state("a") == "free, released"
+
+
+def test_a_negative_keep_is_refused_before_the_job(leases):
+    with pytest.raises(psycopg.errors.InvalidParameterValue):
+        leases.run("job", pytest.fail, keep=-1)
