@@ -1,4 +1,3 @@
-import os
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
@@ -10,8 +9,6 @@ from pg_lease.testing import free_all
 
 
 def pytest_sessionstart():
-    if "LEASE_SOCKET_DIR" not in os.environ:
-        pytest.exit("These tests change their server. Run them by test/harness/beside-server.", 2)
     sql("CREATE TABLE IF NOT EXISTS written (value bigint)")
 
 

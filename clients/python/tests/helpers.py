@@ -10,6 +10,13 @@ from pathlib import Path
 
 import psycopg
 
+# This check is not in conftest.py, because unittest would skip it there.
+if "LEASE_SOCKET_DIR" not in os.environ:
+    sys.exit(
+        "These tests change their server. Run them with:"
+        " test/harness/beside-server test/clients/python test"
+    )
+
 FOLDER = Path(__file__).parent.parent
 DSN = "dbname=jobs client_encoding=UTF8"
 ENVIRONMENT = os.environ | {

@@ -4,6 +4,7 @@ import asyncio
 import functools
 import inspect
 import pickle
+import subprocess
 import sys
 from contextlib import AsyncExitStack, closing
 from datetime import timedelta
@@ -13,7 +14,7 @@ import psycopg
 import psycopg2
 import pytest
 
-from helpers import DSN, nothing, program, sql, state, until
+from helpers import DSN, ENVIRONMENT, nothing, program, sql, state, until
 from pg_lease import Error, Lease, Leases, Lost, aio
 from pg_lease.testing import free_all, lose
 
@@ -367,3 +368,11 @@ def test_a_keep_of_zero_means_no_keep(leases, zero):
 def test_a_negative_keep_is_refused_before_the_job(leases):
     with pytest.raises(psycopg.errors.InvalidParameterValue):
         leases.run("job", pytest.fail, keep=-1)
+
+
+def test_the_tests_refuse_a_server_outside_the_harness():
+    outside = {key: value for key, value in ENVIRONMENT.items() if key != "LEASE_SOCKET_DIR"}
+    command = [sys.executable, "-m", "unittest", "test_pg_lease.Calls.test_note"]
+    result = subprocess.run(command, env=outside, capture_output=True, text=True)
+    assert result.returncode
+    assert "test/harness/beside-server" in result.stderr
