@@ -39,7 +39,7 @@ func TestBatchesGiveEachCallItsOwnAnswer(t *testing.T) {
 			})
 		})
 		s.equal(s.query("SELECT count(*) FROM leases WHERE state = 'free'")+s.log(), "100")
-		s.equal(s.query(`SELECT bool_or(query ~ 'lease_try_each') AND bool_or(query ~ 'lease_release_each')
+		s.equal(s.query(`SELECT bool_or(query ~ 'lease_try_each') AND bool_or(query ~ 'lease_release_each|SELECT lease_internal.release_async')
 			FROM pg_stat_statements JOIN pg_database ON oid = dbid WHERE datname = current_database() AND query !~ 'pg_proc'`), "true")
 	}, allDrivers...)
 }

@@ -15,12 +15,12 @@ import (
 	"lease"
 )
 
-// A lone release uses lease_release_each only if the library sees that the transaction is open.
+// A lone release uses the statement of a batch only if the library sees that the transaction is open.
 func TestEachKindOfTransactionShowsWhetherItIsOpen(t *testing.T) {
 	test(t, func(s *stage) {
 		s.exec("CREATE EXTENSION pg_stat_statements")
 		const quietReleases = `SELECT COALESCE(sum(calls), 0) FROM pg_stat_statements JOIN pg_database ON oid = dbid
-			WHERE datname = current_database() AND query ~ 'lease_release_each\('`
+			WHERE datname = current_database() AND query ~ 'lease_release_each\(|^SELECT lease_internal.release_async'`
 		pool, old := s.pgxpool(""), must(pgx4.Connect(background, s.dsn))
 		defer old.Close(background)
 		orm := must(gorm.Open(postgres.New(postgres.Config{Conn: s.db}), &gorm.Config{PrepareStmt: true}))
