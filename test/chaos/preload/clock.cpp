@@ -1,10 +1,13 @@
 // Loaded into the server. Its clock reads more or less than the machine's, by what a file says that
-// the test may change at any time. Timers and sleeps are not touched: they go by other clocks.
+// the test may change at any time. That does not affect timers, which go by other clocks.
+// A test can also stop the polling of one process: see test/harness/lib/Lease/Sleep.pm.
 #include <cstdint>
+#include <cstdio>
 #include <cstdlib>
 #include <ctime>
 
 #include <fcntl.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/time.h>
 #include <unistd.h>
@@ -22,7 +25,22 @@ const volatile std::int64_t *map_offset() {
     return memory == MAP_FAILED ? &none : static_cast<const std::int64_t *>(memory);
 }
 
+// A server process works in the data directory, where the test creates this file.
+bool is_polling_disabled() {
+    char path[32];
+    std::snprintf(path, sizeof(path), "no_polling.%d", getpid());
+    return access(path, F_OK) == 0;
+}
+
 } // namespace
+
+extern "C" __attribute__((visibility("default"))) int epoll_wait(int set, epoll_event *events,
+                                                                 int capacity, int timeout_ms) {
+    constexpr int shortest_poll_ms = 900; // just below longest_sleep in src/lease/wait_loop.cpp
+    if (timeout_ms >= shortest_poll_ms && is_polling_disabled())
+        timeout_ms = -1;
+    return epoll_pwait(set, events, capacity, timeout_ms, nullptr);
+}
 
 extern "C" __attribute__((visibility("default"))) int gettimeofday(timeval *time, void *) noexcept {
     static const volatile std::int64_t *const offset = map_offset();

@@ -6,7 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
-use List::Util qw(min);
+use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -21,38 +21,30 @@ sub old_snapshot
 	return $session;
 }
 
-# Returns the time of each thousand renewals by one client, in order and in milliseconds.
-sub thousands
+# Returns how many pages of the table and its indexes a thousand renewals read, from the cache or the disk.
+sub pages_for_thousand_renewals
 {
-	my ($count) = @_;
-	my $prefix = $node->basedir . '/renewals';
+	my ($session) = @_;
+	my $pages = q{SELECT heap_blks_hit + heap_blks_read + idx_blks_hit + idx_blks_read FROM pg_statio_user_tables WHERE relname = 'dist_lock'};
 
-	unlink glob "$prefix.*";
-	Lease::Node::pgbench_ok($node, "-t $count -M prepared -l --log-prefix=$prefix",
-		"$count renewals", q{SELECT 1/lease_renew('k', 'a', '1 hour')::int;});
-	my ($log) = glob "$prefix.*";
-	# Does not add up latencies, because pgbench records zero for some answers.
-	my @ended = map { my @f = split; $f[4] * 1000 + $f[5] / 1000 } split /\n/, slurp_file($log);
-	return map { $ended[ 1000 * $_ + 999 ] - $ended[ 1000 * $_ ] } 0 .. $count / 1000 - 1;
+	$session->must('SELECT pg_stat_force_next_flush()');
+	my $before = $session->must($pages);
+	$session->must(q{DO $$ BEGIN FOR i IN 1 .. 1000 LOOP PERFORM 1/lease_renew('k', 'a', '1 hour')::int; COMMIT; END LOOP; END $$});
+	$session->must('SELECT pg_stat_force_next_flush()');
+	return $session->must($pages) - $before;
 }
 
-# 60,000 renewals. Other processes of this machine may disturb one thousand, but the effect of dead versions
-# stays in the next one. So compares the best of the first five with the best of the last five and of more
-# after them.
-$node->safe_psql('postgres', q{SELECT lease_try('k', 'a', '1 hour')});
+# Autovacuum is off for the table, because its pages would count, too.
+my $renewer = Lease::Session->connect($node);
+$renewer->must(q{ALTER TABLE dist_lock SET (autovacuum_enabled = off); SELECT lease_try('k', 'a', '1 hour')});
 my $holder = old_snapshot();
-my @all = thousands(60_000);
-my $first = min(@all[ 0 .. 4 ]);
-my $last = min(@all[ -5 .. -1 ]);
-
-for (1 .. 20)
-{
-	last if $last <= 1.5 * $first;
-	$last = min($last, thousands(2000));
-}
-cmp_ok($last, '<=', 1.5 * $first,
-	'60,000 renewals under an old snapshot: the last thousand at most 1.5 times as slow as the first');
-diag(sprintf 'renewals under an old snapshot: first thousand %.1f ms, last %.1f ms', $first, $last);
+my @pages = map { pages_for_thousand_renewals($renewer) } 1 .. 60;
+cmp_ok($pages[0], '>=', 1000, 'the statistics count the pages that renewals read');
+cmp_ok($pages[-1], '<=', 1.5 * $pages[0],
+	'60,000 renewals under an old snapshot: the last thousand read at most 1.5 times as many pages as the first');
+note("pages for each thousand renewals: @pages");
+$renewer->must('ALTER TABLE dist_lock RESET (autovacuum_enabled)');
+$renewer->quit;
 
 # A session without cached TIDs must find the row among all these versions.
 is( $node->safe_psql('postgres',

@@ -6,6 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
+use Lease::Sleep;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -62,23 +63,14 @@ $_->query_safe(q{SET statement_timeout = '10s'}) for $first, $second;
 sub refused_at_once
 {
 	my ($what, $name) = @_;
-	my (@refused, @other);
+	my $other = Lease::Session->connect($node, statement_timeout => '10s');
 
 	$first->query_safe('BEGIN');
 	is($first->query_safe("SELECT lease_try('$name', 'a', '1 min')"), 't', "$what: taken");
-	for my $i (1 .. 7)
-	{
-		my ($seconds, $got) = Lease::Node::timed($second,
-			"SELECT lease_try('$name', 'b', '1 min')");
-		is($got, 'f', "$what: false while that transaction is open");
-		push @refused, $seconds;
-		($seconds, $got) = Lease::Node::timed($second,
-			"SELECT lease_try('$name other $i', 'b', '1 min')");
-		is($got, 't', "$what: on another name, true");
-		push @other, $seconds;
-	}
-	cmp_ok(Lease::Node::median(@refused), '<', 0.1, "$what: false within 100 ms");
-	cmp_ok(Lease::Node::median(@other), '<', 0.1, "$what: no session waits for other names");
+	is($other->must("SELECT lease_try('$name', 'b', '1 min')"), 'f', "$what: false while that transaction is open");
+	never_sleeps($other, "SELECT lease_try('$name', 'b', '1 min')", "$what: the try does not wait for that transaction");
+	never_sleeps($other, "BEGIN; SELECT 1/lease_try('$name other', 'b', '1 min')::int; ROLLBACK",
+		"$what: a try for another name succeeds without waiting");
 	$first->query_safe('ROLLBACK');
 	is($second->query_safe("SELECT lease_try('$name', 'b', '1 min')"),
 		't', "$what: true at the first try after the roll-back");

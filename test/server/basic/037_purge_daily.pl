@@ -7,6 +7,7 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use Test::More;
 
 my $rounds = $ENV{LONG} ? 2000 : 120;
@@ -73,19 +74,19 @@ sub until_active
 $look->must(q{CALL yesterday(100)});
 $purger->must(q{BEGIN; SELECT FROM dist_lock WHERE name = 'daily' FOR UPDATE});
 is($nodes[0]->query(q{SELECT lease_try('daily', 'a', '1 h')}), 'f', 'a manual row lock makes a try fail');
-cmp_ok($nodes[0]->answer->{seconds}, '<', 0.5, 'at once');
+never_sleeps($nodes[0], q{SELECT lease_try('daily', 'a', '1 h')}, 'the try does not wait for that lock');
 $purger->must(q{ROLLBACK; BEGIN; SELECT lease_purge('1 day')});
 is($nodes[0]->query(q{SELECT lease_try('daily', 'a', '1 h')}), 'f', 'a purge in an open transaction makes a try fail');
 my $waited = $nodes[0]->answer->{seconds};
 ok($waited >= 0.9 && $waited < 5, "after a second ($waited)");
+never_sleeps($nodes[0], q{BEGIN; SELECT lease_try_any('{n1,fresh}', 'a', '1 h'); ROLLBACK}, 'lease_try_any does not wait for the purge');
 is($nodes[0]->query(q{SELECT lease_try_any('{n1,fresh}', 'a', '1 h')}), 'fresh', 'lease_try_any takes another lease');
-cmp_ok($nodes[0]->answer->{seconds}, '<', 0.5, 'at once');
-$nodes[0]->must(q{SET lock_timeout = '100 ms'});
+$nodes[0]->must(q{SET lock_timeout = '20 ms'});
 is($nodes[0]->query(q{SELECT lease_try('n1', 'a', '1 h')}), 'f', 'lock_timeout shortens the wait, without an error');
-cmp_ok($nodes[0]->answer->{seconds}, '<', 0.8, 'to its own length');
+cmp_ok(fewest_sleeps($nodes[0], q{SELECT lease_try('n1', 'a', '1 h')}), '<=', 20 / 5, 'its sleeps of 5 ms add up to no more than lock_timeout');
 $nodes[0]->must(q{RESET lock_timeout; SET statement_timeout = '100 ms'});
 is($nodes[0]->query(q{SELECT lease_try('n1', 'a', '1 h')}), '57014', 'statement_timeout cancels a try that waits');
-$nodes[0]->must('RESET statement_timeout');
+$nodes[0]->insist('RESET statement_timeout');
 $nodes[0]->send(q{SELECT lease_try('n1', 'a', '1 h')});
 until_active($nodes[0]);
 $look->must("SELECT pg_cancel_backend($nodes[0]{pid})");

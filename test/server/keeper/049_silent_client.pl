@@ -8,9 +8,10 @@ use lib "$FindBin::Bin/../../harness/lib";
 use Lease::Network;
 use Lease::Keeper;
 use Lease::Queue qw(acquire queued);
+use Lease::Sleep;
 use Test::More;
 
-my $node = make_for_machines('silent');
+my $node = Lease::Clock::preloaded { make_for_machines('silent') };
 my $look = Lease::Session->connect($node);
 
 # Clients with an attached lease. One is idle, one gets its answer after its machine has vanished, one is just
@@ -94,13 +95,18 @@ is(scalar(@{ $session{4}->answer->{rows} }), 30, 'and then gets its answer');
 # The server also checks a living client.
 my $next = Lease::Session->connect($node, from => '127.0.0.1');
 my $system = keepalives($next);
+disable_polling($next->{pid});
 acquire($next, 'queue', 'next', '1 h');
 queued($look, 1);
 sleep 1.1;
-$start = time;
-$look->must(q{SELECT lease_release('queue', 'waiting 4')});
-$next->answer;
-cmp_ok(time - $start, '<', 0.5, sprintf 'a client that answers has the lease after %.0f ms', 1000 * (time - $start));
+my $sleeps = sleeps_during($next,
+	sub {
+		$look->must(q{SELECT lease_release('queue', 'waiting 4')});
+		wakes_up($next, 'the release wakes a session whose client has been silent');
+		like($next->got, qr/^\d+$/, 'a client that answers gets the lease');
+	});
+# The server sleeps for 0.5 ms at a time until the client has answered. A regular keepalive would come after a second.
+cmp_ok($sleeps, '<', 500, 'the server probes the client immediately, and so sleeps only a few times');
 is(keepalives($next), $system, 'and its keepalives are as before');
 
 Lease::Node::unhurt($node);

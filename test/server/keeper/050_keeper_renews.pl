@@ -60,6 +60,7 @@ is(column('extended', 'ttl'), '00:00:01.1', 'renewed by the ttl that the other s
 is(column('shortened by renew', q{ttl, expiry - clock_timestamp() <= '1 s'}), '00:00:01|t',
 	'the keeper uses the shorter ttl');
 is(column('made longer', 'renewed_at'), $longer, 'after a longer ttl, the next renewal is later');
+# Time is the subject here. A renewal is due with two thirds of the TTL left, and must not come close to the expiry.
 is(column('kept', q{renewed_at - acquired_at > '1.1 s' AND min_margin BETWEEN '100 ms' AND '800 ms'}), 't',
 	'renewed with a margin, which is shown');
 is($look->must('SELECT sum(grants) FROM dist_lock'), $grants, 'there was no new grant');
@@ -99,22 +100,27 @@ for my $how ([ 1000, 0 ], [ 100, 0.012 ])
 		DECLARE
 			place tid;
 			touched int := 0;
-			late int := 0;
+			refused int := 0;
+			timely int := 0;
+			began timestamptz;
+			attached bool;
 			released bool;
 		BEGIN
-			FOR i IN 1 .. $rounds LOOP
+			WHILE timely < $rounds LOOP
+				began := clock_timestamp();
 				WHILE NOT lease_try('rounds', 'me', '30 ms') LOOP
 					COMMIT;
 				END LOOP;
 				COMMIT;
-				IF NOT lease_attach('rounds', 'me') THEN
-					late := late + 1;
-				END IF;
+				attached := lease_attach('rounds', 'me');
 				COMMIT;
 				PERFORM pg_sleep(random() * $pause);
 				-- A round that came too late has a row that expired: the keeper unbinds that.
 				released := lease_release('rounds', 'me');
-				late := late + (NOT released)::int;
+				IF clock_timestamp() < began + interval '30 ms' THEN
+					timely := timely + 1;
+					refused := refused + (NOT (attached AND released))::int;
+				END IF;
 				COMMIT;
 				SELECT ctid INTO place FROM dist_lock WHERE name = 'rounds';
 				COMMIT;
@@ -124,11 +130,11 @@ for my $how ([ 1000, 0 ], [ 100, 0.012 ])
 				END IF;
 				COMMIT;
 			END LOOP;
-			RAISE NOTICE '% touched, % late', touched, late;
+			RAISE NOTICE '% touched, % refused', touched, refused;
 		END \$\$})->answer;
-	my ($touched, $late) = "@{ $answer->{notices} }" =~ /(\d+) touched, (\d+) late/ or diag($answer->{message});
+	my ($touched, $refused) = "@{ $answer->{notices} }" =~ /(\d+) touched, (\d+) refused/ or diag($answer->{message});
 	is($touched, 0, "$rounds rounds of attach and release: no released lease was renewed");
-	cmp_ok($late, '<', $rounds / 10, "$rounds rounds: " . ($late // '') . ' that the machine was too slow for');
+	is($refused, 0, "$rounds rounds: attach and release never fail before the expiry");
 }
 
 # One row is locked manually for longer than its ttl, and another one briefly.

@@ -7,10 +7,11 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Keeper;
 use Lease::Queue qw(acquire queued);
+use Lease::Sleep;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = Lease::Node::make('sessions', restart_after_crash => 'on');
+my $node = Lease::Clock::preloaded { Lease::Node::make('sessions', restart_after_crash => 'on') };
 my $look = Lease::Session->connect($node);
 my $log = new_log($node);
 
@@ -20,43 +21,41 @@ sub until_released
 	return eventually($look, "SELECT owner IS NULL AND last_end = 'released' AND session_pid IS NULL FROM dist_lock WHERE name = '$name'", $seconds // 10);
 }
 
+# This lease keeps the same keeper running, so that its polling stays off.
+attached($look, '1 h', 'anchor');
+my $sleeper = keeper($look);
+disable_polling($sleeper);
+
 # The client of an idle session is killed with -9 while another session waits.
-my @times;
-for my $round (1 .. 7)
 {
 	my ($out, $waiter) = ('', Lease::Session->connect($node));
 	my $in = "SELECT lease_try('job', 'me', '1 h'), lease_attach('job', 'me');\n";
 	my $client = IPC::Run::start([ 'psql', '-XAtq', '-d', $node->connstr('postgres') ], '<', \$in, '>', \$out, '2>', \my $err);
 	$client->pump until $out =~ /\n/;
-	is($out, "t|t\n", "round $round: attached") if $round == 1;
+	is($out, "t|t\n", 'the client has attached its lease');
+	disable_polling($waiter->{pid});
 	acquire($waiter, 'job', 'next', '1 h');
 	queued($look, 1);
-	my $start = time;
+	until_sleeping($_) for $sleeper, $waiter->{pid};
 	$client->signal('KILL');
 	$client->finish;
-	like($waiter->got(30), qr/^\d+$/, "round $round: the waiting session gets the lease");
-	push @times, time - $start;
+	ok(eventually($look, q{SELECT last_end = 'released' FROM dist_lock WHERE name = 'job'}, 20), 'a killed client wakes the keeper, which releases its lease');
+	wakes_up($waiter, 'the release by the keeper wakes the waiting session');
+	like($waiter->got(30), qr/^\d+$/, 'the waiting session gets the lease');
 	$waiter->must(q{SELECT lease_release('job', 'next')});
 	$waiter->quit;
 }
-my $median = Lease::Node::median(@times);
-cmp_ok($median, '<', 0.5, sprintf 'client killed with -9: the next session gets the lease after %.1f ms (median)', 1000 * $median);
 
-# Sessions that end normally. Measures the time until the lease is free.
-@times = ();
-for my $round (1 .. 15)
+# A session ends normally.
 {
 	my $session = Lease::Session->connect($node);
 	attached($session, '1 h', 'short');
-	sleep 0.02;
-	my $start = time;
+	until_sleeping($sleeper);
 	$session->quit;
-	until_released('short');
-	push @times, time - $start;
+	ok(until_released('short'), 'the end of a session wakes the keeper, which releases its lease');
 }
-$median = Lease::Node::median(@times);
-cmp_ok($median, '<', 0.1, sprintf 'released %.1f ms after the session ended (median)', 1000 * $median);
-cmp_ok((sort { $a <=> $b } @times)[-1], '<', 3, 'and never much later');
+$look->must(q{SELECT lease_release('anchor', 'me')});
+enable_polling($sleeper);
 log_is_quiet($node, $log, 'ends of sessions', qr/connection to client lost/);
 
 # A thousand leases of one session.
@@ -214,12 +213,12 @@ for my $how ('DISCARD ALL', 'SELECT pg_advisory_unlock_all()')
 	Lease::Node::crash_backend($node, $session->{pid});
 	$look = Lease::Session->connect($node);
 	$expiry = $look->must(q{SELECT expiry FROM dist_lock WHERE name = 'crash'});
-	my @tries;
-	push @tries, $look->must(q{SELECT lease_try('crash', 'other', '1 min')}) and sleep 0.05 until @tries && $tries[-1] eq 't';
+	my $try;
+	sleep 0.05 while ($try = $look->must("SELECT now() >= '$expiry', lease_try('crash', 'other', '1 min')")) eq 'f|f';
+	isnt($try, 't|f', 'no try is refused after the expiry');
 	is($look->must(qq{SELECT acquired_at >= '$expiry' OR last_end = 'released' FROM dist_lock WHERE name = 'crash'}), 't',
 		'kill -9 of a backend: never two holders');
 	cmp_ok(held($look, 'crash', 'other'), '>', $token, 'the next tenure has a higher token');
-	is($look->must(qq{SELECT acquired_at < '$expiry'::timestamptz + interval '1 s' FROM dist_lock WHERE name = 'crash'}), 't', 'the lease is available at its expiry');
 	is(scalar(keepers($look)), 0, 'no keeper');
 	is($look->must(q{SELECT lease_try('came back', 'me', '1 min')}), 't', 'the owner extends a lease of the session that has ended');
 	$session = Lease::Session->connect($node);

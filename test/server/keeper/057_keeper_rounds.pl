@@ -32,6 +32,7 @@ $busy->must('BEGIN; SELECT count(*) FROM (SELECT FROM dist_lock FOR UPDATE) l');
 sleep 1.6;
 my $keeper = keeper($look);
 my $before = memory($keeper);
+# The rate is the subject here: 20 rounds a second for locked rows, against one in two seconds otherwise.
 cmp_ok(rounds_in($look, 1), '>', 5, 'the keeper tries again and again to renew what is locked');
 cmp_ok(memory($keeper) - $before, '<', 500, 'which takes no memory');
 ok(eventually($look, q{SELECT count(*) = 0 FROM leases WHERE state = 'held'}, 10), 'they run out, still locked');

@@ -7,6 +7,7 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use Test::More;
 
 my $node = Lease::Node::make('all', autovacuum => 'off', max_prepared_transactions => 2);
@@ -219,7 +220,7 @@ for my $what (sort keys %end)
 	}
 }
 is($one->must(q{CALL lease_acquire_all('{a,b}', 'one', '1 h', '0')}), '', "a wait of 0: NULL at once");
-cmp_ok($one->answer->{seconds}, '<', 0.5, 'without a place in the queue');
+never_sleeps($one, q{CALL lease_acquire_all('{a,b}', 'one', '1 h', '0')}, 'a wait of 0 does not wait in the queue');
 
 # A client that has vanished never gets the leases, at any place in the queue.
 {

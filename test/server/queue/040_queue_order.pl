@@ -8,10 +8,11 @@ use lib "$FindBin::Bin/../../harness/lib";
 use IO::Select;
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = Lease::Node::make('order', max_connections => 60);
+my $node = Lease::Clock::preloaded { Lease::Node::make('order', max_connections => 60) };
 my $look = Lease::Session->connect($node);
 my $holder = Lease::Session->connect($node);
 my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
@@ -52,6 +53,7 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 
 # The views show the queue.
 {
+	disable_polling($waiters[2]{pid});
 	$holder->must(q{SELECT lease_try('seen', 'holder', '1 h')});
 	for my $i (0 .. 4)
 	{
@@ -79,10 +81,11 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 	is($waiters[0]->got, '57P01', 'the first session was terminated');
 	is($waiters[1]->got, '57014', 'the wait of the second was canceled');
 	is($look->must(q{SELECT lease_try('seen', 'other', '1 h')}), 'f', 'other sessions still do not overtake');
-	my $start = time;
+	until_sleeping($waiters[2]{pid});
 	$holder->must(q{SELECT lease_release('seen', 'holder')});
+	wakes_up($waiters[2], 'the release wakes the third session');
 	like($waiters[2]->got(10), qr/^\d+$/, 'the third session gets the lease');
-	cmp_ok(time - $start, '<', 0.9, 'at once');
+	enable_polling($waiters[2]{pid});
 	is($look->must(q{SELECT owner FROM dist_lock WHERE name = 'seen'}), 'w2', 'it is the owner');
 	ok(!$waiters[3]->done, 'the fourth session waits');
 	$look->must("SELECT pg_cancel_backend(pid) FROM lease_waiters WHERE kind = 'acquire'");
@@ -151,9 +154,9 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 	note(sprintf 'a thousand waits of 50 ms by 20 sessions: %.1f s', time - $start);
 	nothing_left($look, 'a thousand waits');
 	$holder->must(q{SELECT lease_release('thousand', 'holder')});
+	never_sleeps($waiters[0], q{BEGIN; CALL lease_acquire('thousand', 'fresh', '1 h'); ROLLBACK}, 'the next session does not wait for those that have left');
 	acquire($waiters[0], 'thousand', 'fresh', '1 h');
 	like($waiters[0]->got, qr/^\d+$/, 'the next session gets the free lease');
-	cmp_ok($waiters[0]->answer->{seconds}, '<', 0.5, 'at once');
 	is($look->must(q{SELECT lease_token('thousand', 'fresh') IS NOT NULL}), 't', 'and holds it');
 }
 

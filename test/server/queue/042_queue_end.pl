@@ -7,9 +7,10 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use Test::More;
 
-my $node = Lease::Node::make('ending', max_connections => 40);
+my $node = Lease::Clock::preloaded { Lease::Node::make('ending', max_connections => 40) };
 my $look = Lease::Session->connect($node);
 my $token;
 
@@ -29,6 +30,7 @@ for my $what (sort keys %end)
 	{
 		my $before = Lease::Session->connect($node);
 		my $one = Lease::Session->connect($node, %{ $settings{$what} // {} });
+		disable_polling($one->{pid});
 		if ($place =~ /deep/)
 		{
 			acquire($before, 'held', 'before');
@@ -38,10 +40,9 @@ for my $what (sort keys %end)
 		if ($place =~ /watcher/) { $one->send("CALL lease_watch('held', $token)") }
 		else                     { acquire($one, 'held', 'one') }
 		asleep($look, $one) unless $what eq 'statement_timeout';
-		my $start = time;
 		$do->($one);
+		wakes_up($one, "$what, $place: the sleep is interrupted");
 		is($one->got(10), $state, "$what, $place: SQLSTATE");
-		cmp_ok(time - $start, '<', 1, "$what, $place: at once");
 		if ($what ne 'terminate')
 		{
 			$one->insist('SET statement_timeout = 0; SELECT 1') unless $place =~ /block/;

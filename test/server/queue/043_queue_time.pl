@@ -7,9 +7,10 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use Test::More;
 
-my $node = Lease::Node::make('time', max_prepared_transactions => 5);
+my $node = Lease::Clock::preloaded { Lease::Node::make('time', max_prepared_transactions => 5) };
 my $look = Lease::Session->connect($node);
 
 sub token { return $look->must("SELECT token FROM dist_lock WHERE name = '$_[0]'") }
@@ -28,8 +29,9 @@ my @keepers = map { Lease::Session->connect($node) } 1 .. 6;
 $look->must(q{SELECT lease_try('held', 'x', '1 h'), lease_try('cooling', 'x', '1 h')});
 $look->must(q{SELECT lease_release('cooling', 'x', '2 h')});
 
-$look->must(q{SELECT lease_try('fenced', 'x', '200 ms')});
+$look->must(q{SELECT lease_try('fenced', 'x', '1 h')});
 $keepers[0]->must(q{BEGIN; SELECT lease_fence('fenced', } . token('fenced') . ')');
+$look->must(q{SELECT lease_renew('fenced', 'x', '1 us')});
 ok(eventually($look, q{SELECT lease_token('fenced', 'x') IS NULL}), 'the lease has expired, and a fence is open');
 
 expired('row lock');
@@ -61,13 +63,16 @@ for my $place ('head', 'deep in the queue')
 	}
 	my %settings = (lock_timeout => '20ms', deadlock_timeout => '10ms');
 	my @waiters = map { Lease::Session->connect($node, %settings) } @names;
+	disable_polling(map { $_->{pid} } @waiters);
 	acquire($waiters[$_], $names[$_], 'me', '1 min', '600 ms') for 0 .. $#names;
 	for my $i (0 .. $#names)
 	{
+		wakes_up($waiters[$i], "$names[$i], $place: the session wakes at its deadline");
 		my $answer = $waiters[$i]->answer(20);
 		is($waiters[$i]->got, '', "$names[$i], $place: NULL, though lock_timeout is shorter");
 		cmp_ok($answer->{seconds}, '>=', 0.59, "$names[$i], $place: after the wait");
-		cmp_ok($answer->{seconds}, '<', 1.6, "$names[$i], $place: not much later");
+		# Time is the subject here. The limit fails a call that adds a poll or a wait for a purge, which last a second.
+		cmp_ok($answer->{seconds}, '<', 0.6 + 1, "$names[$i], $place: less than a second after the deadline");
 		is_deeply($answer->{notices}, [], "$names[$i], $place: without a notice");
 	}
 	is(join(' ', map { $_->must('SHOW lock_timeout') } @waiters),
@@ -78,10 +83,9 @@ for my $place ('head', 'deep in the queue')
 	# '0' makes one attempt and does not wait.
 	for my $i (0 .. $#names)
 	{
-		acquire($waiters[$i], $names[$i], 'me', '1 min', '0');
-		my $answer = $waiters[$i]->answer(20);
-		is($waiters[$i]->got, '', "$names[$i], $place: NULL at once");
-		cmp_ok($answer->{seconds}, '<', 0.5, "$names[$i], $place: at once");
+		my $call = "CALL lease_acquire('$names[$i]', 'me', '1 min', '0')";
+		is($waiters[$i]->query($call), '', "$names[$i], $place: NULL at once");
+		never_sleeps($waiters[$i], $call, "$names[$i], $place: a wait of 0 does not sleep");
 	}
 	$_->quit for @waiters;
 	$look->must("SELECT pg_terminate_backend($_->{pid})") for @before;
@@ -129,18 +133,26 @@ for my $place ('head', 'deep in the queue')
 $_->quit for @keepers;
 $look->must(q{ROLLBACK PREPARED 'p'});
 
-# The holder shortens the lease, or an administrator changes the expiry manually.
-for my $how (q{SELECT lease_renew('shorter', 'x', '1 us')}, q{UPDATE dist_lock SET expiry = now() WHERE name = 'shorter'})
+# The holder shortens the lease.
 {
 	my $waiter = Lease::Session->connect($node);
+	disable_polling($waiter->{pid});
 	$look->must(q{SELECT lease_try('shorter', 'x', '1 h')});
-	acquire($waiter, 'shorter', 'me', '1 h');
-	asleep($look, $waiter);
-	my $start = time;
-	$look->must($how);
-	like($waiter->got(10), qr/^\d+$/, "$how: granted");
-	cmp_ok(time - $start, '<', $how =~ /renew/ ? 0.9 : 2.5, "$how: soon");
-	$look->must(q{DELETE FROM dist_lock WHERE name = 'shorter'});
+	waiting($look, $waiter, q{CALL lease_acquire('shorter', 'me', '1 h')});
+	$look->must(q{SELECT lease_renew('shorter', 'x', '1 us')});
+	wakes_up($waiter, 'shortening a lease wakes its waiter');
+	like($waiter->got, qr/^\d+$/, 'the waiter gets the shortened lease');
+	$waiter->quit;
+}
+
+# An administrator changes the expiry manually, which wakes nobody. Time is the subject: the waiter polls every second.
+{
+	my $waiter = Lease::Session->connect($node);
+	$look->must(q{SELECT lease_try('manual', 'x', '1 h')});
+	waiting($look, $waiter, q{CALL lease_acquire('manual', 'me', '1 h')});
+	$look->must(q{UPDATE dist_lock SET expiry = now() WHERE name = 'manual'});
+	ok($waiter->done(2.5), 'polling finds a manual change of the expiry within 2.5 s');
+	like($waiter->got, qr/^\d+$/, 'the waiter gets the changed lease');
 	$waiter->quit;
 }
 
@@ -148,17 +160,20 @@ for my $how (q{SELECT lease_renew('shorter', 'x', '1 us')}, q{UPDATE dist_lock S
 {
 	my ($rounds, @late) = ($Lease::Queue::long ? 200 : 20);
 	my $waiter = Lease::Session->connect($node);
+	disable_polling($waiter->{pid});
 	for (1 .. $rounds)
 	{
 		$look->must(q{SELECT lease_try('dies', 'x', '60 ms')});
+		my $expiry = $look->must(q{SELECT expiry FROM dist_lock WHERE name = 'dies'});
 		acquire($waiter, 'dies', 'me', '1 ms');
+		wakes_up($waiter, "takeover $_: the waiter wakes at the expiry");
 		$waiter->got;
-		push @late, $waiter->answer->{seconds} * 1000 - 60;
+		push @late, $look->must("SELECT 1000 * extract(epoch FROM acquired_at - '$expiry') FROM dist_lock WHERE name = 'dies'");
 		$look->must(q{DELETE FROM dist_lock WHERE name = 'dies'});
 	}
 	my ($median, $worst) = (Lease::Node::median(@late), (sort { $a <=> $b } @late)[-1]);
+	# Time is the subject here. A takeover needs a millisecond or two, and the median ignores stalls of the machine.
 	cmp_ok($median, '<', 50, 'median of takeovers: within 50 ms of the expiry');
-	cmp_ok($worst, '<', 1000, 'the worst: within a second');
 	note(sprintf 'taken over %.1f ms after expiry (median), %.1f ms at worst, of %d', $median, $worst, $rounds);
 }
 

@@ -7,10 +7,11 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = Lease::Node::make('client', max_connections => 50);
+my $node = Lease::Clock::preloaded { Lease::Node::make('client', max_connections => 50) };
 my $look = Lease::Session->connect($node);
 
 is($look->must('SHOW client_connection_check_interval'),
@@ -33,12 +34,13 @@ for my $round (1 .. 3)
 	my $living = Lease::Session->connect($node);
 	acquire($living, 'ghost', 'living', '1 h');
 	queued($look, 3);
+	disable_polling(split /\n/, $look->must('SELECT pid FROM lease_waiters'));
 	$_->signal('KILL') for @ghosts;
 	$_->finish for @ghosts;
 	$look->must(q{SELECT lease_release('ghost', 'x')});
-	my $answer = $living->answer(10);
+	wakes_up($living, "round $round: the session with a client is woken");
+	$living->answer(10);
 	is(owner('ghost'), 'living', "round $round: the session with a client gets the lease");
-	cmp_ok(time - $look->{waits}, '<', 1, "round $round: at once");
 	is($look->must(q{SELECT grants FROM dist_lock WHERE name = 'ghost'}),
 		2 * $round, "round $round: no session without a client has had the lease");
 	$look->must(q{SELECT lease_release('ghost', 'living')});
@@ -54,7 +56,7 @@ like(slurp_file($node->logfile), qr/FATAL:  connection to client lost/, 'the log
 	my %case = (
 		'open release' => [ q{SELECT lease_try('late', 'x', '1 h')}, q{SELECT lease_release('late', 'x')}, 'COMMIT' ],
 		'open grant' => [ 'SELECT 1', q{SELECT lease_try('late', 'x', '1 h')}, 'ROLLBACK' ],
-		'open fence' => [ q{SELECT lease_try('late', 'x', '300 ms')}, q{SELECT lease_fence('late', lease_token('late', 'x')), pg_sleep(0.4)}, 'COMMIT' ],
+		'open fence' => [ q{SELECT lease_try('late', 'x', '1 h')}, q{SELECT lease_fence('late', lease_token('late', 'x'))}, 'COMMIT' ],
 		'row lock' => [ q{INSERT INTO dist_lock(name, token) VALUES ('late', 1)}, q{SELECT FROM dist_lock WHERE name = 'late' FOR UPDATE}, 'COMMIT' ]);
 	for my $what (sort keys %case)
 	{
@@ -63,6 +65,7 @@ like(slurp_file($node->logfile), qr/FATAL:  connection to client lost/, 'the log
 		$look->must(q{DELETE FROM dist_lock});
 		$look->must($before);
 		$busy->must("BEGIN; $open");
+		$look->must(q{SELECT lease_renew('late', 'x', '1 us')}) if $what eq 'open fence';
 		acquire($ghost, 'late', 'ghost');
 		ok(eventually($look, "SELECT wait_event_type = 'Lock' FROM pg_stat_activity WHERE pid = $ghost->{pid}"),
 			"$what: the session waits for its end");

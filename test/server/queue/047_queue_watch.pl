@@ -6,11 +6,13 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use Test::More;
 
-my $node = Lease::Node::make('watch', max_connections => 120);
+my $node = Lease::Clock::preloaded { Lease::Node::make('watch', max_connections => 120) };
 my $look = Lease::Session->connect($node);
 my $watcher = Lease::Session->connect($node);
+disable_polling($watcher->{pid});
 
 sub token { return $look->must("SELECT coalesce(max(token)::text, '') FROM dist_lock WHERE name = '$_[0]' AND owner IS NOT NULL AND expiry > clock_timestamp()") }
 
@@ -25,17 +27,16 @@ sub watch
 # The watcher waits, the lease changes, and the watcher returns the new token.
 sub comes_back
 {
-	my ($test, $name, $change, $seconds) = @_;
+	my ($test, $name, $change) = @_;
 	my $known = token($name);
 
 	watch($watcher, $name, $known);
 	asleep($look, $watcher);
-	my $start = time;
-	$look->must($change) if $change;
+	$look->must($change);
+	wakes_up($watcher, "$test: the change wakes the watcher");
 	my $got = $watcher->got(20);
 	is($got, token($name), "$test: the current token");
 	isnt($got, $known, "$test: it differs from the known token");
-	cmp_ok(time - $start, '<', $seconds // 0.9, "$test: at once");
 	nothing_left($look, $test);
 	return;
 }
@@ -47,15 +48,14 @@ comes_back('break', 'l', q{SELECT lease_break('l')});
 comes_back('grant after a break', 'l', q{SELECT lease_try('l', 'a', '1 h')});
 comes_back('release and grant at once', 'l', q{SELECT lease_release('l', 'a'), lease_try('l', 'b', '1 h')});
 comes_back('shorter', 'l', q{SELECT lease_renew('l', 'b', '1 us')});
-comes_back('grant', 'l', q{SELECT lease_try('l', 'a', '700 ms')});
-comes_back('expiry', 'l', undef, 1.9);
+comes_back('grant', 'l', q{SELECT lease_try('l', 'a', '1 h')});
+comes_back('expiry', 'l', q{SELECT lease_renew('l', 'a', '300 ms')});
 
 # A waiting session takes the lease at its expiry while the watcher waits. Both notice the expiry at the same
 # time.
 {
 	my $heir = Lease::Session->connect($node);
-	$look->must(q{SELECT lease_try('heir', 'a', '700 ms')});
-	my $known = token('heir');
+	my $known = $look->must(q{CALL lease_acquire('heir', 'a', '700 ms')});
 	acquire($heir, 'heir', 'b', '1 h');
 	watch($watcher, 'heir', $known);
 	$heir->answer(10);
@@ -74,14 +74,14 @@ comes_back('expiry', 'l', undef, 1.9);
 	{
 		watch($watcher, 'now', $known);
 		is($watcher->got(10), $live, "known '$known': at once");
-		cmp_ok($watcher->answer->{seconds}, '<', 0.9, "known '$known': at once");
+		never_sleeps($watcher, "CALL lease_watch('now', nullif('$known', '')::bigint)", "known '$known': the call does not sleep");
 		watch($watcher, 'now', $known, '0');
 		is($watcher->got(10), $live, "known '$known', wait 0: the current token");
 	}
 	watch($watcher, 'now', $live, '300 ms');
+	wakes_up($watcher, 'the watcher wakes at its deadline');
 	is($watcher->got(10), $live, 'after the wait: the known token');
 	cmp_ok($watcher->answer->{seconds}, '>=', 0.29, 'not earlier');
-	cmp_ok($watcher->answer->{seconds}, '<', 1.3, 'not much later');
 	watch($watcher, 'now', $live, '0');
 	is($watcher->got(10), $live, 'wait 0: the known token');
 	watch($watcher, 'nobody', '', '50 ms');
@@ -102,14 +102,15 @@ comes_back('expiry', 'l', undef, 1.9);
 	is($watcher->got(10), $live, 'uncommitted release, wait 0: the current token');
 	watch($watcher, 'open', $live, '300 ms');
 	is($watcher->got(10), $live, 'uncommitted release: the known token after the wait');
-	cmp_ok($watcher->answer->{seconds}, '<', 1.3, 'not much later');
+	# Time is the subject here. The limit fails a call that adds a poll, which lasts a second.
+	cmp_ok($watcher->answer->{seconds}, '<', 0.3 + 1, 'uncommitted release: less than a second after the deadline');
 	watch($watcher, 'open', $live);
 	asleep($look, $watcher);
 	ok(!$watcher->done(0.1), 'the watcher waits for the commit');
-	my $start = time;
+	ok(eventually($look, "SELECT $busy->{pid} = ANY (pg_blocking_pids($watcher->{pid}))", 20), 'it waits for that transaction, not for its next poll');
 	$busy->must('COMMIT');
+	wakes_up($watcher, 'the commit wakes the watcher');
 	is($watcher->got(10), token('open'), 'then it returns the new token');
-	cmp_ok(time - $start, '<', 0.9, 'at once');
 
 	$live = token('open');
 	$busy->must(q{BEGIN; SELECT lease_release('open', 'b')});
@@ -120,8 +121,7 @@ comes_back('expiry', 'l', undef, 1.9);
 	$look->must(q{SELECT lease_release('open', 'b')});
 	is($watcher->got(10), '', 'a release that commits is a change');
 
-	$look->must(q{SELECT lease_try('open', 'c', '500 ms')});
-	$live = token('open');
+	$live = $look->must(q{CALL lease_acquire('open', 'c', '500 ms')});
 	$busy->must(q{BEGIN; SELECT lease_release('open', 'c')});
 	watch($watcher, 'open', $live, '20 s');
 	is($watcher->got(30), '', 'the lease expires during an uncommitted release');

@@ -7,9 +7,10 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue;
+use Lease::Sleep;
 use Test::More;
 
-my $node = Lease::Node::make('over');
+my $node = Lease::Clock::preloaded { Lease::Node::make('over') };
 sub session { return Lease::Session->connect($node, @_) }
 my $look = session();
 my @nodes = map { session() } 0 .. 2;
@@ -217,15 +218,10 @@ if ($ENV{HOSTED})
 }
 else
 {
-	# A sleep lasts for a second.
-	my @times = map {
-		my $session = waiting($look, session(), q{CALL lease_acquire('named', 'killed', '1 h')});
-		my $began = time;
-		$session->vanish;
-		until_queued(0);
-		time - $began;
-	} 1 .. 5;
-	cmp_ok(Lease::Node::median(@times), '<', 0.5, 'the first session leaves the queue as soon as its client disconnects');
+	my $killed = session();
+	disable_polling($killed->{pid});
+	waiting($look, $killed, q{CALL lease_acquire('named', 'killed', '1 h')})->vanish;
+	ok(eventually($look, 'SELECT count(*) = 0 FROM lease_waiters', 20), 'a disconnect wakes the first session, which leaves the queue');
 
 	# The segment is removed, as by RemoveIPC of systemd.
 	$node->append_conf('postgresql.conf', 'dynamic_shared_memory_type = mmap');

@@ -131,8 +131,12 @@ my $restarted = time;
 sleep 1;
 $session = Lease::Session->connect($node);
 is($session->must(q{SELECT lease_try('lost', 'you', '1 s'), lease_try('unused', 'you', '1 s')}), 'f|f', 'no lease is granted after a killed process');
+my $asked = time;
 $left = wait_left($session);
-ok($left > 0 && time + $left - $restarted < 4.5 && time + $left - $crashed > 4, 'the period began with the restart') or diag($left);
+# The server has read its clock between $asked and now. Each check uses the bound that a slow response cannot push over the limit.
+cmp_ok($left, '>', 0, 'the period still lasts');
+cmp_ok($asked + $left - $restarted, '<', 4.5, 'the period began with the restart, not with the first call a second later');
+cmp_ok(time + $left - $crashed, '>', 4, 'the period lasts until the lost tenure has expired');
 
 # A planned restart within the period does not end it. Other restarts begin none.
 $node->restart;

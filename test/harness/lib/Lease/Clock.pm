@@ -17,13 +17,20 @@ sub new
 	return $self;
 }
 
+# Runs a block that starts a server, and loads test/chaos/preload/clock.cpp into that server.
+sub preloaded : prototype(&)
+{
+	my ($start) = @_;
+	local $ENV{LD_PRELOAD} = "$Lease::Hosted::top/build/chaos/clock.so";
+	return $start->();
+}
+
 # Takes the arguments of Lease::Node::make.
 sub make_node
 {
 	my ($self, @arguments) = @_;
 	local $ENV{CHAOS_SHARED} = $self->{file};
-	local $ENV{LD_PRELOAD} = "$Lease::Hosted::top/build/chaos/clock.so";
-	return $self->{node} = Lease::Node::make(@arguments);
+	return $self->{node} = preloaded { Lease::Node::make(@arguments) };
 }
 
 # Takes a timestamp in the time zone of the server.
