@@ -124,8 +124,15 @@ recipes.be_leader(lambda: None, lambda: signals)
 
 
 def test_5000_tasks_are_cancelled_in_time_while_another_thread_computes():
+    """Time is the subject here, and the limit is the expiry, 1.6 s after the loss.
+
+    A system call for each task could take 25 s in all, because regaining the GIL takes 5 ms.
+    Releases and garbage collection need as long as the machine's speed dictates, so neither runs
+    before all tasks have stopped.
+    """
     result = program("""
-        import asyncio, logging, threading, time, psycopg
+        import asyncio, gc, threading, time, psycopg
+        from unittest import mock
         from pg_lease import Lost, aio
 
         def compute():
@@ -141,18 +148,28 @@ def test_5000_tasks_are_cancelled_in_time_while_another_thread_computes():
                         await asyncio.sleep(600)
                     finally:
                         stopped[name] = time.time()
+                        if len(stopped) == len(held):
+                            all_stopped.set()
+                        await all_stopped.wait()
             except Lost:
                 pass
 
         async def main():
+            loop = asyncio.get_running_loop()
+            loop.call_soon_threadsafe = wake = mock.Mock(wraps=loop.call_soon_threadsafe)
             tasks = [asyncio.create_task(hold(str(name))) for name in range(5000)]
             while len(held) < len(tasks):
                 await asyncio.sleep(0.01)
             db.execute("LOCK TABLE dist_lock")
+            wake.reset_mock()
             threading.Thread(target=compute).start()
+            await all_stopped.wait()
+            print(wake.call_count)
             await asyncio.gather(*tasks)
 
         leases, db, held, stopped, is_over = aio.Leases(), psycopg.connect(), [], {}, False
+        all_stopped = asyncio.Event()
+        gc.disable()
         try:
             asyncio.run(main())
         finally:
@@ -162,8 +179,33 @@ def test_5000_tasks_are_cancelled_in_time_while_another_thread_computes():
         db.execute("DELETE FROM dist_lock")
         db.commit()
     """)
-    assert float(result.stdout) > 0
+    wake_ups, margin = map(float, result.stdout.split())
+    assert wake_ups < 5000 / 2, "tasks that are cancelled together must share a wake-up of the loop"
+    assert margin > 0, f"a task was still running {-margin:.2f} s after its lease had expired"
     assert result.stderr.count("\n") <= 5, result.stderr
+
+
+def test_tasks_that_lose_their_leases_together_stop_before_the_first_release():
+    async def hold(lease, tenures):
+        with pytest.raises(Lost):
+            async with lease:
+                try:
+                    await asyncio.sleep(600)
+                finally:
+                    states = [tenure.state for tenure in tenures]
+        assert states == ["lost", "lost"], "a release has delayed the cancellation of this task"
+
+    async def main():
+        async with aio.Leases(DSN) as leases:
+            held = [await leases.acquire(name) for name in "ab"]
+            tenures = [lease._tenure for lease in held]
+            tasks = [asyncio.create_task(hold(lease, tenures)) for lease in held]
+            await asyncio.sleep(0)  # lets the tasks enter their blocks
+            for tenure in tenures:
+                tenure.lose("an outage")
+            await asyncio.gather(*tasks)
+
+    asyncio.run(main())
 
 
 def test_library_needs_no_unix_sockets():
