@@ -208,7 +208,7 @@ doctor('warning', 'durability +fsync is off: after an operating system crash or 
 settings(synchronous_standby_names => 'walproposer');
 is(json('doctor', '--json')->{durability}{result}, 'ok', 'doctor: Neon does not need fsync');
 settings(full_page_writes => 'off');
-doctor('warning', 'durability +full_page_writes is off', 'full_page_writes off on Neon');
+is(json('doctor', '--json')->{durability}{result}, 'ok', 'doctor: Neon does not need full_page_writes');
 settings(fsync => 'on', synchronous_standby_names => '');
 doctor('warning', 'durability +full_page_writes is off', 'full_page_writes off');
 settings(full_page_writes => 'on', synchronous_standby_names => 'missing');

@@ -123,10 +123,10 @@ void Examination::durability() {
     const auto setting = [this](const std::string &name) {
         return client_.query("SELECT pg_catalog.current_setting($1)", {name})[0][0];
     };
-    // Neon always runs without fsync, because its storage service makes commits durable.
+    // Neon always runs without both settings, because its storage service makes commits durable.
     const bool is_neon = setting("synchronous_standby_names") == "walproposer";
     for (const std::string name : {"fsync", "full_page_writes"}) {
-        if (setting(name) == "on" || (is_neon && name == "fsync"))
+        if (is_neon || setting(name) == "on")
             continue;
         warn(check, name + " is off: after an operating system crash or power failure, two owners "
                            "may hold the same lease; turn it on in the server's configuration");
