@@ -26,22 +26,26 @@ constexpr const char *old_success_query = R"(
 
 // These return the numbers of leases and of runs.
 Row purge_all(Client &client, const Purge &purge) {
-    return client.query("CALL @.lease_purge_all($1::pg_catalog.interval, $2, $3, NULL, NULL)",
+    return client.query("CALL @.lease_purge_all($1::pg_catalog.interval, $2, $3::pg_catalog.bool,"
+                        " NULL::pg_catalog.int8, NULL::pg_catalog.int8)",
                         {purge.older_than, purge.name, purge.keeps_last ? "t" : "f"})[0];
 }
 
 Row purge_prefix(Client &client, const Purge &purge) {
-    return client.query("CALL @.lease_purge_prefix($1::pg_catalog.interval, $2, $3, NULL, NULL)",
-                        {purge.older_than, purge.prefix, purge.keeps_last ? "t" : "f"})[0];
+    return client.query(
+        "CALL @.lease_purge_prefix($1::pg_catalog.interval, $2, $3::pg_catalog.bool,"
+        " NULL::pg_catalog.int8, NULL::pg_catalog.int8)",
+        {purge.older_than, purge.prefix, purge.keeps_last ? "t" : "f"})[0];
 }
 
 Row purge_before_1_3(Client &client, const Purge &purge) {
     Row deleted = {"0", "0"};
     if (!purge.name)
-        deleted[0] = client.query(client.session().has("lease_purge_batches")
-                                      ? "CALL @.lease_purge_batches($1::pg_catalog.interval, NULL)"
-                                      : "SELECT @.lease_purge($1::pg_catalog.interval)",
-                                  {purge.older_than})[0][0];
+        deleted[0] = client.query(
+            client.session().has("lease_purge_batches")
+                ? "CALL @.lease_purge_batches($1::pg_catalog.interval, NULL::pg_catalog.int8)"
+                : "SELECT @.lease_purge($1::pg_catalog.interval)",
+            {purge.older_than})[0][0];
     if (purge.name || client.session().has("lease_run_purge"))
         deleted[1] = client.query("SELECT @.lease_run_purge($1::pg_catalog.interval, $2)",
                                   {purge.older_than, purge.name})[0][0];

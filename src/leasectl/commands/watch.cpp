@@ -87,7 +87,8 @@ void report_change(const WatchOptions &options, const Row &change) {
 
 Value wait_for_change(Client &client, const std::string &name, const Value &known, Usec wait) {
     const Response response =
-        client.exec("CALL @.lease_watch($1, $2, $3::pg_catalog.interval, NULL)",
+        client.exec("CALL @.lease_watch($1, $2::pg_catalog.int8, $3::pg_catalog.interval,"
+                    " NULL::pg_catalog.int8)",
                     {name, known, interval_literal(wait)}, boot_now() + wait + response_timeout);
     if (response.sqlstate == query_canceled && wait > 0) // statement_timeout has ended the wait
         return known;

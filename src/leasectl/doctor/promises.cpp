@@ -218,8 +218,10 @@ bool Trial::compete_for_several() {
         names.resize(2 + random_() % (names.size() - 1));
         wanted.push_back({array_literal(names), owner(i)});
     }
-    const std::vector<Response> tries = group_.exec_all(
-        "SELECT pg_catalog.array_length(@.lease_try_all($1, $2, '1 min'), 1)", wanted);
+    const std::vector<Response> tries =
+        group_.exec_all("SELECT pg_catalog.array_length(@.lease_try_all($1::pg_catalog.text[], $2,"
+                        " '1 min'::pg_catalog.interval), 1)",
+                        wanted);
     const std::vector<Response> held =
         group_.exec_all("SELECT pg_catalog.count(@.lease_token(n, $2))"
                         " FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n",

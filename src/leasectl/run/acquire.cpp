@@ -19,9 +19,11 @@ constexpr const char *acquire_query =
     "CALL @.lease_acquire($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval,"
     " $5::pg_catalog.int8)";
 
-constexpr const char *try_all_query = "SELECT @.lease_try_all($1, $2, $3::pg_catalog.interval)";
+constexpr const char *try_all_query =
+    "SELECT @.lease_try_all($1::pg_catalog.text[], $2, $3::pg_catalog.interval)";
 constexpr const char *acquire_all_query =
-    "CALL @.lease_acquire_all($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)";
+    "CALL @.lease_acquire_all($1::pg_catalog.text[], $2, $3::pg_catalog.interval, "
+    "$4::pg_catalog.interval, NULL::pg_catalog.int8[])";
 
 // Passed as the token, this makes the server refuse a lease that another run with the same owner
 // holds.
@@ -30,8 +32,9 @@ constexpr const char *only_new_tenure = "-1";
 // These queries validate --keep and --note before the command starts. The server applies the same
 // limit to a renewal and to a release, and if it rejected the release, every machine would run the
 // job. The calls change nothing, because no tenure has token 0.
-constexpr const char *keep_query = "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, 0)";
-constexpr const char *note_query = "SELECT @.lease_set_note($1, $2, $3, 0)";
+constexpr const char *keep_query =
+    "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, 0::pg_catalog.int8)";
+constexpr const char *note_query = "SELECT @.lease_set_note($1, $2, $3, 0::pg_catalog.int8)";
 
 // Reads one number, or an array of numbers.
 std::vector<std::string> read_tokens(const std::string &text) {

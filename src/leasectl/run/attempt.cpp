@@ -53,7 +53,8 @@ constexpr const char *unused_window = R"((
      WHERE NOT EXISTS (SELECT FROM @.lease_runs AS r
                         WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key)))";
 
-constexpr const char *finish_query = "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3, $4)";
+constexpr const char *finish_query =
+    "SELECT @.lease_run_finish($1, $2::pg_catalog.int8, $3::pg_catalog.bool, $4)";
 // Behind a pooler, a request that waits for a lock ties up a server connection that renewals need.
 // Only retries use this setting, because RDS Proxy pins a connection that has sent set_config.
 constexpr const char *without_wait = " FROM pg_catalog.set_config('lock_timeout', '20ms', true)";
