@@ -1,5 +1,5 @@
-# leasectl run with a server that does not answer: the report about renewals, a wait behind a pooler, a grant
-# whose answer is lost, and a slow first query.
+# leasectl run with a server that does not answer: the report about renewals, a wait behind a pooler or a proxy, a
+# grant whose answer is lost, and a slow first query.
 use strict;
 use warnings;
 use FindBin;
@@ -12,7 +12,7 @@ use Lease::Relay;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = Lease::Node::make('silence');
+my $node = Lease::Node::make('silence', listen_addresses => '127.0.0.1', log_connections => 'on');
 my $dir = $node->basedir;
 
 sub sql { return $node->safe_psql('postgres', $_[0]) }
@@ -23,6 +23,35 @@ my $frozen = Lease::Ctl::start($node, 'run', 'frozen', '--ttl', '18s', Lease::Ct
 	{ PGHOST => '127.0.0.1', PGPORT => $silent_port });
 Lease::Ctl::ticks("$dir/frozen") or die $frozen->err;
 kill USR1 => $silent;
+
+# Starts a run that waits for a lease, and whose sessions have the name of that lease.
+sub waiter
+{
+	my ($name, $port, %env) = @_;
+	sql("SELECT lease_try('$name', 'other', '1 h')");
+	my $run = Lease::Ctl::start($node, 'run', $name, qw(--wait 1h true), { PGHOST => '127.0.0.1', PGPORT => $port, PGAPPNAME => $name, %env });
+	$node->poll_query_until('postgres', "SELECT count(*) = 1 FROM lease_waiters WHERE name = '$name'") or die $run->err;
+	return $run;
+}
+
+sub connections_of
+{
+	my ($name) = @_;
+	return scalar(() = slurp_file($node->logfile) =~ /connection authorized: .* application_name=$name\b/g);
+}
+
+# A TCP proxy silently loses the server connections of two waiters. The other waiters are healthy.
+sql('CREATE ROLE team; CREATE ROLE member LOGIN IN ROLE team; ALTER ROLE member SET role = team');
+my $proxy = Lease::Relay->new($node);
+my %healthy = (direct => waiter('direct', $node->port));
+my %stalled = (
+	stalled => waiter('stalled', $proxy->{port}),
+	stalled_role => waiter('stalled_role', $proxy->{port}, PGUSER => 'member'));
+$proxy->order('stall');
+sql(q{SELECT pg_terminate_backend(pid) FROM lease_waiters WHERE name = 'stalled'});
+sql("SELECT lease_release('$_', 'other')") for keys %stalled;
+$healthy{role} = waiter('role', $proxy->{port}, PGUSER => 'member');
+$healthy{untracked} = waiter('untracked', $proxy->{port}, PGOPTIONS => '-c track_activities=off');
 
 # Two runs wait behind a pooler whose connections to the server become silent. The server has ended the
 # session of one run, and grants the lease to the session of the other.
@@ -90,9 +119,23 @@ SKIP:
 	$pooler->stop;
 }
 
+is($stalled{$_}->status(60), 0, "behind a proxy, $_: the run gets the lease") for sort keys %stalled;
+for my $name (qw(role untracked))
+{
+	my $sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = '$name'";
+	ok(Lease::Ctl::wait_for(sub { connections_of($name) > 1 && sql($sessions) == 1 }), "behind a proxy, $name: the wait is checked");
+}
+for my $name (sort keys %healthy)
+{
+	sql("SELECT lease_release('$name', 'other')");
+	is($healthy{$name}->status, 0, "$name: a healthy waiter gets the lease");
+	is($healthy{$name}->err, '', "$name: without joining the queue again");
+}
+is(connections_of('direct'), 1, 'a direct connection needs no check');
+
 kill TERM => $silent, $nat;
 waitpid $_, 0 for $silent, $nat;
-$_->stop for @relays;
+$_->stop for @relays, $proxy;
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();

@@ -6,13 +6,19 @@ namespace leasectl {
 
 namespace {
 
-// Also returns true if the server cannot know. A standby does not list the sessions of its primary,
-// and a server without track_activities lists no statements.
-constexpr const char *query =
-    "SELECT pg_catalog.pg_is_in_recovery()"
-    " OR pg_catalog.current_setting('track_activities') OPERATOR(pg_catalog.=) 'off'"
-    " OR EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE state OPERATOR(pg_catalog.=)"
-    " 'active' AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0)";
+// Also returns true if the server cannot know. A standby does not list the sessions of its primary.
+// Settings can also hide statements, or cut off the marker, which is within the first 255 bytes.
+// The query notices that from its own entry. It first undoes SET ROLE, because only the role that
+// has logged in sees its statements, and CASE guarantees that order.
+constexpr const char *query = R"(
+    SELECT CASE WHEN current_user OPERATOR(pg_catalog.=) session_user
+                  OR pg_catalog.set_config('role', 'none', true) IS NOT NULL
+           THEN pg_catalog.pg_is_in_recovery() OR EXISTS (
+               SELECT FROM pg_catalog.pg_stat_activity
+                WHERE CASE WHEN pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()
+                           THEN pg_catalog.length(query) OPERATOR(pg_catalog.<) 255
+                           ELSE state OPERATOR(pg_catalog.=) 'active'
+                                AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0 END) END)";
 
 } // namespace
 

@@ -1,5 +1,5 @@
-// Checks over a second connection whether the server is still running a statement. If a pooler
-// loses the server, its connection to the client stays open, and the client would wait forever.
+// Checks over a second connection whether the server is still running a statement. If a pooler or a
+// TCP proxy loses the server, it keeps answering keepalives, and the client would wait forever.
 #pragma once
 
 #include "leasectl/db/session.hpp"

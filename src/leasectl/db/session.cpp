@@ -8,6 +8,9 @@
 #include <system_error>
 #include <utility>
 
+#include <netdb.h>
+#include <sys/socket.h>
+
 namespace leasectl {
 
 namespace {
@@ -21,7 +24,7 @@ constexpr const char *schema_columns =
     " (SELECT pg_catalog.string_agg(pg_catalog.concat(f.proname, ' ',"
     "  pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), ' ') FROM pg_catalog.pg_proc AS f"
     "  WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid"
-    "  AND f.proname OPERATOR(pg_catalog.~) '^lease[a-z_]*$')";
+    "  AND f.proname OPERATOR(pg_catalog.~) '^lease[a-z_]*$'), pg_catalog.inet_client_port()";
 constexpr const char *schema_source =
     " FROM (SELECT 1) AS one LEFT JOIN pg_catalog.pg_extension AS e"
     "  ON e.extname OPERATOR(pg_catalog.=) 'lease'"
@@ -42,6 +45,18 @@ std::string schema_query(const PGconn *connection) {
     return std::string(schema_columns) +
            (is_raw ? ", pg_catalog.set_config('client_encoding', 'SQL_ASCII', false)" : "") +
            schema_source;
+}
+
+// Returns no value for a Unix-domain socket, like inet_client_port().
+Value local_port(const PGconn *connection) {
+    sockaddr_storage storage = {};
+    auto *address = reinterpret_cast<sockaddr *>(&storage);
+    socklen_t size = sizeof storage;
+    char port[sizeof "65535"];
+    if (getsockname(PQsocket(connection), address, &size) != 0 || address->sa_family == AF_UNIX ||
+        getnameinfo(address, size, nullptr, 0, port, sizeof port, NI_NUMERICSERV) != 0)
+        return std::nullopt;
+    return port;
 }
 
 constexpr const char *undefined_function = "42883";
@@ -252,8 +267,10 @@ std::optional<Response> Session::handle_schema(const Response &schema) {
         if (!schema.rows.empty()) {
             const Row &found = schema.rows[0];
             schema_ = *found[0];
-            // A pooler does not tell its clients the process ID of the server.
-            is_pooled_ = *found[1] != std::to_string(PQbackendPID(connection_));
+            // A pooler does not tell its clients the process ID of the server. A TCP proxy does,
+            // but connects to the server from a port of its own.
+            is_proxied_ = *found[1] != std::to_string(PQbackendPID(connection_)) ||
+                          found[4] != local_port(connection_);
             is_extension_ = found[2] == "t";
             may_call_ = read_functions(found[3].value_or(""));
         }

@@ -63,7 +63,7 @@ public:
 
     State state() const { return state_; }
     bool awaits_response() const { return state_ == State::opening || state_ == State::busy; }
-    bool is_pooled() const { return is_pooled_; }
+    bool is_proxied() const { return is_proxied_; }
     // Returns true if opening needs a password, and leasectl may ask for it.
     bool wants_password() const { return wants_password_; }
 
@@ -113,7 +113,7 @@ private:
     bool needs_functions_;
     State state_ = State::closed;
     bool wants_password_ = false;
-    bool is_pooled_ = false; // the connection goes through a pooler
+    bool is_proxied_ = false; // the connection goes through a pooler or a TCP proxy
     std::optional<Connector> connector_;
     std::string connect_error_; // empty unless connecting could not start
     PGconn *connection_ = nullptr;

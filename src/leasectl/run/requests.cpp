@@ -58,7 +58,7 @@ Response Requests::exec(const Statement &statement) {
 }
 
 Response Requests::exec_blocking(Statement statement) {
-    if (session_.is_pooled())
+    if (session_.is_proxied())
         statement.sql += pooler_check_.start();
     Response response = exec(statement, until_ == never ? never : until_ - boot_now() + wait_slack);
     pooler_check_.stop();
@@ -76,7 +76,8 @@ Response Requests::exec(const Statement &statement, Usec timeout) {
         handle_signals();
         response = session_.advance();
         if (!response && pooler_check_.is_lost())
-            response = session_.give_up("the pooler has lost the connection to the server");
+            response =
+                session_.give_up("the proxy or the pooler has lost the connection to the server");
     }
     if (response->disconnected && lost_at_ < until_)
         lost_at_ = boot_now();
