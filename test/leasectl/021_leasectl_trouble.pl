@@ -17,7 +17,12 @@ my $dir = $node->basedir;
 my ($host, $port) = ($node->host, $node->port);
 
 sub sql { return $node->safe_psql('postgres', $_[0]) }
-sub expiry { return sql("SELECT extract(epoch FROM expiry) FROM leases WHERE name = '$_[0]'") }
+
+sub expiry
+{
+	my ($name, $server) = @_;
+	return ($server // $node)->safe_psql('postgres', "SELECT extract(epoch FROM expiry) FROM leases WHERE name = '$name'");
+}
 
 # Starts a ticker under leasectl, and waits until it runs.
 sub start
@@ -52,6 +57,58 @@ sub dead_in_time
 	}
 	return;
 }
+
+# Resumes a suspended leasectl after the expiry.
+sub reports_loss_when_resumed
+{
+	my ($run, $name, $expiry) = @_;
+	is($run->ends(0), 0, "$name: leasectl itself is still stopped");
+	sleep 0.01 while time < $expiry + 0.2;
+	$run->signal('CONT');
+	is($run->status, 76, "$name: after CONT, it reports the lost lease");
+	# If leasectl was stopped during a renewal, it reports how long the renewal took.
+	like($run->err, qr/\Aleasectl: lost the lease "$name", [^\n]*\n(?:leasectl: (?:\d+ renewals?,|no renewal succeeded,|warning: the TTL) [^\n]*\n)*\z/, "$name: and no release");
+	return;
+}
+
+# A release that ignored the expiry would wait 5 seconds for the server, so the limit is below that.
+sub gives_up_at_expiry
+{
+	my ($run, $name, $expiry) = @_;
+	is($run->status, 76, "$name: status 76");
+	like($run->err, qr/lost the lease "$name"/, "$name: with a message");
+	my $last_message_at = (Time::HiRes::stat("$run->{base}.err"))[9];
+	cmp_ok($last_message_at - $expiry, '<', 3.5, "$name: leasectl does not wait for the server after the expiry");
+	return;
+}
+
+# Commands that ignore TERM work until KILL, which precedes the expiry by a fiftieth of the TTL. A busy machine can stall
+# for 100 ms, so they get the TTL with the largest margin, 500 ms. They lose their own server now, and are checked below.
+my $deaf_ttl = 25;
+my $deaf_node = Lease::Node::make('deaf');
+my $deaf_relay = Lease::Relay->new($deaf_node);
+my %partitioned = (PGHOST => '127.0.0.1', PGPORT => $deaf_relay->{port});
+system_or_bail(qw(c++ -shared -fPIC -o), "$dir/endless_search.so", "$FindBin::Bin/endless_search.cpp", '-ldl');
+my %endless = (LD_PRELOAD => "$dir/endless_search.so", ENDLESS_SEARCH => "$dir/endless", ASAN_OPTIONS => 'verify_asan_link_order=0');
+my @as_step = $ENV{LEASECTL_PORTABLE} ? () : ('sh', '-c', 'timeout 300 "$@"; exit', 'sh');
+my %deaf;
+for my $case (
+	[ gone_deaf => {} ],
+	[ stopped_deaf => \%partitioned ],
+	[ silent_deaf => \%partitioned ],
+	[ searching => \%endless ],
+	[ searching_step => \%endless, @as_step ],
+	[ searching_guard => { %endless, %partitioned }, @as_step ])
+{
+	my ($name, $env, @wrapper) = @$case;
+	$deaf{$name} = Lease::Ctl::start($deaf_node, 'run', $name, '--ttl', $deaf_ttl, '--', @wrapper, Lease::Ctl::ticker("$dir/$name", 'deaf'), $env);
+	Lease::Ctl::ticks("$dir/$name") or die $deaf{$name}->err;
+}
+append_to_file($endless{ENDLESS_SEARCH}, '');
+$deaf{$_}->signal('STOP') for qw(stopped_deaf searching_guard);
+$deaf_relay->order('freeze');
+$deaf_node->stop('immediate');
+my $deaf_expired_by = time + $deaf_ttl;
 
 # One server accepts connections and does not answer, and another one refuses them. The results are checked
 # below.
@@ -104,33 +161,20 @@ dead_in_time('kill -9 after the guard', 'unguarded', expiry('unguarded'));
 my ($relay, $relay_port) = Lease::Relay::start($node);
 my ($nat, $nat_port) = Lease::Relay::start($node);
 my %by_relay = (PGHOST => '127.0.0.1', PGPORT => $relay_port);
-my %stopped = map { $_ => start($_, '3s', @{ { stopped => ['fork'], stopped_deaf => ['deaf'] }->{$_} }) } qw(stopped stopped_deaf);
-my %silent = map { $_ => start($_, '4s', @{ { silent => ['fork'], silent_deaf => ['deaf'] }->{$_} }, \%by_relay) } qw(silent silent_deaf);
+my $stopped = start('stopped', '3s', 'fork');
+my $silent = start('silent', '4s', 'fork', \%by_relay);
 my $forgotten = start('forgotten', '4s', { %by_relay, PGPORT => $nat_port });
 my $terminated = start('terminated', '4s', { PGAPPNAME => 'terminated' });
 my $first_token = sql(q{SELECT token FROM leases WHERE name = 'terminated'});
-$_->signal('STOP') for values %stopped;
+$stopped->signal('STOP');
 kill USR1 => $relay;
 kill USR2 => $nat;
 is(sql(q{SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'terminated'}), 1,
 	'a session of leasectl is terminated');
-for my $name (sort keys %stopped)
-{
-	dead_in_time($name, $name, expiry($name));
-	is($stopped{$name}->ends(0), 0, "$name: leasectl itself is still stopped");
-	sleep 0.01 while time < expiry($name) + 0.2;
-	$stopped{$name}->signal('CONT');
-	is($stopped{$name}->status, 76, "$name: after CONT, it reports the lost lease");
-	# If leasectl was stopped during a renewal, it reports how long the renewal took.
-	like($stopped{$name}->err, qr/\Aleasectl: lost the lease "$name", [^\n]*\n(?:leasectl: (?:\d+ renewals?,|no renewal succeeded,|warning: the TTL) [^\n]*\n)*\z/, "$name: and no release");
-}
-for my $name (sort keys %silent)
-{
-	is($silent{$name}->status, 76, "$name: status 76");
-	like($silent{$name}->err, qr/lost the lease "$name"/, "$name: with a message");
-	dead_in_time($name, $name, expiry($name));
-	cmp_ok($silent{$name}->{took}, '<', 8, "$name: a silent server delays the end only briefly");
-}
+dead_in_time('stopped', 'stopped', expiry('stopped'));
+reports_loss_when_resumed($stopped, 'stopped', expiry('stopped'));
+gives_up_at_expiry($silent, 'silent', expiry('silent'));
+dead_in_time('silent', 'silent', expiry('silent'));
 for my $survivor ($forgotten, $terminated)
 {
 	sleep 0.01 while time - $survivor->{began} < 6;
@@ -189,6 +233,7 @@ is($late->status, 143, 'TERM while the grant is confirmed: the command is not ru
 is(sql(q{SELECT state FROM leases WHERE name = 'late'}), 'free', 'and the lease is released');
 
 is($unanswered->status, 69, 'without --wait, a server that does not answer: status 69');
+# The timeout of 10 seconds per request is the subject here, and the limit allows for two requests.
 cmp_ok($unanswered->{took}, '<', 25, 'long before the TTL is over');
 $lock->quit;
 $refused->signal('TERM');
@@ -221,22 +266,31 @@ like($tired->status, qr/^(69|75)$/, 'the other run ends after its wait');
 
 # The server stops for good.
 my $lost = start('gone', '4s', 'fork');
-my $deaf = start('gone_deaf', '4s', 'deaf');
 $node->stop('immediate');
 my $none = Lease::Ctl::start($node, 'run', 'none', '--wait', '1s', 'true');
 is($none->status, 69, 'a server that is not there during the wait: status 69');
 cmp_ok($none->{took}, '>=', 1, 'when the wait is over');
 is($lost->status, 76, 'a server that goes for good: status 76');
 like($lost->err, qr/lost the lease "gone", ending the command: connection to server/, 'and the reason');
-is($deaf->status, 76, 'the same with a command that ignores TERM');
-cmp_ok($deaf->{took}, '<', 4 + 6, 'a stopped server does not delay the end');
 is($survivor->status, 76, 'the command that survived the restart is ended, too');
-is_deeply([ Lease::Ctl::processes($node) ], [], 'no process of leasectl is left');
 
 kill TERM => $relay, $nat;
 waitpid $_, 0 for $relay, $nat;
 $node->start;
-dead_in_time("server gone: $_", $_, expiry($_)) for qw(gone gone_deaf restart);
+dead_in_time("server gone: $_", $_, expiry($_)) for qw(gone restart);
+
+# The commands that ignore TERM have stopped working in time, even if a search of /proc outlasted the lease.
+sleep 0.01 while time < $deaf_expired_by;
+unlink $endless{ENDLESS_SEARCH};
+$deaf_node->start;
+dead_in_time($_, $_, expiry($_, $deaf_node)) for sort keys %deaf;
+reports_loss_when_resumed($deaf{$_}, $_, expiry($_, $deaf_node)) for qw(stopped_deaf searching_guard);
+gives_up_at_expiry($deaf{$_}, $_, expiry($_, $deaf_node)) for qw(gone_deaf silent_deaf);
+is($deaf{$_}->status, 76, "$_: status 76") for qw(searching searching_step);
+is_deeply([ Lease::Ctl::processes($node) ], [], 'no process of leasectl is left');
+$deaf_relay->stop;
+$deaf_node->stop;
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();

@@ -30,6 +30,19 @@ append($name, "$$\n");
 select undef, undef, undef, 0.05 until time > $^T + 120;
 END
 
+# The real su and runuser need root. Like them, "perl su NAME -c SCRIPT" runs a shell in a new session and catches INT,
+# and with -u it does neither. After TERM, it terminates only that shell, and stays for two seconds.
+append_to_file('su', <<'END');
+use POSIX ();
+($0, my $option, my $script) = @ARGV;
+my $shell;
+$SIG{TERM} = sub { kill TERM => $shell; sleep 2; kill KILL => $shell; exit 143 };
+$SIG{INT} = $SIG{TERM} if $option eq '-c';
+$shell = fork // die $!;
+if (!$shell) { POSIX::setsid() if $option eq '-c'; exec 'bash', '-c', $script }
+wait;
+END
+
 sub await_true { my ($condition) = @_; return Lease::Ctl::wait_for($condition) || die 'timed out at line ' . (caller)[2] }
 sub log_of { my ($name) = @_; return -e "$name.log" ? slurp_file("$name.log") : '' }
 sub runs { my ($name) = @_; return Lease::Ctl::is_alive(pid_of($name)) }
@@ -172,6 +185,45 @@ subtest 'the command of a nested run is stopped, even if it ignores TERM' => sub
 	unlike($run->err, qr/keeps running/, 'the inner guard is not reported');
 };
 
+subtest 'a nested run whose script has a step records its result, and releases its lease' => sub {
+	my $run = Lease::Ctl::start($node, qw(run outer --ttl 9 -- leasectl run recorded --once k -- sh -c), 'timeout 60 perl work recorded; exit');
+	pid_of('recorded');
+	Lease::Ctl::run($node, 'break', 'outer');    # unlike --timeout, this cannot come before the step has started
+	is($run->status, 76, 'the outer run stops the job, with the default --grace');
+	is($node->safe_psql('postgres', q{SELECT state FROM lease_runs WHERE name = 'recorded'}), 'failed', 'the inner run is recorded');
+	is($node->safe_psql('postgres', q{SELECT state FROM leases WHERE name = 'recorded'}), 'free', 'its lease is released');
+};
+
+subtest 'the commands that su -c and runuser -c are waiting for are stopped' => sub {
+	my $run = start('piped', <<'END', qw(--grace 1));
+perl su runuser -c 'perl work grouped group=0 deaf; exit' &
+perl su su -c 'perl su su -c "perl work deep | cat"; exit' &
+perl su su -c 'perl work piped deaf | cat'
+END
+	pid_of($_) for qw(grouped deep);
+	$run->signal('TERM');
+	is($run->status, 143, 'the job is stopped');
+	is(log_of($_), 'TERM ', "$_ got one TERM") for qw(piped grouped deep);
+	ok(!runs($_), "$_ is gone") for qw(piped grouped deep);
+	unlike($run->err, qr/keeps running/, 'no survivor is reported');
+};
+
+subtest 'services that were started through su are left alone' => sub {
+	my $run = start('services', <<'END');
+trap 'perl su su -c "perl work restarted & until [ -s restarted ]; do sleep 0.05; done; sleep 0.2"' EXIT
+perl su su -c 'perl work finished &'
+perl su su -c 'setsid perl work detached; exit' &
+perl su runuser -u 'exec setsid sh -c "perl work own_session; exit"' &
+setsid perl su su -c 'perl work detached_su' &
+perl work $0
+END
+	my @services = qw(finished detached own_session detached_su);
+	pid_of($_) for @services;
+	$run->signal('TERM');
+	is($run->status, 143, 'the job is stopped');
+	left_alone($_, "$_ continues") for @services, 'restarted';
+};
+
 my %before_kill = (
 	running => sub { },
 	forwarded => sub { my ($run) = @_; $run->signal('TERM'); exits(pid_of('forwarded.shell')) },
@@ -211,9 +263,18 @@ subtest 'a new session is left alone, and logged' => sub {
 	is($run->status, 143, 'the job is stopped');
 	is($run->err,
 		'leasectl: process ' . pid_of('session') . ' (a) Z 1\x09(work) keeps running without the lease, because it detached with setsid; '
-		  . "kill it unless that is intended, and if the job uses su -c, use runuser -u instead\n",
+		  . "kill it unless that is intended\n",
 		'with its PID and name');
 	left_alone('session', 'it continues');
+};
+
+subtest 'a session is also logged if its leader has exited' => sub {
+	my $run = start('member', q{trap 'kill $leader; wait; exit 1' TERM; setsid sh -c 'perl work member; exit' & leader=$!; wait});
+	my $pid = pid_of('member');
+	$run->signal('TERM');
+	is($run->status, 1, 'the trap kills the leader');
+	like($run->err, qr/^leasectl: process $pid .* keeps running without the lease/m, 'the survivor is logged');
+	left_alone('member', 'it continues');
 };
 
 subtest 'a group that the job has only joined is left alone' => sub {

@@ -52,12 +52,13 @@ private:
             _exit(0);
         if (!sent_term_ && now >= term_time()) {
             sent_term_ = true;
+            polls_steps_ = true;
             notify_parent();
-            job_.terminate_command();
+            job_.terminate_command(deadline_.kill_at);
         }
-        if (sent_term_ && now < deadline_.kill_at)
-            job_.terminate_steps();
-        if (now >= deadline_.kill_at && (!sent_kill_ || orphaned_)) {
+        if (polls_steps_ && now < deadline_.kill_at)
+            job_.terminate_steps(deadline_.kill_at);
+        if (boot_now() >= deadline_.kill_at && (!sent_kill_ || orphaned_)) {
             if (!sent_kill_)
                 notify_parent();
             sent_kill_ = true;
@@ -77,8 +78,9 @@ private:
             return boot_now() + guard_poll_interval;
         if (sent_kill_)
             return never;
-        return std::min(sent_term_ ? boot_now() + guard_poll_interval : term_time(),
-                        deadline_.kill_at);
+        if (polls_steps_)
+            return std::min(boot_now() + guard_poll_interval, deadline_.kill_at);
+        return sent_term_ ? deadline_.kill_at : std::min(term_time(), deadline_.kill_at);
     }
 
     void read_messages() noexcept {
@@ -96,8 +98,10 @@ private:
     }
 
     void handle(const Message &message) noexcept {
-        if (message.kind == Kind::only_kill)
+        if (message.kind == Kind::only_kill) {
             sent_term_ = true;
+            polls_steps_ = false;
+        }
         // Once the guard has sent TERM, the command is shutting down and more time would not help.
         if (message.kind == Kind::only_kill || !sent_term_)
             deadline_ = message.deadline;
@@ -125,6 +129,9 @@ private:
     Deadline deadline_;
     Usec grace_;
     bool sent_term_ = false;
+    // The guard sleeps while leasectl stops the job, because a busy machine wakes a sleeping
+    // process sooner, and two searches of /proc would slow each other down.
+    bool polls_steps_ = false;
     bool sent_kill_ = false;
     bool orphaned_ = false;
 };

@@ -4,6 +4,7 @@
 #include <atomic>
 #include <cerrno>
 #include <cstdint>
+#include <string_view>
 #include <system_error>
 
 #include <sys/mman.h>
@@ -17,7 +18,8 @@ namespace {
 enum class Phase { running, stopping, exited };
 
 // The time since the command started, at the resolution of /proc. Some 32-bit processors have no
-// wider atomics. It saturates after 497 days, when new steps start to look like reused IDs.
+// wider atomics. It saturates after 497 days, when new steps start to look like reused IDs, and
+// are no longer stopped.
 using Ticks = std::uint32_t;
 constexpr Usec tick = 10 * millisecond;
 static_assert(std::atomic<Ticks>::is_always_lock_free, "two processes share these atomics");
@@ -29,6 +31,9 @@ Ticks to_ticks(Usec elapsed) noexcept {
 struct Step {
     std::atomic<pid_t> group; // 0: the entry is free
     std::atomic<Ticks> seen;  // when this ID was last known to be the job's
+    std::atomic<pid_t> session;
+    std::atomic<pid_t> starter; // see Job::starter_of()
+    std::atomic<bool> got_term;
 };
 
 // A set of steps that needs neither the heap nor a lock.
@@ -41,12 +46,16 @@ struct Steps {
     }
 
     // If both processes add the same group, they meet at the first free entry.
-    void add(pid_t group, Ticks seen) noexcept {
+    void add(pid_t group, Ticks seen, pid_t session, pid_t starter) noexcept {
         for (std::size_t i = 0; i < Job::max_steps; i++) {
             std::size_t old_used = i;
             used.compare_exchange_strong(old_used, i + 1);
-            if (entries[i].group == 0)
+            if (entries[i].group == 0) {
                 entries[i].seen = seen;
+                entries[i].session = session;
+                entries[i].starter = starter;
+                entries[i].got_term = false;
+            }
             pid_t old_group = 0;
             if (entries[i].group.compare_exchange_strong(old_group, group) || old_group == group)
                 return;
@@ -63,10 +72,9 @@ bool group_exists(pid_t group) noexcept {
     return kill(-group, 0) == 0 || errno == EPERM;
 }
 
-void signal_group(pid_t group, int signal) noexcept {
-    kill(-group, signal);
-    if (signal != SIGKILL)
-        kill(-group, SIGCONT); // a stopped process handles the signal only after CONT
+void terminate_group(pid_t group) noexcept {
+    kill(-group, SIGTERM);
+    kill(-group, SIGCONT); // a stopped process handles the signal only after CONT
 }
 
 bool is_zombie(pid_t pid) noexcept {
@@ -74,11 +82,27 @@ bool is_zombie(pid_t pid) noexcept {
     return process && process->is_zombie;
 }
 
+bool is_running(pid_t pid) noexcept {
+    return getpgid(pid) >= 0 && !is_zombie(pid);
+}
+
+// When su or runuser starts a session, it catches INT, because ^C does not reach that session, or
+// with --pty gives it a terminal. Neither is true of "runuser -u app setsid daemon".
+bool su_has_started_session(const Process &leader) noexcept {
+    const std::optional<Process> parent = read_process(leader.parent);
+    if (!parent)
+        return false;
+    const std::string_view name = parent->name;
+    return (name == "su" || name == "runuser") &&
+           (parent->catches_interrupt || leader.has_terminal);
+}
+
 // Returns true if /proc confirms that only zombies are left in the groups that `matches` accepts.
-template <typename Predicate> bool has_only_zombies(Predicate matches) noexcept {
+template <typename Predicate>
+bool has_only_zombies(Predicate matches, Usec give_up_at = never) noexcept {
     ProcessIds all;
     while (const pid_t pid = all.next())
-        if (matches(getpgid(pid)) && !is_zombie(pid))
+        if (boot_now() >= give_up_at || (matches(getpgid(pid)) && !is_zombie(pid)))
             return false;
     return all.is_complete();
 }
@@ -121,7 +145,8 @@ struct Job::Shared {
 
     std::atomic<Phase> phase;
     std::atomic<bool> command_group_is_gone;
-    std::atomic<bool> steps_got_term;
+    std::atomic<bool> steps_got_term; // later steps belong to their cleanup, and get only KILL
+    std::atomic<bool> is_being_killed;
     Steps steps;
 };
 
@@ -136,21 +161,32 @@ Job::~Job() {
     munmap(shared_, sizeof(Shared));
 }
 
-void Job::note_steps() noexcept {
+void Job::search(SuSessions su_sessions, Usec kill_at) noexcept {
     if (!started_ || shared_->phase == Phase::exited || !has_processes())
         return;
-    // The cheap checks come first, so that a machine with many processes does not delay KILL.
+    pid_t foreign_session = -1; // saves work, because consecutive processes often share a session
     ProcessIds all;
-    while (const pid_t pid = all.next()) {
-        const pid_t group = getpgid(pid);
-        if (getsid(pid) == session_ && !has_group(group) && is_ancestor_of(pid) &&
-            has_created(group))
-            shared_->steps.add(group, to_ticks(boot_now() - *started_));
+    for (pid_t pid = all.next(); pid != 0 && boot_now() < kill_at; pid = all.next()) {
+        const pid_t group = getpgid(pid); // first, in case the process is just calling setsid
+        const pid_t session = getsid(pid);
+        if (session == foreign_session)
+            continue;
+        if (!has_session(session) &&
+            (su_sessions == SuSessions::skip || !is_session_of_su(session)))
+            foreign_session = session;
+        else if (!has_group(group) && is_ancestor_of(pid) && has_created(group))
+            shared_->steps.add(group, to_ticks(boot_now() - *started_), session,
+                               starter_of(pid, group));
     }
 }
 
-void Job::begin_stop() noexcept {
-    note_steps();
+void Job::begin_stop(Usec kill_at) noexcept {
+    enter_stopping_phase();
+    note_steps(kill_at);
+}
+
+void Job::enter_stopping_phase() noexcept {
+    forget_finished_steps(); // the last chance to forget those of an earlier reload
     shared_->leave_running(Phase::stopping);
 }
 
@@ -162,6 +198,10 @@ bool Job::is_stopping() const noexcept {
     return shared_->phase == Phase::stopping;
 }
 
+bool Job::is_being_killed() const noexcept {
+    return shared_->is_being_killed;
+}
+
 bool Job::has_missed_steps() const noexcept {
     return shared_->steps.overflowed;
 }
@@ -171,33 +211,52 @@ void Job::forward(int signal) noexcept {
         kill(-command_, signal);
 }
 
-void Job::terminate_command() noexcept {
-    begin_stop();
-    if (has_command_group())
-        signal_group(command_, SIGTERM);
+void Job::terminate_command(Usec kill_at) noexcept {
+    begin_stop(kill_at);
+    if (has_command_group() && boot_now() < kill_at)
+        terminate_group(command_);
 }
 
-void Job::terminate_steps() noexcept {
+void Job::terminate_steps(Usec kill_at) noexcept {
     if (!started_ || !is_stopping())
         return;
-    note_steps();
-    if (has_command_group() && !has_only_zombies([&](pid_t group) { return group == command_; }))
+    poll_steps(kill_at);
+    if (shared_->steps_got_term)
         return;
-    if (!shared_->steps_got_term.exchange(true))
-        signal_steps(SIGTERM);
+    const bool command_is_gone =
+        !has_command_group() ||
+        has_only_zombies([&](pid_t group) { return group == command_; }, kill_at);
+    forget_finished_steps();
+    for (Step &step : shared_->steps) {
+        if (boot_now() >= kill_at)
+            return;
+        const pid_t group = step.group;
+        if (group == 0)
+            continue;
+        const bool is_due = command_is_gone || (step.starter != 0 && !is_running(step.starter));
+        if (is_due && !step.got_term.exchange(true))
+            terminate_group(group);
+    }
+    if (command_is_gone)
+        shared_->steps_got_term = true;
 }
 
+// STOP ends the work on time and, unlike KILL, preserves the ancestry that the last search needs.
 void Job::kill_all() noexcept {
-    begin_stop();
+    shared_->is_being_killed = true;
+    forward(SIGSTOP);
+    enter_stopping_phase();
+    signal_steps(SIGSTOP);
+    note_steps();
+    signal_steps(SIGKILL); // first, because the kernel resumes a group that loses its parent
     forward(SIGKILL);
-    signal_steps(SIGKILL);
 }
 
 void Job::signal_steps(int signal) noexcept {
     forget_finished_steps();
     for (const Step &step : shared_->steps)
         if (const pid_t group = step.group)
-            signal_group(group, signal);
+            kill(-group, signal);
 }
 
 bool Job::has_command_group() noexcept {
@@ -233,6 +292,40 @@ bool Job::has_group(pid_t group) const noexcept {
     return group > 0 && shared_->steps.contains(group);
 }
 
+bool Job::has_session(pid_t session) const noexcept {
+    return session == session_ ||
+           std::any_of(shared_->steps.begin(), shared_->steps.end(), [&](const Step &step) {
+               return step.group != 0 && step.session == session;
+           });
+}
+
+// su -c starts a session to protect the terminal, not to start a daemon. After TERM, it kills its
+// shell but not the shell's children. A session that leasectl may not signal is only reported.
+bool Job::is_session_of_su(pid_t session) const noexcept {
+    while (!has_session(session)) { // one su can run another
+        const auto leader = kill(session, 0) == 0 ? read_process(session) : std::nullopt;
+        if (!leader || leader->started < started_.value_or(never) ||
+            !su_has_started_session(*leader))
+            return false;
+        session = getsid(leader->parent);
+    }
+    return true;
+}
+
+// Returns the process whose exit leaves nobody to stop a step, such as the shell of su or the
+// script of a nested run. Returns 0 if the command's group has started the step.
+pid_t Job::starter_of(pid_t member, pid_t group) const noexcept {
+    if (getsid(member) == group)
+        return group;
+    pid_t ancestor = member;
+    while (const std::optional<Process> process = read_process(ancestor)) {
+        if (process->group != group)
+            return process->group == command_ ? 0 : ancestor;
+        ancestor = process->parent;
+    }
+    return 0;
+}
+
 // A descendant can also join a group that is not the job's. A group from outside the PID namespace
 // has the ID 0, and kill() would take the ID 1 to mean all processes.
 bool Job::has_created(pid_t group) const noexcept {
@@ -246,8 +339,7 @@ bool Job::has_created(pid_t group) const noexcept {
 // Also forgets the steps that were noted for a signal which the command has survived, such as a
 // reload by HUP, because they may have detached from the command since then.
 void Job::forget_finished_steps() noexcept {
-    const bool has_survived =
-        shared_->phase == Phase::running && getpgid(command_) > 0 && !is_zombie(command_);
+    const bool has_survived = shared_->phase == Phase::running && is_running(command_);
     for (Step &step : shared_->steps) {
         pid_t group = step.group;
         if (group == 0)

@@ -52,6 +52,8 @@ struct Process {
     pid_t group;
     Usec started; // in boot time, rounded down to a clock tick
     bool is_zombie;
+    bool has_terminal;
+    bool catches_interrupt; // has a handler for INT
     char name[16];
 };
 

@@ -39,12 +39,21 @@ template <typename Number> Number leading_number(std::string_view text) noexcept
 
 // Parses /proc/PID/stat. Its second field, a name in parentheses, may contain any characters.
 std::optional<Process> parse_stat(std::string_view line) noexcept {
-    enum Field { state = 3, parent = 4, group = 5, threads = 20, start_time = 22 }; // see proc(5)
+    // The numbers are those of proc(5).
+    enum Field {
+        state = 3,
+        parent = 4,
+        group = 5,
+        terminal = 7,
+        threads = 20,
+        start_time = 22,
+        caught = 34
+    };
     const std::size_t name_start = line.find('(') + 1;
     const std::size_t name_end = line.rfind(')');
-    std::string_view fields[start_time + 1];
+    std::string_view fields[caught + 1];
     std::size_t position = name_end;
-    for (int field = state; field <= start_time; field++) {
+    for (int field = state; field <= caught; field++) {
         position = line.find(' ', position);
         if (position == std::string_view::npos)
             return std::nullopt;
@@ -57,6 +66,9 @@ std::optional<Process> parse_stat(std::string_view line) noexcept {
     // The state is that of the main thread, which can exit before the others.
     process.is_zombie = (fields[state][0] == 'Z' || fields[state][0] == 'X') &&
                         leading_number<int>(fields[threads]) <= 1;
+    process.has_terminal = leading_number<int>(fields[terminal]) != 0;
+    process.catches_interrupt =
+        (leading_number<unsigned>(fields[caught]) & 1U << (SIGINT - 1)) != 0;
     line.copy(process.name, std::min(name_end - name_start, sizeof process.name - 1), name_start);
     return process;
 }
@@ -132,7 +144,7 @@ std::optional<Process> read_process(pid_t pid) noexcept {
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return std::nullopt;
-    char line[1024]; // twice as much as the fields up to the start time can take
+    char line[1024]; // more than the fields that parse_stat() reads can take
     const ssize_t size = read(fd, line, sizeof line);
     close(fd);
     return size > 0 ? parse_stat({line, static_cast<std::size_t>(size)}) : std::nullopt;

@@ -127,9 +127,9 @@ int Supervision::run() {
         if (boot_now() >= kill_at_)
             kill_job();
         else if (kill_at_ != never)
-            job_.terminate_steps();
+            job_.terminate_steps(kill_at_);
         else if (job_.is_stopping())
-            job_.note_steps();
+            job_.poll_steps();
         reap_orphans();
         if (job_is_gone())
             break;
@@ -164,7 +164,7 @@ void Supervision::report_survivors() const {
     for (const auto &[pid, process] : daemons_.running())
         say("process " + std::to_string(pid) + " (" + printable(process.name) +
             ") keeps running without the lease, because it detached with setsid; "
-            "kill it unless that is intended, and if the job uses su -c, use runuser -u instead");
+            "kill it unless that is intended");
     if (job_.has_missed_steps())
         say("the command started more than " + std::to_string(Job::max_steps) +
             " process groups, so some may keep running without the lease; check with ps");
@@ -244,7 +244,7 @@ void Supervision::handle_command() {
         // Other processes may still be writing the command's output, as in "> >(gzip >file)".
         if (kill_at_ == never)
             term_at_ = boot_now() + tenure_.grace;
-    } else if (command_.stopped_as_job()) {
+    } else if (command_.stopped_as_job() && !job_.is_being_killed()) {
         job_.note_steps(); // if leasectl is killed now, the kernel sends HUP to the stopped command
         command_.stop_leasectl();
     }
@@ -281,9 +281,10 @@ void Supervision::terminate_job(Usec kill_at) {
     kill_at_ = std::min(kill_at_, kill_at);
     if (is_lost())
         guard_->only_kill({now, kill_at_});
-    daemons_.note(job_);
+    // After a loss, most of the time is reserved for finding and terminating the steps.
+    daemons_.note(job_, is_lost() ? now + (kill_at_ - now) / 4 : never);
     if (kill_at_ > now)
-        job_.terminate_command();
+        job_.terminate_command(kill_at_);
 }
 
 void Supervision::kill_job() {
