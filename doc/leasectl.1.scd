@@ -84,6 +84,7 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 
 *--once-per* _period_, *--once* _key_
 	Run the job once per period of the database's clock, or once for a key of up to 255 bytes. See *RECORDED RUNS*.
+	A key that looks like a period, such as *1d* or *daily*, causes a warning, because the job would never run again.
 
 *--zone* _zone_
 	The period's time zone, such as Europe/Berlin. Periods longer than an hour require it, and the others use UTC.
@@ -204,7 +205,7 @@ END
 	Run the checks below. *settings*, *waiters*, *rights*, *clock*, *purge* and *locks* appear only if they find something, and *runs* only if there are runs. Warnings from *margins*, *expired* and *runs* stop after 7 days.
 
 	- *settings*: the *lease* settings are valid. With a preloaded library, this needs a superuser.
-	- *durability*: *fsync* and *full_page_writes* are on. Neon, where *synchronous_standby_names* is *walproposer*, does not need *fsync*.
+	- *durability*: *fsync* and *full_page_writes* are on. Neon, where *synchronous_standby_names* is *walproposer*, needs neither.
 	- *replication*: if there are standbys, one is synchronous or a recovery period is configured. Logical replication clients, such as Debezium, do not count as standbys.
 	- *extension*: it is installed and up to date. Also shows the settings in effect.
 	- *recovery*: the server is not in a recovery period.
@@ -273,7 +274,7 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 *leasectl* finds the extension, or else the hosted script, in any schema. If the installed version lacks a function, *leasectl* says which update to install, and exits with 69.
 
 During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* gives the longest outage that a command can survive.
-Behind a pooler, a waiting run opens a second connection about every half minute to check that its wait is still alive.
+Behind a pooler, a TCP proxy or a NAT that changes ports, a waiting run opens a second connection about every half minute to check that its wait is still alive.
 
 If a table lock blocks *ls*, *runs*, *waiters* or *doctor* for 3 seconds, for example because VACUUM FULL is queued behind a dump, they name the blocking sessions on standard error.
 *doctor* gives up after 10 seconds, with a warning or, under *--conformance*, with status 69. The others keep waiting. To look for a lock, they cancel a query that has taken 3 seconds, and then send it again.
@@ -294,37 +295,31 @@ A *statement_timeout* sends a waiting run to the back of the queue, and an *idle
 
 ## Stopping the command
 
-The command runs in its own process group. When it exits, the rest of the group gets *--grace* to finish, and then TERM and KILL. This is logged, but does not change the outcome.
-*leasectl* then releases the lease, and gives up after at most eight seconds.
+After *--timeout* or a lost lease, the command's process group gets TERM and then, after *--grace*, KILL. If renewals fail, KILL comes before the expiry by a fiftieth of the TTL (20 to 500 ms).
+When the command exits, the rest of its group gets *--grace* to finish before TERM and KILL. *leasectl* then releases the lease.
 
-If the server reports the lease as lost, the group gets TERM immediately. If renewals fail, it gets TERM and then, after *--grace*, KILL. KILL is timed to come before the expiry, by a fiftieth of the TTL (20 to 500 ms).
-The TTL counts from when the last successful renewal was sent, including any time that the machine was suspended.
+On Linux, stopping a job also stops its steps in other process groups, such as those under *timeout*(1), a nested *leasectl run*, or a *su -c* or *runuser -c* that is still running.
+That includes a stop by a forwarded TERM or INT, or by another forwarded signal that kills the command. A step gets TERM only after the script or supervisor that started it has exited, and KILL together with the command.
 
-A second process, *lease-guard*, sends the same signals at the same times if *leasectl* is suspended or hangs. If *leasectl* is killed, the guard sends TERM immediately, and KILL after *--grace*.
-If both get KILL, the command continues without a lease. *pkill leasectl* does not match the guard, but *pidof /usr/bin/leasectl* does.
+A second process, *lease-guard*, stops the job if *leasectl* hangs, is suspended or is killed.
 
-## Steps in other process groups
+## Traps and nested runs
 
-Some steps of a script run in their own process group, for example under *timeout*(1) or a nested *leasectl run*. On Linux, stopping the command also stops the groups in the same session that descend from it, up to 65,536 of them.
-This applies after *--timeout* or a lost lease, when the guard acts, when *leasectl* forwards TERM or INT, and when the exit status shows that the command died of another forwarded signal.
-
-These groups get TERM once the command's own group is empty, so that a supervisor can stop its workers in order, and KILL at the same time as that group. After a forwarded signal, they first get *--grace* to finish.
-*leasectl* releases the lease when they are gone, or one second after KILL.
-
-A shell runs a trap only after its foreground step has finished, so a script with a TERM trap should use *timeout --foreground*, or start the step with *& wait*. A HUP trap should end with *exit 129*, or the steps are not stopped.
-If the command of a nested run has steps, set the outer *--grace* to more than twice the inner one, or the inner run is killed before it records its result and releases its lease.
+- A shell runs a trap only after its foreground step has finished. With a TERM trap, use *timeout --foreground*, or start the step with *& wait*.
+- End a HUP trap with *exit 129*, or the steps are not stopped.
+- If a step of a nested run ignores TERM or uses *su*, make the outer *--grace* more than twice the inner one, so that the inner run can record its result and release its lease.
 
 ## What keeps running
 
 *leasectl* does not stop the following, so use *lease_fence()* to reject their writes:
 
-- Processes that start a new session. Use *setsid*(1) for a daemon that must survive a stopped job. *su -c* also starts a session, so change users with *runuser -u* instead. If such a process outlives a stopped job, *leasectl* logs its PID and name, unless its parent had already exited or *leasectl* got KILL.
-- Other process groups, if the command exits by itself or dies of a signal that did not come from *leasectl*, such as ^C in a terminal.
-- A process in another group whose parent had exited before the command was stopped.
-- A step that starts and loses its parent between two searches of */proc*. *leasectl* searches just before it sends a signal, and then every 20 ms, slowing to once a second if the command keeps running. On a busy machine, a script that starts many steps per second should therefore use *timeout --foreground*.
-- A step that starts more than 497 days after the command.
-- Other users' processes, for example under *sudo*(8).
+- A daemon that has started its own session. Use *setsid*(1) for a process that must survive a stopped job, because *nohup*(1) is not enough. *leasectl* logs such a survivor if its parent was still running.
+- A process in another group whose parent had exited before the stop, such as a service that a finished *su -c* has started. The same goes for a service that a trap restarts through *su* within *--grace*.
+- Steps in other groups, if the command exits by itself or dies of a signal that did not come from *leasectl*, such as ^C in a terminal.
+- Rarely, a step that starts just as its script is terminated. If a script starts many steps per second, use *timeout --foreground*.
+- Processes that *leasectl* lacks the permission to signal, for example under *sudo*(8).
 - Anything started elsewhere, such as a database query or a job on another host.
+- The whole job, if both *leasectl* and its guard get KILL. *pkill leasectl* does not match the guard, but *pidof /usr/bin/leasectl* does.
 
 ## Signals and the terminal
 
