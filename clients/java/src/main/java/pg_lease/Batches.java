@@ -215,6 +215,13 @@ final class Batches {
     List<Object> values = new ArrayList<>();
     addArrays(values, batch.subList(0, releases));
     addArrays(values, batch.subList(releases, batch.size()));
+    if (releases == batch.size() && batch.stream().allMatch(call -> call.interval == null)) {
+      Response response =
+          session.releaseAsync(until, Statements.RELEASE_EACH_ASYNC, values.get(0), values.get(1));
+      if (response != null) {
+        return response;
+      }
+    }
     String statement = releases == 0 ? Statements.TRY_EACH
         : releases == batch.size() ? Statements.RELEASE_EACH : Statements.RELEASE_AND_TRY_EACH;
     return session.execute(until, statement, values.toArray());

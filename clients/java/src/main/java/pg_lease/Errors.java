@@ -28,6 +28,11 @@ final class Errors {
         && (state == null || state.isEmpty() || has(error, "22", "42", "0A"));
   }
 
+  /** Returns whether a function or its schema does not exist, or the role may not use it. */
+  static boolean isMissingOrRevoked(SQLException error) {
+    return has(error, "42", "3F");
+  }
+
   /** Returns whether the server refuses the user, the password or the database. */
   static boolean isAuthError(SQLException error) {
     return has(error.getCause(), "28", "3D", "08004"); // 08004 means that the password is missing.

@@ -258,6 +258,13 @@ final class Releases {
           }
         }
       }
+      if (keep == null) {
+        Response response = session.releaseAsync(until, Statements.RELEASE_ASYNC,
+            Statements.array(remaining), Statements.array(remaining, name -> tenure.owner));
+        if (response != null) {
+          return response;
+        }
+      }
       return tenure.isSingle()
           ? session.execute(until, Statements.RELEASE, tenure.subject(), tenure.owner, keep)
           : session.execute(until, Statements.RELEASE_SEVERAL, Statements.array(remaining),

@@ -109,12 +109,40 @@ final class Session {
       try {
         return new Response(send(statement, values), sent, statements);
       } catch (SQLException error) {
-        if (statements != null && Errors.has(error, "42", "3F")) {
+        if (statements != null && Errors.isMissingOrRevoked(error)) {
           installation.set(statements.without(statement));
         }
         throw error;
       }
     });
+  }
+
+  /**
+   * Sends one of the hosted script's releases that do not wait for the WAL flush. Returns null if
+   * the caller has to send the ordinary release instead. Throws like execute().
+   */
+  Response releaseAsync(long until, String statement, Object names, Object owners)
+      throws SQLException {
+    if (!has(until, Statements.Feature.ASYNC_RELEASE) || !commitsEachStatement()) {
+      return null;
+    }
+    try {
+      return execute(until, statement, names, owners);
+    } catch (SQLException error) {
+      if (Errors.isMissingOrRevoked(error)) {
+        return null;
+      }
+      throw error;
+    }
+  }
+
+  /** A data source or connect function may share a connection with the application's writes. */
+  private boolean commitsEachStatement() {
+    try {
+      return driver instanceof Connection plain && plain.getAutoCommit() && !isInTransaction(plain);
+    } catch (SQLException closed) {
+      return false; // The next statement reports the error.
+    }
   }
 
   /** Returns whether a catalog query has a row that the role may read. Throws like execute(). */

@@ -27,12 +27,19 @@ final class Statements {
   private static final String TRANSACTION = "pg_catalog.pg_current_xact_id()::text";
 
   // Finds the extension or the hosted script. Its schema is followed by the functions of later
-  // versions that the role may call.
+  // versions that the role may call. A function in lease_internal counts only if it belongs to that
+  // installation, because anybody could have created such a schema next to the extension.
   static final String FIND = """
       SELECT pg_catalog.array_prepend(pg_catalog.quote_ident(n.nspname), ARRAY(
           SELECT proname::pg_catalog.text FROM pg_catalog.pg_proc
-          WHERE proname = ANY ('{%s}') AND pronamespace = n.oid
-            AND pg_catalog.has_function_privilege(oid, 'EXECUTE')))
+          WHERE proname = ANY ('{%s}') AND pg_catalog.has_function_privilege(oid, 'EXECUTE')
+            AND CASE WHEN proname = 'release_async' THEN pronamespace = ANY (
+              SELECT i.oid FROM pg_catalog.pg_namespace AS i, pg_catalog.pg_proc AS r
+              WHERE i.nspname = 'lease_internal' AND i.nspowner = r.proowner
+                AND r.proname = 'lease_release' AND r.pronamespace = n.oid
+                AND 'search_path=lease_internal, pg_temp' = ANY (r.proconfig)
+                AND pg_catalog.has_schema_privilege(i.oid, 'USAGE'))
+            ELSE pronamespace = n.oid END))
       FROM pg_catalog.pg_namespace AS n WHERE n.oid = COALESCE(
         (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname = 'lease'),
         (SELECT pronamespace FROM pg_catalog.pg_proc, pg_catalog.pg_namespace
@@ -95,6 +102,11 @@ final class Statements {
   static final String RELEASE = "SELECT @.lease_release_nowait(?, ?, ?::interval)";
   static final String RELEASE_SEVERAL = "WITH c AS (SELECT unnest(?::text[]) AS name)"
       + " SELECT pg_catalog.bool_and(@.lease_release_nowait(name, ?, ?::interval)) FROM c";
+  // These replace RELEASE, RELEASE_SEVERAL and RELEASE_EACH, but do not wait for the WAL flush.
+  static final String RELEASE_ASYNC = "SELECT 1 OPERATOR(pg_catalog.=)"
+      + " ALL (lease_internal.release_async(?::text[], ?::text[], NULL::int8[], false))";
+  static final String RELEASE_EACH_ASYNC =
+      "SELECT lease_internal.release_async(?::text[], ?::text[], NULL::int8[], true)";
   static final String RELEASE_ALL = "SELECT @.lease_release_all(?)";
   // Returns the transaction's ID. It has a single row, because a fetch size could stop it early.
   static final String FENCE = "SELECT pg_catalog.min(" + TRANSACTION + ")"
@@ -152,6 +164,16 @@ final class Statements {
           + " THEN @.lease_token(name, owner) ELSE 0 END FROM ROWS FROM (unnest(?::text[]),"
           + " unnest(?::text[]), unnest(?::interval[])) AS c (name, owner, ttl))");
 
+  // These statements have a replacement if their feature turns out to be missing. For example, a
+  // pooler may still have sessions with the old version of the extension after an upgrade.
+  private static final Map<String, Feature> OPTIONAL = Map.of(
+      RENEW_EACH, Feature.NO_WAIT,
+      TRY_EACH, Feature.BATCHES,
+      RELEASE_EACH, Feature.BATCHES,
+      RELEASE_AND_TRY_EACH, Feature.BATCHES,
+      RELEASE_ASYNC, Feature.ASYNC_RELEASE,
+      RELEASE_EACH_ASYNC, Feature.ASYNC_RELEASE);
+
   private final String schema; // The name is already quoted.
   private final Set<Feature> features;
   private final Map<String, String> texts = new ConcurrentHashMap<>();
@@ -179,11 +201,8 @@ final class Statements {
 
   /** Returns what to use after a function was not found, or null to run FIND again. */
   Statements without(String statement) {
-    // After an upgrade, a pooler may still have sessions with the old version of the extension.
     Set<Feature> others = new HashSet<>(features);
-    return statement.contains("_each(")
-        && others.remove(statement.equals(RENEW_EACH) ? Feature.NO_WAIT : Feature.BATCHES)
-        ? new Statements(schema, others) : null;
+    return others.remove(OPTIONAL.get(statement)) ? new Statements(schema, others) : null;
   }
 
   /** Returns the text to send for a statement. */
@@ -244,7 +263,8 @@ final class Statements {
   enum Feature {
     NO_WAIT("lease_renew_each", "lease_release_nowait"),
     BATCHES("lease_try_each", "lease_release_each"),
-    PERIODS("lease_run_check", "lease_run_start_per");
+    PERIODS("lease_run_check", "lease_run_start_per"),
+    ASYNC_RELEASE("release_async");
 
     private final List<String> functions;
 
