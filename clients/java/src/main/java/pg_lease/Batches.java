@@ -22,6 +22,9 @@ import pg_lease.Session.Response;
  * <p>Any thread may queue a call. A background thread, the sender, sends each batch, so that one
  * caller's interrupt or timeout cannot affect another. The lock of this object protects the queue
  * and the counters, and is never held during a statement.
+ *
+ * <p>A batch waits for the previous one, unless that one is slow, or {@link Overlap} finds that
+ * waiting does not pay. In the second case, it goes only if a spare connection is idle.
  */
 final class Batches {
   private static final int MAX_SIZE = 64; // This is the default of max_locks_per_transaction.
@@ -29,6 +32,7 @@ final class Batches {
 
   private final Connections connections;
   private final Calls calls;
+  private final Overlap overlap;
   private final int maxStatements;
 
   // These fields are guarded by this object.
@@ -36,12 +40,14 @@ final class Batches {
   private int soloCalls;
   private int senders;
   private int slowSenders;
+  private boolean isGathering; // A sender is about to take the unsent calls.
   private long batchCount;
 
   Batches(Connections connections, Calls calls, int maxStatements) {
     this.connections = connections;
     this.calls = calls;
     this.maxStatements = maxStatements;
+    overlap = new Overlap(connections, calls, maxStatements);
   }
 
   /**
@@ -53,10 +59,13 @@ final class Batches {
       throws SQLException, InterruptedException {
     if (!join(call)) {
       try {
-        return sendAlone(call, single);
+        Response response = sendAlone(call, single);
+        overlap.handleResponse(response, 1);
+        return response;
       } finally {
         synchronized (this) {
           soloCalls--;
+          startSenderIfNeeded(/* mayOverlap= */ true);
         }
       }
     }
@@ -68,7 +77,7 @@ final class Batches {
   /** Queues calls without waiting. When the future completes, the caller must read each call. */
   synchronized CompletableFuture<Void> submit(List<Call> queued) {
     unsent.addAll(queued);
-    startSenderIfNeeded();
+    startSenderIfNeeded(/* mayOverlap= */ false);
     return CompletableFuture.allOf(
         queued.stream().map(call -> call.response).toArray(CompletableFuture<?>[]::new));
   }
@@ -95,15 +104,33 @@ final class Batches {
       return false;
     }
     unsent.add(call);
-    startSenderIfNeeded();
+    startSenderIfNeeded(/* mayOverlap= */ call.kind != Kind.POLL);
     return true;
   }
 
-  private void startSenderIfNeeded() {
-    if (!unsent.isEmpty() && senders == slowSenders && senders < maxStatements) {
-      senders++;
-      Background.run(this::sendBatches);
+  private void startSenderIfNeeded(boolean mayOverlap) {
+    Purpose purpose = addSenderIfNeeded(mayOverlap);
+    if (purpose != null) {
+      Background.run(() -> sendBatches(purpose));
     }
+  }
+
+  /** Returns how the additional sender gets its session, or null if none is needed. */
+  private Purpose addSenderIfNeeded(boolean mayOverlap) {
+    boolean isOnlySender = senders == slowSenders;
+    if (unsent.isEmpty() || senders >= maxStatements
+        || !isOnlySender && !(mayOverlap && shouldOverlap())) {
+      return null;
+    }
+    senders++;
+    isGathering = true;
+    return isOnlySender ? Purpose.CALL : Purpose.OVERLAP;
+  }
+
+  /** Returns whether calls are waiting that could use another connection. Polls are not urgent. */
+  private synchronized boolean shouldOverlap() {
+    return overlap.isWorthwhile() && !isGathering && senders + soloCalls < maxStatements
+        && unsent.stream().anyMatch(call -> call.kind != Kind.POLL);
   }
 
   private synchronized boolean withdraw(Call call) {
@@ -145,38 +172,52 @@ final class Batches {
     return call.read();
   }
 
-  /** Sends batches until no call is left. */
-  private void sendBatches() {
-    boolean isSlow;
-    do {
+  /** Sends batches until no call is left, or until it leaves them to another sender. */
+  private void sendBatches(Purpose first) {
+    for (Purpose purpose = first; purpose != null;) {
       Alarm slow = Alarm.at(Clock.now() + Timeouts.SLOW_BATCH_DELAY, this::handleSlowSender);
-      List<Call> batch = new ArrayList<>();
-      Response response = null;
-      SQLException inDoubt = null;
-      try {
-        response = calls.use(Purpose.CALL, Timeouts.NEVER, connections.connectSeconds,
-            session -> send(session, batch));
-      } catch (InDoubt error) {
-        inDoubt = Errors.forCaller(error);
-      } catch (SQLException | InterruptedException | RuntimeException | Error error) {
-        // A single call may have caused the error, so each is sent again alone.
-        fill(batch);
-      }
-      isSlow = !Alarm.cancel(slow);
-      deliver(batch, response, inDoubt);
-    } while (shouldContinue(isSlow));
+      boolean hasSent = sendBatch(purpose);
+      purpose = nextPurpose(hasSent, /* wasSlow= */ !Alarm.cancel(slow));
+    }
+  }
+
+  /** Returns false if there was no call left, or no spare connection to overlap on. */
+  private boolean sendBatch(Purpose purpose) {
+    List<Call> batch = new ArrayList<>();
+    Connections.Use<Response> use = session -> send(session, batch);
+    Response response = null;
+    SQLException inDoubt = null;
+    try {
+      response = purpose == Purpose.OVERLAP ? calls.useSpare(use)
+          : calls.use(purpose, Timeouts.NEVER, connections.connectSeconds, use);
+    } catch (InDoubt error) {
+      inDoubt = Errors.forCaller(error);
+    } catch (SQLException | InterruptedException | RuntimeException | Error error) {
+      // A single call may have caused the error, so each is sent again alone.
+      fill(batch);
+    }
+    if (response != null) {
+      overlap.handleResponse(response, batch.size());
+    }
+    boolean lacksConnection = response != null && shouldOverlap();
+    deliver(batch, response, inDoubt);
+    if (lacksConnection) {
+      overlap.openIfAllowed();
+    }
+    return !batch.isEmpty();
   }
 
   private synchronized void handleSlowSender() {
     slowSenders++;
-    startSenderIfNeeded();
+    startSenderIfNeeded(/* mayOverlap= */ false);
   }
 
-  private synchronized boolean shouldContinue(boolean wasSlow) {
+  /** Returns how a sender gets the session for its next batch, or null if it has to exit. */
+  private synchronized Purpose nextPurpose(boolean hasSent, boolean wasSlow) {
+    senders--;
     slowSenders -= wasSlow ? 1 : 0;
-    boolean shouldContinue = !unsent.isEmpty() && senders - slowSenders <= 1;
-    senders -= shouldContinue ? 0 : 1;
-    return shouldContinue;
+    isGathering = isGathering && hasSent;
+    return addSenderIfNeeded(/* mayOverlap= */ hasSent);
   }
 
   /** Moves the oldest calls into the batch, releases first, unless it has already been filled. */
@@ -184,10 +225,11 @@ final class Batches {
     if (!batch.isEmpty()) {
       return;
     }
+    isGathering = false;
     long now = Clock.now();
     // A batch of only releases needs no WAL flush. It also brings callers that loop into step, so
     // that all their attempts share one commit.
-    boolean isForReleases = ++batchCount % RELEASES_EVERY == 0
+    boolean isForReleases = ++batchCount % RELEASES_EVERY == 0 && !overlap.isWorthwhile()
         && unsent.stream().anyMatch(call -> call.kind == Kind.RELEASE);
     for (Iterator<Call> all = unsent.iterator(); all.hasNext() && batch.size() < MAX_SIZE;) {
       Call call = all.next();
@@ -235,8 +277,11 @@ final class Batches {
     }
   }
 
-  /** Wakes the callers and yields to them, because many are about to join the next batch. */
-  private static void deliver(List<Call> batch, Response response, SQLException inDoubt) {
+  /**
+   * Wakes the callers. Unless batches overlap, it yields to them, because many are about to join
+   * the next batch.
+   */
+  private void deliver(List<Call> batch, Response response, SQLException inDoubt) {
     AtomicInteger unread = new AtomicInteger(batch.size());
     for (int i = 0; i < batch.size(); i++) {
       Call call = batch.get(i);
@@ -248,7 +293,7 @@ final class Batches {
           : new Response(call.valueOf(number), response.sent(), response.statements()));
     }
     long until = Clock.now() + Timeouts.GATHER_TIMEOUT;
-    while (unread.get() > 0 && Clock.now() < until) {
+    while (unread.get() > 0 && !overlap.isWorthwhile() && Clock.now() < until) {
       Thread.yield();
     }
   }

@@ -7,6 +7,7 @@ import java.util.function.LongSupplier;
 import java.util.function.ToLongFunction;
 import pg_lease.Connections.Purpose;
 import pg_lease.Errors.ConnectionError;
+import pg_lease.Errors.NoFreeConnection;
 
 /**
  * Limits how many short statements run at once, and retries those that are safe to retry. Any
@@ -41,6 +42,26 @@ final class Calls {
       return connections.use(purpose, deadline, seconds, call);
     } finally {
       slots.release();
+    }
+  }
+
+  /** Runs a call on an idle own connection. Returns null instead of waiting for one. */
+  <T> T useSpare(Connections.Use<T> call) throws SQLException, InterruptedException {
+    try {
+      return use(Purpose.OVERLAP, Clock.now(), connections.connectSeconds, call);
+    } catch (NoFreeConnection none) {
+      return null;
+    }
+  }
+
+  /** Runs a task that counts as a call, unless the limit on calls has been reached. */
+  void runIfSlotIsFree(Runnable task) {
+    if (slots.tryAcquire()) {
+      try {
+        task.run();
+      } finally {
+        slots.release();
+      }
     }
   }
 

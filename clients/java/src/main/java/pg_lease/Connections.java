@@ -187,6 +187,16 @@ final class Connections {
     if (request.result.isDone() || connectingWaiters.contains(request)) {
       return;
     }
+    if (request.purpose == Purpose.OVERLAP) {
+      boolean isNeeded = reserved == null && needsReserved() || !requests.isEmpty();
+      Session spare = isNeeded || isOutdated() ? null : idle.take();
+      if (spare == null) {
+        request.result.completeExceptionally(shortage());
+      } else {
+        assign(request, spare);
+      }
+      return;
+    }
     boolean mayTakeReserved = request.purpose == Purpose.RENEWAL || !needsReserved();
     Session session = mayTakeReserved ? takeReserved() : null;
     if (session == null && !isOutdated()) {
@@ -415,6 +425,12 @@ final class Connections {
     return reserved != null && policy.shouldReplaceOwn(reserved);
   }
 
+  /** Returns whether calls have fewer sessions than that, and no connect is pending or failing. */
+  synchronized boolean hasFewerThan(int count) {
+    int busy = inUse(Purpose.CALL) + inUse(Purpose.RUN) + inUse(Purpose.OVERLAP);
+    return busy + idle.size() < count && !isSourceStalled(0);
+  }
+
   synchronized boolean hasTenures() {
     return tenures > 0;
   }
@@ -468,23 +484,13 @@ final class Connections {
   enum Purpose {
     RENEWAL, CALL, WAIT,
     /** A call about runs, which can block on their table although renewals would not. */
-    RUN
+    RUN,
+    /** An optional call, which fails immediately unless an own session is idle. */
+    OVERLAP
   }
 
   /** What a caller does with a session. */
   interface Use<T> {
     T on(Session session) throws SQLException, InterruptedException;
-  }
-
-  private static final class Request {
-    final CompletableFuture<Session> result = new CompletableFuture<>();
-    final Purpose purpose;
-    final int seconds;
-    ConnectionError refusal; // The server has refused the connection for this request.
-
-    Request(Purpose purpose, int seconds) {
-      this.purpose = purpose;
-      this.seconds = seconds;
-    }
   }
 }

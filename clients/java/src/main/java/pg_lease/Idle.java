@@ -40,6 +40,13 @@ final class Idle {
     }
   }
 
+  int size() {
+    synchronized (Idle.class) {
+      Deque<Session> sessions = SESSIONS.get(key);
+      return sessions == null ? 0 : sessions.size();
+    }
+  }
+
   /** Keeps a session until its idle timeout. Returns false if it is too old, or one too many. */
   boolean offer(Session session) {
     long now = Clock.now();

@@ -92,6 +92,13 @@ final class Pool extends Source {
     return session;
   }
 
+  @Override
+  Session connectSpare(int seconds) throws SQLException {
+    findTarget();
+    Hikari pool = target.hikari;
+    return pool == null ? adopt(source.getConnection()) : pool.openSession(seconds);
+  }
+
   /**
    * Gives a preferred pool only a head start, because after a failover all its connections may hang
    * while new ones work. Returns null if the library has to wait for the pool.

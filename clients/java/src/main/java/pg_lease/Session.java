@@ -167,6 +167,11 @@ final class Session {
     return driver != null && hasRow(until, Statements.HAS_SPARE, driver.getBackendPID());
   }
 
+  /** Returns the user that has connected, without asking the server. */
+  String user() throws SQLException {
+    return db.getMetaData().getUserName();
+  }
+
   private <T> T withDeadline(long until, Interruption.DriverCall<T> call) throws SQLException {
     long sent = Clock.now();
     startTimeout(until);

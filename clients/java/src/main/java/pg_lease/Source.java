@@ -30,6 +30,14 @@ abstract class Source {
   /** Connects or borrows, and passes this timeout to the driver where possible. */
   abstract Session connect(Preference preference, int seconds) throws SQLException;
 
+  /**
+   * Opens a connection that no call needs, so a failure does not affect the policy. Call it only if
+   * the source has provided an own connection. Returns null if its way of connecting is unknown.
+   */
+  Session connectSpare(int seconds) throws SQLException {
+    return connect(Preference.OWN, seconds);
+  }
+
   /** Returns the application's connectTimeout for the driver, in seconds, or 0. */
   int connectTimeout() {
     return 0;

@@ -45,6 +45,12 @@ final class Timeouts {
   static final long SLOW_BATCH_DELAY = 100 * MILLISECOND;
   /** After a batch, its callers get this long to wake up and join the next one. */
   static final long GATHER_TIMEOUT = MILLISECOND;
+  /** If a statement takes less than this for each of its calls, waiting for a batch pays off. */
+  static final long FAST_CALL_TIME = MILLISECOND / 4;
+  /** Batches overlap once no statement has been that fast for this long. */
+  static final long FAST_CALL_WINDOW = 100 * MILLISECOND;
+  /** If the server cannot spare a connection for overlapping, it is asked again after this time. */
+  static final long OVERLAP_RETRY_INTERVAL = 60 * SECOND;
 
   // Renewing
 

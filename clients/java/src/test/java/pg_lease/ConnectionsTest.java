@@ -6,8 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.net.InetAddress;
-import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.Connection;
@@ -147,23 +145,5 @@ final class ConnectionsTest extends Fixture {
       assertTrue(others.run("prepared", Duration.ofHours(1), Lease::check));
     }
     return Session.firstValue(db, "SELECT name FROM pg_prepared_statements") != null;
-  }
-
-  /** Starts pgbouncer, and returns its URL. */
-  private String startPooler(Path dir) throws Exception {
-    int port;
-    try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-      port = free.getLocalPort();
-    }
-    Path settings = Files.write(dir.resolve("pgbouncer.ini"), List.of(
-        "[databases]", "jobs = host=127.0.0.1 user=app port=" + System.getenv("PGPORT"),
-        "[pgbouncer]", "listen_addr = 127.0.0.1", "listen_port = " + port, "unix_socket_dir =",
-        "auth_type = any", "pool_mode = transaction", "default_pool_size = 1",
-        "ignore_startup_parameters = extra_float_digits",
-        System.getProperty("user.name").equals("root") ? "user = nobody" : ""));
-    Process pooler = new ProcessBuilder("/usr/sbin/pgbouncer", settings.toString()).start();
-    closing(() -> pooler.destroyForcibly().waitFor());
-    assertTrue(pooler.errorReader().lines().anyMatch(line -> line.contains("process up")));
-    return "jdbc:postgresql://127.0.0.1:" + port + "/jobs?user=app";
   }
 }

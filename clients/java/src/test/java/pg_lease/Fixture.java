@@ -7,6 +7,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.ResultSet;
@@ -111,6 +115,24 @@ abstract class Fixture {
     Process process = command.redirectErrorStream(true).start();
     closing(() -> process.destroyForcibly().waitFor());
     return process;
+  }
+
+  /** Starts pgbouncer, and returns its URL. */
+  final String startPooler(Path dir) throws Exception {
+    int port;
+    try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+      port = free.getLocalPort();
+    }
+    Path settings = Files.write(dir.resolve("pgbouncer.ini"), List.of(
+        "[databases]", "jobs = host=127.0.0.1 user=app port=" + System.getenv("PGPORT"),
+        "[pgbouncer]", "listen_addr = 127.0.0.1", "listen_port = " + port, "unix_socket_dir =",
+        "auth_type = any", "pool_mode = transaction", "default_pool_size = 1",
+        "ignore_startup_parameters = extra_float_digits",
+        System.getProperty("user.name").equals("root") ? "user = nobody" : ""));
+    Process pooler = new ProcessBuilder("/usr/sbin/pgbouncer", settings.toString()).start();
+    closing(() -> pooler.destroyForcibly().waitFor());
+    assertTrue(pooler.errorReader().lines().anyMatch(line -> line.contains("process up")));
+    return "jdbc:postgresql://127.0.0.1:" + port + "/jobs?user=app";
   }
 
   static String output(Process process) throws Exception {

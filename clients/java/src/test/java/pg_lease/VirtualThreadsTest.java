@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -101,6 +102,30 @@ final class VirtualThreadsTest extends Fixture {
     assertEquals("08006", hasty.get());
     stall.rollback();
     patient.get().release();
+  }
+
+  /** Without overlap, a second batch never starts before the first one is 100 ms old. */
+  @Test
+  void batchesOverlapOnSlowServer() throws Exception {
+    Connection db = closing(connect());
+    String blocked = " FROM pg_stat_activity WHERE wait_event = 'relation'";
+    eventually(() -> {
+      List<Future<Boolean>> calls = new ArrayList<>();
+      Object isOverlapping;
+      try (Connection stall = lockTable()) {
+        for (String name : List.of("first", "second")) {
+          calls.add(threads.submit(() -> leases.run(name, TTL, Lease::check)));
+          eventually(() ->
+              (Long) Session.firstValue(db, "SELECT count(*)" + blocked) == calls.size());
+        }
+        isOverlapping = Session.firstValue(db,
+            "SELECT max(xact_start) - min(xact_start) < '50 ms'" + blocked);
+      }
+      for (Future<Boolean> call : calls) {
+        assertTrue(call.get());
+      }
+      return (Boolean) isOverlapping;
+    });
   }
 
   @Test
