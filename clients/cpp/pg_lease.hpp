@@ -131,6 +131,7 @@ struct Options {
     OptionalDuration wait;
     // Keeps other owners out for this long after the acquisition, even if you release earlier.
     // It takes effect at the release, so use `once_per` if the limit must survive a crash.
+    // Zero is the same as no `keep`.
     OptionalDuration keep;
     // How long your code needs to stop. If renewals fail, the lease counts as lost this long before
     // it expires. The default is a quarter of the TTL, up to 2 s, and the maximum is half of the
@@ -1264,6 +1265,8 @@ struct Claim {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
         reject_zero_byte(name); // A zero byte would otherwise fail a whole batch.
+        if (keep == 0s)
+            keep.reset();
     }
 
     Instant began = now();
@@ -3377,6 +3380,64 @@ private:
 
 } // namespace pg_lease::detail
 
+// src/period.hpp
+// Recognizes a key for `once` that was plainly meant as a period, such as "daily" or "1h 30m".
+// Invariant: it accepts the same keys as the other libraries. They use a regular expression, but
+// including <regex> would slow down the application's build.
+
+#include <algorithm>
+#include <initializer_list>
+#include <string>
+#include <string_view>
+
+namespace pg_lease::detail {
+
+inline bool is_one_of(std::string_view word, std::initializer_list<std::string_view> words) {
+    return std::find(words.begin(), words.end(), word) != words.end();
+}
+
+// Removes up to `limit` of these characters from the start of the text, and returns them.
+inline std::string_view consume(std::string_view &text, std::string_view characters,
+                                std::size_t limit = std::string_view::npos) {
+    const auto prefix = text.substr(0, std::min(limit, text.find_first_not_of(characters)));
+    text.remove_prefix(prefix.size());
+    return prefix;
+}
+
+// Removes a number and its unit, such as "1.5 h". Returns false if the text starts differently.
+inline bool consume_duration(std::string_view &text) {
+    constexpr std::string_view digits = "0123456789";
+    if (consume(text, digits, 5).empty())
+        return false;
+    if (consume(text, ".", 1) == "." && consume(text, digits).empty())
+        return false;
+    consume(text, " ", 1);
+    const std::string_view unit = consume(text, "abcdefghijklmnopqrstuvwxyz");
+    consume(text, " ", 1);
+    return is_one_of(unit, {"s",     "sec",    "secs",    "second", "seconds", "m",    "min",
+                            "mins",  "minute", "minutes", "h",      "hr",      "hrs",  "hour",
+                            "hours", "d",      "day",     "days",   "w",       "week", "weeks",
+                            "mon",   "mons",   "month",   "months", "y",       "year", "years"});
+}
+
+inline bool looks_like_period(std::string key) {
+    for (char &byte : key) // std::tolower would depend on the locale.
+        if (byte >= 'A' && byte <= 'Z')
+            byte += 'a' - 'A';
+    if (key.size() >= 5 && key.find_first_not_of("0123456789abcdef") == std::string::npos)
+        return false; // A key such as 1234d could be a commit hash.
+    std::string_view rest = key;
+    for (int count = 0; count < 3 && consume_duration(rest); count++)
+        if (rest.empty())
+            return true;
+    std::string_view word = key;
+    consume(word, "@", 1);
+    return is_one_of(word, {"hourly", "daily", "nightly", "weekly", "monthly", "quarterly",
+                            "yearly", "annually"});
+}
+
+} // namespace pg_lease::detail
+
 // src/runs.hpp
 // Starts a job that runs once per key or period, and records its outcome.
 // Invariant: every statement can be retried after a lost response. While the table of runs is
@@ -3408,6 +3469,14 @@ public:
 
     std::optional<std::string> key;
 
+    // Call this before check(), which sets the key for once_per.
+    void warn_if_key_is_period(const Claim &claim) {
+        if (key && looks_like_period(*key))
+            warn_immediately(claim, claim.title + ": the key \"" + *key +
+                                        "\" looks like a period, but once runs the job only once "
+                                        "for each key; to run it in every period, use once_per");
+    }
+
     // Determines the key. The response is true if the job is due for that key.
     Response check(const Claim &claim, const Request &request) {
         Response response = components_.connections.with_session(request, [&](Session &session) {
@@ -3429,10 +3498,8 @@ public:
         if (!response.is_ok())
             return response;
         key = response.cells.at(1);
-        if (const std::string &warning = response.cells.at(2); !warning.empty()) {
-            components_.events.warn(claim.log, warning, warning);
-            claim.log->write(); // This thread holds nothing yet, so it may wait for the log.
-        }
+        if (const std::string &warning = response.cells.at(2); !warning.empty())
+            warn_immediately(claim, warning);
         overlap_ = response.cells.at(3);
         return response;
     }
@@ -3546,6 +3613,11 @@ private:
                              values, now() + timeout);
     }
 
+    void warn_immediately(const Claim &claim, const std::string &warning) {
+        components_.events.warn(claim.log, warning, warning);
+        claim.log->write(); // This thread holds nothing yet, so it may wait for the log.
+    }
+
     void warn_of_retry(const Claim &claim, const Response &response) {
         components_.events.warn(claim.log, "record",
                                 "could not yet record the run of " + claim.title +
@@ -3642,6 +3714,7 @@ public:
 
 private:
     bool is_due(Run &run) {
+        run.warn_if_key_is_period(claim_);
         return retry([&] { return run.check(claim_, new_request()); }).is_true();
     }
 

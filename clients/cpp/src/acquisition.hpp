@@ -37,6 +37,7 @@ public:
 
 private:
     bool is_due(Run &run) {
+        run.warn_if_key_is_period(claim_);
         return retry([&] { return run.check(claim_, new_request()); }).is_true();
     }
 

@@ -41,6 +41,8 @@ struct Claim {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
         reject_zero_byte(name); // A zero byte would otherwise fail a whole batch.
+        if (keep == 0s)
+            keep.reset();
     }
 
     Instant began = now();

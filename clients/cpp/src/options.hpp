@@ -127,6 +127,7 @@ struct Options {
     OptionalDuration wait;
     // Keeps other owners out for this long after the acquisition, even if you release earlier.
     // It takes effect at the release, so use `once_per` if the limit must survive a crash.
+    // Zero is the same as no `keep`.
     OptionalDuration keep;
     // How long your code needs to stop. If renewals fail, the lease counts as lost this long before
     // it expires. The default is a quarter of the TTL, up to 2 s, and the maximum is half of the

@@ -7,6 +7,16 @@
 
 #include <sys/wait.h>
 
+struct RequireHarness {
+    RequireHarness() {
+        // NOLINTNEXTLINE(concurrency-mt-unsafe): no thread runs yet
+        if (std::getenv("LEASE_SOCKET_DIR") == nullptr)
+            throw boost::unit_test::framework::setup_error(
+                "These tests change their server. Run: test/harness/language cpp test");
+    }
+};
+BOOST_TEST_GLOBAL_FIXTURE(RequireHarness);
+
 BOOST_AUTO_TEST_CASE(a_call_after_stop_takes_no_lease) {
     const Leases leases;
     leases.acquire("connected").release();
@@ -106,6 +116,42 @@ BOOST_AUTO_TEST_CASE(bad_input_fails_before_a_lease_is_taken) {
         throws("invalid connection URI: check its syntax, and percent-encode special characters",
                [] { Leases("postgresql://app:secret%zz@/jobs").run("a", 30s, nothing); }));
     BOOST_CHECK(column("count(*)", "a") == "0");
+}
+
+BOOST_AUTO_TEST_CASE(a_keep_of_zero_is_no_keep_and_a_negative_one_fails_before_the_job) {
+    const Leases leases;
+    pg_lease::Options options;
+    options.keep = 0s;
+    BOOST_CHECK(leases.run({"job", "other"}, options, nothing));
+    options.once = "key";
+    BOOST_CHECK(leases.run("job", options, nothing));
+    BOOST_CHECK_EQUAL(column("state", "job"), "free");
+    options.keep = -1s;
+    BOOST_CHECK(throws("must not be negative", [&] { leases.run("negative", options, nothing); }));
+    BOOST_CHECK_EQUAL(column("count(*)", "negative"), "0");
+}
+
+BOOST_AUTO_TEST_CASE(a_key_that_looks_like_a_period_works_with_a_warning) {
+    const Leases leases;
+    const auto log_of = [&](const char *key, bool is_due) {
+        std::string log;
+        pg_lease::Options options;
+        options.once = key;
+        options.log = [&](const std::string &line) { log += line; };
+        BOOST_CHECK_EQUAL(leases.run("job", options, nothing), is_due);
+        return log;
+    };
+    for (const bool is_due : {true, false})
+        BOOST_CHECK_EQUAL(
+            log_of("1d", is_due),
+            "lease \"job\": the key \"1d\" looks like a period, but once runs the job "
+            "only once for each key; to run it in every period, use once_per");
+    for (const char *const key :
+         {"@Daily", "weekly", "1 DAY", "1.5h", "1h 30m10s", "86400s", "365d"})
+        BOOST_CHECK_MESSAGE(!log_of(key, true).empty(), key);
+    for (const char *const key : {"1234d", "12D345d", "123456s", "1d1h1m1s", "1.h", "1  h", "@1h",
+                                  "5ms", "42", "day", "daily-7", "2025-01-31"})
+        BOOST_CHECK_EQUAL(log_of(key, true), "");
 }
 
 BOOST_AUTO_TEST_CASE(a_function_that_connects_can_change_the_password) {
