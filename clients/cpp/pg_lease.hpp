@@ -840,13 +840,23 @@ inline Server server_from(const std::vector<std::string> &found, const std::stri
 }
 
 // Returns the schema of the extension or hosted script, the optional functions that the role may
-// execute, the role, and the backend's process ID.
+// execute, the role, the backend's process ID, and whether the role may call release_async(). That
+// function must belong to the same hosted script as lease_release().
 inline constexpr const char *find_server =
     "SELECT pg_catalog.quote_ident(n.nspname), ARRAY (SELECT f.proname FROM pg_catalog.pg_proc AS "
     "f WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid AND f.proname OPERATOR(pg_catalog.=) ANY "
     "('{lease_renew_each,lease_release_nowait,lease_try_each,lease_release_each,lease_run_check,"
     "lease_run_start_per}') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), CURRENT_USER,"
-    " pg_catalog.pg_backend_pid() FROM "
+    " pg_catalog.pg_backend_pid(), EXISTS (SELECT FROM pg_catalog.pg_proc AS a"
+    " JOIN pg_catalog.pg_namespace AS i ON i.oid OPERATOR(pg_catalog.=) a.pronamespace"
+    " JOIN pg_catalog.pg_proc AS r ON r.proowner OPERATOR(pg_catalog.=) i.nspowner"
+    " WHERE a.proname OPERATOR(pg_catalog.=) 'release_async'"
+    " AND i.nspname OPERATOR(pg_catalog.=) 'lease_internal'"
+    " AND r.proname OPERATOR(pg_catalog.=) 'lease_release'"
+    " AND r.pronamespace OPERATOR(pg_catalog.=) n.oid"
+    " AND 'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (r.proconfig)"
+    " AND pg_catalog.has_schema_privilege(i.oid, 'USAGE')"
+    " AND pg_catalog.has_function_privilege(a.oid, 'EXECUTE')) FROM "
     "pg_catalog.pg_namespace AS n WHERE n.oid OPERATOR(pg_catalog.=) COALESCE((SELECT "
     "e.extnamespace FROM pg_catalog.pg_extension AS e WHERE e.extname OPERATOR(pg_catalog.=) "
     "'lease'), (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS "
@@ -876,7 +886,8 @@ struct Statements {
     const char *wait;
     const char *renew;
     const char *release;
-    const char *fence; // It returns the ID of its transaction.
+    const char *async_release; // It has no parameter for `keep`.
+    const char *fence;         // It returns the ID of its transaction.
     const char *set_note;
 };
 
@@ -885,6 +896,8 @@ inline constexpr Statements for_one_lease = {
     "CALL @.lease_acquire($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval, NULL)",
     "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, $4)",
     "SELECT @.lease_release_nowait($1, $2, $3::pg_catalog.interval, $4)",
+    "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async("
+    "ARRAY[$1], ARRAY[$2], ARRAY[$3::pg_catalog.int8], false))",
     "SELECT pg_catalog.pg_current_xact_id(), @.lease_fence($1, $2)",
     "SELECT @.lease_set_note($1, $2, $3, $4)"};
 
@@ -896,6 +909,8 @@ inline constexpr Statements for_several_leases = {
     "SELECT pg_catalog.bool_and(@.lease_release_nowait(l.name, $2, $3::pg_catalog.interval, "
     "l.token))"
     " IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $4::pg_catalog.int8[]) AS l (name, token)",
+    "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async($1::pg_catalog.text[],"
+    " pg_catalog.array_fill($2::pg_catalog.text, ARRAY[pg_catalog.cardinality($1)]), $3, false))",
     "SELECT pg_catalog.pg_current_xact_id(), @.lease_fence(l.name, l.token)"
     " FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.int8[]) AS l (name, token)",
     "SELECT pg_catalog.bool_and(@.lease_set_note(l.name, $2, $3, l.token))"
@@ -919,11 +934,19 @@ inline const char *batch_statement(bool has_releases, bool has_attempts) {
            " @.lease_try_each($4, $5, $6))";
 }
 
+inline constexpr const char *async_batch_statement =
+    "SELECT lease_internal.release_async($1, $2, NULL, true)";
+
+inline bool is_async_release(const std::string &sql) {
+    return sql.find("lease_internal.release_async(") != std::string::npos;
+}
+
 // Returns whether the statement is a plain attempt or release, which busy processes send most.
 inline bool is_worth_preparing(const std::string &sql) {
     return sql == for_one_lease.attempt || sql == for_one_lease.release ||
            sql == batch_statement(true, true) || sql == batch_statement(true, false) ||
-           sql == batch_statement(false, true);
+           sql == batch_statement(false, true) || sql == for_one_lease.async_release ||
+           sql == async_batch_statement;
 }
 
 // The first three statements return the same columns. Version 1.2 lacks `check` and `start_per`.
@@ -948,15 +971,14 @@ inline std::string without_waiting(const std::string &sql) {
            "', true) IS NOT NULL";
 }
 
-// Makes a release return no row while transaction $5 is open. Asking libpq instead would need the
-// application's connection, which may be closed by now. The age is checked first because the ID can
-// be in the future after a crash.
-inline std::string unless_open(const std::string &release) {
-    return "SELECT (" + release +
-           ") WHERE CASE"
-           " WHEN pg_catalog.age($5::pg_catalog.xid8::pg_catalog.xid) OPERATOR(pg_catalog.>) 0"
-           " THEN pg_catalog.pg_xact_status($5) OPERATOR(pg_catalog.=) 'in progress' END IS NOT "
-           "TRUE";
+// Makes a release return no row while the transaction in that parameter is open. Asking libpq
+// instead would need the application's connection, which may be closed by now. The age is checked
+// first because the ID can be in the future after a crash.
+inline std::string unless_open(const std::string &release, std::size_t parameter) {
+    const std::string id = "$" + std::to_string(parameter) + "::pg_catalog.xid8";
+    return "SELECT (" + release + ") WHERE CASE WHEN pg_catalog.age(" + id +
+           "::pg_catalog.xid) OPERATOR(pg_catalog.>) 0 THEN pg_catalog.pg_xact_status(" + id +
+           ") OPERATOR(pg_catalog.=) 'in progress' END IS NOT TRUE";
 }
 
 // Adapts a renewal or release to a server before version 1.2, which has no functions that skip
@@ -2069,6 +2091,10 @@ public:
     int process() const { return PQbackendPID(connection_.get()); }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
 
+    // Returns whether the hosted script offers a release that skips the WAL flush. If such a
+    // release turns this false, the function was dropped or revoked, so send the ordinary one.
+    bool has_async_release() const { return has_async_release_; }
+
     // Returns whether the session is ready for a statement. Unsolicited input usually means that
     // the server has terminated it.
     bool is_idle() const {
@@ -2098,6 +2124,7 @@ public:
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
         // A pooler that shares server connections reports a made-up process ID to its clients.
         may_prepare_ = found.cells.at(3) == std::to_string(process());
+        has_async_release_ = found.cells.at(4) == "t";
         return {};
     }
 
@@ -2119,8 +2146,10 @@ public:
         Response response = send(sql, values, until, interrupt);
         response.server = server;
         const bool is_interrupted = is_set(interrupt) && is_busy();
-        if ((response.is_missing() && !is_interrupted) ||
-            response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
+        if (response.has_sqlstate({"42", "3F"}) && is_async_release(sql))
+            has_async_release_ = false;
+        else if ((response.is_missing() && !is_interrupted) ||
+                 response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
         return response;
     }
@@ -2206,6 +2235,7 @@ private:
 
     Connection connection_;
     bool may_prepare_ = false;
+    bool has_async_release_ = false;
     std::map<std::string, Frequent> frequent_; // The key is the SQL.
 };
 
@@ -2439,6 +2469,12 @@ private:
 
         bool is_full() const { return calls.size() == max_size; }
 
+        // Attempts and releases with `keep` must survive a crash.
+        bool needs_flush() const {
+            return std::any_of(calls.begin(), calls.end(),
+                               [](const Call &call) { return call.duration.has_value(); });
+        }
+
         // A call that would have to become the sender can join only while the batch is gathering.
         bool accepts(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
@@ -2556,8 +2592,14 @@ private:
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
             call->response = no_response("the response was lost"); // This stays if query() throws.
-        Response response = session.query(batch_statement(has_releases, has_attempts), values,
-                                          until, request.interrupt);
+        const bool is_async = session.has_async_release() && !batch.needs_flush();
+        Response response;
+        if (is_async)
+            response = session.query(async_batch_statement, {values[0], values[1]}, until,
+                                     request.interrupt);
+        if (!is_async || !session.has_async_release())
+            response = session.query(batch_statement(has_releases, has_attempts), values, until,
+                                     request.interrupt);
         // After an interrupt, keep waiting, because cancelling would also hit the other calls.
         if (has_attempts && session.is_busy())
             response = session.resume(std::min(until, now() + cancel_timeout));
@@ -2823,13 +2865,23 @@ private:
             if (Response error = record_failure(session, release, request); !error.is_ok())
                 return error;
         const Claim &claim = release.claim;
-        std::string sql = claim.statements->release;
-        Values values = {claim.name, claim.owner, interval_or_null(claim.keep), claim.token};
-        if (!session.server->has_nowait)
-            sql = for_old_server(sql);
+        if (session.has_async_release() && !claim.keep) {
+            Response response = query(session, release, request, claim.statements->async_release,
+                                      {claim.name, claim.owner, claim.token});
+            if (session.has_async_release())
+                return response;
+        }
+        const char *const sql = claim.statements->release;
+        return query(session, release, request,
+                     session.server->has_nowait ? sql : for_old_server(sql),
+                     {claim.name, claim.owner, interval_or_null(claim.keep), claim.token});
+    }
+
+    static Response query(Session &session, Release &release, const Request &request,
+                          std::string sql, Values values) {
         if (release.fenced_transaction != 0) {
-            sql = unless_open(sql);
             values.emplace_back(std::to_string(release.fenced_transaction));
+            sql = unless_open(sql, values.size());
         }
         Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();

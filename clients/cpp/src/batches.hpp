@@ -84,6 +84,12 @@ private:
 
         bool is_full() const { return calls.size() == max_size; }
 
+        // Attempts and releases with `keep` must survive a crash.
+        bool needs_flush() const {
+            return std::any_of(calls.begin(), calls.end(),
+                               [](const Call &call) { return call.duration.has_value(); });
+        }
+
         // A call that would have to become the sender can join only while the batch is gathering.
         bool accepts(const Call &call) const {
             if (state == State::connecting && call.outlasts(*sender))
@@ -201,8 +207,14 @@ private:
         const Instant until = has_attempts ? sent + request.timeout : request.until;
         for (Call *const call : calls)
             call->response = no_response("the response was lost"); // This stays if query() throws.
-        Response response = session.query(batch_statement(has_releases, has_attempts), values,
-                                          until, request.interrupt);
+        const bool is_async = session.has_async_release() && !batch.needs_flush();
+        Response response;
+        if (is_async)
+            response = session.query(async_batch_statement, {values[0], values[1]}, until,
+                                     request.interrupt);
+        if (!is_async || !session.has_async_release())
+            response = session.query(batch_statement(has_releases, has_attempts), values, until,
+                                     request.interrupt);
         // After an interrupt, keep waiting, because cancelling would also hit the other calls.
         if (has_attempts && session.is_busy())
             response = session.resume(std::min(until, now() + cancel_timeout));

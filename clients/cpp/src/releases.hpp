@@ -215,13 +215,23 @@ private:
             if (Response error = record_failure(session, release, request); !error.is_ok())
                 return error;
         const Claim &claim = release.claim;
-        std::string sql = claim.statements->release;
-        Values values = {claim.name, claim.owner, interval_or_null(claim.keep), claim.token};
-        if (!session.server->has_nowait)
-            sql = for_old_server(sql);
+        if (session.has_async_release() && !claim.keep) {
+            Response response = query(session, release, request, claim.statements->async_release,
+                                      {claim.name, claim.owner, claim.token});
+            if (session.has_async_release())
+                return response;
+        }
+        const char *const sql = claim.statements->release;
+        return query(session, release, request,
+                     session.server->has_nowait ? sql : for_old_server(sql),
+                     {claim.name, claim.owner, interval_or_null(claim.keep), claim.token});
+    }
+
+    static Response query(Session &session, Release &release, const Request &request,
+                          std::string sql, Values values) {
         if (release.fenced_transaction != 0) {
-            sql = unless_open(sql);
             values.emplace_back(std::to_string(release.fenced_transaction));
+            sql = unless_open(sql, values.size());
         }
         Response response = session.query(sql, values, request.until, request.interrupt);
         release.is_fence_open = response.is_ok() && response.cells.empty();

@@ -50,6 +50,10 @@ public:
     int process() const { return PQbackendPID(connection_.get()); }
     bool is_busy() const { return detail::is_busy(connection_.get()); }
 
+    // Returns whether the hosted script offers a release that skips the WAL flush. If such a
+    // release turns this false, the function was dropped or revoked, so send the ordinary one.
+    bool has_async_release() const { return has_async_release_; }
+
     // Returns whether the session is ready for a statement. Unsolicited input usually means that
     // the server has terminated it.
     bool is_idle() const {
@@ -79,6 +83,7 @@ public:
         server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
         // A pooler that shares server connections reports a made-up process ID to its clients.
         may_prepare_ = found.cells.at(3) == std::to_string(process());
+        has_async_release_ = found.cells.at(4) == "t";
         return {};
     }
 
@@ -100,8 +105,10 @@ public:
         Response response = send(sql, values, until, interrupt);
         response.server = server;
         const bool is_interrupted = is_set(interrupt) && is_busy();
-        if ((response.is_missing() && !is_interrupted) ||
-            response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
+        if (response.has_sqlstate({"42", "3F"}) && is_async_release(sql))
+            has_async_release_ = false;
+        else if ((response.is_missing() && !is_interrupted) ||
+                 response.has_sqlstate({"25006", "42883", "42704", "3F000"}))
             close();
         return response;
     }
@@ -187,6 +194,7 @@ private:
 
     Connection connection_;
     bool may_prepare_ = false;
+    bool has_async_release_ = false;
     std::map<std::string, Frequent> frequent_; // The key is the SQL.
 };
 
