@@ -217,6 +217,14 @@ constexpr Duration slow_batch_delay = 20ms;
 constexpr Duration sender_slack = 100ms;
 // A server that lacks or rejects a batch function may be upgraded, so it is asked again after this.
 constexpr Duration batch_retry_interval = 1min;
+// If a statement takes less than this per call, waiting for it costs little and saves CPU.
+constexpr Duration fast_call_time = 250us;
+// Batches overlap only after slower statements have taken this long, which rules out a hiccup.
+constexpr Duration fast_call_window = 100ms;
+// A connect for overlap occupies a slot and delays the destructor, so it is given up this soon.
+constexpr Duration overlap_connect_timeout = 5s;
+// Overlap is optional, so a server that cannot spare a connection is left alone for this long.
+constexpr Duration overlap_retry_interval = 1min;
 
 // Renewing and recording
 
@@ -254,9 +262,9 @@ constexpr Duration max_release_backoff = 500ms;
 constexpr Duration close_timeout = 5s;
 // After close(), the record of a failure leaves part of the close timeout for its release.
 constexpr Duration closing_record_timeout = close_timeout - 1s;
-// A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
+// A process that may be exiting waits this long for work that is unsafe to cut off.
 constexpr Duration exit_timeout = 1s;
-// Nothing signals the end of a cancel request, so an exiting process checks this often.
+// Nothing signals the end of that work, so an exiting process checks this often.
 constexpr Duration close_poll_interval = 1ms;
 
 // Connections
@@ -467,47 +475,60 @@ inline bool run_detached(std::function<void()> function) {
 
 } // namespace pg_lease::detail
 
+// src/exit.hpp
+// Makes exit() wait briefly for background work that is unsafe to cut off.
+// Invariant: the wait ends after the exit timeout.
+
+#include <cstdlib>
+
+namespace pg_lease::detail {
+
+// exit() waits while an object of this class exists. Any thread may create one.
+class ExitDelay : NonCopyable {
+public:
+    ExitDelay() {
+        if (process_.exchange(getpid()) != getpid() && std::atexit(at_exit) != 0)
+            process_ = 0;
+        count_++;
+    }
+    ~ExitDelay() { count_--; }
+
+    static void wait_for_all() {
+        for (const Instant until = now() + exit_timeout; count_ > 0 && now() < until;)
+            std::this_thread::sleep_for(close_poll_interval);
+    }
+
+private:
+    // If a static object's destructor creates a delay afterwards, it registers this handler again.
+    static void at_exit() {
+        if (process_.exchange(0) == getpid())
+            wait_for_all();
+    }
+
+    static inline std::atomic<int> count_{0};
+    static inline std::atomic<pid_t> process_{0}; // This process has registered the exit handler.
+};
+
+} // namespace pg_lease::detail
+
 // src/cancel.hpp
 // Sends cancel requests to the server.
 // Invariant: a request stays open until the server closes it, and exit() waits briefly for that,
 // because PgBouncer 1.18 crashes if the sender disconnects while it forwards the request.
 
-#include <cstdlib>
 #include <libpq-fe.h>
 
 namespace pg_lease::detail {
-
-inline std::atomic<int> pending_cancels{0};
-inline std::atomic<pid_t> canceling_process{0}; // This process has registered the exit handler.
-
-inline void finish_canceling() {
-    for (const Instant until = now() + exit_timeout; pending_cancels > 0 && now() < until;)
-        std::this_thread::sleep_for(close_poll_interval);
-}
-
-// This is the exit handler. If a static object's destructor cancels a statement afterwards, it
-// registers the handler again.
-inline void finish_canceling_at_exit() {
-    if (canceling_process.exchange(0) == getpid())
-        finish_canceling();
-}
 
 // Cancels the running statement from a detached thread. The statement still gets a response. `kept`
 // stays open until the cancel request has finished.
 inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
     const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
-    if (canceling_process.exchange(getpid()) != getpid() &&
-        std::atexit(finish_canceling_at_exit) != 0)
-        canceling_process = 0;
-    pending_cancels++;
-    const bool is_started = run_detached([ticket, kept = std::move(kept)]() mutable {
+    run_detached([ticket, kept = std::move(kept), delay = std::make_shared<ExitDelay>()]() mutable {
         char error[256];
         PQcancel(ticket.get(), error, sizeof error);
         kept.reset();
-        pending_cancels--;
     });
-    if (!is_started)
-        pending_cancels--;
 }
 
 } // namespace pg_lease::detail
@@ -1854,6 +1875,11 @@ public:
         size_ = std::max(minimum, std::min(size_, admitted_));
     }
 
+    int free_slots() {
+        const std::lock_guard guard(mutex_);
+        return size_ - admitted_;
+    }
+
     // A position in the queue that turns into a slot on admission. The destructor gives up either.
     class Slot : NonCopyable {
     public:
@@ -2050,10 +2076,12 @@ namespace pg_lease::detail {
 
 // What a caller needs a session for.
 enum class Use {
-    call,    // A call needs one of the slots that Limits::connections allows.
-    holder,  // This call concerns a held lease, so it may fall back on the renewer's session.
-    wait,    // A blocking acquire needs no slot, because Waits limits those.
-    renewal, // The renewer may take the reserved session.
+    call,        // A call needs one of the slots that Limits::connections allows.
+    holder,      // This call concerns a held lease, so it may fall back on the renewer's session.
+    wait,        // A blocking acquire needs no slot, because Waits limits those.
+    renewal,     // The renewer may take the reserved session.
+    overlap,     // A batch that could also wait takes only an idle session, and never the last.
+    limit_check, // This is like overlap, but calls wait for the session instead of connecting.
 };
 
 // A caller's request for a session, with the timeouts that apply to it.
@@ -2075,6 +2103,7 @@ struct Request {
     std::chrono::seconds host_timeout;     // libpq tries the next host after this time.
     std::chrono::seconds min_timeout = 0s; // Connecting and the first response get at least this.
     Instant slot_until = std::min(until, now() + timeout); // The wait for a slot ends then.
+    bool is_poll = false; // Polls are in no hurry, so they do not overlap.
 };
 
 // A session has no lock, because Connections hands it to one thread at a time.
@@ -2154,6 +2183,11 @@ public:
         return response;
     }
 
+    // The response is true if the server can afford connections that the library could do without.
+    Response check_spare_connections(Instant until, const Signal *interrupt) {
+        return query(spare_connections_statement, {std::to_string(process())}, until, interrupt);
+    }
+
     // Continues to wait for the response to an interrupted statement.
     Response resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
 
@@ -2170,7 +2204,7 @@ public:
         const bool is_server_responsive = !is_busy();
         close();
         if (is_server_responsive)
-            finish_canceling(); // The process may be about to exit on a signal.
+            ExitDelay::wait_for_all(); // The process may be about to exit on a signal.
     }
 
 private:
@@ -2292,6 +2326,35 @@ public:
         return operation(*session);
     }
 
+    // Returns an idle session without waiting or connecting, or else null. The session occupies a
+    // slot until the pointer is destroyed.
+    std::shared_ptr<Session> take_spare(Use use) {
+        const auto spare = std::make_shared<Spare>(*this, use);
+        return spare->session ? std::shared_ptr<Session>(spare, spare->session.get()) : nullptr;
+    }
+
+    // Returns whether connecting works, and one more session would stay within Limits::connections.
+    bool may_add_spare() {
+        const std::lock_guard guard(mutex_);
+        return idle_timeout_ > 0s && now() >= sharing_until_.load() &&
+               static_cast<int>(idle_.size()) + renewing_ <= calls_.free_slots();
+    }
+
+    // Opens an idle session, if that is still allowed. Returns false if connecting fails or leads
+    // to another role, which could not release the leases that are held.
+    bool add_spare(const Request &request, const std::string &role) {
+        if (!may_add_spare())
+            return true;
+        const Queue::Slot slot(calls_);
+        if (!slot.is_admitted())
+            return true;
+        auto fresh = std::make_unique<Session>();
+        if (!fresh->open(*source_, request).is_ok() || fresh->server->role != role)
+            return false;
+        check_in(request.use, std::move(fresh));
+        return true;
+    }
+
     // From now on, keeps no idle connection except the one reserved for renewals.
     void close() {
         const std::lock_guard guard(mutex_);
@@ -2301,6 +2364,22 @@ public:
     }
 
 private:
+    struct Spare : NonCopyable {
+        Spare(Connections &its_owner, Use its_use) : owner(its_owner), use(its_use) {}
+        ~Spare() {
+            const Finally without_exceptions([this] {
+                if (has_slot)
+                    owner.check_in(use, std::move(session));
+            });
+        }
+
+        Connections &owner;
+        const Use use;
+        Queue::Slot slot{owner.calls_};
+        const bool has_slot = slot.is_admitted();
+        std::unique_ptr<Session> session = has_slot ? owner.check_out(use) : nullptr;
+    };
+
     // Runs the operation on the renewer's session. Returns nothing if that is not available.
     std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
@@ -2316,8 +2395,12 @@ private:
         return operation(*session);
     }
 
-    // Returns how many idle sessions must be left for the renewer.
-    std::size_t reserved() const { return tenure_count_ > 0 && renewing_ == 0 ? 1 : 0; }
+    // Returns how many idle sessions must be left for the renewer. Overlap leaves one even while
+    // nothing is held, because an attempt in flight may be about to change that.
+    std::size_t reserved(Use use = Use::call) const {
+        const bool is_optional = use == Use::overlap || use == Use::limit_check;
+        return (tenure_count_ > 0 || is_optional) && renewing_ == 0 ? 1 : 0;
+    }
 
     // Closes the connections that have reached the idle timeout. Returns when to check again.
     Instant trim() {
@@ -2335,9 +2418,14 @@ private:
         std::unique_lock lock(mutex_);
         if (use == Use::renewal)
             renewing_++;
+        else if (use == Use::limit_check)
+            is_checking_limit_ = true;
+        else if (is_checking_limit_ && use != Use::overlap)
+            await(checked_in_, lock, now() + slow_batch_delay, nullptr,
+                  [this] { return !is_checking_limit_ || idle_.size() > reserved(); });
         if (use == Use::holder) // A dead session must not count as the reserved one.
             idle_.remove_if([](const auto &session) { return !session->is_idle(); });
-        for (; idle_.size() > reserved(); lock.lock()) {
+        for (; idle_.size() > reserved(use); lock.lock()) {
             std::unique_ptr<Session> session = std::move(idle_.back());
             idle_.pop_back();
             lock.unlock();
@@ -2353,6 +2441,9 @@ private:
         const std::lock_guard guard(mutex_);
         if (use == Use::renewal)
             renewing_--;
+        if (use == Use::limit_check)
+            is_checking_limit_ = false;
+        checked_in_.notify_all();
         if (!session || session->is_busy())
             return;
         if (!session->is_open()) {
@@ -2378,6 +2469,8 @@ private:
     Duration idle_timeout_ = idle_timeout;     // close() sets it to zero.
     // This many threads have checked out a session for Use::renewal.
     int renewing_ = 0;
+    bool is_checking_limit_ = false; // A session is checked out for Use::limit_check.
+    std::condition_variable checked_in_;
     Timer timer_{[this] {
         const std::lock_guard guard(mutex_);
         return trim();
@@ -2386,9 +2479,91 @@ private:
 
 } // namespace pg_lease::detail
 
+// src/overlap.hpp
+// Lets a batch overlap the previous one if the server is slow to respond, and opens connections for
+// that under the same rule as for additional waiters.
+// Invariant: no call waits for such a connect, or learns that it has failed.
+
+namespace pg_lease::detail {
+
+// The senders of batches call this class, and thread_ opens one connection at a time. mutex_
+// protects the fields below it.
+class Overlap : NonCopyable {
+public:
+    explicit Overlap(Connections &connections) : connections_(connections) {}
+    // Waits for the thread, because the connect function may refer to the application's variables.
+    ~Overlap() {
+        if (thread_.joinable())
+            thread_.join();
+    }
+
+    // Takes note of the response time of a statement with that many calls. The time counts per
+    // call, because a nearby server under load also needs milliseconds for a large batch.
+    void measure(const Response &response, std::size_t calls) {
+        if (!response.is_ok())
+            return;
+        const Duration time = now() - response.sent;
+        const bool is_fast = time < static_cast<int>(calls) * fast_call_time;
+        slow_time_ = is_fast ? 0s : slow_time_.load() + time;
+    }
+
+    // Returns a session on which a batch can go immediately, or null if the batch should wait.
+    std::shared_ptr<Session> spare_for(const Request &request) {
+        if (slow_time_.load() < fast_call_window || request.is_poll ||
+            time_left(request.until, request.interrupt) <= 0s)
+            return nullptr;
+        std::shared_ptr<Session> spare = connections_.take_spare(Use::overlap);
+        lacks_spare_ = spare == nullptr;
+        return spare;
+    }
+
+    // Starts to open a connection if a batch has found no spare one. Call it when a statement has
+    // just freed its session, because the check of the server's limits needs that.
+    void grow_if_needed() {
+        if (!lacks_spare_.exchange(false))
+            return;
+        const std::lock_guard guard(mutex_);
+        if (now() < paused_until_ || !connections_.may_add_spare())
+            return;
+        std::shared_ptr<Session> session = connections_.take_spare(Use::limit_check);
+        if (!session)
+            return;
+        if (thread_.joinable())
+            thread_.join();
+        // exit() frees the state of OpenSSL, which would crash a thread that is connecting.
+        thread_ = start_thread(
+            [this, session = std::move(session), delay = std::make_shared<ExitDelay>()]() mutable {
+                const Finally without_exceptions([&] { grow(std::move(session)); });
+            });
+        paused_until_ = never;
+    }
+
+private:
+    void grow(std::shared_ptr<Session> session) {
+        const Request request(Use::overlap, Timeouts(Options()), after(overlap_connect_timeout));
+        const Response check = session->check_spare_connections(request.until, nullptr);
+        session.reset();
+        const bool may_continue =
+            check.is_true() && connections_.add_spare(request, check.server->role);
+        const std::lock_guard guard(mutex_);
+        paused_until_ = may_continue ? 0s : now() + overlap_retry_interval;
+    }
+
+    Connections &connections_;
+    // The statements since the last fast one took about this long. Idle time does not count, or a
+    // burst on a nearby server would start with overlap, whose small batches never look fast.
+    std::atomic<Duration> slow_time_{0s};
+    std::atomic<bool> lacks_spare_{false};
+    std::mutex mutex_;
+    Instant paused_until_ = 0s; // It is `never` while thread_ is at work.
+    std::thread thread_;
+};
+
+} // namespace pg_lease::detail
+
 // src/batches.hpp
 // Combines the attempts and releases that arrive during one statement into the next, so that they
-// share a commit.
+// share a commit, unless Overlap lets them go immediately.
 // Invariant: a call either gets the response that it would have got alone, or is sent again alone.
 // The caller with the latest deadline sends the batch, and only a release may stop waiting for a
 // batch that has been sent.
@@ -2465,7 +2640,6 @@ private:
         std::shared_ptr<Batch> previous;
         int callers = 0; // This many callers have not returned yet.
         std::condition_variable finished;
-        std::condition_variable all_left;
 
         bool is_full() const { return calls.size() == max_size; }
 
@@ -2491,10 +2665,11 @@ private:
         const Finally leaving([&] { leave(*batch, request.timeout, lock); });
         if (batch->sender == nullptr || call->outlasts(*batch->sender))
             batch->sender = &*call;
+        std::shared_ptr<Session> spare;
         if (batch->previous && batch->sender == &*call)
-            gather(*batch, lock);
+            spare = gather(*batch, *call, request, lock);
         else if (batch->previous && batch->is_full())
-            batch->previous->all_left.notify_all(); // This wakes the sender in gather().
+            may_send_.notify_all(); // This wakes the sender in gather().
         if (batch->sender != &*call)
             return follow(*batch, call, request, lock);
 
@@ -2508,7 +2683,8 @@ private:
             batch->finished.notify_all();
             lock.lock();
         });
-        send(*batch, *call, request, alone);
+        const Finally after_sending([this] { overlap_.grow_if_needed(); });
+        send(*batch, *call, request, alone, std::exchange(spare, nullptr));
         return std::move(call->response);
     }
 
@@ -2523,16 +2699,23 @@ private:
 
     // Unless this batch is full, waits for the callers of the previous one, because many of them
     // are about to call again. It then yields, because waking this thread may have preempted the
-    // last of them.
-    static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
-        const std::shared_ptr<Batch> previous = batch.previous; // A later sender resets the field.
-        await(previous->all_left, lock, now() + slow_batch_delay, nullptr,
-              [&] { return previous->callers == 0 || batch.is_full(); });
-        if (batch.is_full())
-            return;
-        lock.unlock();
-        std::this_thread::yield();
-        lock.lock();
+    // last of them. If the batch can overlap instead, returns the session for that.
+    std::shared_ptr<Session> gather(const Batch &batch, const Call &own, const Request &request,
+                                    std::unique_lock<std::mutex> &lock) {
+        std::shared_ptr<Session> spare;
+        await(may_send_, lock, now() + slow_batch_delay, nullptr, [&] {
+            if (batch.sender != &own || batch.previous->callers == 0 || batch.is_full())
+                return true;
+            if (batch.previous->state >= State::sent) // Until then, it may need the spare itself.
+                spare = overlap_.spare_for(request);
+            return spare != nullptr;
+        });
+        if (!spare && batch.sender == &own && !batch.is_full()) {
+            lock.unlock();
+            std::this_thread::yield();
+            lock.lock();
+        }
+        return spare;
     }
 
     void leave(Batch &batch, Duration timeout, std::unique_lock<std::mutex> &lock) {
@@ -2542,7 +2725,7 @@ private:
             latest != latest_.end() && latest->second.get() == &batch)
             latest_.erase(latest);
         lock.unlock();
-        batch.all_left.notify_all();
+        may_send_.notify_all();
     }
 
     // Waits for the sender. A caller whose batch is not sent in time withdraws its call.
@@ -2561,17 +2744,20 @@ private:
     }
 
     // Sends the batch. If the sender gets no session, each of the other callers tries for itself.
-    void send(Batch &batch, Call &own, const Request &request, const Operation &alone) {
-        Response failure = connections_.with_session(request, [&](Session &session) {
+    void send(Batch &batch, Call &own, const Request &request, const Operation &alone,
+              const std::shared_ptr<Session> &spare) {
+        const auto operation = [&](Session &session) {
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
             if (batch.calls.size() == 1)
-                own.response = alone(session);
+                overlap_.measure(own.response.emplace(alone(session)), 1);
             else
                 send_batch(session, batch, request);
             return Response();
-        });
+        };
+        Response failure =
+            spare ? operation(*spare) : connections_.with_session(request, operation);
         if (!failure.is_ok())
             own.response = std::move(failure);
     }
@@ -2600,6 +2786,7 @@ private:
         if (!is_async || !session.has_async_release())
             response = session.query(batch_statement(has_releases, has_attempts), values, until,
                                      request.interrupt);
+        overlap_.measure(response, calls.size());
         // After an interrupt, keep waiting, because cancelling would also hit the other calls.
         if (has_attempts && session.is_busy())
             response = session.resume(std::min(until, now() + cancel_timeout));
@@ -2644,8 +2831,10 @@ private:
     }
 
     Connections &connections_;
+    Overlap overlap_{connections_};
     std::atomic<Instant> unbatched_until_{0s};
     std::mutex mutex_;
+    std::condition_variable may_send_; // A batch has become full, or all its callers have left.
     std::map<Duration, std::shared_ptr<Batch>> latest_; // The key is the attempt timeout.
 };
 
@@ -3236,8 +3425,7 @@ public:
     // Admits one more waiter if the server has spare connections. Returns an error only if the
     // session has become unusable.
     Response check_limit(Session &session, Instant until, const Signal *interrupt) {
-        Response response = session.query(spare_connections_statement,
-                                          {std::to_string(session.process())}, until, interrupt);
+        Response response = session.check_spare_connections(until, interrupt);
         if (!session.is_open() || session.is_busy())
             return response;
         next_check_ = response.is_true() ? never : now() + spare_check_interval;
@@ -3845,7 +4033,8 @@ private:
             permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
         if (permit_ && !may_block && now() < until_)
             on_poll();
-        const Request request = new_request(may_block ? Use::wait : Use::call);
+        Request request = new_request(may_block ? Use::wait : Use::call);
+        request.is_poll = permit_ && !may_block;
         const auto alone = [&](Session &session) {
             // Cancel an interrupted statement, because a grant after the cleanup would block others
             // until the lease expires.

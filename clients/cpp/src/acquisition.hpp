@@ -116,7 +116,8 @@ private:
             permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
         if (permit_ && !may_block && now() < until_)
             on_poll();
-        const Request request = new_request(may_block ? Use::wait : Use::call);
+        Request request = new_request(may_block ? Use::wait : Use::call);
+        request.is_poll = permit_ && !may_block;
         const auto alone = [&](Session &session) {
             // Cancel an interrupted statement, because a grant after the cleanup would block others
             // until the lease expires.

@@ -1,12 +1,12 @@
 // Combines the attempts and releases that arrive during one statement into the next, so that they
-// share a commit.
+// share a commit, unless Overlap lets them go immediately.
 // Invariant: a call either gets the response that it would have got alone, or is sent again alone.
 // The caller with the latest deadline sends the batch, and only a release may stop waiting for a
 // batch that has been sent.
 #pragma once
 
 #include "claim.hpp"
-#include "connections.hpp"
+#include "overlap.hpp"
 
 namespace pg_lease::detail {
 
@@ -80,7 +80,6 @@ private:
         std::shared_ptr<Batch> previous;
         int callers = 0; // This many callers have not returned yet.
         std::condition_variable finished;
-        std::condition_variable all_left;
 
         bool is_full() const { return calls.size() == max_size; }
 
@@ -106,10 +105,11 @@ private:
         const Finally leaving([&] { leave(*batch, request.timeout, lock); });
         if (batch->sender == nullptr || call->outlasts(*batch->sender))
             batch->sender = &*call;
+        std::shared_ptr<Session> spare;
         if (batch->previous && batch->sender == &*call)
-            gather(*batch, lock);
+            spare = gather(*batch, *call, request, lock);
         else if (batch->previous && batch->is_full())
-            batch->previous->all_left.notify_all(); // This wakes the sender in gather().
+            may_send_.notify_all(); // This wakes the sender in gather().
         if (batch->sender != &*call)
             return follow(*batch, call, request, lock);
 
@@ -123,7 +123,8 @@ private:
             batch->finished.notify_all();
             lock.lock();
         });
-        send(*batch, *call, request, alone);
+        const Finally after_sending([this] { overlap_.grow_if_needed(); });
+        send(*batch, *call, request, alone, std::exchange(spare, nullptr));
         return std::move(call->response);
     }
 
@@ -138,16 +139,23 @@ private:
 
     // Unless this batch is full, waits for the callers of the previous one, because many of them
     // are about to call again. It then yields, because waking this thread may have preempted the
-    // last of them.
-    static void gather(const Batch &batch, std::unique_lock<std::mutex> &lock) {
-        const std::shared_ptr<Batch> previous = batch.previous; // A later sender resets the field.
-        await(previous->all_left, lock, now() + slow_batch_delay, nullptr,
-              [&] { return previous->callers == 0 || batch.is_full(); });
-        if (batch.is_full())
-            return;
-        lock.unlock();
-        std::this_thread::yield();
-        lock.lock();
+    // last of them. If the batch can overlap instead, returns the session for that.
+    std::shared_ptr<Session> gather(const Batch &batch, const Call &own, const Request &request,
+                                    std::unique_lock<std::mutex> &lock) {
+        std::shared_ptr<Session> spare;
+        await(may_send_, lock, now() + slow_batch_delay, nullptr, [&] {
+            if (batch.sender != &own || batch.previous->callers == 0 || batch.is_full())
+                return true;
+            if (batch.previous->state >= State::sent) // Until then, it may need the spare itself.
+                spare = overlap_.spare_for(request);
+            return spare != nullptr;
+        });
+        if (!spare && batch.sender == &own && !batch.is_full()) {
+            lock.unlock();
+            std::this_thread::yield();
+            lock.lock();
+        }
+        return spare;
     }
 
     void leave(Batch &batch, Duration timeout, std::unique_lock<std::mutex> &lock) {
@@ -157,7 +165,7 @@ private:
             latest != latest_.end() && latest->second.get() == &batch)
             latest_.erase(latest);
         lock.unlock();
-        batch.all_left.notify_all();
+        may_send_.notify_all();
     }
 
     // Waits for the sender. A caller whose batch is not sent in time withdraws its call.
@@ -176,17 +184,20 @@ private:
     }
 
     // Sends the batch. If the sender gets no session, each of the other callers tries for itself.
-    void send(Batch &batch, Call &own, const Request &request, const Operation &alone) {
-        Response failure = connections_.with_session(request, [&](Session &session) {
+    void send(Batch &batch, Call &own, const Request &request, const Operation &alone,
+              const std::shared_ptr<Session> &spare) {
+        const auto operation = [&](Session &session) {
             std::unique_lock lock(mutex_);
             batch.state = State::sent;
             lock.unlock();
             if (batch.calls.size() == 1)
-                own.response = alone(session);
+                overlap_.measure(own.response.emplace(alone(session)), 1);
             else
                 send_batch(session, batch, request);
             return Response();
-        });
+        };
+        Response failure =
+            spare ? operation(*spare) : connections_.with_session(request, operation);
         if (!failure.is_ok())
             own.response = std::move(failure);
     }
@@ -215,6 +226,7 @@ private:
         if (!is_async || !session.has_async_release())
             response = session.query(batch_statement(has_releases, has_attempts), values, until,
                                      request.interrupt);
+        overlap_.measure(response, calls.size());
         // After an interrupt, keep waiting, because cancelling would also hit the other calls.
         if (has_attempts && session.is_busy())
             response = session.resume(std::min(until, now() + cancel_timeout));
@@ -259,8 +271,10 @@ private:
     }
 
     Connections &connections_;
+    Overlap overlap_{connections_};
     std::atomic<Instant> unbatched_until_{0s};
     std::mutex mutex_;
+    std::condition_variable may_send_; // A batch has become full, or all its callers have left.
     std::map<Duration, std::shared_ptr<Batch>> latest_; // The key is the attempt timeout.
 };
 

@@ -53,6 +53,35 @@ public:
         return operation(*session);
     }
 
+    // Returns an idle session without waiting or connecting, or else null. The session occupies a
+    // slot until the pointer is destroyed.
+    std::shared_ptr<Session> take_spare(Use use) {
+        const auto spare = std::make_shared<Spare>(*this, use);
+        return spare->session ? std::shared_ptr<Session>(spare, spare->session.get()) : nullptr;
+    }
+
+    // Returns whether connecting works, and one more session would stay within Limits::connections.
+    bool may_add_spare() {
+        const std::lock_guard guard(mutex_);
+        return idle_timeout_ > 0s && now() >= sharing_until_.load() &&
+               static_cast<int>(idle_.size()) + renewing_ <= calls_.free_slots();
+    }
+
+    // Opens an idle session, if that is still allowed. Returns false if connecting fails or leads
+    // to another role, which could not release the leases that are held.
+    bool add_spare(const Request &request, const std::string &role) {
+        if (!may_add_spare())
+            return true;
+        const Queue::Slot slot(calls_);
+        if (!slot.is_admitted())
+            return true;
+        auto fresh = std::make_unique<Session>();
+        if (!fresh->open(*source_, request).is_ok() || fresh->server->role != role)
+            return false;
+        check_in(request.use, std::move(fresh));
+        return true;
+    }
+
     // From now on, keeps no idle connection except the one reserved for renewals.
     void close() {
         const std::lock_guard guard(mutex_);
@@ -62,6 +91,22 @@ public:
     }
 
 private:
+    struct Spare : NonCopyable {
+        Spare(Connections &its_owner, Use its_use) : owner(its_owner), use(its_use) {}
+        ~Spare() {
+            const Finally without_exceptions([this] {
+                if (has_slot)
+                    owner.check_in(use, std::move(session));
+            });
+        }
+
+        Connections &owner;
+        const Use use;
+        Queue::Slot slot{owner.calls_};
+        const bool has_slot = slot.is_admitted();
+        std::unique_ptr<Session> session = has_slot ? owner.check_out(use) : nullptr;
+    };
+
     // Runs the operation on the renewer's session. Returns nothing if that is not available.
     std::optional<Response> with_reserved(const Request &request, const Operation &operation) {
         Queue::Slot slot(renewals_);
@@ -77,8 +122,12 @@ private:
         return operation(*session);
     }
 
-    // Returns how many idle sessions must be left for the renewer.
-    std::size_t reserved() const { return tenure_count_ > 0 && renewing_ == 0 ? 1 : 0; }
+    // Returns how many idle sessions must be left for the renewer. Overlap leaves one even while
+    // nothing is held, because an attempt in flight may be about to change that.
+    std::size_t reserved(Use use = Use::call) const {
+        const bool is_optional = use == Use::overlap || use == Use::limit_check;
+        return (tenure_count_ > 0 || is_optional) && renewing_ == 0 ? 1 : 0;
+    }
 
     // Closes the connections that have reached the idle timeout. Returns when to check again.
     Instant trim() {
@@ -96,9 +145,14 @@ private:
         std::unique_lock lock(mutex_);
         if (use == Use::renewal)
             renewing_++;
+        else if (use == Use::limit_check)
+            is_checking_limit_ = true;
+        else if (is_checking_limit_ && use != Use::overlap)
+            await(checked_in_, lock, now() + slow_batch_delay, nullptr,
+                  [this] { return !is_checking_limit_ || idle_.size() > reserved(); });
         if (use == Use::holder) // A dead session must not count as the reserved one.
             idle_.remove_if([](const auto &session) { return !session->is_idle(); });
-        for (; idle_.size() > reserved(); lock.lock()) {
+        for (; idle_.size() > reserved(use); lock.lock()) {
             std::unique_ptr<Session> session = std::move(idle_.back());
             idle_.pop_back();
             lock.unlock();
@@ -114,6 +168,9 @@ private:
         const std::lock_guard guard(mutex_);
         if (use == Use::renewal)
             renewing_--;
+        if (use == Use::limit_check)
+            is_checking_limit_ = false;
+        checked_in_.notify_all();
         if (!session || session->is_busy())
             return;
         if (!session->is_open()) {
@@ -139,6 +196,8 @@ private:
     Duration idle_timeout_ = idle_timeout;     // close() sets it to zero.
     // This many threads have checked out a session for Use::renewal.
     int renewing_ = 0;
+    bool is_checking_limit_ = false; // A session is checked out for Use::limit_check.
+    std::condition_variable checked_in_;
     Timer timer_{[this] {
         const std::lock_guard guard(mutex_);
         return trim();

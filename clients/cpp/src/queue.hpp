@@ -25,6 +25,11 @@ public:
         size_ = std::max(minimum, std::min(size_, admitted_));
     }
 
+    int free_slots() {
+        const std::lock_guard guard(mutex_);
+        return size_ - admitted_;
+    }
+
     // A position in the queue that turns into a slot on admission. The destructor gives up either.
     class Slot : NonCopyable {
     public:

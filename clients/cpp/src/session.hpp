@@ -9,10 +9,12 @@ namespace pg_lease::detail {
 
 // What a caller needs a session for.
 enum class Use {
-    call,    // A call needs one of the slots that Limits::connections allows.
-    holder,  // This call concerns a held lease, so it may fall back on the renewer's session.
-    wait,    // A blocking acquire needs no slot, because Waits limits those.
-    renewal, // The renewer may take the reserved session.
+    call,        // A call needs one of the slots that Limits::connections allows.
+    holder,      // This call concerns a held lease, so it may fall back on the renewer's session.
+    wait,        // A blocking acquire needs no slot, because Waits limits those.
+    renewal,     // The renewer may take the reserved session.
+    overlap,     // A batch that could also wait takes only an idle session, and never the last.
+    limit_check, // This is like overlap, but calls wait for the session instead of connecting.
 };
 
 // A caller's request for a session, with the timeouts that apply to it.
@@ -34,6 +36,7 @@ struct Request {
     std::chrono::seconds host_timeout;     // libpq tries the next host after this time.
     std::chrono::seconds min_timeout = 0s; // Connecting and the first response get at least this.
     Instant slot_until = std::min(until, now() + timeout); // The wait for a slot ends then.
+    bool is_poll = false; // Polls are in no hurry, so they do not overlap.
 };
 
 // A session has no lock, because Connections hands it to one thread at a time.
@@ -113,6 +116,11 @@ public:
         return response;
     }
 
+    // The response is true if the server can afford connections that the library could do without.
+    Response check_spare_connections(Instant until, const Signal *interrupt) {
+        return query(spare_connections_statement, {std::to_string(process())}, until, interrupt);
+    }
+
     // Continues to wait for the response to an interrupted statement.
     Response resume(Instant until) const { return collect(connection_.get(), until, nullptr); }
 
@@ -129,7 +137,7 @@ public:
         const bool is_server_responsive = !is_busy();
         close();
         if (is_server_responsive)
-            finish_canceling(); // The process may be about to exit on a signal.
+            ExitDelay::wait_for_all(); // The process may be about to exit on a signal.
     }
 
 private:

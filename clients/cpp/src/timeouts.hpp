@@ -62,6 +62,14 @@ constexpr Duration slow_batch_delay = 20ms;
 constexpr Duration sender_slack = 100ms;
 // A server that lacks or rejects a batch function may be upgraded, so it is asked again after this.
 constexpr Duration batch_retry_interval = 1min;
+// If a statement takes less than this per call, waiting for it costs little and saves CPU.
+constexpr Duration fast_call_time = 250us;
+// Batches overlap only after slower statements have taken this long, which rules out a hiccup.
+constexpr Duration fast_call_window = 100ms;
+// A connect for overlap occupies a slot and delays the destructor, so it is given up this soon.
+constexpr Duration overlap_connect_timeout = 5s;
+// Overlap is optional, so a server that cannot spare a connection is left alone for this long.
+constexpr Duration overlap_retry_interval = 1min;
 
 // Renewing and recording
 
@@ -99,9 +107,9 @@ constexpr Duration max_release_backoff = 500ms;
 constexpr Duration close_timeout = 5s;
 // After close(), the record of a failure leaves part of the close timeout for its release.
 constexpr Duration closing_record_timeout = close_timeout - 1s;
-// A process that may be exiting waits this long for its cancel requests, or PgBouncer could crash.
+// A process that may be exiting waits this long for work that is unsafe to cut off.
 constexpr Duration exit_timeout = 1s;
-// Nothing signals the end of a cancel request, so an exiting process checks this often.
+// Nothing signals the end of that work, so an exiting process checks this often.
 constexpr Duration close_poll_interval = 1ms;
 
 // Connections

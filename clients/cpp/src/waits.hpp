@@ -41,8 +41,7 @@ public:
     // Admits one more waiter if the server has spare connections. Returns an error only if the
     // session has become unusable.
     Response check_limit(Session &session, Instant until, const Signal *interrupt) {
-        Response response = session.query(spare_connections_statement,
-                                          {std::to_string(session.process())}, until, interrupt);
+        Response response = session.check_spare_connections(until, interrupt);
         if (!session.is_open() || session.is_busy())
             return response;
         next_check_ = response.is_true() ? never : now() + spare_check_interval;

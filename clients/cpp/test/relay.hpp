@@ -9,7 +9,7 @@
 class Relay {
 public:
     // Starts no thread yet, so that the test can still fork.
-    Relay() {
+    explicit Relay(pg_lease::Duration latency = 0s) : latency_(latency) {
         socklen_t size = sizeof own_;
         BOOST_REQUIRE(bind(listener_, reinterpret_cast<sockaddr *>(&own_), size) == 0);
         getsockname(listener_, reinterpret_cast<sockaddr *>(&own_), &size);
@@ -23,9 +23,9 @@ public:
     // The first connection that carries the text `hang_at` forwards nothing from then on.
     void start(int port, const std::string &hang_at = "") const {
         hang_->text = hang_at;
-        std::thread([listener = listener_, hang = hang_, port] {
+        std::thread([listener = listener_, hang = hang_, latency = latency_, port] {
             for (int near = 0; (near = accept(listener, nullptr, nullptr)) >= 0;)
-                std::thread(pass_on, near, address(port), hang).detach();
+                std::thread(pass_on, near, address(port), hang, latency).detach();
         }).detach();
     }
 
@@ -46,7 +46,8 @@ private:
         return {AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}, {}};
     }
 
-    static void pass_on(int near, sockaddr_in server, const std::shared_ptr<Hang> &hang) {
+    static void pass_on(int near, sockaddr_in server, const std::shared_ptr<Hang> &hang,
+                        pg_lease::Duration latency) {
         pollfd ends[] = {{near, POLLIN, 0}, {socket(AF_INET, SOCK_STREAM, 0), POLLIN, 0}};
         bool is_open =
             connect(ends[1].fd, reinterpret_cast<sockaddr *>(&server), sizeof server) == 0;
@@ -56,6 +57,7 @@ private:
             const ssize_t count = read(ends[from].fd, bytes, sizeof bytes);
             if (count > 0 && hang->begins_at(std::string_view(bytes, count)))
                 return; // Both sockets stay open.
+            std::this_thread::sleep_for(latency);
             is_open = count > 0 && send(ends[1 - from].fd, bytes, count, MSG_NOSIGNAL) == count;
         }
         std::this_thread::sleep_for(400ms);
@@ -63,6 +65,7 @@ private:
             close(end.fd);
     }
 
+    pg_lease::Duration latency_; // It applies in each direction.
     int listener_ = socket(AF_INET, SOCK_STREAM, 0);
     sockaddr_in own_ = address(0);
     std::shared_ptr<Hang> hang_ = std::make_shared<Hang>();

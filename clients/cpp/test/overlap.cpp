@@ -1,0 +1,120 @@
+// Tests which connections the library uses and opens to overlap its batches. Most tests drive the
+// components directly, because on a busy machine a stalled batch makes calls connect, too.
+#include "pooler.hpp"
+
+#include <future>
+
+namespace {
+
+using namespace pg_lease::detail;
+
+// A process with a slow server and two idle connections. Later ones come from `connect_again`.
+struct Process {
+    explicit Process(int limit = 4, const std::string &settings = "")
+        : connections(std::make_shared<Source>("",
+                                               [this, settings] {
+                                                   return ++connects > 2
+                                                              ? connect_again()
+                                                              : PQconnectdb(settings.c_str());
+                                               }),
+                      limit, tenure_count) {
+        const auto while_waiting = [this](Session &) { return call("SELECT pg_sleep(0.11)"); };
+        overlap->measure(connections.with_session(request(Use::wait), while_waiting).or_throw(), 1);
+    }
+
+    static Request request(Use use = Use::call) { return {use, Timeouts(30s), after(1min)}; }
+
+    Response call(const char *sql) {
+        return connections.with_session(
+            request(), [&](Session &session) { return session.query(sql, {}, after(1min)); });
+    }
+
+    // Takes spare sessions until one is missing, and returns how many there were.
+    std::size_t use_all_spares() {
+        std::vector<std::shared_ptr<Session>> spares;
+        while (auto spare = overlap->spare_for(request()))
+            spares.push_back(std::move(spare));
+        return spares.size();
+    }
+
+    void ask_for_more() {
+        use_all_spares();
+        overlap->grow_if_needed();
+    }
+
+    int connects_after_asking() {
+        ask_for_more();
+        overlap.reset(); // This waits for its thread.
+        return connects;
+    }
+
+    std::atomic<int> connects{0};
+    Connect connect_again = [] { return PQconnectdb(""); };
+    std::atomic<int> tenure_count{1};
+    Connections connections;
+    std::optional<Overlap> overlap{std::in_place, connections};
+};
+
+} // namespace
+
+BOOST_AUTO_TEST_CASE(concurrent_calls_to_a_distant_server_spread_over_all_connections) {
+    const Relay relay(2ms);
+    relay.start(std::stoi(PQport(Database().get())));
+    const Leases leases(relay.settings() + " application_name=distant");
+    std::list<std::future<void>> workers;
+    for (int i = 0; i < 8; i++)
+        workers.push_back(std::async(std::launch::async, [&leases, i] {
+            while (const auto lease = leases.try_acquire(std::to_string(i)))
+                lease->sleep(i * 1ms);
+        }));
+    until("SELECT FROM pg_stat_activity WHERE application_name = 'distant' HAVING count(*) = 5");
+    leases.stop();
+    for (auto &worker : workers)
+        BOOST_CHECK_NO_THROW(worker.get());
+}
+
+BOOST_AUTO_TEST_CASE(overlap_leaves_a_connection_to_the_renewer_even_before_a_lease_is_held) {
+    Process process;
+    BOOST_CHECK_EQUAL(process.use_all_spares(), 1);
+    process.tenure_count = 0;
+    BOOST_CHECK_EQUAL(process.use_all_spares(), 1);
+}
+
+BOOST_AUTO_TEST_CASE(polls_and_the_batches_of_a_fast_server_do_not_overlap) {
+    Process process;
+    Request poll = Process::request();
+    poll.is_poll = true;
+    BOOST_CHECK(!process.overlap->spare_for(poll));
+    process.overlap->measure(process.call("SELECT"), 1'000'000);
+    BOOST_CHECK_EQUAL(process.use_all_spares(), 0);
+    BOOST_CHECK_EQUAL(process.connects_after_asking(), 2);
+}
+
+BOOST_AUTO_TEST_CASE(overlap_connects_only_within_the_option_and_without_a_pooler_or_limit) {
+    const Pooler pooler;
+    const Database db;
+    pooler.relay_to(std::stoi(PQport(db.get())));
+    BOOST_CHECK_EQUAL(Process(2).connects_after_asking(), 3);
+    BOOST_CHECK_EQUAL(Process(1).connects_after_asking(), 2);
+    BOOST_CHECK_EQUAL(Process(4, pooler.settings()).connects_after_asking(), 2);
+    db.sql("ALTER DATABASE " + db.sql("SELECT current_database()") + " CONNECTION LIMIT 100");
+    BOOST_CHECK_EQUAL(Process().connects_after_asking(), 2);
+}
+
+BOOST_AUTO_TEST_CASE(a_connect_for_overlap_that_hangs_fails_or_changes_the_role_affects_no_call) {
+    for (const char *const settings : {"dbname=missing", "user=app"}) {
+        std::promise<void> may_connect;
+        Process process;
+        process.connect_again = [&] {
+            may_connect.get_future().wait();
+            return PQconnectdb(settings);
+        };
+        process.ask_for_more();
+        eventually([&] { return process.connects == 3; });
+        BOOST_CHECK(process.call("SELECT").is_ok());
+        may_connect.set_value();
+        BOOST_CHECK_EQUAL(process.connects_after_asking(), 3);
+        BOOST_CHECK_EQUAL(process.call("SELECT current_user").value, "postgres");
+        BOOST_CHECK(process.connections.may_add_spare()); // No sharing window has begun.
+    }
+}
