@@ -140,7 +140,19 @@ private:
         return now() + idle_sweep_interval;
     }
 
-    // Returns the newest idle session, or null. Either way, the caller must call check_in() later.
+    // Removes the newest idle session. If that would leave only the reserved one, the two swap
+    // roles now and then, or the reserved one would time out and a busy caller would have to
+    // connect.
+    std::unique_ptr<Session> pop_idle(Use use) {
+        if (idle_.size() == 2 && reserved(use) == 1 &&
+            now() > idle_.front()->idle_since + idle_timeout / 2)
+            idle_.reverse();
+        std::unique_ptr<Session> session = std::move(idle_.back());
+        idle_.pop_back();
+        return session;
+    }
+
+    // Returns an idle session, or null. Either way, the caller must call check_in() later.
     std::unique_ptr<Session> check_out(Use use) {
         std::unique_lock lock(mutex_);
         if (use == Use::renewal)
@@ -153,8 +165,7 @@ private:
         if (use == Use::holder) // A dead session must not count as the reserved one.
             idle_.remove_if([](const auto &session) { return !session->is_idle(); });
         for (; idle_.size() > reserved(use); lock.lock()) {
-            std::unique_ptr<Session> session = std::move(idle_.back());
-            idle_.pop_back();
+            std::unique_ptr<Session> session = pop_idle(use);
             lock.unlock();
             // trim() may not have run yet if the process was paused.
             const bool is_old = now() > session->idle_since + idle_timeout;

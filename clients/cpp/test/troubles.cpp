@@ -390,3 +390,16 @@ BOOST_AUTO_TEST_CASE(pgbouncer_survives_an_exit_during_a_cancel_request) {
     }
     BOOST_CHECK(leases.run("job", 30s, nothing));
 }
+
+// The test has to outlast the idle timeout.
+BOOST_AUTO_TEST_CASE(a_busy_process_does_not_reconnect_to_replace_the_reserved_connection) {
+    std::atomic<int> connects{0};
+    const Leases leases([&] {
+        connects++;
+        return PQconnectdb("");
+    });
+    const Lease leader = leases.acquire("leader", 600s);
+    while (column("now() > acquired_at + interval '11 s'", "leader") != "t")
+        leases.acquire("job").sleep(200ms);
+    BOOST_CHECK_EQUAL(connects, 2);
+}
