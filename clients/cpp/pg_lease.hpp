@@ -2518,10 +2518,11 @@ public:
         slow_time_ = is_fast ? 0s : slow_time_.load() + time;
     }
 
+    bool is_slow() const { return slow_time_.load() >= fast_call_window; }
+
     // Returns a session on which a batch can go immediately, or null if the batch should wait.
     std::shared_ptr<Session> spare_for(const Request &request) {
-        if (slow_time_.load() < fast_call_window || request.is_poll ||
-            time_left(request.until, request.interrupt) <= 0s)
+        if (!is_slow() || request.is_poll || time_left(request.until, request.interrupt) <= 0s)
             return nullptr;
         std::shared_ptr<Session> spare = connections_.take_spare(Use::overlap);
         lacks_spare_ = spare == nullptr;
@@ -2651,6 +2652,7 @@ private:
         std::shared_ptr<Batch> previous;
         int callers = 0; // This many callers have not returned yet.
         std::condition_variable finished;
+        std::condition_variable next_may_go; // The sender of the next batch waits on this.
 
         bool is_full() const { return calls.size() == max_size; }
 
@@ -2680,7 +2682,7 @@ private:
         if (batch->previous && batch->sender == &*call)
             spare = gather(*batch, *call, request, lock);
         else if (batch->previous && batch->is_full())
-            may_send_.notify_all(); // This wakes the sender in gather().
+            batch->previous->next_may_go.notify_all(); // This wakes the sender in gather().
         if (batch->sender != &*call)
             return follow(*batch, call, request, lock);
 
@@ -2713,11 +2715,12 @@ private:
     // last of them. If the batch can overlap instead, returns the session for that.
     std::shared_ptr<Session> gather(const Batch &batch, const Call &own, const Request &request,
                                     std::unique_lock<std::mutex> &lock) {
+        const std::shared_ptr<Batch> previous = batch.previous; // A later sender resets the field.
         std::shared_ptr<Session> spare;
-        await(may_send_, lock, now() + slow_batch_delay, nullptr, [&] {
-            if (batch.sender != &own || batch.previous->callers == 0 || batch.is_full())
+        await(previous->next_may_go, lock, now() + slow_batch_delay, nullptr, [&] {
+            if (batch.sender != &own || previous->callers == 0 || batch.is_full())
                 return true;
-            if (batch.previous->state >= State::sent) // Until then, it may need the spare itself.
+            if (previous->state >= State::sent) // Until then, it may need the spare itself.
                 spare = overlap_.spare_for(request);
             return spare != nullptr;
         });
@@ -2732,11 +2735,18 @@ private:
     void leave(Batch &batch, Duration timeout, std::unique_lock<std::mutex> &lock) {
         if (--batch.callers > 0)
             return;
-        if (const auto latest = latest_.find(timeout);
-            latest != latest_.end() && latest->second.get() == &batch)
-            latest_.erase(latest);
+        // With overlap, the latest batch can use the freed session even if it awaits another batch.
+        std::shared_ptr<Batch> awaited;
+        if (const auto latest = latest_.find(timeout); latest != latest_.end()) {
+            if (latest->second.get() == &batch)
+                latest_.erase(latest);
+            else if (overlap_.is_slow())
+                awaited = latest->second->previous;
+        }
         lock.unlock();
-        may_send_.notify_all();
+        batch.next_may_go.notify_all();
+        if (awaited)
+            awaited->next_may_go.notify_all();
     }
 
     // Waits for the sender. A caller whose batch is not sent in time withdraws its call.
@@ -2845,7 +2855,6 @@ private:
     Overlap overlap_{connections_};
     std::atomic<Instant> unbatched_until_{0s};
     std::mutex mutex_;
-    std::condition_variable may_send_; // A batch has become full, or all its callers have left.
     std::map<Duration, std::shared_ptr<Batch>> latest_; // The key is the attempt timeout.
 };
 

@@ -28,10 +28,11 @@ public:
         slow_time_ = is_fast ? 0s : slow_time_.load() + time;
     }
 
+    bool is_slow() const { return slow_time_.load() >= fast_call_window; }
+
     // Returns a session on which a batch can go immediately, or null if the batch should wait.
     std::shared_ptr<Session> spare_for(const Request &request) {
-        if (slow_time_.load() < fast_call_window || request.is_poll ||
-            time_left(request.until, request.interrupt) <= 0s)
+        if (!is_slow() || request.is_poll || time_left(request.until, request.interrupt) <= 0s)
             return nullptr;
         std::shared_ptr<Session> spare = connections_.take_spare(Use::overlap);
         lacks_spare_ = spare == nullptr;
