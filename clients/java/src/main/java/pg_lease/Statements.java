@@ -19,7 +19,8 @@ import java.util.stream.Stream;
 /**
  * The statements for one installation of lease. In their text, @ stands for its schema.
  *
- * <p>Invariant: no name is looked up in search_path, and all values are parameters.
+ * <p>Invariant: no name is looked up in search_path, and all values are parameters. Strings are
+ * cast, because the driver sends them as varchar, which a user's overload could match better.
  */
 final class Statements {
   static final int BATCH = 250; // One statement handles at most this many leases.
@@ -82,32 +83,34 @@ final class Statements {
   static final String BACKEND = "SELECT pg_catalog.pg_backend_pid()";
 
   // One lease needs only the functions of version 1.0.
-  static final String TRY = "SELECT @.lease_token(?, ?) WHERE @.lease_try(?, ?, ?::interval)";
-  static final String TRY_ALL = "SELECT @.lease_try_all(?::text[], ?, ?::interval)";
+  static final String TRY =
+      "SELECT @.lease_token(?::text, ?::text) WHERE @.lease_try(?::text, ?::text, ?::interval)";
+  static final String TRY_ALL = "SELECT @.lease_try_all(?::text[], ?::text, ?::interval)";
   static final String TRY_EACH = "SELECT @.lease_try_each(?::text[], ?::text[], ?::interval[])";
   static final String RELEASE_EACH = TRY_EACH.replace("_try_", "_release_");
   static final String RELEASE_AND_TRY_EACH = "SELECT pg_catalog.array_cat("
       + "@.lease_release_each(?::text[], ?::text[], ?::interval[]),"
       + " @.lease_try_each(?::text[], ?::text[], ?::interval[]))";
-  static final String ACQUIRE = "CALL @.lease_acquire(?, ?, ?::interval, ?::interval, NULL)";
+  static final String ACQUIRE =
+      "CALL @.lease_acquire(?::text, ?::text, ?::interval, ?::interval, NULL)";
   static final String ACQUIRE_ALL =
-      "CALL @.lease_acquire_all(?::text[], ?, ?::interval, ?::interval, NULL)";
-  static final String RENEW =
-      "SELECT @.lease_renew_all(?::text[], ?, ?::interval) OPERATOR(pg_catalog.@>) ?::text[]";
+      "CALL @.lease_acquire_all(?::text[], ?::text, ?::interval, ?::interval, NULL)";
+  static final String RENEW = "SELECT @.lease_renew_all(?::text[], ?::text, ?::interval)"
+      + " OPERATOR(pg_catalog.@>) ?::text[]";
   static final String RENEW_EACH =
       "SELECT @.lease_renew_each(?::text[], ?::text[], ?::interval[], ?::int8[])";
   // No tenure has token 0, so this renews nothing. The server validates the interval as it would
   // for a release.
-  static final String CHECK_KEEP = "SELECT @.lease_renew(?, ?, ?::interval, 0)";
-  static final String RELEASE = "SELECT @.lease_release_nowait(?, ?, ?::interval)";
+  static final String CHECK_KEEP = "SELECT @.lease_renew(?::text, ?::text, ?::interval, 0)";
+  static final String RELEASE = "SELECT @.lease_release_nowait(?::text, ?::text, ?::interval)";
   static final String RELEASE_SEVERAL = "WITH c AS (SELECT unnest(?::text[]) AS name)"
-      + " SELECT pg_catalog.bool_and(@.lease_release_nowait(name, ?, ?::interval)) FROM c";
+      + " SELECT pg_catalog.bool_and(@.lease_release_nowait(name, ?::text, ?::interval)) FROM c";
   // These replace RELEASE, RELEASE_SEVERAL and RELEASE_EACH, but do not wait for the WAL flush.
   static final String RELEASE_ASYNC = "SELECT 1 OPERATOR(pg_catalog.=)"
       + " ALL (lease_internal.release_async(?::text[], ?::text[], NULL::int8[], false))";
   static final String RELEASE_EACH_ASYNC =
       "SELECT lease_internal.release_async(?::text[], ?::text[], NULL::int8[], true)";
-  static final String RELEASE_ALL = "SELECT @.lease_release_all(?)";
+  static final String RELEASE_ALL = "SELECT @.lease_release_all(?::text)";
   // Returns the transaction's ID. It has a single row, because a fetch size could stop it early.
   static final String FENCE = "SELECT pg_catalog.min(" + TRANSACTION + ")"
       + " FROM ROWS FROM (unnest(?::text[]), unnest(?::int8[])) AS c (name, token),"
@@ -116,11 +119,12 @@ final class Statements {
   static final String IS_OPEN = "SELECT 1 FROM CAST(?::pg_catalog.text AS pg_catalog.xid8) AS id"
       + " WHERE CASE WHEN pg_catalog.age(id::pg_catalog.xid) OPERATOR(pg_catalog.>) 0"
       + " THEN pg_catalog.pg_xact_status(id) OPERATOR(pg_catalog.=) 'in progress' END";
-  static final String SET_NOTE =
-      "SELECT name FROM unnest(?::text[]) AS name WHERE NOT @.lease_set_note(name, ?, ?)";
+  static final String SET_NOTE = "SELECT name FROM unnest(?::text[]) AS name"
+      + " WHERE NOT @.lease_set_note(name, ?::text, ?::text)";
   static final String HAND_OVER =
-      "SELECT CASE WHEN @.lease_hand_over(?, ?, ?, ?) THEN 'handed over'"
-      + " WHEN @.lease_token(?, ?) OPERATOR(pg_catalog.=) ? THEN 'held' ELSE 'ended' END";
+      "SELECT CASE WHEN @.lease_hand_over(?::text, ?::text, ?::text, ?) THEN 'handed over'"
+      + " WHEN @.lease_token(?::text, ?::text) OPERATOR(pg_catalog.=) ?"
+      + " THEN 'held' ELSE 'ended' END";
   // Returns the role of each tenure that is still held. The flag includes the session's own roles.
   static final String ROLES = """
       SELECT ARRAY(SELECT (SELECT l.role::text FROM @.leases AS l
@@ -130,15 +134,15 @@ final class Statements {
         FROM ROWS FROM (unnest(?::text[]), unnest(?::int8[])) AS c (name, token))
       """.replace(" = ", " OPERATOR(pg_catalog.=) ").replace('\n', ' ');
   static final String RUN_CHECK = "SELECT ARRAY[key, due::text, warning, overlap]"
-      + " FROM @.lease_run_check(?, ?::interval, ?, ?::interval, ?, ?)";
-  static final String RUN_START_PER =
-      "SELECT @.lease_run_start_per(?, ?, ?::interval, ?, ?::interval, ?, ?)";
-  static final String PERIOD = "SELECT @.lease_period(?::interval, ?, ?::interval)";
-  static final String RUN_DUE = "SELECT @.lease_run_due(?, ?, ?)";
-  static final String RUN_START = "SELECT @.lease_run_start(?, ?, ?, ?)";
-  static final String RUN_FINISH = "SELECT @.lease_run_finish(?, ?, ?, ?)";
+      + " FROM @.lease_run_check(?::text, ?::interval, ?::text, ?::interval, ?, ?::text)";
+  static final String RUN_START_PER = "SELECT @.lease_run_start_per("
+      + "?::text, ?::text, ?::interval, ?::text, ?::interval, ?, ?::text)";
+  static final String PERIOD = "SELECT @.lease_period(?::interval, ?::text, ?::interval)";
+  static final String RUN_DUE = "SELECT @.lease_run_due(?::text, ?::text, ?)";
+  static final String RUN_START = "SELECT @.lease_run_start(?::text, ?::text, ?::text, ?)";
+  static final String RUN_FINISH = "SELECT @.lease_run_finish(?::text, ?, ?, ?::text)";
   static final String RUN_FINISH_BY_CALLER =
-      "SELECT " + TRANSACTION + " FROM @.lease_run_finish(?, ?, ?, ?)";
+      "SELECT " + TRANSACTION + " FROM @.lease_run_finish(?::text, ?, ?, ?::text)";
   static final String RUN_STATE =
       "SELECT state FROM @.lease_runs WHERE name = ? AND key = ? AND token = ?"
       .replace(" = ", " OPERATOR(pg_catalog.=) ");

@@ -79,6 +79,15 @@ final class InstallationsTest extends Fixture {
     assertEquals("on", Session.firstValue(db, "SHOW synchronous_commit"));
   }
 
+  @ParameterizedTest
+  @ValueSource(strings = {"lease_try(text, text, integer)", "lease_try(varchar, varchar, interval)",
+      "lease_release_nowait(varchar, varchar, interval)"})
+  void overloadOfTheUserIsNotCalled(String function) throws Exception {
+    sql("CREATE FUNCTION " + function + " RETURNS boolean LANGUAGE sql AS 'SELECT false'");
+    closing(() -> sql("DROP FUNCTION " + function));
+    assertTrue(leases.run("overloaded", TTL, Lease::check));
+  }
+
   private static String database(String name, String... options) throws SQLException {
     sql("DROP DATABASE IF EXISTS " + name + " WITH (FORCE)");
     sql("CREATE DATABASE " + name + " " + String.join(" ", options));
