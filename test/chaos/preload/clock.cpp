@@ -1,6 +1,7 @@
 // Loaded into the server. Its clock reads more or less than the machine's, by what a file says that
 // the test may change at any time. That does not affect timers, which go by other clocks.
 // A test can also stop the polling of one process: see test/harness/lib/Lease/Sleep.pm.
+#include <csignal>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
@@ -37,9 +38,13 @@ bool is_polling_disabled() {
 extern "C" __attribute__((visibility("default"))) int epoll_wait(int set, epoll_event *events,
                                                                  int capacity, int timeout_ms) {
     constexpr int shortest_poll_ms = 900; // just below longest_sleep in src/lease/wait_loop.cpp
-    if (timeout_ms >= shortest_poll_ms && is_polling_disabled())
-        timeout_ms = -1;
-    return epoll_pwait(set, events, capacity, timeout_ms, nullptr);
+    if (timeout_ms < shortest_poll_ms || !is_polling_disabled())
+        return epoll_pwait(set, events, capacity, timeout_ms, nullptr);
+    // The server leaves the alarm of a cancelled timeout armed, which would end the sleep, too.
+    sigset_t blocked;
+    sigprocmask(SIG_BLOCK, nullptr, &blocked);
+    sigaddset(&blocked, SIGALRM);
+    return epoll_pwait(set, events, capacity, -1, &blocked);
 }
 
 extern "C" __attribute__((visibility("default"))) int gettimeofday(timeval *time, void *) noexcept {

@@ -79,7 +79,8 @@ $purger->must(q{ROLLBACK; BEGIN; SELECT lease_purge('1 day')});
 is($nodes[0]->query(q{SELECT lease_try('daily', 'a', '1 h')}), 'f', 'a purge in an open transaction makes a try fail');
 my $waited = $nodes[0]->answer->{seconds};
 ok($waited >= 0.9 && $waited < 5, "after a second ($waited)");
-never_sleeps($nodes[0], q{BEGIN; SELECT lease_try_any('{n1,fresh}', 'a', '1 h'); ROLLBACK}, 'lease_try_any does not wait for the purge');
+never_sleeps($nodes[0], "BEGIN; SELECT lease_try_any('$_', 'a', '1 h'); ROLLBACK", "lease_try_any of $_ does not wait for the purge")
+  for '{n1,fresh}', '{fresh,n1}';
 is($nodes[0]->query(q{SELECT lease_try_any('{n1,fresh}', 'a', '1 h')}), 'fresh', 'lease_try_any takes another lease');
 $nodes[0]->must(q{SET lock_timeout = '20 ms'});
 is($nodes[0]->query(q{SELECT lease_try('n1', 'a', '1 h')}), 'f', 'lock_timeout shortens the wait, without an error');

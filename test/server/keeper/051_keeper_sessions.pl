@@ -39,7 +39,8 @@ disable_polling($sleeper);
 	until_sleeping($_) for $sleeper, $waiter->{pid};
 	$client->signal('KILL');
 	$client->finish;
-	ok(eventually($look, q{SELECT last_end = 'released' FROM dist_lock WHERE name = 'job'}, 20), 'a killed client wakes the keeper, which releases its lease');
+	ok(eventually($look, q{SELECT last_end = 'released' FROM dist_lock WHERE name = 'job'}, 20), 'a killed client wakes the keeper, which releases its lease')
+	  or enable_polling($sleeper);
 	wakes_up($waiter, 'the release by the keeper wakes the waiting session');
 	like($waiter->got(30), qr/^\d+$/, 'the waiting session gets the lease');
 	$waiter->must(q{SELECT lease_release('job', 'next')});

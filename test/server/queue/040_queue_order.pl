@@ -81,7 +81,7 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 	is($waiters[0]->got, '57P01', 'the first session was terminated');
 	is($waiters[1]->got, '57014', 'the wait of the second was canceled');
 	is($look->must(q{SELECT lease_try('seen', 'other', '1 h')}), 'f', 'other sessions still do not overtake');
-	until_sleeping($waiters[2]{pid});
+	eventually($look, "SELECT wait_event_type = 'Extension' FROM pg_stat_activity WHERE pid = $waiters[2]{pid}") or die 'the third session does not move up';
 	$holder->must(q{SELECT lease_release('seen', 'holder')});
 	wakes_up($waiters[2], 'the release wakes the third session');
 	like($waiters[2]->got(10), qr/^\d+$/, 'the third session gets the lease');

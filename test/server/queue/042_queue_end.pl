@@ -30,7 +30,8 @@ for my $what (sort keys %end)
 	{
 		my $before = Lease::Session->connect($node);
 		my $one = Lease::Session->connect($node, %{ $settings{$what} // {} });
-		disable_polling($one->{pid});
+		# The server turns statement_timeout into a cancel, so the case of a cancel checks the wake-up for both.
+		disable_polling($one->{pid}) unless $what eq 'statement_timeout';
 		if ($place =~ /deep/)
 		{
 			acquire($before, 'held', 'before');
@@ -41,7 +42,7 @@ for my $what (sort keys %end)
 		else                     { acquire($one, 'held', 'one') }
 		asleep($look, $one) unless $what eq 'statement_timeout';
 		$do->($one);
-		wakes_up($one, "$what, $place: the sleep is interrupted");
+		wakes_up($one, "$what, $place: the sleep is interrupted") unless $what eq 'statement_timeout';
 		is($one->got(10), $state, "$what, $place: SQLSTATE");
 		if ($what ne 'terminate')
 		{

@@ -21,7 +21,7 @@ our @EXPORT = qw(disable_polling enable_polling fewest_sleeps never_sleeps sleep
 sub _polling_switch { return "/proc/$_[0]/cwd/no_polling.$_[0]" }
 
 # Stops the polling of these processes, from their next sleep on. They still wake for an expiry or a deadline that is less
-# than 0.9 s away. The server must have been started by Lease::Clock::preloaded.
+# than 0.9 s away, but not for statement_timeout. The server must have been started by Lease::Clock::preloaded.
 sub disable_polling
 {
 	for my $pid (@_)
