@@ -133,6 +133,11 @@ for my $name (sort keys %healthy)
 }
 is(connections_of('direct'), 1, 'a direct connection needs no check');
 
+sql('REVOKE EXECUTE ON FUNCTION inet_client_port() FROM PUBLIC');
+my $restricted = waiter('restricted', $node->port, PGUSER => 'member');
+sql(q{SELECT lease_release('restricted', 'other')});
+is($restricted->status, 0, 'a role that may not read its port can still wait');
+
 kill TERM => $silent, $nat;
 waitpid $_, 0 for $silent, $nat;
 $_->stop for @relays, $proxy;

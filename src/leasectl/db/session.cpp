@@ -24,7 +24,7 @@ constexpr const char *schema_columns =
     " (SELECT pg_catalog.string_agg(pg_catalog.concat(f.proname, ' ',"
     "  pg_catalog.has_function_privilege(f.oid, 'EXECUTE')), ' ') FROM pg_catalog.pg_proc AS f"
     "  WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid"
-    "  AND f.proname OPERATOR(pg_catalog.~) '^lease[a-z_]*$'), pg_catalog.inet_client_port()";
+    "  AND f.proname OPERATOR(pg_catalog.~) '^lease[a-z_]*$')";
 constexpr const char *schema_source =
     " FROM (SELECT 1) AS one LEFT JOIN pg_catalog.pg_extension AS e"
     "  ON e.extname OPERATOR(pg_catalog.=) 'lease'"
@@ -39,10 +39,11 @@ constexpr const char *schema_source =
 
 // An SQL_ASCII database may contain bytes that the server would refuse to send as UTF-8. Other
 // databases get no set_config, because RDS Proxy pins a connection that has sent it.
-std::string schema_query(const PGconn *connection) {
+std::string schema_query(const PGconn *connection, bool with_port) {
     const char *encoding = PQparameterStatus(connection, "server_encoding");
     const bool is_raw = encoding != nullptr && std::string(encoding) == "SQL_ASCII";
     return std::string(schema_columns) +
+           (with_port ? ", pg_catalog.inet_client_port()" : ", NULL") +
            (is_raw ? ", pg_catalog.set_config('client_encoding', 'SQL_ASCII', false)" : "") +
            schema_source;
 }
@@ -59,6 +60,7 @@ Value local_port(const PGconn *connection) {
     return port;
 }
 
+constexpr const char *insufficient_privilege = "42501";
 constexpr const char *undefined_function = "42883";
 constexpr const char *undefined_table = "42P01";
 
@@ -257,11 +259,21 @@ std::optional<Response> Session::handle_connected(const ConnectResult &result) {
         say(result.notices);
     PQsetnonblocking(connection_, 1);
     PQsetNoticeReceiver(connection_, on_notice, this);
-    transmit(schema_query(connection_), {}, boot_now() + timeout_, Commit::immediate);
+    request_schema();
     return std::nullopt;
 }
 
+void Session::request_schema() {
+    transmit(schema_query(connection_, may_read_port_), {}, boot_now() + timeout_,
+             Commit::immediate);
+}
+
 std::optional<Response> Session::handle_schema(const Response &schema) {
+    if (schema.sqlstate == insufficient_privilege && may_read_port_) {
+        may_read_port_ = false;
+        request_schema();
+        return std::nullopt;
+    }
     Response failure = schema;
     if (schema.ok && (!schema.rows.empty() || !needs_functions_)) {
         if (!schema.rows.empty()) {

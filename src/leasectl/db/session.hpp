@@ -97,6 +97,7 @@ public:
 private:
     static void on_notice(void *session, const PGresult *notice);
     std::optional<Response> handle_connected(const ConnectResult &result);
+    void request_schema();
     std::optional<Response> handle_schema(const Response &schema);
     std::optional<Response> collect();
     Response finish();
@@ -113,7 +114,8 @@ private:
     bool needs_functions_;
     State state_ = State::closed;
     bool wants_password_ = false;
-    bool is_proxied_ = false; // the connection goes through a pooler or a TCP proxy
+    bool may_read_port_ = true; // a hardened server may have revoked inet_client_port()
+    bool is_proxied_ = false;   // the connection goes through a pooler or a TCP proxy
     std::optional<Connector> connector_;
     std::string connect_error_; // empty unless connecting could not start
     PGconn *connection_ = nullptr;
