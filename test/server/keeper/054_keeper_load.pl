@@ -1,5 +1,5 @@
-# Ten thousand attached leases among many other rows. No lease is lost, and the keeper uses a small part of
-# one core. With LONG=1 the test takes a minute, with a million rows.
+# Ten thousand attached leases among many other rows. No lease is lost, and the keeper reads few rows for
+# each renewal. With LONG=1 the test takes a minute, with a million rows.
 use strict;
 use warnings;
 use FindBin;
@@ -11,6 +11,7 @@ use Test::More;
 my ($others, $seconds) = $ENV{LONG} ? (1_000_000, 60) : (200_000, 12);
 my $node = Lease::Node::make('load', max_wal_size => '4GB', checkpoint_timeout => '1h');
 my $look = Lease::Session->connect($node);
+$look->must('SET track_counts = off');    # Only the keeper's reads should count.
 
 $look->must(qq{
 	INSERT INTO dist_lock(name, token, owner, expiry, granted_to, acquired_at, renewed_at, ttl, grants)
@@ -33,7 +34,8 @@ sub figures
 {
 	my $keeper = keeper($look);
 	return (time, cpu_seconds($keeper), split /\|/, $look->must(q{
-		SELECT pg_current_wal_insert_lsn() - '0/0', n_tup_upd, n_tup_hot_upd, pg_relation_size('dist_lock')
+		SELECT pg_current_wal_insert_lsn() - '0/0', n_tup_upd, n_tup_hot_upd, pg_relation_size('dist_lock'),
+		       seq_tup_read + idx_tup_fetch, pg_current_xact_id()
 		FROM pg_stat_user_tables WHERE relname = 'dist_lock'}));
 }
 
@@ -47,12 +49,15 @@ while (time < $until)
 	sleep 0.5;
 }
 my @spent = map { $_->[1] - $_->[0] } do { my @after = figures(); map { [ $before[$_], $after[$_] ] } 0 .. $#after };
-my ($time, $cpu, $wal, $updates, $hot, $growth) = @spent;
-diag(sprintf '%d attached leases, ttl 10 s, among %d rows, %.0f s: keeper %.1f %% of a core, %d renewals (%.1f %% HOT), %.2f MB of WAL (%.0f bytes a renewal), table grew by %.1f MB, least margin %s',
-	10_000, $others, $time, 100 * $cpu / $time, $updates, 100 * $hot / ($updates || 1), $wal / 2**20, $wal / ($updates || 1), $growth / 2**20,
+my ($time, $cpu, $wal, $updates, $hot, $growth, $reads, $transactions) = @spent;
+diag(sprintf '%d attached leases, ttl 10 s, among %d rows, %.0f s: keeper %.1f %% of a core, %d renewals (%.1f %% HOT), %.2f MB of WAL (%.0f bytes a renewal), table grew by %.1f MB, %d rows read, %d transactions, least margin %s',
+	10_000, $others, $time, 100 * $cpu / $time, $updates, 100 * $hot / ($updates || 1), $wal / 2**20, $wal / ($updates || 1), $growth / 2**20, $reads, $transactions,
 	$look->must('SELECT min(min_margin) FROM dist_lock'));
 is($least, 10_000, 'none was lost at any time');
-cmp_ok($cpu / $time, '<', 0.1, 'the keeper needs less than a tenth of one core');
+# Each round reads the attached rows. Leases that are nearly due are renewed together, so a renewal interval has about
+# 14 rounds at most. A single scan of the whole table would already read 21 rows for each lease.
+cmp_ok($reads / $updates, '<', 20, 'the keeper makes few rounds, and reads only attached rows');
+cmp_ok($updates / $transactions, '>', 100, 'it renews many leases in each transaction');
 cmp_ok($updates, '>', 10_000 * ($time / 3.4 - 1), 'each is renewed when a third of its ttl has gone by');
 cmp_ok($updates, '<', 10_000 * ($time / 2.5 + 1), 'and not much more often');
 cmp_ok($hot / $updates, '>', 0.9, 'most renewals are HOT');
