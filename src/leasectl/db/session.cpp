@@ -60,7 +60,6 @@ Value local_port(const PGconn *connection) {
     return port;
 }
 
-constexpr const char *insufficient_privilege = "42501";
 constexpr const char *undefined_function = "42883";
 constexpr const char *undefined_table = "42P01";
 
