@@ -170,14 +170,12 @@ async function queueFence(tenure, transaction) {
  *
  * @param {unknown} transaction
  */
-function failPipelined(transaction) {
+async function failPipelined(transaction) {
   const client = clientOf(transaction);
   if (!client?.pipeline || !showsTransaction(client)) return;
-  client.query("SAVEPOINT pg_lease; DO $$BEGIN RAISE 'finish() was rejected'; END$$").catch(() => {});
-  // This runs before the caller can see the rejection. Unlike queueMicrotask(), fake timers do not replace it.
-  Promise.resolve()
-    .then(() => client.query('ROLLBACK TO pg_lease; RELEASE pg_lease'))
-    .catch(() => {});
+  // Waiting for the response also covers statements that are sent a little later, as Drizzle's are.
+  await client.query("SAVEPOINT pg_lease; DO $$BEGIN RAISE 'finish() was rejected'; END$$").catch(() => {});
+  client.query('ROLLBACK TO pg_lease; RELEASE pg_lease').catch(() => {});
 }
 
 /**

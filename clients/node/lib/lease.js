@@ -89,7 +89,7 @@ class Lease {
     try {
       this.#checkBeforeFence(transaction);
     } catch (error) {
-      failPipelined(transaction);
+      await failPipelined(transaction);
       throw error;
     }
     const values = [this.name, this.token, true, null];

@@ -15,6 +15,8 @@ const FENCE_TIME = 190; // for which a release awaits the fence of another sessi
 
 const serverLog = () => readFileSync(process.env.LEASE_LOG, 'utf8');
 const write = (client, name) => client.query('INSERT INTO queued VALUES ($1)', [name]);
+const commitNow = (client) => client.query('COMMIT');
+const commitLater = (client) => Promise.resolve(client).then(commitNow);
 const countWrites = (name) => sql('SELECT count(*) FROM queued WHERE name = $1', name);
 
 await sql('CREATE TABLE IF NOT EXISTS queued (name text)');
@@ -83,15 +85,16 @@ for (const cause of ['an abort', 'close()']) {
       assert.notEqual(await sql('SELECT state FROM lease_runs WHERE name = $1', name), 'succeeded');
     });
 
-  test(`a job that pipelines finish() and COMMIT writes once if it is retried after ${cause}`, async (t) => {
-    const name = `retried after ${cause}`;
-    const client = await beginPipeline(t);
-    const job = (lease) => Promise.all([write(client, name), lease.finish(client), client.query('COMMIT')]);
-    await runInterrupted(t, name, cause, job);
-    await client.query('BEGIN');
-    assert.equal(await leases.run(name, { once: 'key', attempts: 2, wait: Infinity }, job), true);
-    assert.equal(await countWrites(name), '1');
-  });
+  for (const [kind, commit] of Object.entries({ 'a COMMIT': commitNow, 'a lazy COMMIT': commitLater }))
+    test(`a job that pipelines finish() and ${kind} writes once if it is retried after ${cause}`, async (t) => {
+      const name = `${kind} retried after ${cause}`;
+      const client = await beginPipeline(t);
+      const job = (lease) => Promise.all([write(client, name), lease.finish(client), commit(client)]);
+      await runInterrupted(t, name, cause, job);
+      await client.query('BEGIN');
+      assert.equal(await leases.run(name, { once: 'key', attempts: 2, wait: Infinity }, job), true);
+      assert.equal(await countWrites(name), '1');
+    });
 }
 
 test('a release knows of a fence that was queued after an abort, and logs no error on the server', async (t) => {
