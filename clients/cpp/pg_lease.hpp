@@ -2395,11 +2395,12 @@ private:
         return operation(*session);
     }
 
+    static bool is_optional(Use use) { return use == Use::overlap || use == Use::limit_check; }
+
     // Returns how many idle sessions must be left for the renewer. Overlap leaves one even while
     // nothing is held, because an attempt in flight may be about to change that.
     std::size_t reserved(Use use = Use::call) const {
-        const bool is_optional = use == Use::overlap || use == Use::limit_check;
-        return (tenure_count_ > 0 || is_optional) && renewing_ == 0 ? 1 : 0;
+        return (tenure_count_ > 0 || is_optional(use)) && renewing_ == 0 ? 1 : 0;
     }
 
     // Closes the connections that have reached the idle timeout. Returns when to check again.
@@ -2459,8 +2460,9 @@ private:
             return;
         if (!session->is_open()) {
             // After a failure the idle sessions are suspect, too. A holder leaves the reserved one
-            // alone, because its statement may only have timed out behind a lock.
-            while (idle_.size() > (use == Use::holder ? reserved() : 0))
+            // alone, because its statement may only have timed out behind a lock. That statement
+            // may also have overlapped.
+            while (idle_.size() > (use == Use::holder || is_optional(use) ? reserved() : 0))
                 idle_.pop_front();
             return;
         }
@@ -2524,7 +2526,7 @@ public:
     std::shared_ptr<Session> spare_for(const Request &request) {
         if (!is_slow() || request.is_poll || time_left(request.until, request.interrupt) <= 0s)
             return nullptr;
-        std::shared_ptr<Session> spare = connections_.take_spare(Use::overlap);
+        auto spare = is_allowed_ ? connections_.take_spare(Use::overlap) : nullptr;
         lacks_spare_ = spare == nullptr;
         return spare;
     }
@@ -2535,7 +2537,7 @@ public:
         if (!lacks_spare_.exchange(false))
             return;
         const std::lock_guard guard(mutex_);
-        if (now() < paused_until_ || !connections_.may_add_spare())
+        if (now() < paused_until_ || (is_allowed_ && !connections_.may_add_spare()))
             return;
         std::shared_ptr<Session> session = connections_.take_spare(Use::limit_check);
         if (!session)
@@ -2555,8 +2557,9 @@ private:
         const Request request(Use::overlap, Timeouts(Options()), after(overlap_connect_timeout));
         const Response check = session->check_spare_connections(request.until, nullptr);
         session.reset();
+        is_allowed_ = check.is_true();
         const bool may_continue =
-            check.is_true() && connections_.add_spare(request, check.server->role);
+            is_allowed_ && connections_.add_spare(request, check.server->role);
         const std::lock_guard guard(mutex_);
         paused_until_ = may_continue ? 0s : now() + overlap_retry_interval;
     }
@@ -2565,6 +2568,9 @@ private:
     // The statements since the last fast one took about this long. Idle time does not count, or a
     // burst on a nearby server would start with overlap, whose small batches never look fast.
     std::atomic<Duration> slow_time_{0s};
+    // The server had spare slots at the last check. Even overlap on an idle session needs that,
+    // because the next call may have to open another one.
+    std::atomic<bool> is_allowed_{false};
     std::atomic<bool> lacks_spare_{false};
     std::mutex mutex_;
     Instant paused_until_ = 0s; // It is `never` while thread_ is at work.

@@ -122,11 +122,12 @@ private:
         return operation(*session);
     }
 
+    static bool is_optional(Use use) { return use == Use::overlap || use == Use::limit_check; }
+
     // Returns how many idle sessions must be left for the renewer. Overlap leaves one even while
     // nothing is held, because an attempt in flight may be about to change that.
     std::size_t reserved(Use use = Use::call) const {
-        const bool is_optional = use == Use::overlap || use == Use::limit_check;
-        return (tenure_count_ > 0 || is_optional) && renewing_ == 0 ? 1 : 0;
+        return (tenure_count_ > 0 || is_optional(use)) && renewing_ == 0 ? 1 : 0;
     }
 
     // Closes the connections that have reached the idle timeout. Returns when to check again.
@@ -186,8 +187,9 @@ private:
             return;
         if (!session->is_open()) {
             // After a failure the idle sessions are suspect, too. A holder leaves the reserved one
-            // alone, because its statement may only have timed out behind a lock.
-            while (idle_.size() > (use == Use::holder ? reserved() : 0))
+            // alone, because its statement may only have timed out behind a lock. That statement
+            // may also have overlapped.
+            while (idle_.size() > (use == Use::holder || is_optional(use) ? reserved() : 0))
                 idle_.pop_front();
             return;
         }

@@ -42,6 +42,14 @@ struct Process {
         overlap->grow_if_needed();
     }
 
+    // Waits until the library has learned that the server has spare slots, but gives it no third
+    // connection.
+    void allow_overlap() {
+        connect_again = [] { return PQconnectdb("dbname=missing"); };
+        ask_for_more();
+        eventually([this] { return connects == 3; });
+    }
+
     int connects_after_asking() {
         ask_for_more();
         overlap.reset(); // This waits for its thread.
@@ -75,6 +83,7 @@ BOOST_AUTO_TEST_CASE(concurrent_calls_to_a_distant_server_spread_over_all_connec
 
 BOOST_AUTO_TEST_CASE(overlap_leaves_a_connection_to_the_renewer_even_before_a_lease_is_held) {
     Process process;
+    process.allow_overlap();
     BOOST_CHECK_EQUAL(process.use_all_spares(), 1);
     process.tenure_count = 0;
     BOOST_CHECK_EQUAL(process.use_all_spares(), 1);
@@ -82,12 +91,28 @@ BOOST_AUTO_TEST_CASE(overlap_leaves_a_connection_to_the_renewer_even_before_a_le
 
 BOOST_AUTO_TEST_CASE(polls_and_the_batches_of_a_fast_server_do_not_overlap) {
     Process process;
+    process.allow_overlap();
     Request poll = Process::request();
     poll.is_poll = true;
     BOOST_CHECK(!process.overlap->spare_for(poll));
     process.overlap->measure(process.call("SELECT"), 1'000'000);
     BOOST_CHECK_EQUAL(process.use_all_spares(), 0);
+}
+
+BOOST_AUTO_TEST_CASE(a_fast_server_gets_no_connection_for_overlap) {
+    Process process;
+    process.overlap->measure(process.call("SELECT"), 1'000'000);
     BOOST_CHECK_EQUAL(process.connects_after_asking(), 2);
+}
+
+BOOST_AUTO_TEST_CASE(under_a_limit_overlap_leaves_idle_connections_to_other_calls) {
+    const Database db;
+    db.sql("ALTER DATABASE " + db.sql("SELECT current_database()") + " CONNECTION LIMIT 100");
+    Process process;
+    BOOST_CHECK_EQUAL(process.use_all_spares(), 0);
+    process.ask_for_more();
+    eventually([&] { return process.connections.take_spare(Use::overlap) != nullptr; });
+    BOOST_CHECK_EQUAL(process.use_all_spares(), 0);
 }
 
 BOOST_AUTO_TEST_CASE(overlap_connects_only_within_the_option_and_without_a_pooler_or_limit) {

@@ -18,6 +18,7 @@ type overlap struct {
 	running     atomic.Int64  // This many batches and single calls have a session, or are about to get one.
 	fastAt      atomic.Int64  // This is the instant of the latest fast response.
 	isSlow      atomic.Bool
+	isAllowed   atomic.Bool  // The server had spare slots at the last check.
 	growAt      atomic.Int64 // No connection is opened before this instant, which is never while one is being opened.
 }
 
@@ -43,10 +44,18 @@ func (o *overlap) wakeBatch() {
 	}
 }
 
-// checkOut returns a spare session for connections.callOn if the server is slow, or nil. It never blocks.
+// checkOut returns a spare session for connections.callOn if the server is slow, or nil. It never blocks. The server
+// must have spare slots even for an idle session, because the next call may have to open another one.
 func (o *overlap) checkOut() *session {
+	if !o.isSlow.Load() || !o.isAllowed.Load() {
+		return nil
+	}
+	return o.takeSpare()
+}
+
+func (o *overlap) takeSpare() *session {
 	c := o.connections
-	if !o.isSlow.Load() || !c.trySlot() {
+	if !c.trySlot() {
 		return nil
 	}
 	s := c.takeSpare(int(o.running.Load()))
@@ -58,30 +67,29 @@ func (o *overlap) checkOut() *session {
 
 func (o *overlap) mayGrow() bool {
 	c := o.connections
-	return o.isSlow.Load() && now() >= instant(o.growAt.Load()) && c.isBelowLimit() &&
+	return o.isSlow.Load() && now() >= instant(o.growAt.Load()) && (!o.isAllowed.Load() || c.isBelowLimit()) &&
 		!c.isClosed.Load() && !c.source.prefersPool() && !c.lastFailure.Load().isWithin(connectFailureWindow)
 }
 
 // grow opens a connection in the background if the server has enough to spare. Only the waiting batch calls it. That
 // batch waits for the check as for any previous statement, because it would otherwise need another session.
 func (o *overlap) grow() {
-	s := o.checkOut()
+	s := o.takeSpare()
 	if s == nil {
 		return
 	}
 	o.growAt.Store(int64(never))
 	c, role, checked := o.connections, s.server.Role, make(chan struct{})
-	var hasSpare bool
 	c.background.start(func() {
 		defer close(checked)
 		c.callOn(s, func(s *session) {
 			response, _ := queryHasSpare(s, statementTimeout)
-			hasSpare = response == "true"
+			o.isAllowed.Store(response == "true")
 		})
 	})
 	go func() { // Close does not wait for this.
 		<-checked
-		if hasSpare && o.connect(role) {
+		if o.isAllowed.Load() && o.connect(role) {
 			o.growAt.Store(0)
 		} else {
 			o.growAt.Store(int64(now() + overlapRetryInterval))

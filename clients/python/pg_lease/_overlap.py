@@ -26,6 +26,9 @@ class Overlap:
         self._limit = limit
         self._fast_at = clock()  # The last fast response arrived at this time.
         self._is_slow = False
+        # The server had spare slots at the last check. Even overlap on an idle connection needs
+        # that, because the next call may have to open another one.
+        self._is_allowed = False
         self._adding = threading.Lock()
         self._retry_at = 0.0
 
@@ -37,23 +40,25 @@ class Overlap:
         self._is_slow = now > self._fast_at + timeouts.FAST_CALL_WINDOW
 
     def is_possible(self) -> bool:
-        return self._is_slow and self._connections.has_spare()
+        return self._is_slow and self._is_allowed and self._connections.has_spare()
 
     def check_out(self) -> Session | None:
         """Returns the connection for an overlapping statement, or None if that has to wait."""
-        return self._connections.check_out_own(only_spare=True) if self._is_slow else None
+        return self._connections.check_out_own(only_spare=True) if self.is_possible() else None
 
     def wants_connection(self) -> bool:
-        return self._is_slow and clock() >= self._retry_at and not self._connections.has_spare()
+        return self._is_slow and clock() >= self._retry_at and not self.is_possible()
 
     def add_connection(self, before_connect: Job) -> None:
         """Opens a connection if the server has spare slots. It blocks, but never raises."""
         if not self._adding.acquire(blocking=False):
             return
         with suppress(Exception):
-            if self._connections.may_add_spare(self._limit) and (session := self.check_out()):
+            needs_check = not self._is_allowed or self._connections.may_add_spare(self._limit)
+            if needs_check and (session := self._connections.check_out_own(only_spare=True)):
                 self._retry_at = clock() + timeouts.OVERLAP_RETRY_INTERVAL
-                if self._has_spare_slots(session):
+                self._is_allowed = self._has_spare_slots(session)
+                if self._is_allowed and self._connections.may_add_spare(self._limit):
                     before_connect()
                     if self._connections.add_spare(session.user):
                         self._retry_at = 0

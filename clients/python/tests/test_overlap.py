@@ -102,6 +102,21 @@ def test_overlap_neither_connects_nor_uses_the_renewers_connection(
     assert connect.count == 2
 
 
+def test_under_a_limit_batches_leave_an_idle_connection_to_other_calls():
+    async def repeat(leases, names):
+        for turn in range(100):
+            assert await leases.run(names, lambda _, pause=turn % 3 / 1000: asyncio.sleep(pause))
+
+    async def main():
+        async with aio.Leases(connect) as leases, leases.acquire("held", ttl=600):
+            await asyncio.gather(*(repeat(leases, names) for names in [["x", "y"], *"abcdefgh"]))
+
+    sql("ALTER ROLE overlapper CONNECTION LIMIT 50")
+    connect = Connect()
+    asyncio.run(main())
+    assert connect.count <= 3  # The renewer, the batches and the list of names need one each.
+
+
 def test_overlap_never_borrows(concurrency):
     class Subclass(ConnectionPool):
         pass
