@@ -35,7 +35,7 @@ sub figures
 	my $keeper = keeper($look);
 	return (time, cpu_seconds($keeper), split /\|/, $look->must(q{
 		SELECT pg_current_wal_insert_lsn() - '0/0', n_tup_upd, n_tup_hot_upd, pg_relation_size('dist_lock'),
-		       seq_tup_read + idx_tup_fetch, pg_current_xact_id()
+		       seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relname = 'dist_lock'), pg_current_xact_id()
 		FROM pg_stat_user_tables WHERE relname = 'dist_lock'}));
 }
 
@@ -54,6 +54,7 @@ diag(sprintf '%d attached leases, ttl 10 s, among %d rows, %.0f s: keeper %.1f %
 	10_000, $others, $time, 100 * $cpu / $time, $updates, 100 * $hot / ($updates || 1), $wal / 2**20, $wal / ($updates || 1), $growth / 2**20, $reads, $transactions,
 	$look->must('SELECT min(min_margin) FROM dist_lock'));
 is($least, 10_000, 'none was lost at any time');
+cmp_ok($reads, '>=', $updates, 'the statistics count the rows that the keeper reads');
 # Each round reads the attached rows. Leases that are nearly due are renewed together, so a renewal interval has about
 # 14 rounds at most. A single scan of the whole table would already read 21 rows for each lease.
 cmp_ok($reads / $updates, '<', 20, 'the keeper makes few rounds, and reads only attached rows');
