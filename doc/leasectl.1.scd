@@ -314,7 +314,7 @@ A second process, *lease-guard*, stops the job if *leasectl* hangs, is suspended
 *leasectl* does not stop the following, so use *lease_fence()* to reject their writes:
 
 - A daemon that has started its own session. Use *setsid*(1) for a process that must survive a stopped job, because *nohup*(1) is not enough. *leasectl* logs such a survivor if its parent was still running.
-- A process in another group whose parent had exited before the stop, such as a service that a finished *su -c* has started. The same goes for a service that a trap restarts through *su* within *--grace*.
+- A process in another group whose parent had exited before the stop, such as a service that a finished *su -c* has started. The same goes for a service that a trap restarts through *su* within *--grace*, unless the job is stopped again while that *su* is running.
 - Steps in other groups, if the command exits by itself or dies of a signal that did not come from *leasectl*, such as ^C in a terminal.
 - Rarely, a step that starts just as its script is terminated. If a script starts many steps per second, use *timeout --foreground*.
 - Processes that *leasectl* lacks the permission to signal, for example under *sudo*(8).
