@@ -2460,8 +2460,8 @@ private:
             return;
         if (!session->is_open()) {
             // After a failure the idle sessions are suspect, too. A holder leaves the reserved one
-            // alone, because its statement may only have timed out behind a lock. That statement
-            // may also have overlapped.
+            // alone, because its statement may only have timed out behind a lock. So does overlap,
+            // because its batch may contain a holder's release.
             while (idle_.size() > (use == Use::holder || is_optional(use) ? reserved() : 0))
                 idle_.pop_front();
             return;

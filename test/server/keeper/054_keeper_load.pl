@@ -56,7 +56,7 @@ diag(sprintf '%d attached leases, ttl 10 s, among %d rows, %.0f s: keeper %.1f %
 is($least, 10_000, 'none was lost at any time');
 cmp_ok($reads, '>=', $updates, 'the statistics count the rows that the keeper reads');
 is($scanned, 0, 'the keeper never scans the whole table');
-# Each round reads the attached rows once. The keeper pauses for 50 ms between rounds, however fast the machine is.
+# Each round reads the attached rows once. After renewing, the keeper normally pauses for 50 ms, so 20 rounds a second are plenty.
 cmp_ok(($reads - $updates) / 10_000, '<', 20 * ($time + 1), 'it pauses between its rounds');
 cmp_ok($updates / $transactions, '>', 50, 'it renews many leases in each transaction');
 cmp_ok($updates, '>', 10_000 * ($time / 3.4 - 1), 'each is renewed when a third of its ttl has gone by');
