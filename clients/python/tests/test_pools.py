@@ -1,6 +1,7 @@
 """What only Python's pools have. test/pools has each pool in scarce surroundings."""
 
 import contextvars
+import queue
 import threading
 import time
 from contextlib import ExitStack
@@ -13,6 +14,7 @@ from psycopg_pool import ConnectionPool
 
 from helpers import OURS, TESTED, nothing, program, sql, until
 from pg_lease import Leases, _timeouts
+from pg_lease._db.policy import Policy
 
 URL = "postgresql+psycopg:///?application_name=tested"
 
@@ -85,6 +87,34 @@ def test_work_gets_the_whole_pool_if_the_limit_has_room(kind, role):
             for _ in range(3):
                 stack.callback(give_back, borrow())
             assert leases.run("beside", nothing) and not lease.lost
+
+
+def test_holder_takes_no_slot_of_a_tight_limit_while_the_pool_can_serve_its_requests(
+    role, background, monkeypatch
+):
+    def next_replacement():
+        routes = queue.Queue()
+        monkeypatch.setattr(Policy, "better_route", lambda *given: routes.put(usual(*given)))
+        return routes.get(timeout=60)
+
+    usual, may_connect = Policy.better_route, threading.Event()
+    may_connect.set()
+    dsn = f"user={role('limited', 5)}"
+    pool = ConnectionPool(
+        dsn, min_size=2, max_size=3, configure=lambda _: may_connect.wait(60), open=True
+    )
+    pool.wait()
+    with pool, Leases(pool) as leases:
+        assert leases.run("first", nothing)
+        with leases.acquire("k"), pool.connection():
+            may_connect.clear()
+            request = background(pool.getconn)
+            until(lambda: pool.get_stats()["requests_waiting"])
+            while_growing = next_replacement()
+            may_connect.set()
+            last = request.result()
+            assert (while_growing, next_replacement()) == (None, None)
+            pool.putconn(last)
 
 
 @pytest.mark.parametrize("limited", ["ROLE limited", "DATABASE jobs"])

@@ -74,11 +74,12 @@ class Policy:
         An own connection may occupy a slot that the pool is waiting for, in a pooler or under a
         limit. A borrowed one keeps the application from using its whole pool.
         """
-        is_full = self._source.is_full()
+        source = self._source
         if self._is_in_failure_window() or kept.assumes_spare_slots:
-            should_borrow = self.prefers_pool and not is_full and not kept.is_borrowed
+            should_borrow = self.prefers_pool and not source.is_full() and not kept.is_borrowed
             return Route.BORROW if should_borrow else None
-        should_connect = kept.is_borrowed and is_full and self.first_route(own) == Route.CONNECT
+        is_needed = kept.is_borrowed and source.is_starved()
+        should_connect = is_needed and self.first_route(own) == Route.CONNECT
         return Route.CONNECT if should_connect else None
 
     def pool_slots_for_waits(self) -> float:

@@ -92,6 +92,11 @@ class _PsycopgPool(_Pool):
     def is_full(self) -> bool:
         return not self.origin._pool and self.origin._nconns >= (self.origin.max_size or math.inf)
 
+    def is_starved(self) -> bool:
+        # The pool already looks full while it opens its last connection.
+        is_growing = getattr(self.origin, "_growing", False)
+        return self.is_full() and not is_growing and self.origin.get_stats()["requests_waiting"] > 0
+
     def identity(self) -> Identity:
         pool = self.origin
         user = pool.kwargs.get("user") if isinstance(pool.kwargs, dict) else None

@@ -72,6 +72,10 @@ class Source:
         """Returns whether borrowing would have to wait for another user of the pool."""
         return False
 
+    def is_starved(self) -> bool:
+        """Returns whether a request may be waiting for a connection that the pool cannot open."""
+        return self.is_full()
+
     def is_empty(self) -> bool:
         """Returns true if the pool certainly has no connection."""
         return True
