@@ -17,24 +17,25 @@ sub updates
 	  if $node->pg_version >= 15;
 	return split /\|/,
 	  $node->safe_psql('postgres',
-		q{SELECT n_tup_upd, n_tup_hot_upd FROM pg_stat_user_tables WHERE relname = 'dist_lock'});
+		q{SELECT n_tup_upd, n_tup_hot_upd, heap_blks_hit + heap_blks_read + idx_blks_hit + idx_blks_read
+		  FROM pg_stat_user_tables JOIN pg_statio_user_tables USING (relname) WHERE relname = 'dist_lock'});
 }
 
-# At least 95 % of the updates by $call, which changes $count rows, are HOT.
+# At least 95 % of the updates by $call, which changes $count rows, are HOT. Returns the pages read for each update.
 sub hot
 {
 	my ($what, $count, $call) = @_;
-	my ($all, $hot) = updates();
+	my ($all, $hot, $pages) = updates();
 
 	$call->();
 	$node->poll_query_until('postgres',
 		"SELECT n_tup_upd >= $all + $count FROM pg_stat_user_tables WHERE relname = 'dist_lock'")
 	  or die 'the statistics do not arrive';
-	my ($all_after, $hot_after) = updates();
+	my ($all_after, $hot_after, $pages_after) = updates();
 	my $percent = 100 * ($hot_after - $hot) / ($all_after - $all);
 	cmp_ok($percent, '>', 95, "$what: more than 95 % of the updates are HOT");
 	note(sprintf '%s: %.1f %% of %d updates', $what, $percent, $all_after - $all);
-	return;
+	return ($pages_after - $pages) / ($all_after - $all);
 }
 
 $node->safe_psql('postgres', q{SELECT lease_try('one', 'a', '1 hour')});
@@ -61,42 +62,22 @@ is( $node->safe_psql('postgres',
 		q{SELECT count(lease_token('n' || n, 'a')) FROM generate_series(1, 10000) n}),
 	'10000', '10,000 leases are held');
 
-# fsync is on, as in production, because each single call pays for its own commit.
-$node->safe_psql('postgres', 'ALTER SYSTEM SET fsync = on');
-$node->reload;
-$node->poll_query_until('postgres', 'SHOW fsync', 'on') or die 'not reloaded';
-my $out;
-hot('renewals one by one', 3000,
+my $one_by_one = hot('renewals one by one', 3000,
 	sub {
-		$out = Lease::Node::pgbench_ok($node, '-t 3000 -M prepared -D n=0',
+		Lease::Node::pgbench_ok($node, '-t 3000 -M prepared -D n=0',
 			'renewed one by one',
 			q{\set n :n + 1
 SELECT 1/lease_renew('n' || :n, 'a', '1 hour')::int;});
 	});
-my ($ms_each) = $out =~ /latency average = ([\d.]+) ms/;
-my $session = $node->background_psql('postgres', on_error_stop => 1);
-
-$session->query_safe(
-	q{SELECT array_agg('n' || n ORDER BY n) AS names FROM generate_series(1, 10000) n \gset});
-my @all;
-hot('lease_renew_all', 30_000,
-	sub {
-		for (1 .. 3)
-		{
-			my ($seconds, $got) = Lease::Node::timed($session,
-				q{SELECT lease_renew_all(:'names', 'a', '1 hour') = :'names'::text[]});
-			is($got, 't', 'lease_renew_all gives the 10,000 names as they came');
-			push @all, $seconds;
-		}
-		$session->quit;
-	});
-my $one_by_one = $ms_each * 10;    # seconds for 10,000
-my $at_once = Lease::Node::median(@all);
-# Speed is the subject here. Both times come from this machine, and the ratio is usually several times the limit.
-cmp_ok($one_by_one / $at_once, '>=', 15,
-	'lease_renew_all of 10,000 names is at least 15 times as fast as one by one');
-diag(sprintf '10,000 renewals: %.2f s one by one (of 3,000), %.3f s in one call, %.0f times as fast',
-	$one_by_one, $at_once, $one_by_one / $at_once);
+my $renew_all = q{
+	SELECT lease_renew_all(names, 'a', '1 hour') = names
+	FROM (SELECT array_agg('n' || n ORDER BY n) AS names FROM generate_series(1, 10000) n) list};
+my $at_once = hot('lease_renew_all', 30_000,
+	sub { is($node->safe_psql('postgres', $renew_all), 't', 'lease_renew_all gives the 10,000 names as they came') for 1 .. 3 });
+# These checks count work, because the time saved depends on the disk. `make bench-peers BENCH=renewals` measures it.
+cmp_ok($at_once, '<=', 1.5 * $one_by_one, 'lease_renew_all reads at most 1.5 times as many pages for each lease as lease_renew');
+is($node->safe_psql('postgres', q{SELECT count(DISTINCT xmin::text) FROM dist_lock WHERE name ~ '^n'}),
+	'1', 'it renews all 10,000 with one transaction ID, and so with one flush');
 
 # 100,000 names in one call are more than the lock table has room for.
 is($node->safe_psql('postgres', q{SELECT setting = boot_val FROM pg_settings WHERE name = 'max_locks_per_transaction'}),

@@ -126,15 +126,6 @@ sub answer
 	return ($out, $state // '');
 }
 
-# Seconds that a query takes in a background session, and its answer.
-sub timed
-{
-	my ($session, $sql) = @_;
-	my $start = Time::HiRes::time();
-	my $out = $session->query_safe($sql);
-	return (Time::HiRes::time() - $start, $out);
-}
-
 # Whether a grant locks its row before it draws a token, so that no other session can come in between. See
 # updates_unlocked_rows in src/server.hpp.
 sub locks_rows_early { return $_[0]->safe_psql('postgres', 'SHOW debug_assertions') eq 'on' }
