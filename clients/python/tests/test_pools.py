@@ -4,13 +4,13 @@ import contextvars
 import queue
 import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import psycopg
 import psycopg2.pool
 import pytest
 import sqlalchemy
-from psycopg_pool import ConnectionPool
+from psycopg_pool import ConnectionPool, PoolTimeout
 
 from helpers import OURS, TESTED, nothing, program, sql, until
 from pg_lease import Leases, _timeouts
@@ -115,6 +115,23 @@ def test_holder_takes_no_slot_of_a_tight_limit_while_the_pool_can_serve_its_requ
             last = request.result()
             assert (while_growing, next_replacement()) == (None, None)
             pool.putconn(last)
+
+
+@pytest.mark.parametrize("request_waits", [True, False])
+def test_holder_returns_its_connection_to_a_pool_that_cannot_serve_a_request(request_waits, role):
+    pool = ConnectionPool(f"user={role('limited', 5)}", min_size=3, open=True)
+    pool.wait()
+    with pool, Leases(pool) as leases:
+        assert leases.run("first", nothing)
+        with leases.acquire("k") as lease, pool.connection(), pool.connection():
+            assert not pool.get_stats()["pool_available"]
+            if not request_waits:
+                while not pool.get_stats().get("requests_queued"):
+                    with suppress(PoolTimeout):
+                        pool.putconn(pool.getconn(timeout=0.01))
+                until(lambda: pool.get_stats()["pool_available"])
+            with pool.connection():
+                assert not lease.lost
 
 
 @pytest.mark.parametrize("limited", ["ROLE limited", "DATABASE jobs"])

@@ -78,8 +78,8 @@ class Policy:
         if self._is_in_failure_window() or kept.assumes_spare_slots:
             should_borrow = self.prefers_pool and not source.is_full() and not kept.is_borrowed
             return Route.BORROW if should_borrow else None
-        is_needed = kept.is_borrowed and source.is_starved()
-        should_connect = is_needed and self.first_route(own) == Route.CONNECT
+        is_needed_by_pool = kept.is_borrowed and source.is_starved()
+        should_connect = is_needed_by_pool and self.first_route(own) == Route.CONNECT
         return Route.CONNECT if should_connect else None
 
     def pool_slots_for_waits(self) -> float:

@@ -93,9 +93,11 @@ class _PsycopgPool(_Pool):
         return not self.origin._pool and self.origin._nconns >= (self.origin.max_size or math.inf)
 
     def is_starved(self) -> bool:
+        stats = self.origin.get_stats()
+        # Errors count too, because a request with a short timeout can fail between two checks.
+        has_demand = stats["requests_waiting"] > 0 or stats.get("requests_errors", 0) > 0
         # The pool already looks full while it opens its last connection.
-        is_growing = getattr(self.origin, "_growing", False)
-        return self.is_full() and not is_growing and self.origin.get_stats()["requests_waiting"] > 0
+        return has_demand and self.is_full() and not getattr(self.origin, "_growing", False)
 
     def identity(self) -> Identity:
         pool = self.origin
