@@ -1,4 +1,4 @@
-# Renewals are cheap. They stay on their page. One call for many leases costs a fraction of as many calls, and
+# Renewals are cheap. They stay on their page. One call for many leases needs one commit, and
 # takes no lock for each lease.
 use strict;
 use warnings;
@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $node = Lease::Node::make('hot');
+# The statistics would include the pages that autovacuum reads.
+$node->safe_psql('postgres', 'ALTER TABLE dist_lock SET (autovacuum_enabled = off)');
 
 sub updates
 {
@@ -77,7 +79,7 @@ my $at_once = hot('lease_renew_all', 30_000,
 # These checks count work, because the time saved depends on the disk. `make bench-peers BENCH=renewals` measures it.
 cmp_ok($at_once, '<=', 1.5 * $one_by_one, 'lease_renew_all reads at most 1.5 times as many pages for each lease as lease_renew');
 is($node->safe_psql('postgres', q{SELECT count(DISTINCT xmin::text) FROM dist_lock WHERE name ~ '^n'}),
-	'1', 'it renews all 10,000 with one transaction ID, and so with one flush');
+	'1', 'it renews all 10,000 with one transaction ID');
 
 # 100,000 names in one call are more than the lock table has room for.
 is($node->safe_psql('postgres', q{SELECT setting = boot_val FROM pg_settings WHERE name = 'max_locks_per_transaction'}),

@@ -60,6 +60,7 @@ SKIP:
 	my $before = on_cpu();
 	sleep $seconds;
 	my $share = (on_cpu() - $before) / 1e9 / $seconds;
+	# CPU time is the subject here. Sleeping sessions use a hundredth of this limit, even on a busy machine.
 	cmp_ok($share, '<', 0.02, '50 waiters and a watcher use less than 2 % of a core');
 	note(sprintf '50 waiters and a watcher: %.3f %% of a core', 100 * $share);
 }

@@ -46,6 +46,7 @@ SKIP:
 	my $before = on_cpu(@waiters);
 	sleep 3.5;
 	my $used = on_cpu(@waiters) - $before;
+	# CPU time is the only trace of such a search. Sleeping sessions use under a millisecond, even on a busy machine.
 	cmp_ok($used, '<', 0.2, "$count sessions that wait use no CPU after deadlock_timeout");
 	note(sprintf 'they used %.3f s', $used);
 	is(log_of_waits(0), '', 'log_lock_waits does not report them');
