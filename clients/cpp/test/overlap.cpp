@@ -89,6 +89,19 @@ BOOST_AUTO_TEST_CASE(overlap_leaves_a_connection_to_the_renewer_even_before_a_le
     BOOST_CHECK_EQUAL(process.use_all_spares(), 1);
 }
 
+BOOST_AUTO_TEST_CASE(the_renewer_keeps_its_connection_if_an_overlapping_statement_fails) {
+    Process process;
+    process.allow_overlap();
+    std::shared_ptr<Session> spare = process.overlap->spare_for(Process::request());
+    BOOST_REQUIRE(spare);
+    BOOST_REQUIRE(
+        !spare->query("SELECT pg_terminate_backend(pg_backend_pid())", {}, after(1min)).is_ok());
+    spare.reset();
+    const auto renew = [](Session &session) { return session.query("SELECT", {}, after(1min)); };
+    BOOST_CHECK(process.connections.with_session(Process::request(Use::renewal), renew).is_ok());
+    BOOST_CHECK_EQUAL(process.connects, 3);
+}
+
 BOOST_AUTO_TEST_CASE(polls_and_the_batches_of_a_fast_server_do_not_overlap) {
     Process process;
     process.allow_overlap();
