@@ -287,15 +287,18 @@ final class Connections {
     CompletableFuture<Session> opening = Background.start(() -> source.connect(
         suspectsPool(request) ? Preference.FASTEST : Preference.DEFAULT, request.seconds));
     opening.whenComplete((session, error) -> {
+      Session surplus = null;
       synchronized (this) {
         openings.remove(began);
         sharingUntil = error == null ? Long.MIN_VALUE : Clock.now() + Timeouts.SHARING_WINDOW;
         if (error != null) {
           handleConnectError(request, Errors.connectionError(error));
+        } else {
+          surplus = store(session, null);
         }
       }
-      if (session != null) {
-        giveBack(session, null);
+      if (surplus != null) {
+        surplus.disconnect();
       }
     });
   }
@@ -317,7 +320,7 @@ final class Connections {
 
   /** Takes back a session that was used for that purpose, which is null for a new session. */
   void giveBack(Session session, Purpose purpose) {
-    Session spare = assignOrReserve(session, purpose);
+    Session surplus = store(session, purpose);
     if (session.isBroken) { // The other sessions are now suspect.
       isPoolSuspect = true;
       idle.disconnectAll();
@@ -326,9 +329,18 @@ final class Connections {
         suspect.disconnect();
       }
     }
-    if (spare != null && !leaveIdle(spare)) {
-      spare.disconnect();
+    if (surplus != null) {
+      surplus.disconnect();
     }
+  }
+
+  /**
+   * Makes a session available in one step, because a request that came in between would open
+   * another connection. Returns a session that the caller has to close, or null.
+   */
+  private synchronized Session store(Session session, Purpose purpose) {
+    Session spare = assignOrReserve(session, purpose);
+    return spare == null || leaveIdle(spare) ? null : spare;
   }
 
   private synchronized Session takeReservedUnlessRenewing() {
