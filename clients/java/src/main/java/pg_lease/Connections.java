@@ -353,7 +353,7 @@ final class Connections {
   }
 
   /** Assigns a session to the first request, or reserves it. Returns a spare session, or null. */
-  private synchronized Session assignOrReserve(Session session, Purpose purpose) {
+  private Session assignOrReserve(Session session, Purpose purpose) {
     if (purpose != null) {
       inUse[purpose.ordinal()]--;
       waiterSessions.remove(session);
@@ -459,12 +459,14 @@ final class Connections {
 
   /** Gives up the reserved session if each remaining tenure is a waiter with its own session. */
   private void freeReservedIfUnneeded() {
-    Session session;
+    Session surplus = null;
     synchronized (this) {
-      session = tenures > inUse(Purpose.WAIT) ? null : takeReserved();
+      if (reserved != null && tenures <= inUse(Purpose.WAIT)) {
+        surplus = store(takeReserved(), null);
+      }
     }
-    if (session != null) {
-      giveBack(session, null);
+    if (surplus != null) {
+      surplus.disconnect();
     }
   }
 
