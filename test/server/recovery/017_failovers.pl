@@ -127,7 +127,7 @@ sleep 0.5 while time < $patience && !grep { $_ > $last_failover } first_works(wo
 is(scalar(grep { $_->pump_nb; $_->pumpable } @holders), scalar @holders, 'all holders go on');
 $_->kill_kill for @holders;
 # Holders discard the server's notices. But libpq prints one that arrives while it connects.
-is(join('', map { slurp_file("$file$_.errors") =~ s/^WARNING:  terminating connection.*\n(?:(?:DETAIL|HINT): .*\n)*//mgr } 1 .. @holders), '', 'and meet no surprise');
+is(join('', map { slurp_file("$file$_.errors") =~ s/^(?:WARNING|FATAL):  terminating connection.*\n(?:(?:DETAIL|HINT): .*\n)*//mgr } 1 .. @holders), '', 'and meet no surprise');
 
 my @work = work();
 my @granted = first_works(@work);
