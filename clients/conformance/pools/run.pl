@@ -47,6 +47,9 @@ sub chosen_cells
 	  grep { ($ENV{LANGS} // 'all') =~ /\b(?:all|$_->{language})/ } @cells;
 }
 
+# These cells start four JVMs, and so run one at a time. On two cores, sixteen JVMs can miss the connect timeout.
+sub is_heavy { my ($job) = @_; return $job->{language} eq 'java' && $job->{column} =~ /^shared/ }
+
 # Plays a cell in this process, which then ends. A failure leaves its story in a file.
 sub play
 {
@@ -119,9 +122,11 @@ my @waiting = @jobs;
 my %playing;
 while (@waiting || %playing)
 {
-	if (@waiting && keys %playing < $at_once)
+	my $has_heavy = any { is_heavy($_) } values %playing;
+	my ($next) = grep { !($has_heavy && is_heavy($waiting[$_])) } 0 .. $#waiting;
+	if (defined $next && keys %playing < $at_once)
 	{
-		my $job = shift @waiting;
+		my $job = splice @waiting, $next, 1;
 		$job->{id} = "$job->{pool}_$job->{column}";
 		$job->{story} = $node->basedir . "/$job->{id}.story";
 		my $pid = fork // die $!;
