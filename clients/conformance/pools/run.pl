@@ -47,8 +47,8 @@ sub chosen_cells
 	  grep { ($ENV{LANGS} // 'all') =~ /\b(?:all|$_->{language})/ } @cells;
 }
 
-# These cells start four JVMs, and so run one at a time. On two cores, sixteen JVMs can miss the connect timeout.
-sub is_heavy { my ($job) = @_; return $job->{language} eq 'java' && $job->{column} =~ /^shared/ }
+# These cells have four processes that are slow to start, and so run one at a time. Together they can miss the connect timeout.
+sub is_heavy { my ($job) = @_; return $job->{column} =~ /^shared/ && ($job->{language} eq 'java' || $job->{pool} eq 'django') }
 
 # Plays a cell in this process, which then ends. A failure leaves its story in a file.
 sub play
