@@ -477,14 +477,15 @@ inline bool run_detached(std::function<void()> function) {
 
 // src/exit.hpp
 // Makes exit() wait briefly for background work that is unsafe to cut off.
-// Invariant: the wait ends after the exit timeout.
+// Invariant: the wait for each kind of work ends after the exit timeout.
 
 #include <cstdlib>
 
 namespace pg_lease::detail {
 
-// exit() waits while an object of this class exists. Any thread may create one.
-class ExitDelay : NonCopyable {
+// exit() waits while an object of this class exists. Any thread may create one. Each kind of work
+// is counted separately, so that a cancelled call does not wait for an unrelated connect.
+template <class Work> class ExitDelay : NonCopyable {
 public:
     ExitDelay() {
         if (process_.exchange(getpid()) != getpid() && std::atexit(at_exit) != 0)
@@ -520,11 +521,14 @@ private:
 
 namespace pg_lease::detail {
 
+using PendingCancel = ExitDelay<PGcancel>;
+
 // Cancels the running statement from a detached thread. The statement still gets a response. `kept`
 // stays open until the cancel request has finished.
 inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
     const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
-    run_detached([ticket, kept = std::move(kept), delay = std::make_shared<ExitDelay>()]() mutable {
+    const auto pending = std::make_shared<PendingCancel>();
+    run_detached([ticket, kept = std::move(kept), pending]() mutable {
         char error[256];
         PQcancel(ticket.get(), error, sizeof error);
         kept.reset();
@@ -2204,7 +2208,7 @@ public:
         const bool is_server_responsive = !is_busy();
         close();
         if (is_server_responsive)
-            ExitDelay::wait_for_all(); // The process may be about to exit on a signal.
+            PendingCancel::wait_for_all(); // The process may be about to exit on a signal.
     }
 
 private:
@@ -2545,10 +2549,10 @@ public:
         if (thread_.joinable())
             thread_.join();
         // exit() frees the state of OpenSSL, which would crash a thread that is connecting.
-        thread_ = start_thread(
-            [this, session = std::move(session), delay = std::make_shared<ExitDelay>()]() mutable {
-                const Finally without_exceptions([&] { grow(std::move(session)); });
-            });
+        const auto delay = std::make_shared<ExitDelay<Overlap>>();
+        thread_ = start_thread([this, session = std::move(session), delay]() mutable {
+            const Finally without_exceptions([&] { grow(std::move(session)); });
+        });
         paused_until_ = never;
     }
 

@@ -9,11 +9,14 @@
 
 namespace pg_lease::detail {
 
+using PendingCancel = ExitDelay<PGcancel>;
+
 // Cancels the running statement from a detached thread. The statement still gets a response. `kept`
 // stays open until the cancel request has finished.
 inline void cancel_async(PGconn *connection, std::shared_ptr<PGconn> kept = nullptr) {
     const std::shared_ptr<PGcancel> ticket(PQgetCancel(connection), PQfreeCancel);
-    run_detached([ticket, kept = std::move(kept), delay = std::make_shared<ExitDelay>()]() mutable {
+    const auto pending = std::make_shared<PendingCancel>();
+    run_detached([ticket, kept = std::move(kept), pending]() mutable {
         char error[256];
         PQcancel(ticket.get(), error, sizeof error);
         kept.reset();

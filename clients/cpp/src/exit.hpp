@@ -1,5 +1,5 @@
 // Makes exit() wait briefly for background work that is unsafe to cut off.
-// Invariant: the wait ends after the exit timeout.
+// Invariant: the wait for each kind of work ends after the exit timeout.
 #pragma once
 
 #include "threads.hpp"
@@ -8,8 +8,9 @@
 
 namespace pg_lease::detail {
 
-// exit() waits while an object of this class exists. Any thread may create one.
-class ExitDelay : NonCopyable {
+// exit() waits while an object of this class exists. Any thread may create one. Each kind of work
+// is counted separately, so that a cancelled call does not wait for an unrelated connect.
+template <class Work> class ExitDelay : NonCopyable {
 public:
     ExitDelay() {
         if (process_.exchange(getpid()) != getpid() && std::atexit(at_exit) != 0)

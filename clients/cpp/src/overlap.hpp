@@ -53,10 +53,10 @@ public:
         if (thread_.joinable())
             thread_.join();
         // exit() frees the state of OpenSSL, which would crash a thread that is connecting.
-        thread_ = start_thread(
-            [this, session = std::move(session), delay = std::make_shared<ExitDelay>()]() mutable {
-                const Finally without_exceptions([&] { grow(std::move(session)); });
-            });
+        const auto delay = std::make_shared<ExitDelay<Overlap>>();
+        thread_ = start_thread([this, session = std::move(session), delay]() mutable {
+            const Finally without_exceptions([&] { grow(std::move(session)); });
+        });
         paused_until_ = never;
     }
 

@@ -137,7 +137,7 @@ public:
         const bool is_server_responsive = !is_busy();
         close();
         if (is_server_responsive)
-            ExitDelay::wait_for_all(); // The process may be about to exit on a signal.
+            PendingCancel::wait_for_all(); // The process may be about to exit on a signal.
     }
 
 private:

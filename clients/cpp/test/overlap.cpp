@@ -156,3 +156,23 @@ BOOST_AUTO_TEST_CASE(a_connect_for_overlap_that_hangs_fails_or_changes_the_role_
         BOOST_CHECK(process.connections.may_add_spare()); // No sharing window has begun.
     }
 }
+
+// A wait for the connect would last the whole exit timeout, whereas a cancel is much quicker.
+BOOST_AUTO_TEST_CASE(cancelling_a_statement_does_not_wait_for_a_connect_for_overlap) {
+    std::promise<void> may_connect;
+    Process process;
+    process.connect_again = [&] {
+        may_connect.get_future().wait();
+        return PQconnectdb("");
+    };
+    process.ask_for_more();
+    eventually([&] { return process.connects == 3; });
+    const std::shared_ptr<Session> session = process.overlap->spare_for(Process::request());
+    Signal interrupt;
+    interrupt.set();
+    session->query("SELECT pg_sleep(60)", {}, after(1min), &interrupt);
+    const Instant began = now();
+    session->abandon();
+    BOOST_CHECK_MESSAGE(now() - began < exit_timeout, "the cancellation waited for the connect");
+    may_connect.set_value();
+}
