@@ -30,6 +30,7 @@ my %package_version_in = (
 	'clients/python/pyproject.toml' => qr/^version = "/m);
 my %last_release_in = ('README.md' => qr/The current release is /);
 my $number = qr/\d+(?:\.\d+)+/;
+my $suffix = qr/[-.+~]?[a-z]\w*/i;    # This matches -SNAPSHOT and rc1, but not Debian's revision.
 
 sub read_file
 {
@@ -67,7 +68,7 @@ sub mismatches
 	my @lines;
 	for my $file (sort keys %places)
 	{
-		my @found = read_file($file) =~ /$places{$file}($number)/g;
+		my @found = read_file($file) =~ /$places{$file}($number$suffix?)/g;
 		push @lines, "$file does not name the version where release/version.pl expects it.\n" if !@found;
 		push @lines, map { "$file has version $_, but should have $expected.\n" } grep { $_ ne $expected } @found;
 	}

@@ -41,6 +41,7 @@ ok 'an open version needs no checksums' accepted
 for file in $(git diff --name-only -G'9\.0'); do
     ok "another version in $file is refused" refused_after_change "$file" 'agree about the version' 's/9\.0/8.0/'
 done
+ok 'a version with a suffix is refused' refused_after_change clients/java/pom.xml 'agree about the version' 's/>9\.0\.0/&-SNAPSHOT/'
 ok 'an unlisted release is refused' refused_after_change release/commits.txt 'agree about the version' "/^$version /d"
 ok 'make next-version refuses to skip a release' declines 'not released' next-version NEXT=9.1
 ok 'make release refuses an empty changelog' declines 'Describe version' release
