@@ -15,7 +15,8 @@ my $node = Lease::Node::make('contention', log_min_messages => 'error');
 sub sql { return $node->safe_psql('postgres', @_) }
 
 # One client takes and releases leases. The others try to take leases that are held.
-for my $round (1 .. 3)
+# This repeats until the client has made enough rounds, so a slow machine only takes longer.
+for (1 .. 40)
 {
 	Lease::Node::pgbench_ok($node, '-T 3 -c 3 -j 3 -M prepared',
 		'free lease, strangers with wrong owners: not one try of the client is false',
