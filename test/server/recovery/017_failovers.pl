@@ -78,6 +78,15 @@ sub crash_after_burst
 	return;
 }
 
+# The standby gets the tenures of the last burst, which were committed asynchronously, but not their hand-overs.
+sub cut_off_after_flush
+{
+	my ($standby) = @_;
+	$primary->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'flush', '')});
+	$primary->wait_for_catchup($standby, 'write', $primary->lsn('flush'));
+	return Lease::Node::cut_off($primary, $standby);
+}
+
 sub fail_over
 {
 	my $standby = Lease::Node::standby_of($primary, 'node' . ++$count{promotions}, port => $ports[ $count{promotions} % 2 ]);
@@ -89,7 +98,7 @@ sub fail_over
 	}
 	let_work();
 	let_burst_pass();
-	Lease::Node::cut_off($primary, $standby) if rand() < 0.75;
+	cut_off_after_flush($standby) if rand() < 0.75;
 	let_burst_pass();
 	kill_server();
 	$standby->promote;
@@ -119,7 +128,7 @@ sub first_works
 my $shown_by = $ENV{LEASE_FAULT} && { 'no-grace-period' => qr/^two holders/, 'tokens-not-moved' => qr/^token/,
 	'unasked-end-lost' => qr/^two holders|^token fell/, 'hand-over-repeated' => qr/^two holders|^token fell/ }->{ $ENV{LEASE_FAULT} };
 my $began = time;
-fail_over() while time < $began + $seconds || $shown_by && time < $began + 400 && !grep { /$shown_by/ } Lease::Judge::violations(work());
+fail_over() while time < $began + $seconds || $shown_by && time < $began + 700 && !grep { /$shown_by/ } Lease::Judge::violations(work());
 my $last_failover = 1e6 * clock_gettime(CLOCK_MONOTONIC);
 sleep $longest_ttl + 1;
 my $patience = time + $Lease::Session::patience;
