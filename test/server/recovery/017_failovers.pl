@@ -124,11 +124,11 @@ sub first_works
 	return values %first;
 }
 
-# A planted fault does not show at each failover.
+# A planted fault does not show at each failover. The rarest needs nine on average, and the search allows about 70.
 my $shown_by = $ENV{LEASE_FAULT} && { 'no-grace-period' => qr/^two holders/, 'tokens-not-moved' => qr/^token/,
 	'unasked-end-lost' => qr/^two holders|^token fell/, 'hand-over-repeated' => qr/^two holders|^token fell/ }->{ $ENV{LEASE_FAULT} };
 my $began = time;
-fail_over() while time < $began + $seconds || $shown_by && time < $began + 700 && !grep { /$shown_by/ } Lease::Judge::violations(work());
+fail_over() while time < $began + $seconds || $shown_by && time < $began + 1800 && !grep { /$shown_by/ } Lease::Judge::violations(work());
 my $last_failover = 1e6 * clock_gettime(CLOCK_MONOTONIC);
 sleep $longest_ttl + 1;
 my $patience = time + $Lease::Session::patience;
