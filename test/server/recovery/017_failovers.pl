@@ -124,7 +124,7 @@ sub first_works
 	return values %first;
 }
 
-# A planted fault does not show at each failover. The rarest needs nine on average, and the search allows about 70.
+# The rarest planted fault shows at about one failover in nine, so the search may take 1800 s, or about 70 failovers.
 my $shown_by = $ENV{LEASE_FAULT} && { 'no-grace-period' => qr/^two holders/, 'tokens-not-moved' => qr/^token/,
 	'unasked-end-lost' => qr/^two holders|^token fell/, 'hand-over-repeated' => qr/^two holders|^token fell/ }->{ $ENV{LEASE_FAULT} };
 my $began = time;
