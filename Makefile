@@ -4,6 +4,8 @@ PG_CONFIG ?= pg_config
 TOP := $(patsubst %/,%,$(dir $(realpath $(firstword $(MAKEFILE_LIST)))))
 .DEFAULT_GOAL := all
 EXTVERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(TOP)/lease.control)
+# A patch release raises the third number of this version, and keeps EXTVERSION.
+LEASE_VERSION := $(shell sed -n 's/^   "version": "\(.*\)",$$/\1/p' $(TOP)/META.json)
 
 # prefix=DIR tells only where the files go. PGXS 18 would also look for the server's headers there, so it never sees it.
 INSTALL_PREFIX := $(if $(filter command,$(origin prefix)),$(prefix))
@@ -32,10 +34,10 @@ endif
 hosted:
 	@mkdir -p build
 	cp $(TOP)/sql/lease-hosted-plain.sql build/lease-hosted.sql
-	{ echo "SELECT pgtle.install_extension('lease_hosted', '$(EXTVERSION)', 'distributed leases'," '$$lease$$' && \
+	{ echo "SELECT pgtle.install_extension('lease_hosted', '$$(cat $(TOP)/sql/hosted/version.txt)', 'distributed leases'," '$$lease$$' && \
 		$(TOP)/sql/hosted/generate --extension && echo '$$lease$$);'; } >build/lease-tle.sql
 
-DIST := lease-$(shell sed -n 's/^   "version": "\(.*\)",$$/\1/p' $(TOP)/META.json)
+DIST := lease-$(LEASE_VERSION)
 dist:
 	@git -C $(TOP) diff --quiet HEAD || echo "The archive leaves out changes that are not committed." >&2
 	mkdir -p $(TOP)/build
@@ -97,7 +99,7 @@ ISOLATION = $(patsubst $(TOP)/test/isolation/specs/%.spec,%,$(sort $(wildcard $(
 ISOLATION_OPTS = --inputdir=$(TOP)/test/isolation --encoding=UTF8 --no-locale
 PROVE_TESTS = test/server/*/*.pl
 
-SAY_VERSION = -DLEASE_VERSION='"$(EXTVERSION)"'
+SAY_VERSION = -DLEASE_VERSION='"$(LEASE_VERSION)"'
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 ifeq ($(wildcard $(PGXS)),)
@@ -146,8 +148,8 @@ endif
 
 OBJ_FOLDERS = $(addprefix $(CURDIR)/,$(patsubst %/,%,$(sort $(dir $(OBJS)))))
 $(OBJS): .flags | $(OBJ_FOLDERS)
-src/entry/module.o src/storage/definition.o: override CPPFLAGS += $(SAY_VERSION)
-src/entry/module.o src/storage/definition.o: $(TOP)/lease.control
+src/entry/module.o src/entry/settings.o src/storage/definition.o: override CPPFLAGS += $(SAY_VERSION)
+src/entry/module.o src/entry/settings.o src/storage/definition.o: $(TOP)/META.json
 
 # Packaged servers do not track dependencies, so the compiler lists the headers of each object.
 $(OBJS): override CXXFLAGS += -MMD -MP -MF $(@:.o=.d)

@@ -1,11 +1,13 @@
 # Keeps the version the same in all files that name it.
-#   version.pl check      fails if a file disagrees with lease.control
-#   version.pl next X.Y   lists the current release in commits.txt, and starts version X.Y
-#   version.pl release    dates and freezes the current version
+#   version.pl check          fails if a file disagrees with lease.control or META.json
+#   version.pl next X.Y[.Z]   lists the current release in commits.txt, and starts that version
+#   version.pl release        dates and freezes the current version
+# Release X.Y.0 is called X.Y. A patch X.Y.Z keeps the extension's SQL version X.Y and its scripts.
 # Invariant: a command that is refused changes nothing. No command commits, tags or uploads.
 use strict;
 use warnings;
 
+use Digest::SHA qw(sha256_hex);
 use FindBin;
 use POSIX qw(LC_TIME setlocale strftime);
 use version;
@@ -17,10 +19,12 @@ setlocale(LC_TIME, 'C');
 my %sql_version_in = (
 	'lease.control' => qr/^default_version = '/m,
 	'doc/jobs.md' => qr/^ok +extension +version /m);
+my %hosted_version_in = ('sql/hosted/version.txt' => qr/\A/);
 my $maven = qr{<artifactId>pg-lease</artifactId>\s*<version>};
 my $npm = qr/"name": "pg-lease",\s*"version": "/;
 my %package_version_in = (
 	'META.json' => qr/^(?: {3}| {9})"version": "/m,
+	'clients/cpp/CMakeLists.txt' => qr/^project\(pg_lease VERSION /m,
 	'clients/go/README.md' => qr/ lease\@v/,
 	'clients/java/README.md' => $maven,
 	'clients/java/examples/pom.xml' => $maven,
@@ -75,23 +79,43 @@ sub mismatches
 	return @lines;
 }
 
-my ($current) = read_file('lease.control') =~ /$sql_version_in{'lease.control'}($number)/;
+my ($sql_version) = read_file('lease.control') =~ /$sql_version_in{'lease.control'}($number)/;
 my ($patch) = read_file('META.json') =~ /$package_version_in{'META.json'}\d+\.\d+\.(\d+)/;
-my $package = "$current.$patch";
-my $frozen_script = "sql/lease--$current.sql";
+my $package = "$sql_version.$patch";
+my $current = $patch ? $package : $sql_version;
+my ($heading) = read_file('CHANGELOG.md') =~ /^## \[(.*?)\]/m;
+my $is_released = $patch ? $heading ne 'Unreleased' : -e "sql/lease--$sql_version.sql";
+my $hosted_checksum = sha256_hex(read_file('sql/lease-hosted-plain.sql')) . "  sql/lease-hosted-plain.sql\n";
 my $debian_date = strftime('%a, %d %b %Y %T +0000', gmtime);
+
+# The hosted script replaces nothing in a database that has its version, so a changed script needs a new one.
+sub hosted_problems
+{
+	return if $hosted_checksum eq read_file('release/hosted.sha256');
+	return "The hosted script has changed, but version $current is released. Run make next-version first.\n" if $is_released;
+	return if !mismatches($current, %hosted_version_in);
+	return "The hosted script has changed. Write $current into sql/hosted/version.txt, and run sql/hosted/generate.\n";
+}
+
+sub precedes_current
+{
+	my ($release) = @_;
+	my ($its_sql_version, $its_patch) = $release =~ /(\d+\.\d+)(?:\.(\d+))?/;
+	return -e "sql/lease--$its_sql_version--$sql_version.sql" if !$patch;
+	return $its_sql_version eq $sql_version && ($its_patch // 0) == $patch - 1;
+}
 
 sub check
 {
 	my $previous = (read_file('release/commits.txt') =~ /^($number) /mg)[-1];
-	my ($heading) = read_file('CHANGELOG.md') =~ /^## \[(.*?)\]/m;
-	my $expected_heading = -e $frozen_script ? $package : 'Unreleased';
+	my $expected_heading = $is_released ? $package : 'Unreleased';
 	my @problems = (
-		mismatches($current, %sql_version_in),
+		mismatches($sql_version, %sql_version_in),
 		mismatches($package, %package_version_in, 'debian/changelog' => qr/\Alease \(/),
-		mismatches(-e $frozen_script ? $current : $previous, %last_release_in));
+		mismatches($is_released ? $current : $previous, %last_release_in),
+		hosted_problems());
 	push @problems, "CHANGELOG.md starts with [$heading], but should start with [$expected_heading].\n" if $heading ne $expected_heading;
-	push @problems, "release/commits.txt ends with $previous, but no script updates that to $current.\n" if !-e "sql/lease--$previous--$current.sql";
+	push @problems, "release/commits.txt ends with $previous, which is not the release before $current.\n" if !precedes_current($previous);
 	die @problems if @problems;
 	return;
 }
@@ -100,50 +124,74 @@ sub check
 sub released_commit
 {
 	chomp(my $commit = qx(git rev-parse --quiet --verify 'v$package^{commit}' || git rev-parse --quiet --verify HEAD));
-	die "Commit the release of $current first, so that its commit can be listed.\n" if !$commit || !qx(git ls-tree $commit $frozen_script);
+	die "Commit the release of $current first, so that its commit can be listed.\n"
+	  if !$commit || !qx(git ls-tree $commit sql/lease--$sql_version.sql) || qx(git show $commit:CHANGELOG.md) !~ /^## \[\Q$package\E\]/m;
 	return $commit;
 }
 
-sub start_next
+sub start_packages
 {
-	my ($next) = @_;
-	die "Name a version after $current, with two numbers: make next-version NEXT=X.Y\n"
-	  if ($next // '') !~ /\A[1-9]\d*\.(?:0|[1-9]\d*)\z/ || version->parse("v$next") <= version->parse("v$current");
-	die "Version $current is not released yet. Run make release first.\n" if !-e $frozen_script;
-	check();
-	my $commit = released_commit();
+	my ($next, $debian_note) = @_;
 	my ($maintainer) = read_file('debian/control.in') =~ /^Maintainer: (.*)/m;
-
-	write_file('release/commits.txt', read_file('release/commits.txt'), "$current $commit\n");
-	set_version($next, %sql_version_in);
-	set_version("$next.0", %package_version_in);
+	set_version($next, %package_version_in);
 	write_file('CHANGELOG.md', read_file('CHANGELOG.md') =~ s/^(?=## )/## [Unreleased]\n\n/mr);
 	write_file('debian/changelog', <<~"END", read_file('debian/changelog'));
-		lease ($next.0-1) UNRELEASED; urgency=medium
+		lease ($next-1) UNRELEASED; urgency=medium
 
-		  * New version. Run ALTER EXTENSION lease UPDATE in each database.
+		  * $debian_note
 
 		 -- $maintainer  $debian_date
 
 		END
-	write_file("sql/lease--$current--$next.sql", <<~"END");
-		-- Updates lease from $current to $next.
+	return;
+}
+
+sub start_sql
+{
+	my ($next) = @_;
+	set_version($next, %sql_version_in, %hosted_version_in);
+	write_file("sql/lease--$sql_version--$next.sql", <<~"END");
+		-- Updates lease from $sql_version to $next.
 		\\echo Use "ALTER EXTENSION lease UPDATE TO '$next'" to load this file. \\quit
 		END
 	run('sql/hosted/generate');
+	return;
+}
+
+sub start_next
+{
+	my $next = shift // '';
+	my $next_patch = "$sql_version." . ($patch + 1);
+	my $has_new_sql = $next =~ /\A[1-9]\d*\.(?:0|[1-9]\d*)\z/ && version->parse("v$next") > version->parse("v$sql_version");
+	die "Name a version after $current: make next-version NEXT=X.Y, or NEXT=$next_patch for a patch\n" if !$has_new_sql && $next ne $next_patch;
+	die "Version $current is not released yet. Run make release first.\n" if !$is_released;
+	check();
+	my $commit = released_commit();
+
+	write_file('release/commits.txt', read_file('release/commits.txt'), "$current $commit\n");
+	if ($has_new_sql)
+	{
+		start_packages("$next.0", 'New version. Run ALTER EXTENSION lease UPDATE in each database.');
+		start_sql($next);
+	}
+	else
+	{
+		start_packages($next, "Patch release. Databases of version $sql_version need no ALTER EXTENSION.");
+	}
 	print "Listed $commit as release $current, and started version $next. Review and commit the changes.\n";
 	return;
 }
 
 sub release
 {
-	die "Version $current is already released. Start the next one with make next-version NEXT=X.Y\n" if -e $frozen_script;
+	die "Version $current is already released. Start the next one with make next-version.\n" if $is_released;
 	check();
 	die "Describe version $current under [Unreleased] in CHANGELOG.md first.\n" if read_file('CHANGELOG.md') =~ /^## \[Unreleased\]\s*^## /m;
 	run('sql/hosted/generate', '--check');
-	run('make', '-s', 'freeze');
+	run('make', '-s', 'freeze') if !$patch;
 
 	my $today = strftime('%F', gmtime);
+	write_file('release/hosted.sha256', $hosted_checksum);
 	write_file('CHANGELOG.md', read_file('CHANGELOG.md') =~ s/^## \[Unreleased\]/## [$package] - $today/mr);
 	write_file('debian/changelog', read_file('debian/changelog') =~ s/^ -- .*>  \K.*/$debian_date/mr);
 	set_version($current, %last_release_in);
@@ -152,5 +200,5 @@ sub release
 }
 
 my %commands = (check => \&check, next => \&start_next, release => \&release);
-my $command = $commands{ shift // '' } or die "usage: version.pl check | next X.Y | release\n";
+my $command = $commands{ shift // '' } or die "usage: version.pl check | next X.Y[.Z] | release\n";
 $command->(@ARGV);

@@ -24,7 +24,7 @@ IN_USR_OF_LINUX = $(and $(filter /usr/%,$(bindir)),$(filter Linux,$(shell uname 
 completionsdir ?= $(if $(IN_USR_OF_LINUX),/usr/share,$(shell $(PG_CONFIG) --sharedir))/bash-completion/completions
 SCDOC ?= $(shell command -v scdoc 2>/dev/null)
 
-VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(TOP)/lease.control)
+VERSION := $(shell sed -n 's/^   "version": "\(.*\)",$$/\1/p' $(TOP)/META.json)
 CXXFLAGS ?= -O2 -g
 # UBSan checks a vptr through a pipe, and reports an error if a test leaves no free descriptor.
 FLAGS := $(CXXFLAGS) -std=c++17 -Wall -Wextra -pthread \
@@ -53,7 +53,7 @@ $(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
 	@mkdir -p $(@D)
 	$(CXX) $(FLAGS) $(DEFINES) $(SAY_VERSION) -MMD -MP -MT '$$(OUT)/$*.o' -c -o $@ $<
 $(OUT)/main.o: SAY_VERSION = -DLEASE_VERSION='"$(VERSION)"'
-$(OUT)/main.o: $(TOP)/lease.control
+$(OUT)/main.o: $(TOP)/META.json
 # These lists stay usable if ccache rewrites their paths, or if a source has moved.
 -include $(OBJECTS:.o=.d)
 %.cpp: ;

@@ -32,7 +32,7 @@ released_scripts_are_frozen() {
 sources_match_release() {
     is_released || return 0
     make -s script && diff "sql/$script" "build/$script" && return
-    echo "Version $version is released. Run make next-version before you change the SQL."
+    echo "Version $version is released. Run make next-version NEXT=X.Y before you change the extension's SQL, which a patch cannot do."
     return 1
 }
 

@@ -53,6 +53,8 @@ for my $version (releases_from('1.2'))
 		FROM unnest('{app,guest}'::name[]) AS r}), "app|f|t|t|t\nguest|f|f|f|f", 'the new objects have the rights of their models');
 	is($owner->must($purge), $current_purge, "the upgrade from $version replaces the purge");
 	is($app->query('SELECT; LOCK dist_lock_own_run'), '42501', "the rights of $version allow no lock on dist_lock");
+	# A patch release can leave the script as it is.
+	next if slurp_file("$Lease::Hosted::top/sql/$released-plain.sql") eq slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql");
 	like(script($released), qr/newer than this script.*status 3$/s, "the script of $version refuses the upgraded installation");
 }
 

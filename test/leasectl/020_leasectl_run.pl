@@ -95,7 +95,7 @@ my (undef, $help) = leasectl('--help');
 like($help, qr/^Usage:\n.*^Options of run:\n/ms, '--help');
 is_deeply([ leasectl(@$_) ], [ 0, $help, '' ], "leasectl @$_ prints the same") for ['help'], ['-?'];
 like((leasectl())[2], qr/^Usage:\n  leasectl run .*^leasectl: try "leasectl --help"\n\z/ms, 'leasectl without arguments prints the usage');
-like((leasectl('--version'))[1], qr/^leasectl \d+\.\d+\n/, '--version');
+like((leasectl('--version'))[1], qr/^leasectl \d+\.\d+\.\d+\n/, '--version');
 SKIP:
 {
 	chomp(my ($bindir, $mandir) = map { scalar qx(pg_config --$_) } 'bindir', 'mandir');

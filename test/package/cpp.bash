@@ -47,7 +47,7 @@ by_cmake() {
 }
 
 by_git() {
-    git init -q -b main lease && tar -C "$top" -c clients/cpp lease.control | tar -C lease -x && git -C lease add . &&
+    git init -q -b main lease && tar -C "$top" -c clients/cpp | tar -C lease -x && git -C lease add . &&
         git -C lease -c user.name=test -c user.email=test@lease.invalid commit -qm 'Add the library' &&
         by_cmake "$(sed "s#URL#file://$PWD/lease#" "$top/clients/cpp/examples/fetch.cmake")"
 }

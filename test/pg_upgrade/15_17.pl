@@ -6,7 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Node;
-use Lease::Releases qw(releases_from);
+use Lease::Releases qw(sql_versions_from);
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -53,7 +53,7 @@ my $as_it_was = $old->safe_psql('postgres', $rows);
 my ($token) = $old->safe_psql('postgres', q{SELECT token FROM dist_lock WHERE name = 'live'});
 
 # Two databases of each version have runs. One is updated before pg_upgrade, and the other one after it.
-my @versions = releases_from('1.3');
+my @versions = sql_versions_from('1.3');
 my $runs = 'TABLE dist_lock_run';
 my %runs_before;
 for my $version (@versions)

@@ -7,7 +7,7 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
-use Lease::Releases qw(need_sources releases_from);
+use Lease::Releases qw(need_sources sql_versions_from);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -93,7 +93,7 @@ sql('postgres', 'DROP DATABASE old_1_0; DROP DATABASE old_1_1');
 
 # The privileges of one routine are changed, if possible of one that the next update replaces.
 my %replaced = ('1.3' => 'dist_lock_check_run', '1.4' => 'dist_lock_purge_keys');
-for my $version (releases_from('1.3'))
+for my $version (sql_versions_from('1.3'))
 {
 	my $database = "v$version" =~ tr/./_/r;
 	my $routine = $replaced{$version} // 'lease_run_forget';

@@ -7,7 +7,7 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Queue qw(eventually);
-use Lease::Releases qw(releases_from);
+use Lease::Releases qw(sql_versions_from);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -44,7 +44,7 @@ for my $case (sort keys %defaults)
 	my $lines = sub { [ grep { !@{ $defaults{$case} } || !/^rights at first/ } split /\n/, $node->safe_psql('db', $objects) ] };
 	install($current);
 	my $new = $lines->();
-	for my $path ((map { [$_] } releases_from('1.0')), [ '1.0', map { "$update TO '$_'" } releases_from('1.1') ])
+	for my $path ((map { [$_] } sql_versions_from('1.0')), [ '1.0', map { "$update TO '$_'" } sql_versions_from('1.1') ])
 	{
 		install(@$path, $update);
 		is_deeply($lines->(), $new, "$case: @$path, then the update, equals a new database");
@@ -53,7 +53,7 @@ for my $case (sort keys %defaults)
 }
 
 my @dump_by_owner = ('pg_dump', '-U', 'boss', '-f', $dump, $node->connstr('db'));
-for my $version ($current, '1.0', releases_from('1.2'))
+for my $version ($current, '1.0', sql_versions_from('1.2'))
 {
 	install($version, $update);
 	command_ok(\@dump_by_owner, "$version: the owner of the database dumps it without a grant");
@@ -76,7 +76,7 @@ is($admin->query($run), "\nt", 'its admitted role uses runs');
 install('1.1', @close, "$update TO '1.2'", $update);
 is($admin->must($open_views), '', 'the update closes the views that the update to 1.2 has opened');
 is($admin->query($run), "\nt", 'the admitted role still uses runs');
-for my $version (releases_from('1.3'))
+for my $version (sql_versions_from('1.3'))
 {
 	install($version, @close, 'GRANT SELECT ON lease_runs, dist_lock_held_run, dist_lock_own_run TO app; GRANT UPDATE ON dist_lock_held_run TO app',
 		'GRANT INSERT ON dist_lock_new_run TO app; GRANT DELETE ON dist_lock_own_run TO app', $update);
@@ -88,7 +88,7 @@ for my $version (releases_from('1.3'))
 my %odd = (
 	'1.2' => q{succeeded = true, finished_at = 'infinity', detail = repeat('x', 2000)},
 	'1.3' => q{period = '71582788 months -2147483630 days'},
-	map { $_ => q{succeeded = true, finished_at = clock_timestamp(), detail = repeat('x', 1000), period = '100 years'} } releases_from('1.4'));
+	map { $_ => q{succeeded = true, finished_at = clock_timestamp(), detail = repeat('x', 1000), period = '100 years'} } sql_versions_from('1.4'));
 my ($metrics) = slurp_file("$top/monitoring/queries.yml") =~ /^lease_run:\n  query: \|\n(.*?)^  metrics:/ms;
 for my $version (sort keys %odd)
 {
@@ -122,7 +122,7 @@ for my $version (sort keys %odd)
 }
 
 $admin = Lease::Session->connect($node);
-for my $version (releases_from('1.2'))
+for my $version (sql_versions_from('1.2'))
 {
 	install($version);
 	my $load = Lease::Node::pgbench_start($node, '-c 4', slurp_file("$top/test/upgrade/runs.pgbench"));

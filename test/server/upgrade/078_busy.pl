@@ -7,12 +7,12 @@ use lib "$FindBin::Bin/../../harness/lib";
 use Lease::Hosted;
 use Lease::Node;
 use Lease::Queue qw(eventually);
-use Lease::Releases qw(need_sources releases_from);
+use Lease::Releases qw(need_sources sql_versions_from);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-need_sources(releases_from('1.2'));
+need_sources(sql_versions_from('1.2'));
 my $node = Lease::Node::make('busy');
 my $admin = Lease::Session->connect($node);
 $admin->must('DROP EXTENSION lease');
@@ -40,7 +40,7 @@ sub install
 
 for my $form (sort keys %forms)
 {
-	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ], map { [ $_, 'try, start and finish' ] } releases_from('1.3'))
+	for my $case ([ '1.2', 'start and finish' ], [ '1.3', 'finish and start' ], map { [ $_, 'try, start and finish' ] } sql_versions_from('1.3'))
 	{
 		my ($version, $kind) = @$case;
 		install($form, $version);

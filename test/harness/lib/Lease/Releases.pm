@@ -11,7 +11,7 @@ use File::Basename;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-our @EXPORT_OK = qw(releases_from need_sources);
+our @EXPORT_OK = qw(releases_from sql_versions_from need_sources);
 my $top = abs_path(dirname(__FILE__) . '/../../../..');
 
 # Returns this release and all later ones, oldest first.
@@ -22,6 +22,13 @@ sub releases_from
 	shift @releases while @releases && $releases[0] ne $first;
 	die "release/commits.txt does not list $first" if !@releases;
 	return @releases;
+}
+
+# Like releases_from(), but without the patches, which are no versions for CREATE EXTENSION.
+sub sql_versions_from
+{
+	my ($first) = @_;
+	return grep { /^\d+\.\d+$/ } releases_from($first);
 }
 
 # Skips the whole test unless the sources of these releases are there.
