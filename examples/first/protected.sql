@@ -4,6 +4,10 @@ SELECT gen_random_uuid() AS owner \gset
 SELECT CASE WHEN lease_try('maintenance', :'owner', '30 s') THEN lease_attach('maintenance', :'owner') ELSE false END AS mine \gset
 \if :mine
     VACUUM (ANALYZE);   -- your job, however long it takes
+    SELECT NOT lease_release('maintenance', :'owner') AS lost \gset
+    \if :lost
+        DO $$ BEGIN RAISE 'the lease was lost'; END $$;
+    \endif
 \else
     \echo 'another machine has the lease'
 \endif

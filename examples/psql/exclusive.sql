@@ -9,7 +9,10 @@ SELECT lease_try('nightly-report', :'owner', '10 min') AS got \gset
     \set ON_ERROR_STOP off
     \set ON_ERROR_STOP on \ir report.sql \set reported true
     \if :{?reported}
-        SELECT lease_release('nightly-report', :'owner');
+        SELECT NOT lease_release('nightly-report', :'owner') AS lost \gset
+        \if :lost
+            DO $$ BEGIN RAISE 'the lease was lost'; END $$;
+        \endif
     \else
         ROLLBACK;
         SELECT lease_release('nightly-report', :'owner');

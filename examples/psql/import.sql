@@ -8,6 +8,10 @@ SELECT lease_try_any(ARRAY['import-1', 'import-2'], :'owner', '30 s') AS slot \g
     \if :attached
         \ir import_one.sql
     \endif
+    SELECT NOT lease_release(:'slot', :'owner') AS lost \gset
+    \if :lost
+        DO $$ BEGIN RAISE 'the lease was lost'; END $$;
+    \endif
 \else
     \echo 'both slots are taken'
 \endif

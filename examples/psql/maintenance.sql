@@ -9,6 +9,10 @@ CALL lease_acquire('maintenance', :'owner', '30 s', '1 h') \gset
         VACUUM (ANALYZE) events;
         REINDEX TABLE CONCURRENTLY events;
     \endif
+    SELECT NOT lease_release('maintenance', :'owner') AS lost \gset
+    \if :lost
+        DO $$ BEGIN RAISE 'the lease was lost'; END $$;
+    \endif
 \else
     \echo 'another node held the lease for an hour'
 \endif

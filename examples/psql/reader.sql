@@ -10,7 +10,10 @@ SELECT CASE WHEN NOT EXISTS (SELECT FROM leases WHERE name = 'files-writer' AND 
 \if :{?slot}
     SELECT lease_attach(:'slot', :'owner') WHERE :'can_attach' \g /dev/null
     \ir read.sql
-    SELECT lease_release(:'slot', :'owner');
+    SELECT NOT lease_release(:'slot', :'owner') AS lost \gset
+    \if :lost
+        DO $$ BEGIN RAISE 'the lease was lost'; END $$;
+    \endif
 \else
     \echo 'a writer needs the files, or all slots are taken'
 \endif

@@ -5,5 +5,8 @@ SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT lease_try('tick', :'owner', '30 s') AS got \gset
 \if :got
     INSERT INTO ticks DEFAULT VALUES;
-    SELECT lease_release('tick', :'owner', keep => '55 s');
+    SELECT NOT lease_release('tick', :'owner', keep => '55 s') AS lost \gset
+    \if :lost
+        DO $$ BEGIN RAISE 'the lease was lost'; END $$;
+    \endif
 \endif

@@ -11,7 +11,11 @@ CALL lease_acquire_all(:'slots', :'owner', '10 min', '10 min') \gset
 \if :{?tokens}
     SELECT lease_attach(slot, :'owner') FROM unnest(:'slots'::text[]) AS slot WHERE :'can_attach' \g /dev/null
     \ir write.sql
+    SELECT NOT (lease_release_all(:'owner') @> :'slots') AS lost \gset
+    \if :lost
+        DO $$ BEGIN RAISE 'a lease was lost'; END $$;
+    \endif
 \else
+    SELECT lease_release('files-writer', :'owner') \g /dev/null
     \echo 'a reader has not finished within ten minutes'
 \endif
-SELECT lease_release_all(:'owner');

@@ -103,11 +103,11 @@ sub until_true
 	is($look->must(q{SELECT indisvalid FROM pg_index WHERE indrelid = 'events'::regclass}), 't', 'and it is valid');
 
 	my $program = Lease::Session->connect($node);
-	my ($acquire, $attach) = split /\n/, (examples('migration/attach.sql'))[0];
+	my ($acquire, $attach, $release) = split /\n/, (examples('migration/attach.sql'))[0];
 	like($program->must($acquire), qr/^\d+$/, 'from a program: the lease');
 	is($program->must($attach), 't', 'bound to its connection');
+	is($program->must($release), 't', 'and held until its release');
 	$program->quit;
-	ok(eventually($look, q{SELECT state = 'free' FROM leases WHERE name = 'migrations'}, 10), 'and free when that is closed');
 }
 
 # A leader, its successor, and a follower.
@@ -220,7 +220,7 @@ sub until_true
 	my $good = start('node-a', $lines);
 	is(status($good), 0, 'maintenance: done');
 	like($good->{out}, qr/REINDEX/, 'to the end');
-	ok(eventually($look, q{SELECT state = 'free' AND last_end = 'released' FROM leases WHERE name = 'maintenance'}, 10), 'and released with the session');
+	ok(eventually($look, q{SELECT state = 'free' AND last_end = 'released' FROM leases WHERE name = 'maintenance'}, 10), 'and released');
 	$look->must(q{SELECT 1/lease_try('maintenance', 'other', '1 h')::int});
 	my $bad = start('node-b', $lines =~ s/'1 h'/'100 ms'/r);
 	isnt(status($bad), 0, 'another node is at it: fails in the end');
