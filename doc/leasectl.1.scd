@@ -15,14 +15,15 @@ leasectl - run commands under PostgreSQL leases, and manage those leases
 *leasectl forget* _NAME_ [_KEY_]++
 *leasectl purge* [_NAME_|*--prefix* _prefix_] *--older-than* _period_ [*--include-last*]++
 *leasectl doctor* [*--json*] [*--conformance* [*--seed* _number_]]++
-*leasectl help* [_subcommand_]
+*leasectl help* [_subcommand_]++
+*leasectl --version*
 
 # DESCRIPTION
 
 A lease is a named lock that expires unless it is renewed within its time to live (TTL). Leases live in a PostgreSQL database that has the *lease* extension or the hosted script.
 
 *leasectl run* acquires the lease _NAME_, renews it while the command runs, and then releases it. If the lease is lost or cannot be renewed, *leasectl* terminates the command
-before the lease expires, so only one machine runs it at a time. The other subcommands inspect and manage leases.
+before the lease expires, so only one machine runs it at a time. The other subcommands inspect and manage leases. *--version* prints the major, minor and patch version.
 
 # EXAMPLES
 
@@ -44,7 +45,7 @@ Elect a leader, and publish its address:
 leasectl run leader --wait forever --note "$(hostname):8080" -- ./lead
 ```
 
-For a rolling deployment, start the new node this way, without *--keep*, and send TERM to the old *leasectl*. The first waiter takes over as soon as the old command exits.
+For a rolling deployment, start the new node this way, without *--keep*, and send TERM to the old *leasectl*.
 
 # RUN OPTIONS
 
@@ -62,10 +63,10 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 
 *--keep* _duration_
 	After the command exits, even with a failure, leave the lease cooling: nobody can acquire it until this long after it was acquired.
-	This takes effect at the release, so if *leasectl* is killed or its machine crashes, the lease is available again after one TTL. Use *--once-per* if the limit must survive a crash.
+	For what happens after a crash, see *lease_release* in *doc/reference.md*.
 
 *--note* _text_
-	Publish up to 1000 bytes for as long as the lease is held. Other roles see the note in *ls*, *watch* and the view *leases*.
+	Publish up to 1000 bytes for as long as the lease is held. Other roles see the note in *ls*, *watch* and the view *leases*. The command can replace it, as *examples/leader/note.sh* does.
 
 *--owner* _text_
 	The owner, up to 255 bytes. The default combines the host name, the process ID and a random number. Unlike SQL callers, two *leasectl* processes with the same owner exclude each other. If one is killed, the next must wait for its lease to expire.
@@ -96,7 +97,7 @@ For a rolling deployment, start the new node this way, without *--keep*, and sen
 	Once this much of the period has passed, stop waiting and do not start the job. A later invocation exits with 75, and prints the allowed window if the key has had no attempt.
 
 *--attempts* _number_
-	The maximum number of runs per period or key. The default is 1, because a retry can repeat side effects outside the database.
+	The maximum number of runs per period or key. The default is 1, because a retry can repeat side effects.
 
 *--retry-after* _duration_
 	Delay a retry on any machine by this long, counted from the end of a failed attempt or from the start of one that lost its lease. An invocation during the delay exits with 75, unless *--wait* covers the delay.
@@ -147,15 +148,6 @@ COMMIT;
 END
 ```
 
-It can also replace its note:
-
-; examples/leader/note.sh
-```
-psql -X -v ON_ERROR_STOP=1 -v name="$LEASE_NAME" -v owner="$LEASE_OWNER" <<'END'
-SELECT lease_set_note(:'name', :'owner', 'half done');
-END
-```
-
 # OTHER SUBCOMMANDS
 
 *ls*
@@ -184,7 +176,7 @@ END
 *hand-over*
 	Pass the lease from _OWNER_ to the first waiter. _OWNER_ keeps it if nobody is waiting or that waiter cannot accept, for example because it wants several leases. Requires the privileges of the holder's role.
 
-	Stop the job first, and resume it only if *hand-over* exits with 1, which means that nothing changed. A hand-over without a response counts as a loss.
+	Stop the job first, and resume it only if *hand-over* exits with 1, which means that nothing changed.
 
 	*--to* names the successor, which must use the same role, and must either be waiting already or claim the lease with *lease_try()*. A *leasectl run* that starts later does not accept the lease, which then stays blocked for its TTL.
 
@@ -198,32 +190,31 @@ END
 	Delete leases that have been idle for longer than *--older-than*, and runs that are older than that. The purge works in batches. It keeps the runs of a period that is not over yet, and each job's last successful run.
 	To remove retired jobs completely, add *--include-last*. A job counts as retired if all its runs are older than *--older-than*.
 
-	With _NAME_, delete only that job's runs, and print a message if its last success was old enough to delete but was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. Use this form for
-	single-use names, such as one per order, and run it every minute if *--older-than* is short. It needs version 1.4 in the database.
+	With _NAME_, delete only that job's runs, and say if an old last success was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. *doc/requests.md* uses this for single-use names.
 
 *doctor*
-	Run the checks below. *settings*, *waiters*, *rights*, *clock*, *purge* and *locks* appear only if they find something, and *runs* only if there are runs. Warnings from *margins*, *expired* and *runs* stop after 7 days.
+	Run the checks below. Some appear only if they have something to report. Warnings from *margins*, *expired* and *runs* stop after 7 days. Hints do not affect the exit status.
 
 	- *settings*: the *lease* settings are valid. With a preloaded library, this needs a superuser.
 	- *durability*: *fsync* and *full_page_writes* are on. Neon, where *synchronous_standby_names* is *walproposer*, needs neither.
-	- *replication*: if there are standbys, one is synchronous or a recovery period is configured. Logical replication clients, such as Debezium, do not count as standbys.
-	- *extension*: it is installed and up to date. Also shows the settings in effect.
+	- *replication*: if there are standbys, one is synchronous or a recovery period is configured. Logical replication clients, such as Debezium, do not count as standbys. Having both gets a hint, because *lease.recovery_grace* stops renewals from waiting for the standby.
+	- *extension*: it is installed and up to date. Also shows the settings in effect, and a hint if the loaded library lacks the security fixes of 1.7.1.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
-	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role.
+	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role. No trigger on the lease tables can make calls fail, or uses a function of a role without the table owner's privileges. Other roles with TRIGGER or REFERENCES get a hint, which *SECURITY.md* explains.
 	- *margins*: every renewal had at least a third of the TTL left.
 	- *fences*: no transaction, prepared or not, has fenced or locked a lease for over a minute.
 	- *expired*: no lease has stayed expired for over a minute.
 	- *runs*: no job's last run has failed, been lost, or lasted two periods and at least an hour.
 	- *clock*: no lease or run has a timestamp in the future.
-	- *purge*: fewer than 100,000 leases or runs are over 30 days old. At a million idle leases, a hint suggests a prefix to purge, without affecting the exit status.
+	- *purge*: fewer than 100,000 leases or runs are over 30 days old. At a million idle leases, a hint suggests a prefix to purge.
 	- *locks*: no check had to wait 10 seconds for a table lock. Otherwise *doctor* names the blocking session, and skips the remaining checks.
 
 *doctor --conformance*
 	Test the guarantees for holders, tokens, expiry, fences, rollbacks and the clock before you rely on a managed service or another engine. It takes a few seconds, and tests only the
 	connected node. Each result is *ok*, *broken*, or *skipped* on an older version. *--seed* repeats an earlier order of calls. If you connect through a pooler, it must allow nine server connections.
 
-	The test leases are deleted afterwards, even after a signal. If the role cannot delete from *dist_lock* or the server is unresponsive for 10 seconds, *doctor* says so and leaves them to *purge*.
+	The test leases are deleted afterwards, even after a signal. If the role cannot delete from *dist_lock* or the server is unresponsive, *doctor* says so and leaves them to *purge*.
 
 # EXIT STATUS
 
@@ -237,7 +228,7 @@ The other subcommands exit with 0 on success.
 	The command line is invalid, or the server rejected a value, for example because of *lease.max_ttl*. The command was not started.
 
 *69*
-	The connection failed, the lease functions are missing, or the server returned an error. This includes a server that does not respond within 10 seconds (or the TTL, if shorter) after *--wait* has run out, unless the request succeeds on a new connection.
+	The connection failed, the lease functions are missing, or the server returned an error or did not respond in time.
 
 *74*
 	The output could not be written.
@@ -264,27 +255,23 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 
 - Sending TERM or INT to *leasectl*, as a reboot does, fails the run. If the command then exits with 0, *leasectl* kills itself with that signal.
 - The command can record its own outcome with *lease_run_finish()*, which takes precedence. After a recorded failure, exit status 0 becomes 1.
-- If recording is blocked, for example by a lock, *leasectl* says so and keeps renewing. It exits with 69 after an hour, or five seconds after a signal.
-- During an outage, *leasectl* tries to record a failure for five seconds. It tries to record a success until the lease expires, and then exits with 76.
+- If recording is blocked, for example by a lock, *leasectl* says so and keeps renewing. It exits with 69 after an hour, or soon after a signal.
+- During an outage, *leasectl* soon gives up recording a failure. It tries to record a success until the lease expires, and then exits with 76.
 - A period begins up to 30 seconds early, to allow for fast clocks. The key is determined before the wait, and rejected if it was recorded with a different period length.
-- *leasectl* warns about a run that has lasted two periods and at least an hour, and about a key that an unrelated role has used. Without *--within*, it also warns about a success in an overlapping period of the same length.
+- *leasectl* prints the warnings of *lease_run_check()*, except that *--within* silences the one about overlapping periods.
 
 # CONNECTIONS AND OUTAGES
 
 *leasectl* finds the extension, or else the hosted script, in any schema. If the installed version lacks a function, *leasectl* says which update to install, and exits with 69.
 
-During an outage, *run*, *watch* and *--watch* retry twice a second, backing off to every 30 seconds, and log a line every five minutes. *doc/failover.md* gives the longest outage that a command can survive.
-Behind a pooler, a TCP proxy or a NAT that changes ports, a waiting run opens a second connection about every half minute to check that its wait is still alive.
+During an outage, *run*, *watch* and *--watch* keep reconnecting. *doc/failover.md* gives the longest outage that a command can survive.
+Behind a pooler, proxy or NAT, a waiting run occasionally opens a second connection to check that its wait is still alive.
 
-If a table lock blocks *ls*, *runs*, *waiters* or *doctor* for 3 seconds, for example because VACUUM FULL is queued behind a dump, they name the blocking sessions on standard error.
-*doctor* gives up after 10 seconds, with a warning or, under *--conformance*, with status 69. The others keep waiting. To look for a lock, they cancel a query that has taken 3 seconds, and then send it again.
-*doctor* needs transactions, so it fails through a pooler in statement mode.
+If one connection hangs, *run* repeats the request on a new one, with two exceptions. With *--owner*, a hanging acquisition exits with 69, because the lease might belong to another run.
+The start of a recorded run is repeated only with a TTL above 10 seconds, and not after *--within*. If that start fails, *run* says how to rerun the job.
 
-If one connection hangs, as after a failover behind a proxy, *run* repeats the request on a new one:
-
-- An acquisition is repeated after 10 seconds, or 5 seconds after the end of *--wait*. With *--owner*, *run* exits with 69 instead, because the lease might belong to another run.
-- The start of a recorded run is repeated after 10 seconds, until the lease would expire or *--within* has passed. This needs a TTL above 10 seconds. If it fails, *run* says that the attempt may be used up, and how to rerun the job.
-- A release, or the record of a failure, gets three more seconds on a new connection after its first five.
+If a table lock blocks *ls*, *runs*, *waiters* or *doctor*, they name the blocking sessions on standard error. Only *doctor* gives up, under *--conformance* with status 69.
+It needs transactions, so it fails through a pooler in statement mode.
 
 *connect_timeout* defaults to 10 seconds per host. For *run*, the default is a sixth of the TTL, between 2 and 10 seconds.
 
@@ -295,7 +282,7 @@ A *statement_timeout* sends a waiting run to the back of the queue, and an *idle
 
 ## Stopping the command
 
-After *--timeout* or a lost lease, the command's process group gets TERM and then, after *--grace*, KILL. If renewals fail, KILL comes before the expiry by a fiftieth of the TTL (20 to 500 ms).
+After *--timeout* or a lost lease, the command's process group gets TERM and then, after *--grace*, KILL.
 When the command exits, the rest of its group gets *--grace* to finish before TERM and KILL. *leasectl* then releases the lease.
 
 On Linux, stopping a job also stops its steps in other process groups, such as those under *timeout*(1), a nested *leasectl run*, or a *su -c* or *runuser -c* that is still running.
@@ -331,7 +318,7 @@ A second process, *lease-guard*, stops the job if *leasectl* hangs, is suspended
 
 ## Containers
 
-*leasectl* reaps orphaned processes, so *docker run* does not need *--init*. Without a */proc* for its own PID namespace, it stops only the command's own process group. It then also mistakes zombies for live processes, which delays the release by twice *--grace* plus one second.
+*leasectl* reaps orphaned processes, so *docker run* does not need *--init*. Without a */proc* for its own PID namespace, it stops only the command's own process group. Zombies then delay the release by about twice *--grace*.
 
 # PORTABILITY
 
