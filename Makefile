@@ -101,6 +101,9 @@ PROVE_TESTS = test/server/*/*.pl
 
 SAY_VERSION = -DLEASE_VERSION='"$(LEASE_VERSION)"'
 
+# NO_INSTALL keeps the tests from installing packages. PGXS has a variable of that name, which empties `make install`.
+override NO_INSTALL :=
+
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 ifeq ($(wildcard $(PGXS)),)
 $(error no PGXS found by $(PG_CONFIG): install postgresql-server-dev-NN, or say PG_CONFIG=path)

@@ -38,6 +38,11 @@ ok 'a header that an object does not include is none' leaves_object src/lease/ca
 ok 'make install DESTDIR=' make install DESTDIR="$dir/dest-here"
 ok 'it installs these files' installed_in "$dir/dest-here"
 ok 'the manual page is there' grep -q 'leasectl' "$dir/dest-here$("$PG_CONFIG" --mandir)/man1/leasectl.1"
+ok 'make install NO_INSTALL=1' make install NO_INSTALL=1 DESTDIR="$dir/dest-option"
+ok 'it installs all files, because that option is for the tests' installed_in "$dir/dest-option"
+NO_INSTALL=1 ok 'make install with NO_INSTALL in the environment, as the harness runs it' make install DESTDIR="$dir/dest-harness"
+ok 'that installs all files too' installed_in "$dir/dest-harness"
+ok 'the harness gets the option next to a target of PGXS' grep "NO_INSTALL='1' .*run demo" <<<"$(make -n installdirs demo NO_INSTALL=1)"
 ok 'make install where a program goes elsewhere' make install DESTDIR="$dir/dest-local" \
     bindir=/opt/bin mandir=/opt/man completionsdir=/opt/completions
 ok 'it goes there' installed_in "$dir/dest-local" \
