@@ -11,6 +11,7 @@ use Conformance::Languages;
 use Conformance::Scenarios;
 use Conformance::Stage;
 use Lease::Node;
+use Lease::Releases qw(install_extension_of is_older);
 use List::Util qw(min sum0);
 use POSIX ();
 use PostgreSQL::Test::Utils;
@@ -40,8 +41,8 @@ for my $name ($ENV{SCENARIOS} ? () : sort keys %$languages)
 
 my @chosen = map { $scenarios{$_} // die "There is no scenario $_.\n" } split ' ', $ENV{SCENARIOS} || join ' ', keys %scenarios;
 @chosen = grep { !$_->{needs_extension} } @chosen if $ENV{HOSTED};
-@chosen = grep { $_->{since} <= $ENV{SERVER} } @chosen if $ENV{SERVER};
-@chosen = grep { $_->{libraries} <= $ENV{LIBRARIES} } @chosen if $ENV{LIBRARIES};
+@chosen = grep { !is_older($ENV{SERVER}, $_->{since}) } @chosen if $ENV{SERVER};
+@chosen = grep { !is_older($ENV{LIBRARIES}, $_->{libraries}) } @chosen if $ENV{LIBRARIES};
 my @waiting;
 for my $round (1 .. $ENV{TIMES} || 1)
 {
@@ -58,7 +59,7 @@ sub released_extension
 {
 	my ($version) = @_;
 	my $files = PostgreSQL::Test::Utils::tempdir();
-	system_or_bail('make', '-s', '-j2', '-C', "$top/build/$version", "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
+	install_extension_of($version, $files);
 	return slurp_file($ENV{TEMP_CONFIG}) =~ s{\Q$ENV{LEASE_DEST}\E}{$files}gr =~ /^(\w+) = '(.*)'$/mg;
 }
 my @release = $ENV{SERVER} && !$ENV{HOSTED} ? released_extension($ENV{SERVER}) : ();

@@ -8,7 +8,7 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
 use Lease::Node;
-use Lease::Releases qw(need_sources releases_from);
+use Lease::Releases qw(build_leasectl_of need_sources releases_from);
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(sleep time);
@@ -20,12 +20,7 @@ my %released = map { $_ => "$FindBin::Bin/../../build/$_" } '1.2', grep { $_ ne 
 need_sources(sort keys %released);
 my $node = Lease::Node::make('soak', restart_after_crash => 'on');
 my $dir = $node->basedir;
-
-# Most of the compiler's time would go into the standard library.
-append_to_file("$dir/std.hpp", join '', map { "#include <$_>\n" } qw(algorithm functional map memory optional stdexcept string vector));
-system_or_bail($ENV{CXX} // 'g++', '-std=c++17', '-pthread', "$dir/std.hpp", '-o', "$dir/std.hpp.gch");
-system_or_bail('make', '-s', '-j2', '-C', $_, "PG_CONFIG=$ENV{PG_CONFIG}", "CXXFLAGS=-include $dir/std.hpp", 'SCDOC=', 'leasectl')
-  for values %released;
+build_leasectl_of(sort keys %released);
 
 sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
 

@@ -7,7 +7,7 @@ trap 'rm -rf "$dir"' EXIT
 
 ok 'META.json keeps to the rules' perl test/pgxs/meta.pl
 
-# Takes a copy through the life of a version: it opens 9.0, releases it, and opens 9.1.
+# Takes a copy through the life of a version: it releases 9.0 and two patches, and opens 9.1.
 copy_sources "$dir/freeze"
 pushd "$dir/freeze" >/dev/null || exit
 commit() { git add --all && git -c user.name=test -c user.email=test@localhost commit -q --allow-empty -m test; }
@@ -29,20 +29,21 @@ refused_after_change() {
     return "$status"
 }
 installs() { make -n install LEASECTL= | grep -E "install.* $1 "; }
-[ -e "sql/lease--$version.sql" ] || { describe_version && make -s release >/dev/null; }
+! grep -qF '## [Unreleased]' CHANGELOG.md || { describe_version && make -s release >/dev/null; }
+release=$(sed -n 's/^   "version": "\(.*\)",$/\1/p' META.json)
 git init -q && commit
-for next in '' 9 9.0.0 9.01 1.0 "$version"; do
+for next in '' 9 9.0.0 9.0.1 9.01 1.0 "$version" "$release" "$version.99"; do
     ok "make next-version refuses NEXT=$next" declines 'Name a version' next-version "NEXT=$next"
 done
 ok 'make next-version' make next-version NEXT=9.0
-ok 'it lists HEAD as a release that has no tag' grep -x "$version $(git rev-parse HEAD)" release/commits.txt
+ok 'it lists HEAD as a release that has no tag' grep -x "${release%.0} $(git rev-parse HEAD)" release/commits.txt
 ok 'it regenerates the hosted script' sql/hosted/generate --check
 ok 'an open version needs no checksums' accepted
 for file in $(git diff --name-only -G'9\.0'); do
     ok "another version in $file is refused" refused_after_change "$file" 'agree about the version' 's/9\.0/8.0/'
 done
 ok 'a version with a suffix is refused' refused_after_change clients/java/pom.xml 'agree about the version' 's/>9\.0\.0/&-SNAPSHOT/'
-ok 'an unlisted release is refused' refused_after_change release/commits.txt 'agree about the version' "/^$version /d"
+ok 'an unlisted release is refused' refused_after_change release/commits.txt 'agree about the version' "/^${version}[ .]/d"
 ok 'make next-version refuses to skip a release' declines 'not released' next-version NEXT=9.1
 ok 'make release refuses an empty changelog' declines 'Describe version' release
 describe_version
@@ -59,8 +60,44 @@ ok 'a change of the sources is refused after the release' refused_after_change s
 ok 'so is a change of the update script' refused_after_change "sql/lease--$version--9.0.sql" 'as they were released'
 ok 'make next-version refuses an uncommitted release' declines 'Commit the release' next-version NEXT=9.1
 commit && git tag v9.0.0 && commit
-ok 'make next-version after a tag' make next-version NEXT=9.1
+ok 'make next-version after a tag, for a patch' make next-version NEXT=9.0.1
 ok 'it lists the tagged commit' grep -x "9.0 $(git rev-parse v9.0.0)" release/commits.txt
+keeps_sql() { git status --porcelain sql lease.control | none; }
+ok 'an open patch is accepted' accepted
+for file in $(git diff --name-only -G'9\.0\.1'); do
+    ok "another patch in $file is refused" refused_after_change "$file" 'agree about the version' 's/9\.0\.1/9.0.2/'
+done
+ok "a patch cannot change the extension's SQL" refused_after_change sql/runs/start.sql 'give its install script'
+ok 'make next-version refuses to skip a patch' declines 'not released' next-version NEXT=9.0.2
+describe_version
+ok 'make release, for a patch' make release
+ok 'the patch changes no script or SQL version' keeps_sql
+ok 'a released patch is accepted' accepted
+ok 'the README names it' grep -F 'The current release is 9.0.1' README.md
+ok 'a second release of the patch is refused' declines 'already released' release
+ok 'so is a change of its hosted script' refused_after_change sql/lease-hosted-plain.sql 'agree about the version'
+ok 'make next-version refuses an uncommitted patch' declines 'Commit the release' next-version NEXT=9.0.2
+commit
+
+ok 'make next-version, for a second patch' make next-version NEXT=9.0.2
+ok 'it lists the first patch' grep -x "9.0.1 $(git rev-parse HEAD)" release/commits.txt
+ok 'an unlisted patch is refused' refused_after_change release/commits.txt 'agree about the version' '/^9\.0\.1 /d'
+describe_version
+tle_has_version() { make hosted && grep -F "'lease_hosted', '$1'" build/lease-tle.sql; }
+ok 'an unchanged hosted script keeps its version in pg_tle' tle_has_version 9.0
+echo '-- changed' >>sql/hosted/try.sql
+ok 'make release refuses a hosted script that is out of date' declines 'out of date' release
+sql/hosted/generate
+ok 'a changed hosted script with the old version is refused' refused 'agree about the version'
+ok 'make release names the remedy' declines 'Write 9.0.2 into sql/hosted/version.txt' release
+echo 9.0.2 >sql/hosted/version.txt && sql/hosted/generate
+ok 'make release accepts the new version' make release
+ok 'pg_tle gets it too' tle_has_version 9.0.2
+commit
+
+ok 'make next-version after a patch' make next-version NEXT=9.1
+ok 'the update starts at the SQL version' test -e sql/lease--9.0--9.1.sql
+ok 'the hosted script has two numbers again' tle_has_version 9.1
 echo '-- changed' >>sql/runs/start.sql
 ok 'the next version may change the sources' accepted
 ok 'it builds its own install script' installs '[^ ]*build/lease--9.1.sql'

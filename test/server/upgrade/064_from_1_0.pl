@@ -7,6 +7,7 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Keeper;
+use Lease::Releases qw(install_extension_of);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -21,7 +22,7 @@ my ($major) = qx($ENV{PG_CONFIG} --version) =~ /(\d+)/;
 my $is_real = $places && -e "$released/Makefile" && $major < 19;
 if ($is_real)
 {
-	system_or_bail('make', '-s', '-j2', '-C', $released, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
+	install_extension_of('1.0', $files);
 	$places =~ s/\Q$ENV{LEASE_DEST}\E/$files/g;
 }
 else

@@ -4,6 +4,7 @@ package Conformance::Jobs;
 use strict;
 use warnings;
 
+use Lease::Releases qw(is_older);
 use List::Util qw(max);
 use Time::HiRes qw(time);
 
@@ -115,7 +116,7 @@ sub messages_like { my ($self, $pattern) = @_; return grep { /$pattern/ } split 
 sub says
 {
 	my ($self, $text) = @_;
-	return if $ENV{LIBRARIES} && $ENV{LIBRARIES} < 1.6;
+	return if $ENV{LIBRARIES} && is_older($ENV{LIBRARIES}, '1.6');
 	return $self->{stage}->wait_until(sub { $self->messages_like(quotemeta $text) }, "the library says: $text");
 }
 

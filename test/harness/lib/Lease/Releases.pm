@@ -10,8 +10,9 @@ use Exporter qw(import);
 use File::Basename;
 use PostgreSQL::Test::Utils;
 use Test::More;
+use version;
 
-our @EXPORT_OK = qw(releases_from sql_versions_from need_sources);
+our @EXPORT_OK = qw(releases_from sql_versions_from is_older need_sources install_extension_of build_leasectl_of);
 my $top = abs_path(dirname(__FILE__) . '/../../../..');
 
 # Returns this release and all later ones, oldest first.
@@ -31,12 +32,44 @@ sub sql_versions_from
 	return grep { /^\d+\.\d+$/ } releases_from($first);
 }
 
+# Compares versions such as 1.7, 1.7.1 and 1.10, which are no decimal numbers.
+sub is_older
+{
+	my ($release, $other) = @_;
+	return version->parse("v$release") < version->parse("v$other");
+}
+
 # Skips the whole test unless the sources of these releases are there.
 sub need_sources
 {
 	my (@releases) = @_;
 	my $missing = join ', ', grep { !-d "$top/build/$_" } @releases;
 	plan skip_all => "!!! THIS TEST NEEDS THE GIT HISTORY, for the sources of release $missing" if $missing;
+	return;
+}
+
+sub make_in
+{
+	my ($release, @arguments) = @_;
+	return system_or_bail('make', '-s', '-j2', '-C', "$top/build/$release", "PG_CONFIG=$ENV{PG_CONFIG}", @arguments);
+}
+
+# Builds the extension of a release, and installs it below that directory. Before 1.7.1, NO_INSTALL would prevent that.
+sub install_extension_of
+{
+	my ($release, $destination) = @_;
+	return make_in($release, "DESTDIR=$destination", 'NO_INSTALL=', 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
+}
+
+# Builds build/RELEASE/build/leasectl/leasectl for each of these releases.
+sub build_leasectl_of
+{
+	my (@releases) = @_;
+	# Most of the compiler's time would go into the standard library.
+	my $header = PostgreSQL::Test::Utils::tempdir() . '/std.hpp';
+	append_to_file($header, join '', map { "#include <$_>\n" } qw(algorithm functional map memory optional stdexcept string vector));
+	system_or_bail($ENV{CXX} // 'g++', '-std=c++17', '-pthread', $header, '-o', "$header.gch");
+	make_in($_, "CXXFLAGS=-include $header", 'SCDOC=', 'leasectl') for @releases;
 	return;
 }
 
