@@ -311,6 +311,17 @@ $consumer->kill_kill;
 settings(synchronous_standby_names => '*');
 $primary->poll_query_until('postgres', q{SELECT sync_state = 'sync' FROM pg_stat_replication});
 doctor('ok', 'replication +a synchronous standby confirms', 'a synchronous standby');
+{
+	my $hint = qr/^hint +replication +with lease\.recovery_grace, renewals do not wait for the synchronous standby/m;
+	unlike((leasectl('doctor'))[1], $hint, 'doctor: a synchronous standby alone gets no hint');
+	sql($ENV{HOSTED} ? q{CALL lease_internal.configure('recovery_grace', '1 ms')} : q{ALTER DATABASE postgres SET lease.recovery_grace = '1ms'});
+	my ($status, $report) = leasectl('doctor');
+	is($status, 0, 'doctor: recovery_grace with a synchronous standby is no warning') or diag($report);
+	is(scalar(() = $report =~ /$hint/g), $ENV{HOSTED} ? 0 : 1, 'doctor: it gets a hint, unless the hosted script makes renewals wait anyway');
+	settings(synchronous_standby_names => '');
+	$primary->poll_query_until('postgres', q{SELECT sync_state = 'async' FROM pg_stat_replication}) or die 'the standby stays synchronous';
+	unlike((leasectl('doctor'))[1], $hint, 'doctor: recovery_grace alone gets no hint');
+}
 $node = $standby;
 doctor('warning', 'replication +this server is a standby: it shows leases, but cannot grant or renew them; connect to the primary$', 'on a standby');
 $_->stop for $standby, $primary;

@@ -8,10 +8,16 @@ namespace leasectl {
 
 namespace {
 
+// This condition loads the library before a query reads pg_settings. An earlier call is not enough,
+// because a pooler can run each transaction in another session.
+constexpr const char *and_library_is_loaded = " AND (SELECT true FROM @.lease_token('x', 'x'))";
+
 // Both return the name of each setting, its value, and whether it is on.
-constexpr const char *extension_settings = R"(
-    SELECT name, current_setting(name), setting::float8 > 0 FROM pg_settings
-    WHERE name IN ('lease.max_ttl', 'lease.recovery_grace') ORDER BY name)";
+std::string extension_settings(bool can_load_library) {
+    return std::string("SELECT name, current_setting(name), setting::float8 > 0 FROM pg_settings"
+                       " WHERE name IN ('lease.max_ttl', 'lease.recovery_grace')") +
+           (can_load_library ? and_library_is_loaded : "") + " ORDER BY name";
+}
 constexpr const char *script_settings = R"(
     SELECT name, value, value > '0'
     FROM (VALUES ('max_ttl', lease_internal.max_ttl()),
@@ -62,7 +68,8 @@ void Examination::settings() {
         if (!script_version_)
             return;
     }
-    for (const Row &row : probe(script_version_ ? script_settings : extension_settings)) {
+    for (const Row &row :
+         probe(script_version_ ? script_settings : extension_settings(first_call_.ok))) {
         settings_ += (settings_.empty() ? "; in effect: " : ", ") + *row[0] + " = " + *row[1];
         if (row[0]->find("recovery_grace") != std::string::npos && row[2] == "t" &&
             client_.session().has("lease_recovery_end"))
@@ -117,6 +124,21 @@ bool Examination::extension() {
     return true;
 }
 
+// Every library that defines lease.version has the fixes. Unlike current_setting(), pg_settings
+// omits a placeholder of that name, which any role can set.
+void Examination::library() {
+    if (!client_.session().is_extension())
+        return;
+    const std::vector<Row> rows =
+        probe(std::string("SELECT count(*) FROM pg_settings WHERE name = 'lease.version'") +
+              and_library_is_loaded);
+    if (!rows.empty() && rows[0][0] == "0")
+        hint("library", "the server has loaded a lease.so older than 1.7.1, which lets ordinary "
+                        "roles crash the server or gain privileges; install 1.7.1 or later, and "
+                        "restart the server (unless lease is preloaded, it is enough that all old "
+                        "sessions and the keeper end)");
+}
+
 void Examination::durability() {
     const char *check = "durability";
     bool good = true;
@@ -169,6 +191,12 @@ void Examination::replication() {
     else
         ok(check, "synchronous_standby_names is set (only pg_read_all_stats may see whether a "
                   "standby is connected)");
+    // The hosted script's renewals always wait for the standby.
+    if (waits_for_standby && !recovery_grace_.empty() && client_.session().is_extension())
+        hint(check, "with lease.recovery_grace, renewals do not wait for the synchronous standby: "
+                    "if the old primary keeps running after a failover, two owners may hold the "
+                    "same lease; set lease.recovery_grace to 0 if only a synchronous standby can "
+                    "be promoted, or make sure that a failover stops the old primary first");
 }
 
 void Examination::recovery() {

@@ -21,6 +21,7 @@ void Examination::run_checks() {
     replication();
     if (!extension())
         return;
+    library();
     recovery();
     dead_waiters();
     web_roles();

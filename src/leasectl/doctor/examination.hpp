@@ -20,6 +20,7 @@ private:
     void settings();
     void refused_settings(const std::vector<Notice> &notices);
     bool extension(); // returns false if the checks that use the extension are impossible
+    void library();
     void durability();
     void replication();
     void recovery();

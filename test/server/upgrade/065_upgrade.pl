@@ -13,6 +13,7 @@ use Test::More;
 
 my $repository = "$FindBin::Bin/../../..";
 my ($current) = slurp_file("$repository/lease.control") =~ /^default_version = '(.*)'$/m;
+my ($current_library) = slurp_file("$repository/META.json") =~ /^ {3}"version": "(.*)",$/m;
 my $next = $current =~ s/(\d+)$/$1 + 1/er;
 my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
 plan skip_all => '!!! UPGRADES NEED make test-server, AND A SERVER THAT LOADS AN EXTENSION FROM ELSEWHERE' unless $places;
@@ -31,7 +32,8 @@ sub install_version
 {
 	my ($version) = @_;
 	my $control = slurp_file("$tree/lease.control") =~ s/^default_version = '.*'/default_version = '$version'/mr;
-	unlink "$tree/lease.control";
+	unlink "$tree/lease.control", "$tree/META.json";
+	append_to_file("$tree/META.json", slurp_file("$repository/META.json") =~ s/"\Q$current_library\E"/"$version.0"/gr);
 	append_to_file("$tree/lease.control", $control);
 	system_or_bail('make', '-s', '-j2', '-C', $tree, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$files", 'LEASECTL=', 'install');
 	return;
@@ -90,6 +92,8 @@ install_version($next);
 my $new = connected();
 calls_work($new, 'new library and old script');
 calls_work($old, 'old library beside a newer one');
+is($new->must('SHOW lease.version'), "$next.0", 'lease.version shows the new library in a new session');
+is($old->must('SHOW lease.version'), $current_library, 'lease.version shows the old library in a session that has loaded it');
 is($new->query('SELECT lease_answer()'), '42883', 'what is new is not there before the update');
 
 # The database is updated.
@@ -132,12 +136,12 @@ my $refused = sub {
 	my $answer = $session->send($call)->answer;
 	is("$answer->{state} $answer->{message}", qq{55000 extension "lease" is version $script in this database, but its library is version $library}, $test);
 };
-$refused->($newest, $next, '2.0', 'an error reports that the database was not updated');
+$refused->($newest, $next, '2.0.0', 'an error reports that the database was not updated');
 is($old->query($call), 't', 'sessions from before do not care');
 $look->must('ALTER EXTENSION lease UPDATE');
 is($newest->query($call), 't', 'updated: it works, in the same session');
-$refused->($old, '2.0', $current, 'a session that kept the old library is told');
-$refused->($new, '2.0', $next, 'one with the version between, too');
+$refused->($old, '2.0', $current_library, 'a session that kept the old library is told');
+$refused->($new, '2.0', "$next.0", 'one with the version between, too');
 is(connected()->query($call), 't', 'a new session works');
 
 Lease::Node::unhurt($node);

@@ -6,8 +6,9 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
+use Lease::Ctl;
 use Lease::Node;
-use Lease::Releases qw(need_sources sql_versions_from);
+use Lease::Releases qw(install_extension_of need_sources sql_versions_from);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -16,7 +17,7 @@ my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
 plan skip_all => '!!! RELEASE 1.1 CANNOT BE LOADED HERE' if !$places;
 need_sources('1.1');
 my $dir = PostgreSQL::Test::Utils::tempdir();
-system_or_bail('make', '-s', '-j2', '-C', "$repository/build/1.1", "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$dir/files", 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
+install_extension_of('1.1', "$dir/files");
 $places =~ s{\Q$ENV{LEASE_DEST}\E}{$dir/files}g;
 my $node = Lease::Node::make('released', $places =~ /^(\w+) = '(.*)'$/mg);
 sub sql { my ($database, $sql) = @_; return $node->safe_psql($database, $sql) }
@@ -82,8 +83,16 @@ my %released = map { $_ => contents($_) } @databases;
 my $old = Lease::Session->connect($node, database => 'v1_1');
 $old->must(q{SELECT lease_token('held', 'me')});
 
+sub doctor { return (Lease::Ctl::run($node, 'doctor'))[1] }
+my $old_library = qr/^hint +library +the server has loaded a lease\.so older than 1\.7\.1/m;
+like(doctor(), $old_library, 'doctor gives a hint about a library without the security fixes');
+sql('postgres', q{ALTER DATABASE postgres SET lease.version = '9.9.9'});
+like(doctor(), $old_library, 'a placeholder for lease.version does not hide the old library');
+sql('postgres', 'ALTER DATABASE postgres RESET ALL');
+
 # Replaces the files, as a package does.
 system_or_bail('cp', '-a', '--remove-destination', "$ENV{LEASE_DEST}/.", "$dir/files");
+unlike(doctor(), $old_library, 'new files end the hint, without ALTER EXTENSION');
 like($old->send('ALTER EXTENSION lease UPDATE')->answer->{message}, qr/older library/, 'an update in a session with the old library names the cause');
 is(differences($released{v1_0}, copy('v1_0', 'old_1_0')), 'dist_lock|pg_database_owner|SELECT|f',
 	'a dump of 1.0 keeps data and rights, and the owner of the database gains what its own dumps need');
