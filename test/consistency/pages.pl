@@ -7,7 +7,7 @@ use FindBin;
 use Test::More;
 
 chdir "$FindBin::Bin/../.." or die "chdir: $!";
-my @pages = glob '*.md {doc,clients,bench}/{,*/}*.md clients/conformance/*/*.md {test,examples,sql}/*.md doc/*.scd';
+my @pages = glob '*.md {doc,clients,bench}/{,*/}*.md clients/conformance/*/*.md {test,examples,release,sql}/*.md doc/*.scd';
 
 sub text_of { local @ARGV = @_; local $/ = undef; return scalar <<>> }
 sub prose { my ($page) = @_; return text_of($page) =~ s/^ *```.*?^ *```$//gmsr }
