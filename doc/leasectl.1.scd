@@ -151,8 +151,7 @@ END
 # OTHER SUBCOMMANDS
 
 *ls*
-	List all leases, or only _NAME_. A lease without a holder shows its last owner. TAKEOVERS counts acquisitions after an expiry, MIN MARGIN is the least time left at a renewal,
-	and AGE is the time since the last acquisition. *--watch* refreshes the list. *--json* prints every column of the view *leases*, with ISO 8601 times and intervals in seconds.
+	List all leases, or only _NAME_. A lease without a holder shows its last owner. AGE is the time since the last acquisition. *--watch* refreshes the list. *--json* prints every column of the view *leases*, with ISO 8601 times and intervals in seconds.
 
 *runs*
 	List the newest 100 runs as running, succeeded, failed or lost. *--limit* changes the number, and 0 lists all. Like *ls*, it drops columns and shortens values to fit a terminal, but not in a pipe.
@@ -197,8 +196,9 @@ END
 
 	- *settings*: the *lease* settings are valid. With a preloaded library, this needs a superuser.
 	- *durability*: *fsync* and *full_page_writes* are on. Neon, where *synchronous_standby_names* is *walproposer*, needs neither.
-	- *replication*: if there are standbys, one is synchronous or a recovery period is configured. Logical replication clients, such as Debezium, do not count as standbys. Having both gets a hint, because *lease.recovery_grace* stops renewals from waiting for the standby.
-	- *extension*: it is installed and up to date. Also shows the settings in effect, and a hint if the loaded library lacks the security fixes of 1.7.1.
+	- *replication*: if there are standbys, one is synchronous or a recovery period is configured. Logical replication clients, such as Debezium, do not count as standbys. A synchronous standby together with *lease.recovery_grace* gets a hint, because renewals then do not wait for it.
+	- *extension*: it is installed and up to date. Also shows the settings in effect.
+	- *library*: a hint if the loaded *lease.so* lacks the security fixes of 1.7.1.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
 	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role. No trigger on the lease tables can make calls fail, or uses a function of a role without the table owner's privileges. Other roles with TRIGGER or REFERENCES get a hint, which *SECURITY.md* explains.
@@ -262,7 +262,7 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 
 # CONNECTIONS AND OUTAGES
 
-*leasectl* finds the extension, or else the hosted script, in any schema. If the installed version lacks a function, *leasectl* says which update to install, and exits with 69.
+*leasectl* finds the extension, or else the hosted script, in any schema, and says if it needs an update.
 
 During an outage, *run*, *watch* and *--watch* keep reconnecting. *doc/failover.md* gives the longest outage that a command can survive.
 Behind a pooler, proxy or NAT, a waiting run occasionally opens a second connection to check that its wait is still alive.
@@ -334,4 +334,4 @@ On macOS and the BSDs, *leasectl* uses portable system calls, which are tested o
 
 *psql*(1), *flock*(1), *crontab*(5), *systemd.timer*(5)
 
-The guides *doc/jobs.md*, *doc/leaders.md* and *doc/failover.md* show complete setups, and *doc/reference.md* defines the terms. Debian installs them under /usr/share/doc/leasectl.
+The guides *doc/jobs.md*, *doc/leaders.md* and *doc/failover.md* show complete setups, and *doc/reference.md* defines the terms and columns. Debian installs them under /usr/share/doc/leasectl.
