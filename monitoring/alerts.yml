@@ -83,8 +83,12 @@ groups:
           summary: "After a crash or failover, no lease can be acquired for another {{ $value | humanizeDuration }}"
           description: "Wait for this recovery period to pass, and then check that the jobs that were due have run. The setting lease.recovery_grace determines its length."
 
+      # With several exporters, the last condition finds a target that had lease metrics within a day and now has none.
       - alert: LeaseFiguresMissing
-        expr: absent(lease_activity_sessions) or pg_exporter_last_scrape_error > 0
+        expr: |
+          absent(lease_activity_sessions) or pg_exporter_last_scrape_error > 0
+            or ((up unless on (job, instance) lease_activity_sessions)
+              and on (job, instance) max_over_time(lease_activity_sessions[1d]) and on () lease_activity_sessions)
         for: 5m
         labels: {severity: warning}
         annotations:

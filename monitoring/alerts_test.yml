@@ -218,3 +218,33 @@ tests:
               description: Check that postgres_exporter is running. Its log shows queries that failed.
       - {eval_time: 19m, alertname: LeaseLeaderMissing, exp_alerts: []}
       - {eval_time: 19m, alertname: LeaseJobMissed, exp_alerts: []}
+
+  - name: one of several exporters is down, and its leader looks missing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="postgres", instance="healthy"}', values: '1x20'}
+      - {series: 'lease_activity_sessions{job="postgres", instance="healthy"}', values: '0x20'}
+      - {series: 'up{job="postgres", instance="down"}', values: '1 1 0x9 1x8'}
+      - {series: 'lease_activity_sessions{job="postgres", instance="down"}', values: '0 0 stale _x9 0x8'}
+      - {series: 'lease_held{job="postgres", instance="down", name="leader"}', values: '1 1 stale _x9 1x8'}
+      - {series: 'up{job="postgres", instance="retired"}', values: '1 1 stale'}
+      - {series: 'lease_activity_sessions{job="postgres", instance="retired"}', values: '0 0 stale'}
+      - {series: 'up{job="node", instance="unrelated"}', values: '0x20'}
+      - {series: 'lease_leader{name="leader"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: LeaseFiguresMissing, exp_alerts: []}
+      - eval_time: 8m
+        alertname: LeaseFiguresMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: postgres, instance: down}
+            exp_annotations:
+              summary: Lease metrics are missing
+              description: Check that postgres_exporter is running. Its log shows queries that failed.
+      - eval_time: 8m
+        alertname: LeaseLeaderMissing
+        exp_alerts:
+          - exp_labels: {severity: critical, name: leader}
+            exp_annotations:
+              summary: No process holds the lease leader
+              description: Check that the candidates for leader are running and can reach the database.
+      - {eval_time: 13m, alertname: LeaseFiguresMissing, exp_alerts: []}
