@@ -15,7 +15,12 @@ spec:
           containers:
             - name: report
               image: nightly-report # your image, built FROM leasectl
-              command: [leasectl, run, nightly-report, --once-per, 1d, --zone, Europe/Berlin, --start, "03:00", --attempts, "3", --wait, 2h, --timeout, 1h, --]
+              command: [leasectl, run, nightly-report, --once-per, 1d, --zone, Europe/Berlin, --start, "03:00", --attempts, "3", --wait, 2h, --timeout, 1h, --verbose, --]
               args: [/usr/local/bin/nightly-report]
+              securityContext: # for the Pod Security level "restricted"
+                runAsNonRoot: true # the image's USER must be a number
+                allowPrivilegeEscalation: false
+                capabilities: {drop: [ALL]}
+                seccompProfile: {type: RuntimeDefault}
               envFrom:
                 - secretRef: {name: jobs-database} # PGHOST, PGDATABASE, PGUSER, PGPASSWORD

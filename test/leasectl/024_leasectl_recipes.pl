@@ -85,7 +85,8 @@ is(scalar reports(), 1, 'manually: once');
 # systemd.
 my %unit = map { /^# \/etc\/systemd\/system\/(\S+)/ ? ($1 => $_) : () } map { example("nightly-report.$_") } qw(service timer);
 is_deeply([ sort keys %unit ], [ 'nightly-report.service', 'nightly-report.timer' ], 'systemd: two units');
-s{/usr/local/bin/}{$dir/bin/}g, s{^User=.*\n}{}m for values %unit;
+like($unit{'nightly-report.service'}, qr/^ExecStart=leasectl /m, 'systemd: leasectl may be in any folder that systemd searches');
+s{/usr/local/bin/|^ExecStart=\K}{$dir/bin/}gm, s{^User=.*\n}{}m for values %unit;
 append_to_file("$dir/$_", $unit{$_}) for keys %unit;
 SKIP:
 {
@@ -104,6 +105,16 @@ is(scalar reports(), 1, 'systemd: once');
 forget();
 is(scalar keys %keys, 1, 'cron, systemd and a start by hand use the same key for one day');
 like($unit{'nightly-report.service'}, qr/^SuccessExitStatus=75$/m, 'systemd: the status of the other machines counts as success');
+
+my ($pod) = example('../containers/cronjob.yml') =~ /command: \[(.*)\]/;
+my %command = (systemd => $exec, Kubernetes => $pod =~ tr/,//dr . ' true');
+sql(q{SELECT lease_try('nightly-report', 'slow-machine', '1 h')});
+for my $scheduler (sort keys %command)
+{
+	command_checks_all([ 'sh', '-c', $command{$scheduler} =~ s/--wait 2h/--wait 1s/r ],
+		75, [], [qr/held by owner "slow-machine"/], "$scheduler: the log names the holder when the wait runs out");
+}
+sql(q{SELECT lease_release('nightly-report', 'slow-machine')});
 
 # Completion.
 sub complete
