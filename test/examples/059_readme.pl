@@ -60,8 +60,8 @@ SKIP:
 	my ($installed, $candidate) = (run_command([ 'sh', '-c', 'apt-cache policy postgresql-15' ]))[0] =~ /Installed: (\d\S+)\s+Candidate: (\S+)/;
 	skip 'apt has no update for a PostgreSQL 15 of this machine', 2 if !$installed || $installed eq $candidate;
 	my ($install) = examples('first/install.sh') =~ /\A(.*apt-get[^\n]*)/s;
-	my ($option) = text_of('doc/install.md') =~ /the option `(-o \S+)`/ or BAIL_OUT('doc/install.md names no option');
+	my ($option) = text_of('test/harness/deps') =~ /apt-get (-o \S+)/ or BAIL_OUT('make demo gives apt-get no option');
 	like(changes_to_server($install), qr/\A\z|^E: Version .* was not found/m, 'apt-get installs the headers without an update of the server, or nothing');
-	is(changes_to_server($install =~ s/="\$\(.*?\)"//gr . " $option"), '', 'the option for newer headers leaves the server alone, too');
+	is(changes_to_server($install =~ s/="\$\(.*?\)"//gr . " $option"), '', 'make demo installs newer headers without an update of the server, too');
 }
 done_testing();

@@ -60,6 +60,16 @@ build_progress() {
     printf 'all: %s; %s\n%%.o: ; true -c -o $@\n' "$(echo {1..25}.o)" "$1" >"$dir/build.mk"
     status_of test/harness/progress make -f "$dir/build.mk" 2>/dev/null | xargs
 }
+# load_with_newer_headers FUNCTION: checks a library that calls this function, and claims to be for a later minor version.
+load_with_newer_headers() {
+    echo '#define PG_VERSION "99.1"' >"$dir/pg_config.h"
+    printf '#!/bin/sh\necho %s\n' "$dir" >"$dir/pg_config" && chmod +x "$dir/pg_config"
+    cc -shared -fPIC -x c -o "$dir/library.so" - <<<"void $1(void); void call(void) { $1(); }" &&
+        PG_CONFIG=$dir/pg_config test/harness/check-load "$BINDIR/postgres" "$dir/library.so" 2>&1
+    echo "status $?"
+}
+ok 'newer headers are accepted if the library loads' test "$(load_with_newer_headers CommandCounterIncrement)" = 'status 0'
+ok 'otherwise the build fails with a remedy' grep -qz 'undefined symbol: added_later.*Upgrade the server.*status 1' <<<"$(load_with_newer_headers added_later)"
 ok 'a log shows every tenth file of a build' test "$(build_progress true)" = 'Compiling file 10 of up to 25 Compiling file 20 of up to 25 0'
 ok 'a failed build keeps its exit status' test "$(build_progress false)" = 'Compiling file 10 of up to 25 Compiling file 20 of up to 25 2'
 ok 'without apt-get, one message lists all that is missing' diff <(lacks_on_bare_machine | sed -E 's/-([0-9]+|all)\b//g') - <<'END'
