@@ -4,6 +4,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
+use Lease::Ctl;
 use Lease::Examples;
 use Lease::Node;
 use Lease::Queue;
@@ -117,6 +118,35 @@ hangs('SELECT 1', q{CALL lease_acquire('nightly-report', 'node-b', '1 h')}, $in_
 hangs($fence, $release, 'advisory', 1);
 hangs("BEGIN; $renew", $renew, 'transactionid', 1);
 hangs('BEGIN; LOCK dist_lock', $renew, 'relation', 1);
+
+my ($clear_alert) = $page =~ /^\| `LeaseExpired` .*`leasectl (.*?)`/m;
+$job->must(q{SELECT lease_try('NAME', 'node-a', '1 us')});
+Lease::Ctl::run($node, split ' ', $clear_alert);
+is($look->must(q{SELECT state FROM leases WHERE name = 'NAME'}), 'free', 'the remedy for LeaseExpired frees a lease that has just expired');
+
+# Returns the exit status and the output of "leasectl run".
+sub run_in
+{
+	my ($database, @arguments) = @_;
+	return [ (Lease::Ctl::run($node, 'run', @arguments, { PGDATABASE => $database }))[ 0, 1 ] ];
+}
+
+# After the backup, one job finishes and another is paused. The day began an hour ago, so it cannot end during the test.
+my @daily = (qw(mail --once-per 1d --zone UTC --start), $look->must(q{SELECT to_char(now() AT TIME ZONE 'UTC' - interval '1 h', 'HH24:MI')}));
+my @pause = qw(paused --wait 2h --keep 7d true);
+my $backup = $node->basedir . '/yesterday.dump';
+system_or_bail('pg_dump', '-Fc', '-f', $backup, $node->connstr('postgres'));
+run_in('postgres', @$_) for [ @daily, 'true' ], \@pause;
+for my $database (qw(restored repaired))
+{
+	$look->must("CREATE DATABASE $database");
+	system_or_bail('pg_restore', '-d', $node->connstr($database), $backup);
+}
+is_deeply(run_in('restored', @daily, qw(echo ran)), [ 0, "ran\n" ], 'after a restore, a finished job is due again');
+is_deeply(run_in('restored', qw(paused echo ran)), [ 0, "ran\n" ], 'and a paused job resumes');
+run_in('repaired', @$_) for [ @daily, 'true' ], \@pause;
+is_deeply(run_in('repaired', @daily, qw(echo ran)), [ 0, '' ], 'after the runbook, the finished job does not repeat');
+is_deeply(run_in('repaired', qw(paused echo ran)), [ 75, '' ], 'and the paused job stays paused');
 
 # Renewals make the table grow only below an old snapshot.
 sub growth

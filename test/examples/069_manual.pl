@@ -26,7 +26,7 @@ is_deeply([ grep { $manual !~ m{\]\(\.\./\Q$_\E\)} } @programs ], [], 'the manua
 my ($version) = text_of('META.json') =~ /^ {3}"version": "(.*)",$/m;
 like(text_of('clients/go/README.md'), qr/lease\@v\Q$version\E /, 'the page for Go installs this version');
 
-my ($promises) = text_of('test/README.md') =~ /^(## .*)/ms;
+my ($promises) = text_of('test/README.md') =~ /^(## \S+: .*)/ms;
 my $test = qr{[a-z_/]+/[a-z0-9_]+};
 my @rows = grep { !/^\| (promise|---) \|/ } $promises =~ /^\| .*/mg;
 cmp_ok(scalar @rows, '>=', scalar(() = text_of('README.md') =~ /^- \*\*/mg), 'test/README.md has a row for each promise and limit of README');
