@@ -25,9 +25,10 @@ namespace {
 int try_available(Table &table, const Names &names, const bool *available, Request request,
                   PurgeWait &purge_wait) {
     const std::string_view owner = request.claim.owner;
-    const uint32 start = hash_bytes((const unsigned char *)owner.data(), (int)owner.size());
+    // With 32 bits, `start + i` could wrap around, which would skip some positions.
+    const int64 start = hash_bytes((const unsigned char *)owner.data(), (int)owner.size());
     for (int i = 0; i < names.count; i++) {
-        const int position = (int)((start + (uint32)i) % (uint32)names.count);
+        const int position = (int)((start + i) % names.count);
         request.name = names.names[position];
         if (available[position] && try_lease(table, request, purge_wait))
             return position;

@@ -83,5 +83,12 @@ SELECT lease_try_any(ARRAY['undone'], 'y', '1 h');
 ROLLBACK;
 SELECT lease_try_any(ARRAY['undone'], 'y', '1 h');
 
+-- The hash of this owner is just below 2^32. The call finds the only free name at every position.
+SELECT array_agg('wide ' || n) AS wide FROM generate_series(1, 200) AS n \gset
+SELECT cardinality(lease_try_all(:'wide', 'x', '1 h'));
+SELECT count(*) AS found FROM unnest(:'wide'::text[]) AS free
+ WHERE CASE WHEN NOT lease_release(free, 'x') THEN false
+            WHEN lease_try_any(:'wide', 'o802571', '1 h') = free THEN lease_hand_over(free, 'o802571', 'x') END;
+
 DROP TABLE slot;
 DROP EXTENSION lease;
