@@ -1,7 +1,6 @@
-// Notices that the machine of the session's client has lost power or network, which closes no
-// connection.
-// Invariant: a keepalive setting of the server is in force unless it is 0, which stands for the
-// system's. Only client_answers() replaces it, for 2 seconds at most.
+// Detects a client whose machine has lost power or network, which leaves its connection open.
+// Invariant: only tcp_keepalives_* settings of 0 (the operating system's default) are overridden,
+// except for at most 2 seconds in client_answers().
 #ifndef LEASE_LEASE_CLIENT_HPP
 #define LEASE_LEASE_CLIENT_HPP
 
@@ -25,8 +24,9 @@ void limit_silence(Usec ttl);
 void limit_silence_while_attached(Usec ttl, const LOCKTAG &session);
 void note_detached();
 
-// Asks a machine that was silent for a second. Returns false if it does not answer for 2 seconds.
-// Only Linux can tell; elsewhere this returns true.
+// Checks that the client's machine is still reachable. If it has acknowledged nothing in the last
+// second, sends keepalives, and returns false if it acknowledges none within 2 seconds. Returns
+// true if that check is impossible: while the client's receive window is full, and outside Linux.
 bool client_answers();
 
 } // namespace lease

@@ -34,6 +34,13 @@ for my $place (1 .. 4)
 }
 acquire($waiting[4], 'held', 'waiting 5', '3 s');
 queued($look, 5);
+
+# This client lives, but waits for a lease before it has read a result that fills its receive window.
+my $slow_reader = Lease::Session->connect($node, from => '127.0.3.1');
+$look->must(q{SELECT lease_try('unread', 'x', '9 s')});
+$slow_reader->send(q{SELECT repeat('x', 300000)});
+acquire($slow_reader, 'unread', 'me', '1 h');
+queued($look, 6);
 sleep 1.1;
 vanish(map { "127.0.1.$_" } 1 .. 3);
 vanish(map { "127.0.2.$_" } 1 .. 3, 5);
@@ -91,6 +98,7 @@ for my $number (sort keys %vanishing)
 sleep 8 - (time - $start) if time - $start < 8;
 isnt(held($look, 'job 4'), '', 'a living client keeps its lease while it reads nothing');
 is(scalar(@{ $session{4}->answer->{rows} }), 30, 'and then gets its answer');
+ok(eventually($look, q{SELECT lease_token('unread', 'me') IS NOT NULL}, 20), 'a waiting client with a full receive window gets its lease');
 
 # The server also checks a living client.
 my $next = Lease::Session->connect($node, from => '127.0.0.1');
