@@ -6,7 +6,7 @@
 -- +migrate StatementBegin
 DO $script$
 DECLARE
-    script_version CONSTANT integer[] := '{1,7}';
+    script_version CONSTANT integer[] := '{1,7,1}';
     installed integer[];            -- the version before this run, or NULL
     is_current boolean := false;    -- this version is installed, with all its objects and their search paths
     target pg_catalog.regnamespace; -- the schema for the names that users call
@@ -1076,6 +1076,8 @@ BEGIN
                                  FOR NO KEY UPDATE SKIP LOCKED) AS l ON true;
     IF token_of IS NOT NULL THEN
         names := ARRAY(SELECT jsonb_object_keys(token_of));
+        -- The lock precedes the clock, so that a wait for the table does not use up the TTL.
+        LOCK TABLE lease_row IN ROW EXCLUSIVE MODE;
         instant := clock_timestamp();
         until := instant_after(instant, duration, 'expiry');
         WITH written AS (
@@ -1254,9 +1256,9 @@ CREATE OR REPLACE FUNCTION lease_internal.start_tenures(names text[], claimant t
                                                         is_hand_over boolean, OUT token_of jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
-    instant timestamptz := clock_timestamp();
-    until timestamptz := instant_after(instant, duration, 'expiry');
-    before bigint := microseconds(instant) - 1;
+    instant timestamptz;
+    until timestamptz;
+    before bigint;
     with_row text[];
     without_row text[];
     without_gate text[];
@@ -1265,6 +1267,11 @@ DECLARE
     obstacle text;
     checks boolean[];
 BEGIN
+    -- The locks precede the clock, so that a wait for a table does not use up the TTL.
+    LOCK TABLE gate, lease_row IN ROW EXCLUSIVE MODE;
+    instant := clock_timestamp();
+    until := instant_after(instant, duration, 'expiry');
+    before := microseconds(instant) - 1;
     SELECT jsonb_object_agg(n, GREATEST(before + i,
                CASE WHEN has_next_token(l.token) THEN l.token + 1 ELSE refuse_token(n, l.token) END,
                COALESCE(NULLIF(g.last_token, 0), (SELECT max(token) FROM purged)) + 1)),

@@ -154,6 +154,8 @@ bool write_tenure(LeaseTuple &lease, const Row &next, Usec now) {
 Attempt insert_tenure(const LeaseTuple &lease, const Request &request) {
     if (is_being_inserted(lease))
         return {Outcome::unavailable};
+    // The lock precedes the clock, so that a wait for the table does not use up the TTL.
+    lock_for_change(*lease.table);
     const Usec now = read_clock();
     choose_commit(*lease.table, nullptr, request.ttl, now);
     begin_asynchronous_write();

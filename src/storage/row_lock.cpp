@@ -14,13 +14,6 @@ bool try_lock_for_change(const Table &table) {
            try_lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
 }
 
-// Waits for this lock. The table then stays open with it.
-void lock_for_change(Table &table) {
-    lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
-    unlock_table(RelationGetRelid(table.heap), table.lock);
-    table.lock = RowExclusiveLock;
-}
-
 // Returns true if no transaction has changed or locked the row since it was found. Returns false
 // for locks of this transaction and of foreign keys, which need a closer check.
 bool is_untouched(LeaseTuple &lease) {

@@ -181,6 +181,15 @@ Table open_table(Oid function, LOCKMODE lock) {
     return table;
 }
 
+void lock_for_change(Table &table) {
+    if (table.lock == RowExclusiveLock)
+        return;
+    close_index(table);
+    lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
+    unlock_table(RelationGetRelid(table.heap), table.lock);
+    table.lock = RowExclusiveLock;
+}
+
 void allocate_values(Table &table) {
     if (table.values != nullptr)
         return;

@@ -43,6 +43,9 @@ Oid find_table(Oid function);
 // have different major versions.
 Table open_table(Oid function, LOCKMODE lock);
 
+// Raises the lock of the open table to RowExclusiveLock, and waits for it if necessary.
+void lock_for_change(Table &table);
+
 // Allocates `values` and `nulls`. A failed try does not need them.
 void allocate_values(Table &table);
 
