@@ -5,6 +5,7 @@
 #include "locks/session.hpp"
 #include "locks/wake.hpp"
 #include "storage/row_write.hpp"
+#include "storage/trust.hpp"
 
 extern "C" {
 #include "storage/ipc.h"
@@ -29,7 +30,7 @@ void wake_keeper_at_session_end(Oid table) {
     attached_table = table;
 }
 
-// Writes a row that has another session or none.
+// Writes the row after attaching or detaching, and keeps count of this session's attached leases.
 bool write_attachment(LeaseTuple &lease, const Row &next) {
     const bool was_attached_here = is_attached_here(lease.row);
     const bool written = change_row(lease, next);
@@ -57,6 +58,7 @@ bool attach_lease(Table &table, Oid function, std::string_view name, const Claim
         wake_keeper_at_session_end(relation);
         wake_keeper_at_commit(keeper_tag(relation));
         limit_silence_while_attached(ttl, own_session_tag());
+        warn_if_keeper_is_refused(table.heap);
     }
     return done;
 }

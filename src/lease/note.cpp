@@ -17,7 +17,7 @@ void write_note(const Table &table, std::string_view name, std::int64_t token,
     const Oid types[] = {TEXTOID, INT8OID, TEXTOID};
     Datum values[] = {text_datum(name), Int64GetDatum(token), note ? text_datum(*note) : (Datum)0};
     const char nulls[] = {' ', ' ', note ? ' ' : 'n'};
-    run_as_owner(statement, notes, text, {3, types, values, nulls, false});
+    run_as_owner(statement, notes, ACL_INSERT | ACL_UPDATE, text, {3, types, values, nulls, false});
     table_close(notes, NoLock);
 }
 
@@ -52,7 +52,8 @@ void delete_notes(const Table &table, ArrayType *names, std::int64_t token) {
                  name, name);
     const Oid types[] = {TEXTARRAYOID, INT8OID};
     Datum values[] = {PointerGetDatum(names), Int64GetDatum(token)};
-    run_as_owner(statement, notes, text, {2, types, values, nullptr, true});
+    run_as_owner(statement, notes, ACL_DELETE | ACL_UPDATE, text,
+                 {2, types, values, nullptr, true});
     table_close(notes, NoLock);
 }
 

@@ -73,7 +73,7 @@ std::int64_t delete_rows(Table &table, const Batch &locked) {
                                        false, TYPALIGN_INT);
     Datum values[1] = {PointerGetDatum(names)};
     delete_notes(table, names, PG_INT64_MAX);
-    return (std::int64_t)run_as_owner(statement, table.heap, text,
+    return (std::int64_t)run_as_owner(statement, table.heap, ACL_DELETE, text,
                                       {1, types, values, nullptr, true});
 }
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "locks/as_transaction.hpp"
 #include "storage/durability.hpp"
 #include "storage/row_lock.hpp"
 #include "storage/statement.hpp"
@@ -41,7 +40,7 @@ void leave_out(ResultRelInfo *target, Oid index) {
 // Leaves the indexes of an administrator to the executor, because they can have expressions,
 // predicates and any access method. Their functions run as the owner of the table.
 void insert_other_entries(Table &table, HeapTuple fresh, server::IndexEntries entries) {
-    const Identity caller = switch_to_owner(table.heap, SECURITY_RESTRICTED_OPERATION);
+    const Identity caller = switch_to(table.heap->rd_rel->relowner, SECURITY_RESTRICTED_OPERATION);
     EState *estate = CreateExecutorState();
     ResultRelInfo *target = makeNode(ResultRelInfo);
     InitResultRelInfo(target, table.heap, 0, nullptr, 0);
@@ -155,7 +154,8 @@ std::uint64_t run_update(Table &table, Step step) {
         types[i] = i == col_name ? TIDOID : column_shapes[i].type;
         nulls[i] = table.nulls[i] ? 'n' : ' ';
     }
-    return run_as_owner(statements[(int)step], table.heap, update_text(table.heap, step),
+    return run_as_owner(statements[(int)step], table.heap, ACL_UPDATE,
+                        update_text(table.heap, step),
                         {column_count, types, table.values, nulls, false});
 }
 
@@ -230,13 +230,11 @@ void insert_rows(Table &table, NewRow *rows, int count) {
     begin_asynchronous_write();
     if (fires_on_insert(table.heap))
         keep_commit_level();
-    const std::uint64_t inserted = run_as_owner(statement, table.heap, insert_text(table.heap),
-                                                {1, &type, &array, nullptr, false});
+    const std::uint64_t inserted =
+        run_as_owner(statement, table.heap, ACL_INSERT, insert_text(table.heap),
+                     {1, &type, &array, nullptr, false});
     if (inserted == 0)
         return;
-    // PostgreSQL may release the lock of the statement with a cursor. VACUUM FULL could then run
-    // before the commit, and would lose the rows.
-    lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
     table.has_changes = true;
     std::uint64_t found = 0;
     for (int i = 0; i < count; i++) {

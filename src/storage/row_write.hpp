@@ -21,7 +21,7 @@ struct NewRow {
 
 // Inserts the rows with one statement, because PostgreSQL parses the table's CHECK constraints for
 // each statement. Leaves `is_inserted` false if another session was faster, or if a trigger
-// suppressed the row. Errors: those of an administrator's triggers and constraints; 27000 if a
+// suppressed the row. Call lock_for_change() first. Errors: those of run_as_owner(); 27000 if a
 // trigger or rule changes a new row.
 void insert_rows(Table &table, NewRow *rows, int count);
 

@@ -1,12 +1,13 @@
-// Runs SQL statements on dist_lock, for changes that must fire triggers and check constraints.
-// Invariant: the statements run as the owner of the table and see committed rows at any isolation
-// level. Their text qualifies each name with its schema.
+// Runs SQL statements on the extension's tables, for changes that must fire triggers and check
+// constraints.
+// Invariant: a statement reaches only the table that the caller has opened, and sees committed rows
+// at any isolation level.
 #ifndef LEASE_STORAGE_STATEMENT_HPP
 #define LEASE_STORAGE_STATEMENT_HPP
 
 #include <cstdint>
 
-#include "server.hpp"
+#include "storage/columns.hpp"
 
 namespace lease {
 
@@ -14,7 +15,9 @@ namespace lease {
 // same, so make this object static.
 struct Statement {
     SPIPlanPtr plan;
-    char *text;                     // in TopMemoryContext
+    char *text; // in TopMemoryContext
+    Oid table;  // the only table that the text may name
+    Oid parameter_types[column_count];
     std::uint64_t generation;       // table_generation() when it was prepared
     int running;                    // number of nested runs
     LocalTransactionId transaction; // `running` is valid only there, because errors do not reset it
@@ -28,20 +31,24 @@ struct Parameters {
     bool plan_every_time; // the best plan depends on the values and on the size of the table
 };
 
-// Runs the statement and returns the number of changed rows. Errors: those of the statement.
-std::uint64_t run_as_owner(Statement &statement, Relation table, const char *text,
+// Runs the statement as the table's owner, unless role_for_statement() chooses the caller, and
+// returns the number of changed rows. `writes` are the privileges that it needs besides SELECT. The
+// text must qualify each name with its schema, and each (sub)query that names the table must use a
+// parameter, which is where the name is verified. The caller holds RowExclusiveLock. Errors: those
+// of the statement and of role_for_statement(); 42P01 if the schema was renamed concurrently.
+std::uint64_t run_as_owner(Statement &statement, Relation table, AclMode writes, const char *text,
                            const Parameters &parameters);
 
-// Switches to the owner of the table, and back. So an administrator's triggers, checks and index
-// expressions have only the privileges of the owner, and a search_path that callers cannot change.
-// After an error, the server switches back.
+// What switch_back() restores. After an error, the server restores it.
 struct Identity {
     Oid user;
     int security;
     int settings; // nesting level
 };
-// Adds `restrictions` to the security context.
-Identity switch_to_owner(Relation table, int restrictions);
+
+// Prepares for running the table's triggers, checks and index expressions as `role`, with a
+// search_path that callers cannot change. Adds `restrictions` to the security context.
+Identity switch_to(Oid role, int restrictions);
 void switch_back(const Identity &caller);
 
 // Calls `work` as a superuser, for tasks that neither the caller nor the owner needs privileges
