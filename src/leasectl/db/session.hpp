@@ -22,7 +22,10 @@ struct Response {
     std::string hint;
     std::vector<Row> rows;
 
-    std::string with_hint() const { return hint.empty() ? error : error + ". " + hint; }
+    std::string with_hint() const {
+        return hint.empty() ? error
+                            : error.substr(0, error.find_last_not_of('.') + 1) + ". " + hint;
+    }
     bool is_true() const { return ok && rows.size() == 1 && rows[0][0] == "t"; }
 };
 

@@ -24,6 +24,7 @@ void Examination::run_checks() {
     library();
     recovery();
     dead_waiters();
+    triggers();
     web_roles();
     bypasses();
     views_of_runs();

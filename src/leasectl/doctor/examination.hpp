@@ -32,6 +32,9 @@ private:
     void views_of_runs();
     void rotating_roles();
 
+    // check_triggers.cpp
+    void triggers();
+
     // check_leases.cpp
     void margins();
     void fences();
