@@ -142,7 +142,7 @@ bool Acquisition::acquire_leases() {
         // succeeded. If other runs may share the owner, the tenure could belong to one of them.
         if (response.disconnected && !options_.owner_is_shared)
             may_be_held_ = true;
-        requests_.handle_failure(response, response.error);
+        requests_.handle_failure(response, response.with_hint());
     }
 }
 

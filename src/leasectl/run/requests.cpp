@@ -91,8 +91,6 @@ Response Requests::exec(const Statement &statement, Usec timeout) {
 
 void Requests::handle_failure(const Response &failure, const std::string &message) {
     throw_if_signaled();
-    if (failure.sqlstate == insufficient_privilege) // The server's hint has the remedy.
-        throw Failure(exit_no_permission, failure.with_hint());
     if (is_final_error(failure.sqlstate))
         throw Failure(status_of_error(failure.sqlstate), message);
     // The retries after the wait are not logged unless they outlast the in-doubt timeout.
