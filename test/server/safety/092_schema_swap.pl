@@ -54,6 +54,7 @@ for my $table (qw(dist_lock dist_lock_note))
 	$admin->must("DROP RULE log ON $table");
 }
 
+# A lock on the index of schema names stops a new session between writing a statement and resolving its table.
 my %calls = (
 	'a new name' => q{lease_try(gen_random_uuid()::text, 'me', '1 h')},
 	'a renewal' => q{lease_renew('job', 'me', '1 h')},
@@ -62,14 +63,12 @@ my %calls = (
 for my $title (sort keys %calls)
 {
 	$caller->must("CREATE OR REPLACE FUNCTION own.call() RETURNS boolean RETURN $calls{$title}");
-	$caller->send(q{DO $$ BEGIN
-		FOR i IN 1 .. 1000 LOOP
-			BEGIN ASSERT own.call(); EXCEPTION WHEN undefined_table THEN END;
-			COMMIT;
-		END LOOP;
-	END $$});
-	$renamer->must($swap) until $caller->done;
-	is($caller->answer->{message}, '', "$title succeeds or fails with 42P01 during repeated renames");
+	my $fresh = Lease::Session->connect($node, user => 'tenant', search_path => 'pg_catalog');
+	$fresh->must('PREPARE call AS SELECT own.call()');
+	$admin->must('BEGIN; REINDEX INDEX pg_namespace_nspname_index');
+	waiting($caller, $fresh, 'EXECUTE call');
+	$admin->must("SET LOCAL ROLE tenant; $swap; COMMIT");
+	is($fresh->got, '42P01', "$title fails if the schema is renamed before its statement is parsed");
 	decoys_are_untouched($title);
 }
 
