@@ -20,7 +20,8 @@ BEGIN
                                  FOR NO KEY UPDATE SKIP LOCKED) AS l ON true;
     IF token_of IS NOT NULL THEN
         names := ARRAY(SELECT jsonb_object_keys(token_of));
-        -- The lock precedes the clock, so that a wait for the table does not use up the TTL.
+        -- The lock precedes the clock, so that a wait for the table does not use up the TTL. The lease may expire
+        -- during that wait, but the row lock keeps other owners out, as for any uncommitted renewal.
         LOCK TABLE lease_row IN ROW EXCLUSIVE MODE;
         instant := clock_timestamp();
         until := instant_after(instant, duration, 'expiry');

@@ -40,7 +40,7 @@ for my $grant (@grants)
 		'', 'the suggested REVOKE covers every table and view');
 }
 
-sql('CREATE TRIGGER audit AFTER INSERT ON dist_lock EXECUTE FUNCTION nothing()');
+sql(q{CREATE TRIGGER audit AFTER INSERT OR UPDATE ON dist_lock EXECUTE FUNCTION nothing(); SELECT lease_try('held', 'me', '1 h')});
 is_deeply(doctor(), $quiet, "an administrator's trigger is fine");
 is(sql($upgrade_query), '', 'the query of the upgrade notes agrees');
 
@@ -55,7 +55,8 @@ else
 	like($found->{warning}, qr/^trigger audit on public.dist_lock can make lease calls fail, because "the app" may have created it; first drop /, 'a warning for the trigger with the grant');
 	is($found->{status}, 1, 'it changes the exit status');
 	is(sql($upgrade_query), 'dist_lock|audit|"the app"', 'the query of the upgrade notes finds it');
-	like((Lease::Ctl::run($node, qw(run job true)))[2], qr/cannot run trigger "audit".*revoke TRIGGER/s, 'leasectl run names the trigger and the remedy');
+	like((Lease::Ctl::run($node, split))[2], qr/cannot run trigger "audit".*revoke TRIGGER/s, "leasectl $_ names the trigger and the remedy")
+	  for 'run job true', 'break held';
 
 	sql('ALTER TABLE dist_lock ENABLE ALWAYS TRIGGER audit');
 	is(doctor()->{warning}, '', 'approving the trigger clears the warning');

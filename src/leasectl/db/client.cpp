@@ -10,7 +10,8 @@
 namespace leasectl {
 
 RequestError::RequestError(const Response &response)
-    : Failure(status_of_error(response.sqlstate), response.error),
+    : Failure(status_of_error(response.sqlstate),
+              response.sqlstate == insufficient_privilege ? response.with_hint() : response.error),
       is_final(is_final_error(response.sqlstate)) {}
 
 Client::Client(ConnectionOptions &options, bool needs_functions)

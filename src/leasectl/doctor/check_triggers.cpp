@@ -41,7 +41,7 @@ const std::string foreign_functions_query = objects + R"(
 // This is the rule of src/storage/trust.cpp.
 const std::string untrusted_triggers_query = objects + R"(
     SELECT format('trigger %1$I on %2$s can make lease calls fail, because %3$s may have created it; '
-                  'first drop all triggers and foreign keys that no administrator has created, and then: '
+                  'first drop unknown triggers and foreign keys, protect any audit table as SECURITY.md says, and then: '
                   'REVOKE TRIGGER ON %2$s FROM %3$s CASCADE', tgname, name, string_agg(DISTINCT role, ', '))
     FROM trigger JOIN risky_grant USING (id, name)
     WHERE relname IN ('dist_lock', 'dist_lock_note') AND tgenabled = 'O' AND privilege_type = 'TRIGGER'
@@ -49,7 +49,7 @@ const std::string untrusted_triggers_query = objects + R"(
 
 const std::string grants_query = objects + R"(
     SELECT format('TRIGGER or REFERENCES on the lease tables lets %1$s run code as other roles; '
-                  'first drop all triggers and foreign keys that no administrator has created, and then: '
+                  'first drop unknown triggers and foreign keys, protect any audit table as SECURITY.md says, and then: '
                   'REVOKE TRIGGER, REFERENCES ON %2$s FROM %1$s CASCADE',
                   string_agg(DISTINCT role, ', '), string_agg(DISTINCT name, ', '))
     FROM risky_grant HAVING count(*) > 0)";

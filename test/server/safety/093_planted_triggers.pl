@@ -83,6 +83,18 @@ for my $grant (sort keys %grants)
 }
 like($guest->answer->{hint}, qr/^First drop .* Then revoke TRIGGER .* ENABLE ALWAYS TRIGGER/, 'the error gives the remedies in their order');
 
+# At COMMIT, code could switch back to the superuser that has logged in.
+$admin->must('SET ROLE app');
+$app->must($plant);
+runs_as($admin, 'app', 'after SET ROLE, a trigger runs as that role');
+$app->must('CREATE TABLE own (); ' . sprintf $routes{'a deferred trigger'}, 'own');
+for my $postponed ('INSERT INTO public.own DEFAULT VALUES', 'DECLARE later CURSOR WITH HOLD FOR SELECT public.spy()')
+{
+	$app->must("CREATE OR REPLACE TRIGGER planted AFTER INSERT ON dist_lock EXECUTE FUNCTION borrowed('$postponed')");
+	is($admin->query($all_statements), '42501', "it cannot postpone code with $postponed");
+}
+$admin->must('RESET ROLE; DROP TRIGGER planted ON dist_lock');
+
 $app->must("BEGIN; $plant");
 runs_as($app, 'app', 'an uncommitted trigger runs as the caller');
 waiting($admin, $guest, q{SELECT lease_try('new', 'me', '1 h')});
@@ -113,7 +125,7 @@ runs_as($app, 'steward', 'a grant to a member of the owner does not count');
 
 # The owner of a database can choose the role of its new sessions.
 reinstall("$grants{'GRANT ALL'}; ALTER DATABASE postgres OWNER TO app");
-$app->must('ALTER DATABASE postgres SET role = app');
+$app->must("ALTER DATABASE postgres SET $_ = app") for qw(role session_authorization);
 $app->must($plant);
 my $session = Lease::Session->connect($node, user => 'app');
 attached($session, '1 h', 'attached');
