@@ -105,6 +105,8 @@ exports.RELEASE_TIMEOUT = 5000;
 exports.LOST_RELEASE_TIMEOUT = 1000;
 /** The caller waits this long for a release that a fence blocks, because the fence may be its own. */
 exports.FENCE_TIMEOUT = 200;
+/** A rejected finish() waits this long for a client in pipeline mode, whose connection may hang after a loss. */
+exports.REJECTED_FINISH_TIMEOUT = 100;
 /** close() and end() wait this long for work in progress, which an exiting process would abandon. */
 exports.CLOSE_TIMEOUT = 5000;
 

@@ -97,6 +97,28 @@ for (const cause of ['an abort', 'close()']) {
     });
 }
 
+for (const [kind, commit] of Object.entries({ 'a COMMIT': commitNow, 'a lazy COMMIT': commitLater }))
+  test(`finish() rejects after a loss although its pipeline hangs, and ${kind} behind it writes nothing`, async (t) => {
+    const name = `${kind} in a hanging pipeline`;
+    const client = await beginPipeline(t);
+    let outcome;
+    const run = leases.run(name, { once: 'key' }, async (lease) => {
+      await write(client, name);
+      client.connection.stream.cork();
+      lose(leases, name); // The server still has the lease, so the fence alone would let the COMMIT pass.
+      const rejection = lease.finish(client).catch((error) => error);
+      const committed = commit(client);
+      // Timers fire in order, so the speed of the machine does not matter.
+      outcome = await Promise.race([rejection, setTimeout(200, 'finish() hangs')]);
+      client.connection.stream.uncork();
+      await committed;
+    });
+    await assert.rejects(run, Lost);
+    assert.ok(outcome instanceof Lost, outcome);
+    assert.equal(await countWrites(name), '0');
+    assert.notEqual(await sql('SELECT state FROM lease_runs WHERE name = $1', name), 'succeeded');
+  });
+
 test('a release knows of a fence that was queued after an abort, and logs no error on the server', async (t) => {
   const client = await begin(t);
   const stop = new AbortController();
