@@ -47,7 +47,9 @@ my %scenarios = (
 			$s->pause(0.2);
 		}
 		mostly_at_most($s, 4, 'sessions that wait for the table', @waiting);
-		mostly_at_most($s, 6, 'connections', @connections);
+
+		# After a timeout, Go's four records and its renewer can connect at once. The extra connections idle out.
+		mostly_at_most($s, 7, 'connections', @connections);
 		$jobs->runs('done', 'other');
 		$s->wait_until(sub { $jobs->messages_like('record') }, 'the log says that the record waits');
 		$lock->must('COMMIT');
