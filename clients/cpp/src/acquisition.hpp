@@ -61,7 +61,7 @@ private:
     // Returns the time from which the TTL counts, or nothing if the caller does not get the lease.
     std::optional<Instant> attempt_until_granted() {
         for (;;) {
-            const Response response = retry([this] { return confirmed(attempt()); });
+            const Response response = retry([this] { return confirmed(attempt_in_order()); });
             if (may_be_held_ && !stop_.is_set())
                 return response.sent;
             if (stop_.is_set() || now() >= until_)
@@ -105,6 +105,13 @@ private:
         if (!may_be_held_)
             request.allow_slow_connect();
         return request;
+    }
+
+    // Only the first attempt needs the order, because a waiter notices the release anyway.
+    Response attempt_in_order() {
+        if (permit_)
+            return attempt();
+        return components_.batches.order().attempt(claim_, [this] { return attempt(); });
     }
 
     // The first attempt is a lease_try. Later ones wait in the server's queue, or poll while no

@@ -1,5 +1,5 @@
 // Lets a batch overlap the previous one if the server is slow to respond, and opens connections for
-// that under the same rule as for additional waiters.
+// that while the server has plenty to spare.
 // Invariant: no call waits for such a connect, or learns that it has failed.
 #pragma once
 
@@ -63,7 +63,8 @@ public:
 private:
     void grow(std::shared_ptr<Session> session) {
         const Request request(Use::overlap, Timeouts(Options()), after(overlap_connect_timeout));
-        const Response check = session->check_spare_connections(request.until, nullptr);
+        const Response check =
+            session->check_spare_connections(max_usage_for_overlap, request.until, nullptr);
         session.reset();
         is_allowed_ = check.is_true();
         const bool may_continue =

@@ -205,9 +205,11 @@ private:
     // Only the caller's first attempt, which is a Use::call, joins a batch of other callers.
     Response attempt(Release &release, const Request &request) {
         const auto alone = [&](Session &session) { return send(session, release, request); };
-        if (request.use == Use::call)
+        if (request.use != Use::call)
+            return connections_.with_session(request, alone);
+        return batches_.order().release(release.claim, [&] {
             return batches_.submit(Batches::Kind::release, release.claim, request, alone);
-        return connections_.with_session(request, alone);
+        });
     }
 
     Response send(Session &session, Release &release, const Request &request) {

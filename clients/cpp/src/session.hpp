@@ -117,8 +117,9 @@ public:
     }
 
     // The response is true if the server can afford connections that the library could do without.
-    Response check_spare_connections(Instant until, const Signal *interrupt) {
-        return query(spare_connections_statement, {std::to_string(process())}, until, interrupt);
+    Response check_spare_connections(int max_usage, Instant until, const Signal *interrupt) {
+        const Values values = {std::to_string(process()), std::to_string(max_usage)};
+        return query(spare_connections_statement, values, until, interrupt);
     }
 
     // Continues to wait for the response to an interrupted statement.

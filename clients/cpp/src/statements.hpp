@@ -114,14 +114,20 @@ inline constexpr const char *find_server =
     "pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,pg_catalog.interval)'))"
     ")";
 
-// Returns whether the server uses less than half of its connections and no other limit applies. A
+// The library opens optional connections only below this percentage of max_connections. Overlap
+// merely saves time, so it leaves more slots for the application's pools to grow into.
+inline constexpr int max_usage_for_waiters = 50;
+inline constexpr int max_usage_for_overlap = 25;
+
+// Returns whether the server uses less than $2 % of its connections and no other limit applies. A
 // pooler has a limit of its own, and is detected by comparing the client's process ID in $1.
 inline constexpr const char *spare_connections_statement =
     "SELECT GREATEST(r.rolconnlimit, d.datconnlimit) OPERATOR(pg_catalog.<) 0"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $1"
     " AND (SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid))"
-    " OPERATOR(pg_catalog.*) 2 FROM pg_catalog.pg_database)"
-    " OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8"
+    " OPERATOR(pg_catalog.*) 100 FROM pg_catalog.pg_database)"
+    " OPERATOR(pg_catalog.<) (pg_catalog.current_setting('max_connections')::pg_catalog.int8"
+    " OPERATOR(pg_catalog.*) $2::pg_catalog.int8)"
     " FROM pg_catalog.pg_roles AS r, pg_catalog.pg_database AS d"
     " WHERE r.rolname OPERATOR(pg_catalog.=) SESSION_USER"
     " AND d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database()";

@@ -41,7 +41,8 @@ public:
     // Admits one more waiter if the server has spare connections. Returns an error only if the
     // session has become unusable.
     Response check_limit(Session &session, Instant until, const Signal *interrupt) {
-        Response response = session.check_spare_connections(until, interrupt);
+        Response response =
+            session.check_spare_connections(max_usage_for_waiters, until, interrupt);
         if (!session.is_open() || session.is_busy())
             return response;
         next_check_ = response.is_true() ? never : now() + spare_check_interval;

@@ -17,6 +17,9 @@ foreach(source ${sources})
     foreach(name ${cases})
         add_test(NAME ${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/in-database $<TARGET_FILE:tests> --run_test=${name})
         set_tests_properties(${name} PROPERTIES TIMEOUT 120)
+        if(source STREQUAL overlap.cpp) # Overlap depends on how many connections the whole server has.
+            set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
+        endif()
     endforeach()
 endforeach()
 

@@ -63,6 +63,21 @@ struct Process {
     std::optional<Overlap> overlap{std::in_place, connections};
 };
 
+// Returns a Leases object whose batches overlap, with idle connections for that.
+Leases overlapping_leases(const Relay &relay) {
+    relay.start(std::stoi(PQport(Database().get())));
+    Leases leases(relay.settings());
+    std::list<std::future<void>> workers;
+    for (int i = 0; i < 4; i++)
+        workers.push_back(std::async(std::launch::async, [&leases, i] {
+            for (int turn = 0; turn < 25; turn++)
+                leases.acquire(std::to_string(i)).sleep(i * 1ms);
+        }));
+    for (auto &worker : workers)
+        worker.get();
+    return leases;
+}
+
 } // namespace
 
 BOOST_AUTO_TEST_CASE(concurrent_calls_to_a_distant_server_spread_over_all_connections) {
@@ -175,4 +190,37 @@ BOOST_AUTO_TEST_CASE(cancelling_a_statement_does_not_wait_for_a_connect_for_over
     session->abandon();
     BOOST_CHECK_MESSAGE(now() - began < exit_timeout, "the cancellation waited for the connect");
     may_connect.set_value();
+}
+
+BOOST_AUTO_TEST_CASE(overlap_connects_only_while_less_than_a_quarter_of_the_server_is_in_use) {
+    const Database db;
+    const int quarter = std::stoi(db.sql("SHOW max_connections")) / 4;
+    std::list<Database> others(quarter - 10);
+    BOOST_CHECK_EQUAL(Process().connects_after_asking(), 3);
+    others.resize(quarter - 3); // The process has two connections, and db is the third.
+    BOOST_CHECK_EQUAL(Process().connects_after_asking(), 2);
+}
+
+BOOST_AUTO_TEST_CASE(an_attempt_waits_for_the_release_of_its_name_until_that_is_late) {
+    const Relay relay(2ms);
+    const Leases leases = overlapping_leases(relay);
+    for (int turn = 0; turn < 10; turn++) {
+        Lease lease = leases.acquire("report", 1h);
+        std::promise<pg_lease::Duration> waited;
+        relay.pause_at("report", [&] {
+            const Instant began = now();
+            leases.run("report", 1h, nothing);
+            waited.set_value(now() - began);
+        });
+        lease.release();
+        BOOST_REQUIRE(waited.get_future().get() >= slow_batch_delay);
+    }
+}
+
+BOOST_AUTO_TEST_CASE(an_attempt_that_was_sent_just_before_the_release_of_its_name_is_repeated) {
+    const Relay relay(2ms);
+    const Leases leases = overlapping_leases(relay);
+    Lease lease = leases.acquire("report", 1h);
+    relay.pause_at("SELECT 0", [&] { lease.release(); }); // This is the refusal's command tag.
+    BOOST_CHECK(leases.run("report", 1h, nothing));
 }

@@ -1,5 +1,5 @@
 // A TCP relay in front of the test's server. It delays the end of each connection by 0.4 s, and can
-// make one connection hang.
+// make one connection hang or pause.
 #pragma once
 
 #include "database.hpp"
@@ -23,15 +23,37 @@ public:
     // The first connection that carries the text `hang_at` forwards nothing from then on.
     void start(int port, const std::string &hang_at = "") const {
         hang_->text = hang_at;
-        std::thread([listener = listener_, hang = hang_, latency = latency_, port] {
+        std::thread([listener = listener_, hang = hang_, pause = pause_, latency = latency_, port] {
             for (int near = 0; (near = accept(listener, nullptr, nullptr)) >= 0;)
-                std::thread(pass_on, near, address(port), hang, latency).detach();
+                std::thread(pass_on, near, address(port), hang, pause, latency).detach();
         }).detach();
     }
 
     bool has_hung() const { return hang_->has_begun; }
 
+    // Holds back the next data that contains the text, in either direction, while the action runs.
+    void pause_at(const std::string &text, const std::function<void()> &action) const {
+        const std::lock_guard guard(pause_->mutex);
+        pause_->text = text;
+        pause_->action = action;
+    }
+
 private:
+    struct Pause {
+        std::mutex mutex;
+        std::string text;
+        std::function<void()> action;
+
+        void run_at(std::string_view bytes) {
+            std::unique_lock lock(mutex);
+            if (!action || bytes.find(text) == std::string_view::npos)
+                return;
+            const auto due = std::exchange(action, nullptr);
+            lock.unlock();
+            due();
+        }
+    };
+
     struct Hang {
         std::string text;
         std::atomic<bool> has_begun{false};
@@ -47,7 +69,7 @@ private:
     }
 
     static void pass_on(int near, sockaddr_in server, const std::shared_ptr<Hang> &hang,
-                        pg_lease::Duration latency) {
+                        const std::shared_ptr<Pause> &pause, pg_lease::Duration latency) {
         pollfd ends[] = {{near, POLLIN, 0}, {socket(AF_INET, SOCK_STREAM, 0), POLLIN, 0}};
         bool is_open =
             connect(ends[1].fd, reinterpret_cast<sockaddr *>(&server), sizeof server) == 0;
@@ -57,6 +79,8 @@ private:
             const ssize_t count = read(ends[from].fd, bytes, sizeof bytes);
             if (count > 0 && hang->begins_at(std::string_view(bytes, count)))
                 return; // Both sockets stay open.
+            if (count > 0)
+                pause->run_at(std::string_view(bytes, count));
             std::this_thread::sleep_for(latency);
             is_open = count > 0 && send(ends[1 - from].fd, bytes, count, MSG_NOSIGNAL) == count;
         }
@@ -69,4 +93,5 @@ private:
     int listener_ = socket(AF_INET, SOCK_STREAM, 0);
     sockaddr_in own_ = address(0);
     std::shared_ptr<Hang> hang_ = std::make_shared<Hang>();
+    std::shared_ptr<Pause> pause_ = std::make_shared<Pause>();
 };

@@ -238,8 +238,16 @@ func (a *acquisition) attemptAndWait() error {
 
 func (l *Lease) notAcquired() error { return fmt.Errorf("%w: %s", ErrNotAcquired, quoteNames(l.Names)) }
 
-// attempt calls lease_try, in a batch if other calls are due.
-func (a *acquisition) attempt() (got grant, err error) {
+// attempt calls lease_try, after this process's release of the lease. A polling waiter notices that release anyway.
+func (a *acquisition) attempt() (grant, error) {
+	if b := a.components.batches; !a.isPolling && b.mayOverlap(a.Lease) {
+		return b.order.attempt(a.ctx, a.Names[0], a.submitAttempt)
+	}
+	return a.submitAttempt()
+}
+
+// submitAttempt sends the attempt, in a batch if other calls are due.
+func (a *acquisition) submitAttempt() (got grant, err error) {
 	op := &operation{lease: a.Lease, isPoll: a.isPolling, duration: a.options.ttl, timeout: a.options.attemptTimeout(), request: a.newRequest(forCall)}
 	response := a.components.batches.submit(a.ctx, op, func() { got, err = a.attemptAlone(op.request) })
 	switch response {

@@ -122,11 +122,18 @@ func (c *connections) limitHasSpare(ctx context.Context, needed int) bool {
 	return err == nil && free > 0 && free > poolShare-c.source.pool.stats().open
 }
 
+// The library opens optional connections only below this percentage of max_connections. Overlap merely saves time, so it
+// leaves more slots for the application's pools to grow into.
+const (
+	maxUsageForWaiters = 50
+	maxUsageForOverlap = 25
+)
+
 // queryHasSpare returns "true" if the server can spare a connection that the library could do without. It never does
 // behind a pooler, whose limit the server does not know.
-func queryHasSpare(s *session, timeout time.Duration) (string, error) {
+func queryHasSpare(s *session, maxUsage int, timeout time.Duration) (string, error) {
 	if !s.isDirect {
 		return "", nil
 	}
-	return s.execute(context.Background(), timeout, query(findHasSpare))
+	return s.execute(context.Background(), timeout, query(findHasSpare, strconv.Itoa(maxUsage)))
 }

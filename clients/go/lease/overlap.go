@@ -83,7 +83,7 @@ func (o *overlap) grow() {
 	c.background.start(func() {
 		defer close(checked)
 		c.callOn(s, func(s *session) {
-			response, _ := queryHasSpare(s, statementTimeout)
+			response, _ := queryHasSpare(s, maxUsageForOverlap, statementTimeout)
 			o.isAllowed.Store(response == "true")
 		})
 	})

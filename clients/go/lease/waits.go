@@ -130,7 +130,7 @@ func (a *acquisition) waitBeyondSlots() (grant, error) {
 // hasSpareConnections returns false after any error.
 func (a *acquisition) hasSpareConnections() bool {
 	response := a.components.connections.check(a.ctx, a.options.timeouts, func(s *session) (string, error) {
-		return queryHasSpare(s, a.options.attemptTimeout())
+		return queryHasSpare(s, maxUsageForWaiters, a.options.attemptTimeout())
 	})
 	return response == "true"
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,7 +18,22 @@ import (
 )
 
 // A distantServer counts what the library requests from it.
-type distantServer struct{ connects, spareChecks atomic.Int64 }
+type distantServer struct {
+	connects, spareChecks atomic.Int64
+	pause                 atomic.Pointer[pause]
+}
+
+// A pause holds back the next data that contains the text, in either direction, while the action runs.
+type pause struct {
+	text   string
+	action func()
+}
+
+func (d *distantServer) pauseIfDue(data []byte) {
+	if p := d.pause.Load(); p != nil && bytes.Contains(data, []byte(p.text)) && d.pause.CompareAndSwap(p, nil) {
+		p.action()
+	}
+}
 
 type distantConn struct {
 	net.Conn
@@ -29,7 +45,14 @@ func (c distantConn) Write(data []byte) (int, error) {
 	if bytes.Contains(data, []byte("numbackends")) {
 		c.server.spareChecks.Add(1)
 	}
+	c.server.pauseIfDue(data)
 	return c.Conn.Write(data)
+}
+
+func (c distantConn) Read(data []byte) (int, error) {
+	count, err := c.Conn.Read(data)
+	c.server.pauseIfDue(data[:count])
+	return count, err
 }
 
 // useDistantServer opens the two connections that calls can use, so that any further one is for overlap and passes
@@ -68,7 +91,7 @@ func (s *stage) serveUntil(isTrue func() bool) {
 	s.equal(s.log(), "")
 }
 
-// testAlone runs before the parallel tests, which can use more than half of max_connections.
+// testAlone runs before the parallel tests, which can use more than a quarter of max_connections.
 func testAlone(t *testing.T, body func(*stage)) {
 	t.Run("alone", func(t *testing.T) { test(t, body, "pgx/v5") })
 }
@@ -117,5 +140,56 @@ func TestOverlapDiscardsAConnectionOfAnotherRole(t *testing.T) {
 		})
 		s.serveUntil(hasConnected.Load)
 		s.await("SELECT bool_and(usename <> 'app')" + itsSessions)
+	})
+}
+
+func TestOverlapOpensNoConnectionOnAServerThatIsAQuarterFull(t *testing.T) {
+	testAlone(t, func(s *stage) {
+		for range must(strconv.Atoi(s.query("SHOW max_connections")))/4 - 2 { // The library has the other two.
+			s.begin()
+		}
+		server := s.useDistantServer("", allowExtra)
+		s.serveUntil(func() bool { return server.spareChecks.Load() > 0 })
+		s.equal(server.connects.Load(), "2")
+	})
+}
+
+// useOverlap returns once the library has opened a connection for overlap.
+func (s *stage) useOverlap() *distantServer {
+	server := s.useDistantServer("", allowExtra)
+	s.serveUntil(func() bool { return server.connects.Load() == 3 })
+	return server
+}
+
+func TestAttemptWaitsForTheReleaseOfItsNameUntilThatIsLate(t *testing.T) {
+	const slowBatchDelay = 20 * time.Millisecond
+	testAlone(t, func(s *stage) {
+		server := s.useOverlap()
+		for range 10 {
+			report, refusal := s.hold("report", time.Hour), make(chan error, 1)
+			var waited time.Duration
+			server.pause.Store(&pause{"report", func() {
+				began := time.Now()
+				err := s.run("report")
+				waited = time.Since(began)
+				refusal <- err
+			}})
+			s.is(report.end(nil), nil)
+			s.is(<-refusal, lease.ErrNotAcquired)
+			if waited < slowBatchDelay {
+				s.Fatal("the attempt overtook the release after", waited)
+			}
+		}
+	})
+}
+
+func TestAttemptThatWasSentJustBeforeTheReleaseOfItsNameIsRepeated(t *testing.T) {
+	const tagOfRefusal = "SELECT 0"
+	testAlone(t, func(s *stage) {
+		server := s.useOverlap()
+		report, ended := s.hold("report", time.Hour), make(chan error, 1)
+		server.pause.Store(&pause{tagOfRefusal, func() { ended <- report.end(nil) }})
+		s.is(s.run("report"), nil)
+		s.is(<-ended, nil)
 	})
 }

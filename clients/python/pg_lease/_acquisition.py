@@ -197,7 +197,12 @@ class Acquisition:
         tenure, params, item = self.tenure, self.tenure.parameters, None
         if tenure.is_single and not tenure.may_hold:
             item = BatchItem(tenure.names[0], tenure.owner, params["ttl"], kind)
-        return self._request_lease(self._call(self._send_attempt, item))
+        call = self._call(self._send_attempt, item)
+        sent = yield from self._request_lease(call)
+        # A task that a job wakes as its last step can get here before the job's release.
+        if sent is None and call.has_overtaken_release:
+            sent = yield from self._request_lease(self._call(self._send_attempt, item))
+        return sent
 
     def _send_attempt(self, session: Session) -> str | None:
         tenure = self.tenure

@@ -66,6 +66,8 @@ class Call(Step):
         self.schema = ""
         # This latch is set when another thread has finished the call's statements.
         self.completion: Latch | None = None
+        # This process began to release the lease while this attempt for it was being sent.
+        self.has_overtaken_release = False
         self.result: str | None = None
         self.error: Exception | None = None
         self._send = send

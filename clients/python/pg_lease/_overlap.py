@@ -14,6 +14,10 @@ from ._clock import Job, clock
 from ._db.connections import Connections
 from ._db.session import Session
 
+# Overlap is allowed only below this percentage of max_connections. It merely saves time, so it
+# leaves most slots for the application's pools to grow into.
+_MAX_USAGE = 25
+
 
 class Overlap:
     """All sending threads call it. The one that is adding a connection holds `_adding`.
@@ -25,7 +29,7 @@ class Overlap:
         self._connections = connections
         self._limit = limit
         self._fast_at = clock()  # The last fast response arrived at this time.
-        self._is_slow = False
+        self.is_slow = False
         # The server had spare slots at the last check. Even overlap on an idle connection needs
         # that, because the next call may have to open another one.
         self._is_allowed = False
@@ -37,17 +41,17 @@ class Overlap:
         now = clock()
         if now - sent < calls * timeouts.FAST_CALL_TIME:
             self._fast_at = now
-        self._is_slow = now > self._fast_at + timeouts.FAST_CALL_WINDOW
+        self.is_slow = now > self._fast_at + timeouts.FAST_CALL_WINDOW
 
     def is_possible(self) -> bool:
-        return self._is_slow and self._is_allowed and self._connections.has_spare()
+        return self.is_slow and self._is_allowed and self._connections.has_spare()
 
     def check_out(self) -> Session | None:
         """Returns the connection for an overlapping statement, or None if that has to wait."""
         return self._connections.check_out_own(only_spare=True) if self.is_possible() else None
 
     def wants_connection(self) -> bool:
-        return self._is_slow and clock() >= self._retry_at and not self.is_possible()
+        return self.is_slow and clock() >= self._retry_at and not self.is_possible()
 
     def add_connection(self, before_connect: Job) -> None:
         """Opens a connection if the server has spare slots. It blocks, but never raises."""
@@ -66,6 +70,6 @@ class Overlap:
 
     def _has_spare_slots(self, session: Session) -> bool:
         try:
-            return session.has_spare_slots(clock() + timeouts.STATEMENT_TIMEOUT)
+            return session.has_spare_slots(_MAX_USAGE, clock() + timeouts.STATEMENT_TIMEOUT)
         finally:
             self._connections.check_in(session)

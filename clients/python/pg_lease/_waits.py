@@ -20,6 +20,7 @@ from ._tenure import Tenure
 from ._timeouts import Timing
 
 _MIN_WAITS = 4
+_MAX_USAGE = 50  # Additional waiters connect only below this percentage of max_connections.
 
 _POLLED = (
     "some waiters poll instead of joining the server's queue, to save connections"
@@ -111,7 +112,7 @@ class Waits:
 
     def check_spare_slots(self, timing: Timing, session: Session) -> None:
         """Lets one more name wait on the server if slots have become free there."""
-        if session.has_spare_slots(clock() + timing.attempt_timeout):
+        if session.has_spare_slots(_MAX_USAGE, clock() + timing.attempt_timeout):
             count = self._connections.count_waits()
             with self._lock:
                 self._adaptive, self._is_server_full = max(self._adaptive, count + 1), False
@@ -157,7 +158,7 @@ class Waits:
         count = self._connections.count_waits()
         if not self._adapts or count < _MIN_WAITS:
             return
-        has_slot = session.has_spare_slots(clock() + call.timing.attempt_timeout)
+        has_slot = session.has_spare_slots(_MAX_USAGE, clock() + call.timing.attempt_timeout)
         with self._lock:
             self._adaptive = (
                 max(self._adaptive, count + 1) if has_slot else max(count - 1, _MIN_WAITS)

@@ -2,7 +2,9 @@
 
 import asyncio
 import threading
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
+from functools import partial
 
 import psycopg
 import pytest
@@ -84,7 +86,7 @@ def test_batches_overlap_within_the_option_connections(connections, concurrency)
     assert connect.count == connections + 1
 
 
-@pytest.mark.parametrize("reason", ["fast server", "connection limit", "half-full server"])
+@pytest.mark.parametrize("reason", ["fast server", "connection limit", "quarter-full server"])
 def test_overlap_neither_connects_nor_uses_the_renewers_connection(
     reason, concurrency, monkeypatch
 ):
@@ -95,7 +97,7 @@ def test_overlap_neither_connects_nor_uses_the_renewers_connection(
         elif reason == "connection limit":
             sql("ALTER ROLE overlapper CONNECTION LIMIT 50")
         else:
-            for _ in range(int(sql("SHOW max_connections")) // 2):
+            for _ in range(int(sql("SHOW max_connections")) // 4 - 2):  # The library has two more.
                 others.enter_context(psycopg.connect(DSN))
         serve_requests(connect)
     assert concurrency == {1}
@@ -142,3 +144,76 @@ def test_a_bad_connection_for_overlap_disturbs_no_call(fault, concurrency, caplo
     assert concurrency == {1}
     assert connect.count == 3
     assert not caplog.messages
+
+
+Send = Callable[[], str | None]
+
+
+def intercept(monkeypatch: pytest.MonkeyPatch, handler: Callable[[Send], str | None]) -> None:
+    """Lets the handler send the next statement for the lease "report"."""
+
+    def intercepting(session: Session, *arguments: object) -> str | None:
+        send = partial(query, session, *arguments)
+        return handlers.pop()(send) if handlers and "'report'" in str(arguments) else send()
+
+    query, handlers = Session.query, [handler]
+    monkeypatch.setattr(Session, "query", intercepting)
+
+
+async def nothing(_: aio.Lease) -> None:
+    await asyncio.sleep(0)
+
+
+async def with_overlap(
+    concurrency: set[int], body: Callable[[aio.Leases, aio.Lease], Awaitable[bool]]
+) -> bool:
+    """Calls the body with the lease "report", once the library has connections for overlap."""
+
+    async def repeat(task: int) -> None:
+        while 3 not in concurrency:
+            await leases.run(f"job {task}", lambda _: asyncio.sleep(task / 5000))
+
+    async with aio.Leases(USER, connections=3) as leases:
+        report = await leases.acquire("report", ttl=600)
+        await asyncio.wait_for(asyncio.gather(*map(repeat, range(12))), 50)
+        return await body(leases, report)
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_an_attempt_waits_for_the_release_of_its_name_unless_that_is_late(
+    is_late: bool, concurrency: set[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def delay_release(send: Send) -> str | None:
+        is_releasing.set()
+        has_attempted.wait(50 if is_late else 0.5)
+        return send()
+
+    async def body(leases: aio.Leases, report: aio.Lease) -> bool:
+        if is_late:
+            monkeypatch.setattr(timeouts, "SLOW_BATCH_DELAY", 0)
+        intercept(monkeypatch, delay_release)
+        release = asyncio.create_task(report.release())
+        await asyncio.to_thread(is_releasing.wait, 50)
+        has_run = await leases.run("report", nothing)
+        has_attempted.set()
+        await release
+        return has_run
+
+    is_releasing, has_attempted = threading.Event(), threading.Event()
+    assert asyncio.run(with_overlap(concurrency, body)) is not is_late
+
+
+def test_an_attempt_that_was_sent_just_before_the_release_of_its_name_is_repeated(
+    concurrency: set[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def body(leases: aio.Leases, report: aio.Lease) -> bool:
+        def release_before_response(send: Send) -> str | None:
+            refusal = send()
+            asyncio.run_coroutine_threadsafe(report.release(), loop).result()
+            return refusal
+
+        loop = asyncio.get_running_loop()
+        intercept(monkeypatch, release_before_response)
+        return await leases.run("report", nothing)
+
+    assert asyncio.run(with_overlap(concurrency, body))

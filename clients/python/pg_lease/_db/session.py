@@ -119,10 +119,13 @@ class Session:
         """Counts the connections of all processes. Without the privilege, no slot is free."""
         return float(self._query_catalogs(sql.SLOTS_UNTIL_HALF_FULL, {}, until) or -math.inf)
 
-    def has_spare_slots(self, until: float) -> bool:
-        """Returns whether the server can spare another connection for a waiter or for overlap."""
-        pid = self._db.info.backend_pid
-        return bool(self._query_catalogs(sql.HAS_SPARE_SLOTS, {"pid": pid}, until))
+    def has_spare_slots(self, max_usage: int, until: float) -> bool:
+        """Returns whether the server can spare another connection for a waiter or for overlap.
+
+        max_usage: Less than this percentage of max_connections must be in use.
+        """
+        arguments = {"pid": self._db.info.backend_pid, "max_usage": max_usage}
+        return bool(self._query_catalogs(sql.HAS_SPARE_SLOTS, arguments, until))
 
     def query(self, statement: str, arguments: Arguments, until: float) -> str | None:
         """Returns the first value of the result. Raises Unanswered if no response arrives in time.

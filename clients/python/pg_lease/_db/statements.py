@@ -67,14 +67,15 @@ SLOTS_UNTIL_HALF_FULL = (
     " WHERE r.rolname = SESSION_USER AND d.datname = pg_catalog.current_database() AND l.slots >= 0"
 )
 SLOTS_UNTIL_HALF_FULL = re.sub(" (>?=|[-/]) ", r" OPERATOR(pg_catalog.\1) ", SLOTS_UNTIL_HALF_FULL)
-# Returns a row if the server is less than half full and no other limit applies. A pooler has a
+# Returns a row if the server is below `max_usage` and no other limit applies. A pooler has a
 # limit that the server does not know, and gives itself away by announcing its own process ID.
 HAS_SPARE_SLOTS = (
     f"SELECT 1 {_LIMITS} AND {_LIMIT} IS NULL"
     " AND pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) %(pid)s::pg_catalog.int8"
-    " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 2"
+    " AND (SELECT pg_catalog.sum(numbackends) OPERATOR(pg_catalog.*) 100"
     " FROM pg_catalog.pg_stat_database)"
-    " OPERATOR(pg_catalog.<) pg_catalog.current_setting('max_connections')::pg_catalog.int8"
+    " OPERATOR(pg_catalog.<) (pg_catalog.current_setting('max_connections')::pg_catalog.int8"
+    " OPERATOR(pg_catalog.*) %(max_usage)s::pg_catalog.int8)"
 )
 
 # This suffix keeps a statement from waiting for a lock. It is used sparingly, because RDS Proxy
