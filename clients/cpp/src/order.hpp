@@ -30,16 +30,16 @@ public:
     }
 
     // Calls `send` after any release of the name. A thread that a job wakes as its last step can
-    // get here before the job's release, so a refused attempt is repeated once if a release has
-    // begun meanwhile.
+    // get here before the job's release, so a refused attempt is repeated once if a release was
+    // running at the same time.
     template <class Send> Response attempt(const Claim &claim, const Send &send) {
         if (!applies_to(claim))
             return send();
         const std::shared_ptr<Releasing> releases = watch(claim.name);
-        const std::uint64_t begun = await_end(*releases);
+        const std::uint64_t ended = await_end(*releases);
         Response response = send();
         const bool is_refused = response.is_ok() && response.value.empty();
-        if (!is_refused || count_begun(*releases) == begun)
+        if (!is_refused || count_begun(*releases) == ended)
             return response;
         await_end(*releases);
         return send();
@@ -69,12 +69,12 @@ private:
                 }};
     }
 
-    // Waits until the releases have ended or are late, and returns how many have begun.
+    // Waits until the releases have ended or are late, and returns how many have ended.
     std::uint64_t await_end(Releasing &releases) {
         std::unique_lock lock(mutex_);
         await(releases.changed, lock, now() + slow_batch_delay, nullptr,
               [&] { return releases.ended == releases.begun; });
-        return releases.begun;
+        return releases.ended;
     }
 
     std::uint64_t count_begun(const Releasing &releases) {

@@ -213,7 +213,8 @@ BOOST_AUTO_TEST_CASE(an_attempt_waits_for_the_release_of_its_name_until_that_is_
             waited.set_value(now() - began);
         });
         lease.release();
-        BOOST_REQUIRE(waited.get_future().get() >= slow_batch_delay);
+        // It waits before the attempt, and again before repeating it.
+        BOOST_REQUIRE(waited.get_future().get() >= 2 * slow_batch_delay);
     }
 }
 

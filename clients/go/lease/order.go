@@ -33,7 +33,7 @@ func (o *order) beginRelease(name string) (end func()) {
 }
 
 // attempt calls send after any release of the name, unless that is late. A goroutine that a job wakes as its last step
-// can get here before the job's release, so a refused attempt is repeated once if a release has begun meanwhile.
+// can get here before the job's release, so a refused attempt is repeated once if a release ran at the same time.
 func (o *order) attempt(ctx context.Context, name string, send func() (grant, error)) (grant, error) {
 	watched := o.watch(name)
 	defer o.unwatch(name)
@@ -41,12 +41,14 @@ func (o *order) attempt(ctx context.Context, name string, send func() (grant, er
 	if earlier != nil {
 		receive(ctx, earlier, slowBatchDelay)
 	}
+	isLate := earlier != nil && !isClosed(earlier)
 	got, err := send()
-	later := o.latestRelease(watched)
-	if isRefused := err == nil && got.tokens == ""; !isRefused || later == earlier {
+	latest := o.latestRelease(watched)
+	hasOvertaken := isLate || latest != earlier
+	if isRefused := err == nil && got.tokens == ""; !isRefused || !hasOvertaken {
 		return got, err
 	}
-	receive(ctx, later, slowBatchDelay)
+	receive(ctx, latest, slowBatchDelay)
 	return send()
 }
 

@@ -176,7 +176,7 @@ func TestAttemptWaitsForTheReleaseOfItsNameUntilThatIsLate(t *testing.T) {
 			}})
 			s.is(report.end(nil), nil)
 			s.is(<-refusal, lease.ErrNotAcquired)
-			if waited < slowBatchDelay {
+			if waited < 2*slowBatchDelay { // It waits before the attempt, and again before repeating it.
 				s.Fatal("the attempt overtook the release after", waited)
 			}
 		}
