@@ -68,6 +68,17 @@ load_with_newer_headers() {
         PG_CONFIG=$dir/pg_config test/harness/check-load "$BINDIR/postgres" "$dir/library.so" 2>&1
     echo "status $?"
 }
+# headers_for VERSION: prints the headers that deps chooses for a server of this version, if apt has 15.18 and 15.20.
+# shellcheck disable=SC2317 # of_installed calls the two functions
+headers_for() (
+    installed=$1
+    dpkg-query() { echo "$installed"; }
+    apt-cache() { printf 'postgresql-server-dev-15 | %s | mirror\n' 15.20-1 15.18-1; }
+    eval "$(sed -n '/^of_installed()/,/^}/p' test/harness/deps)"
+    of_installed postgresql-server-dev-15
+)
+ok "the headers of the server's own version are preferred" test "$(headers_for 15.18-1)" = postgresql-server-dev-15=15.18-1
+ok 'if apt lacks those, it installs the newest' test "$(headers_for 15.17-1)" = postgresql-server-dev-15
 ok 'newer headers are accepted if the library loads' test "$(load_with_newer_headers CommandCounterIncrement)" = 'status 0'
 ok 'otherwise the build fails with a remedy' grep -qz 'undefined symbol: added_later.*Upgrade the server.*status 1' <<<"$(load_with_newer_headers added_later)"
 ok 'a log shows every tenth file of a build' test "$(build_progress true)" = 'Compiling file 10 of up to 25 Compiling file 20 of up to 25 0'
