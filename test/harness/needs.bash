@@ -68,6 +68,7 @@ missing() {
     esac
     case $1 in
         test) missing_for_suites ;;
+        test-package) programs buildah ;;
         test-faults) programs patch && SUITES='server chaos' missing_for_suites ;;
         lint) programs patch clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils rubocop phpcs:php-codesniffer ;;
         test-memory) programs valgrind bzip2 ;;
