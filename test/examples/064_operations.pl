@@ -131,20 +131,26 @@ sub run_in
 	return [ (Lease::Ctl::run($node, 'run', @arguments, { PGDATABASE => $database }))[ 0, 1 ] ];
 }
 
-# After the backup, one job finishes and another is paused. The day began an hour ago, so it cannot end during the test.
-my @daily = (qw(mail --once-per 1d --zone UTC --start), $look->must(q{SELECT to_char(now() AT TIME ZONE 'UTC' - interval '1 h', 'HH24:MI')}));
+# One job has failed and is paused in the backup, and finishes afterwards. Another is paused afterwards.
+# The day began an hour ago, so it cannot end during the test.
+my @daily = (qw(NAME --once-per 1d --attempts 2 --zone UTC --start), $look->must(q{SELECT to_char(now() AT TIME ZONE 'UTC' - interval '1 h', 'HH24:MI')}));
 my @pause = qw(paused --wait 2h --keep 7d true);
 my $backup = $node->basedir . '/yesterday.dump';
+run_in('postgres', @$_) for [ @daily, 'false' ], [qw(NAME --keep 7d true)];
 system_or_bail('pg_dump', '-Fc', '-f', $backup, $node->connstr('postgres'));
+Lease::Ctl::run($node, qw(reopen NAME));
 run_in('postgres', @$_) for [ @daily, 'true' ], \@pause;
 for my $database (qw(restored repaired))
 {
 	$look->must("CREATE DATABASE $database");
 	system_or_bail('pg_restore', '-d', $node->connstr($database), $backup);
+	Lease::Ctl::run($node, qw(reopen NAME), { PGDATABASE => $database });
 }
 is_deeply(run_in('restored', @daily, qw(echo ran)), [ 0, "ran\n" ], 'after a restore, a finished job is due again');
 is_deeply(run_in('restored', qw(paused echo ran)), [ 0, "ran\n" ], 'and a paused job resumes');
-run_in('repaired', @$_) for [ @daily, 'true' ], \@pause;
+my $key = $look->must(q{SELECT key FROM lease_runs WHERE name = 'NAME' AND state = 'succeeded'});
+my ($record_success) = $page =~ /`leasectl run (NAME --once KEY .*?)`/;
+run_in('repaired', @$_) for [ split ' ', $record_success =~ s/KEY/$key/r ], \@pause;
 is_deeply(run_in('repaired', @daily, qw(echo ran)), [ 0, '' ], 'after the runbook, the finished job does not repeat');
 is_deeply(run_in('repaired', qw(paused echo ran)), [ 75, '' ], 'and the paused job stays paused');
 
