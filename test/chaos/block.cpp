@@ -101,10 +101,11 @@ void Caller::check_leftovers() {
         // Of this transaction only: an earlier one of the session can still have predicate locks.
         // Without the one that says that the session lives, for what it once attached.
         // Without the ID of a call that has advanced the tokens after a start of the server.
+        // pg_locks can list the virtual transaction twice if a watcher begins to wait for it.
         "SELECT (SELECT pg_current_xact_id_if_assigned() WHERE NOT EXISTS (SELECT FROM pg_locks "
         "WHERE pid = pg_backend_pid() AND relation = 'dist_lock_recovery'::regclass)), "
         "string_agg(concat_ws(' ', locktype, mode, "
-        "relation::regclass, objid), ', ') FROM pg_locks WHERE virtualtransaction = (SELECT "
+        "relation::regclass, objid), ', ') FROM pg_locks WHERE virtualtransaction IN (SELECT "
         "virtualtransaction FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = "
         "'virtualxid') AND "
         "(locktype NOT IN ('virtualxid', 'relation') OR relation = 'dist_lock'::regclass) "
