@@ -34,8 +34,10 @@ def test_wait_inside_the_transaction_that_has_fenced_a_released_lease(leases, db
 
 
 def test_fence_of_another_thread_or_of_an_ended_transaction_is_silent(
-    leases, db, caplog, background
+    leases, db, caplog, background, monkeypatch
 ):
+    # Like the real delay, this one must outlast the time that a release needs to notice the commit.
+    monkeypatch.setattr(_timeouts, "DEADLOCK_WARNING_DELAY", 2 * _timeouts.MAX_FENCE_BACKOFF)
     with db.transaction():
         leases.run("first", lambda lease: lease.fence(db))
         assert not background(leases.run, "busy", nothing, wait=WAIT).result()
