@@ -257,7 +257,8 @@ for my $level ('READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE')
 	nothing_left($look, $level);
 }
 
-# A call that starts a pipeline takes the transaction's snapshot only when it has all its leases, so their fences pass.
+# The manual advises against pipelining the call, but a fence after it passes, unless a user's function has taken the
+# transaction's snapshot between the grants. The constraint therefore pauses the call with a built-in function.
 SKIP:
 {
 	skip 'a server with assertions needs the snapshot before the first insert', 2 if $look->must('SHOW debug_assertions') eq 'on';

@@ -145,11 +145,12 @@ $admin->must(q{
 	CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.audit VALUES (NEW.name); RETURN NULL; END';
 	CREATE TRIGGER audit AFTER INSERT OR UPDATE ON dist_lock FOR EACH ROW EXECUTE FUNCTION audit()});
 call_from_all_places('with a foreign key and a trigger');
-for my $level ('SERIALIZABLE', 'REPEATABLE READ', 'READ COMMITTED')
+for my $level ('READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE')
 {
 	$app->must("SET default_transaction_isolation = '$level'");
 	wait_and_win(q{CALL lease_acquire('awaited', 'me', '1 h')}, "with a trigger, under $level");
 }
+$app->must('RESET default_transaction_isolation');
 
 SKIP:
 {
