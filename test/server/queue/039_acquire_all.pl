@@ -261,7 +261,7 @@ for my $level ('READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE')
 # transaction's snapshot between the grants. The constraint therefore pauses the call with a built-in function.
 SKIP:
 {
-	skip 'a server with assertions needs the snapshot before the first insert', 2 if $look->must('SHOW debug_assertions') eq 'on';
+	skip 'a server with assertions needs the snapshot before the first insert', 2 if Lease::Node::has_assertions($node);
 	$look->must(q{ALTER TABLE dist_lock ADD CONSTRAINT pauses CHECK (pg_advisory_xact_lock_shared(1) IS NOT NULL)});
 	for my $level ('REPEATABLE READ', 'SERIALIZABLE')
 	{

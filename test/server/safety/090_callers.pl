@@ -154,7 +154,7 @@ $app->must('RESET default_transaction_isolation');
 
 SKIP:
 {
-	skip 'debug_discard_caches needs the server with assertions of make test-memory', 1 if $admin->must('SHOW debug_assertions') ne 'on';
+	skip 'debug_discard_caches needs the server with assertions of make test-memory', 1 if !Lease::Node::has_assertions($node);
 	$admin->must('GRANT SET ON PARAMETER debug_discard_caches TO app');
 	for my $name (sort keys %functions, keys %procedures)
 	{
