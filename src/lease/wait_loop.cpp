@@ -3,8 +3,6 @@
 #include "lease/client.hpp"
 
 extern "C" {
-#include "tcop/tcopprot.h"
-
 // Declared in libpq/libpq.h, which needs headers of Kerberos.
 bool pq_check_connection(void);
 }
@@ -14,10 +12,6 @@ namespace lease {
 namespace {
 
 constexpr Usec longest_sleep = 1000000;
-
-bool has_client() {
-    return MyProcPort != nullptr && whereToSendOutput == DestRemote;
-}
 
 } // namespace
 
@@ -37,7 +31,7 @@ void begin_round(const WaitLoop &loop) {
     MemoryContextReset(loop.per_round);
     MemoryContextSwitchTo(loop.per_round);
     ResetLatch(MyLatch);
-    require_client(!has_client() || pq_check_connection());
+    require_client(!can_detect_disconnect() || pq_check_connection());
 }
 
 // The server itself does not notice that the client of a sleeping session has disconnected.
@@ -63,7 +57,7 @@ void sleep_until(Usec instant) {
     if (length <= 0)
         return;
     // A session that outlived its client could be chosen for a hand-over.
-    const int closed = has_client() && WaitEventSetCanReportClosed() ? WL_SOCKET_CLOSED : 0;
+    const int closed = can_detect_disconnect() ? WL_SOCKET_CLOSED : 0;
     WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | closed,
                       closed != 0 ? client_socket() : PGINVALID_SOCKET, (long)(length / 1000) + 1,
                       server::queue_wait_event());

@@ -16,12 +16,15 @@ inline Usec read_clock() {
     return GetCurrentTimestamp();
 }
 
+// Returns true if this process has a client, and the platform reports when its socket is closed.
+bool can_detect_disconnect();
+
 // How long a wait may last.
 struct WaitLimit {
     std::optional<Usec> deadline; // the wait then ends without an error
     bool lock_timeout = false;    // the session's lock_timeout also ends the wait, with error 55P03
-    // The session waits for its turn or for a change, which may take hours. So log_lock_waits does
-    // not report the wait.
+    // The session waits for its turn or for a change, which may take hours. log_lock_waits does not
+    // report such a wait, and the session exits if its client disconnects.
     bool expected = false;
 };
 

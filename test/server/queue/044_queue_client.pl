@@ -82,6 +82,37 @@ like(slurp_file($node->logfile), qr/FATAL:  connection to client lost/, 'the log
 	nothing_left($look, 'after uncommitted changes');
 }
 
+# Followers in a crash loop must not use up max_connections while the leader keeps the lease.
+{
+	$look->must(q{SELECT lease_try('leader', 'x', '1 h')});
+	my @calls = (
+		q{CALL lease_acquire('leader', 'ghost', '1 h')},
+		q{CALL lease_acquire('leader', 'ghost', '1 h', '1 h')},
+		q{BEGIN; CALL lease_acquire('leader', 'ghost', '1 h')},
+		q{CALL lease_acquire_all('{free,leader}', 'ghost', '1 h')});
+	my @living = map { Lease::Session->connect($node) } @calls;
+	my @ghosts = map { Lease::Session->connect($node) } @calls;
+	for my $i (0 .. $#calls)
+	{
+		acquire($living[$i], 'leader', "living $i", '1 h');
+		queued($look, 2 * $i + 1);
+		$ghosts[$i]->send($calls[$i]);
+		queued($look, 2 * $i + 2);
+	}
+	$_->vanish for @ghosts;
+	my $pids = join ',', map { $_->{pid} } @ghosts;
+	ok(eventually($look, "SELECT count(*) = 0 FROM pg_stat_activity WHERE pid IN ($pids)"),
+		'waiters without a client exit before they reach the front of the queue');
+	for my $i (0 .. $#living)
+	{
+		$look->must(q{SELECT lease_release(name, owner) FROM dist_lock WHERE name = 'leader'});
+		$living[$i]->answer(10);
+		is(owner('leader'), "living $i", "living waiter $i has kept its position");
+	}
+	is($living[-1]->must('SHOW client_connection_check_interval'), '0', 'the checks end with the wait');
+	$_->quit for @living;
+}
+
 # Watchers without a client end when they wake up. With client_connection_check_interval, all sessions without
 # a client end at once, at any place in the queue.
 {
