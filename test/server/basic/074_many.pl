@@ -43,6 +43,12 @@ is($look->must($renewal), '{t,t,t,t}', 'lease_renew_each renews rows that are no
 is($look->must(q{SELECT lease_release_nowait('2', 'me', '1 h'); SELECT state, current_setting('lock_timeout') FROM leases WHERE name = '2'}),
 	"t\ncooling|0", 'lease_release_nowait releases with keep, and leaves lock_timeout as it is');
 
+# Sorting millions of names takes seconds. lease_try_all checks the owner just after the sort, so the error shows
+# whether the sort has noticed the cancel request.
+is($look->query(q{SELECT lease_try_all('{b,a}', '', '1 h')}), '22023', 'an empty owner is refused');
+is($look->query(q{SELECT lease_try_all('{b,a}', CASE WHEN pg_cancel_backend(pg_backend_pid()) THEN '' END, '1 h')}),
+	'57014', 'the sort of the names can be cancelled');
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
