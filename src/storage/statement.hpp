@@ -18,9 +18,8 @@ struct Statement {
     char *text; // in TopMemoryContext
     Oid table;  // the only table that the text may name
     Oid parameter_types[column_count];
-    std::uint64_t generation;       // table_generation() when it was prepared
-    int running;                    // number of nested runs
-    LocalTransactionId transaction; // `running` is valid only there, because errors do not reset it
+    std::uint64_t generation; // table_generation() when it was prepared
+    int running;              // number of nested runs
 };
 
 struct Parameters {
