@@ -4,14 +4,14 @@
 CREATE OR REPLACE FUNCTION lease_internal.find_row(lease_name text, OUT lease lease_internal.lease_row)
 LANGUAGE plpgsql AS $$
 BEGIN
-    SELECT * INTO lease FROM lease_row WHERE name = lease_name;
+    SELECT * INTO lease FROM lease_internal.lease_row WHERE name = lease_name;
 END $$;
 
 -- Locks the row and returns it. Returns no row if another transaction has locked it.
 CREATE OR REPLACE FUNCTION lease_internal.try_row(lease_name text, OUT lease lease_internal.lease_row)
 LANGUAGE plpgsql AS $$
 BEGIN
-    SELECT * INTO lease FROM lease_row WHERE name = lease_name FOR NO KEY UPDATE SKIP LOCKED;
+    SELECT * INTO lease FROM lease_internal.lease_row WHERE name = lease_name FOR NO KEY UPDATE SKIP LOCKED;
 END $$;
 
 -- Waits for transactions that have locked the row, within lock_timeout. Keeps no lock.
@@ -25,7 +25,7 @@ BEGIN
     IF ends_earlier THEN
         PERFORM set_config('lock_timeout', GREATEST(ceil(extract(epoch FROM time_left) * 1000), 1)::text, true);
     END IF;
-    PERFORM FROM lease_row WHERE name = lease_name FOR NO KEY UPDATE;
+    PERFORM FROM lease_internal.lease_row WHERE name = lease_name FOR NO KEY UPDATE;
     RAISE SQLSTATE 'LUNDO';
 EXCEPTION
     WHEN SQLSTATE 'LUNDO' THEN
@@ -49,7 +49,7 @@ BEGIN
     is_visible := (find_row(lease_name)).name IS NOT NULL;
     BEGIN
         SET LOCAL lock_timeout = '100ms'; -- an uncommitted change does not count
-        INSERT INTO lease_row (name, token) VALUES (lease_name, 0) ON CONFLICT (name) DO NOTHING;
+        INSERT INTO lease_internal.lease_row (name, token) VALUES (lease_name, 0) ON CONFLICT (name) DO NOTHING;
         IF FOUND AND is_visible THEN
             RAISE serialization_failure USING MESSAGE = 'could not serialize access due to concurrent delete';
         END IF;

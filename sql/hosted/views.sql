@@ -18,7 +18,7 @@ BEGIN
                   FROM gate_locks() AS g
                 UNION ALL
                 SELECT r.virtualtransaction, r.pid, NULL FROM pg_locks AS r JOIN pg_database AS d ON d.oid = r.database
-                 WHERE d.datname = current_database() AND r.relation = 'lease_row'::regclass
+                 WHERE d.datname = current_database() AND r.relation = 'lease_internal.lease_row'::regclass
                    AND r.mode IN ('RowShareLock', 'RowExclusiveLock')) AS l
          GROUP BY l.virtualtransaction, l.pid;
 END $$;

@@ -52,6 +52,18 @@ sub install
 	return $ENV{HOSTED} ? Lease::Hosted::install($node, $database) : $node->safe_psql($database, 'CREATE EXTENSION lease');
 }
 
+# Like make(), with the additional databases `extension` and `hosted`, which have these forms. `tenant` owns both.
+sub with_both_forms
+{
+	my (@arguments) = @_;
+	my $node = make(@arguments);
+	$node->safe_psql('postgres', 'CREATE DATABASE hosted');
+	Lease::Hosted::install($node, 'hosted');
+	$node->safe_psql('postgres', 'CREATE DATABASE extension OWNER tenant');
+	$node->safe_psql('extension', 'CREATE EXTENSION lease');
+	return $node;
+}
+
 # standby_of($primary, $name, %options): a standby that follows the primary. With synchronous => 1 the
 # primary waits for it. The other options are those of PostgreSQL::Test::Cluster->new.
 sub standby_of
