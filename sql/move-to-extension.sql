@@ -44,6 +44,7 @@ SELECT format('ALTER DATABASE %I SET lease.%s = ''%s s''', current_database(), n
   FROM (VALUES ('max_ttl', lease_internal.max_ttl()), ('recovery_grace', lease_internal.recovery_grace())) AS s (name, value)
  WHERE value > '0' \gexec
 CREATE TEMP TABLE routine (oid) ON COMMIT DROP AS SELECT lease_internal.public_routines(:'schema')::oid;
+SELECT quote_ident(current_user) AS next_owner \gset
 \ir move/save.sql
 \ir hosted/drop.sql
 
