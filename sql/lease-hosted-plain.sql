@@ -2,8 +2,16 @@
 -- Installs or upgrades lease in PL/pgSQL, for servers that cannot load the extension. The owner of the database runs
 -- this file with psql, in a web console or as a migration. It is one statement, and leaves all settings as they were.
 --
--- The types and collations of variables name their schema, because plpgsql_validator() lets any role compile a function
--- with its own search_path, and the session keeps the result.
+-- The public functions are SECURITY DEFINER with a fixed search_path, which their private helpers in lease_internal
+-- inherit. Variables qualify their types and collations nevertheless, because plpgsql_validator() lets any role compile
+-- a function under its own search_path, and the session keeps the result.
+--
+-- A tenure is one owner's uninterrupted hold on a lease, and has one token. The gate is the lock that orders tenures
+-- and fences (see gate.sql). A claimant is the owner name that a caller presents.
+--
+-- LUNDO is a private SQLSTATE that never reaches the client. PL/pgSQL has no ROLLBACK TO SAVEPOINT, and only a rollback
+-- releases a lock before the transaction ends. A block therefore raises and catches LUNDO to undo its own writes, locks
+-- and settings. Variables keep their values.
 
 -- +migrate Up
 -- +migrate StatementBegin
@@ -13,8 +21,8 @@ DECLARE
     installed integer[];            -- the version before this run, or NULL
     is_current boolean := false;    -- this version is installed, with all its objects and their search paths
     target pg_catalog.regnamespace; -- the schema for the names that users call
-    old_objects pg_catalog.text[];  -- the objects that exist before this run, and keep their rights
-    last_old_token bigint;          -- of an installation whose table was dropped
+    old_objects pg_catalog.text[];  -- the objects that predate this run, or NULL in a new installation
+    last_old_token bigint;          -- the largest token of an installation whose dist_lock was dropped
     chosen_schema CONSTANT pg_catalog.name := pg_catalog.current_schema();
     settings CONSTANT pg_catalog.jsonb := (
         SELECT pg_catalog.jsonb_object_agg(s, pg_catalog.current_setting(s, true))
@@ -23,8 +31,8 @@ DECLARE
 BEGIN
 -- Checks the server, finds an earlier installation, and chooses the schema for the names that users call. All other
 -- objects go into the schema lease_internal.
--- Invariant: the script calls the functions of an installation as their owner. They could still RESET ROLE, so a
--- superuser is refused.
+-- Invariant: the script calls an existing installation's functions only as their owner. Those functions could still
+-- RESET ROLE, so it refuses a superuser that is not the owner.
 
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL quote_all_identifiers = off; -- the search_path of lease_try identifies an installation
@@ -44,7 +52,7 @@ ELSIF to_regclass('pg_catalog.pg_dist_local_group') IS NOT NULL THEN
 END IF;
 
 PERFORM pg_advisory_xact_lock(19525, 0); -- several instances of an application may run the script at the same time
-SET LOCAL lock_timeout = '2s';           -- calls wait behind the script's other locks
+SET LOCAL lock_timeout = '2s';           -- lease calls queue behind any lock that the script waits for
 
 DECLARE
     owner_role pg_catalog.name := (SELECT pg_get_userbyid(nspowner) FROM pg_namespace WHERE nspname = 'lease_internal');
@@ -112,7 +120,7 @@ BEGIN
 END;
 
 
--- New definitions lock the views, and so would delay running jobs.
+-- A current installation skips the definitions, because replacing a view locks it and would delay running jobs.
 IF NOT is_current THEN
 -- Creates the schema lease_internal, and records the version.
 -- Invariant: no script of an older version changes this installation.
@@ -120,13 +128,13 @@ IF NOT is_current THEN
 IF installed IS NULL THEN
     CREATE SCHEMA lease_internal;
 END IF;
--- leasectl reads the comment, which needs no rights.
+-- leasectl takes the version from the schema's comment, which every role can read.
 EXECUTE format($$
     CREATE OR REPLACE FUNCTION lease_internal.script_version() RETURNS text IMMUTABLE RETURN '%1$s';
     COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted-plain.sql. Version %1$s.'
 $$, array_to_string(script_version, '.'));
 
--- The scripts of version 1.1 compare no versions, but each of them calls this function first.
+-- The scripts of version 1.1 do not check the version. They all call this function first, so it stops them.
 CREATE OR REPLACE FUNCTION lease_internal.public_schema() RETURNS regnamespace
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -138,9 +146,11 @@ END $$;
 -- Lists the routines, tables and views that users see.
 -- Invariant: a listed routine has the same argument types in every version, which drop.sql relies on.
 
--- `privileges` is what an application gets, and NULL for the objects of administrators. If an upgrade adds the object,
--- only the roles that may use `model` get these privileges. So a new object opens nothing that was closed.
--- A model stands before the objects that follow it. `arguments` is NULL for a table or view.
+-- Returns one row for each object, with:
+--   privileges   what an application is granted, or NULL if the object is for administrators
+--   model        an older object. If an upgrade adds this one, only the roles that may use the model get access, so that
+--                an upgrade never undoes a REVOKE. A model must be listed before any new object that copies it.
+--   arguments    the argument types, or NULL for a table or view
 CREATE OR REPLACE FUNCTION lease_internal.public_objects()
 RETURNS TABLE (name text, privileges text, model text, arguments text)
 LANGUAGE sql IMMUTABLE AS $$
@@ -212,7 +222,7 @@ LANGUAGE sql IMMUTABLE AS $$
             '{text, text, interval, interval, text, interval, integer, text}')
 $$;
 
--- Tells a routine of the script from one with the same name that the user has added.
+-- Returns false for a user's overload of one of our routines.
 CREATE OR REPLACE FUNCTION lease_internal.has_listed_signature(routine oid) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -225,7 +235,8 @@ END $$;
 
 DROP FUNCTION IF EXISTS lease_internal.public_names(); -- the list of versions 1.2 to 1.5, without argument types
 
--- Returns the routines of this schema that names.sql lists. Each version has this function and the next.
+-- Returns the routines in this schema that names.sql lists. Later scripts call this function and the next one to
+-- inspect an installation, so every version must have both.
 CREATE OR REPLACE FUNCTION lease_internal.public_routines(schema regnamespace) RETURNS SETOF regprocedure
 LANGUAGE sql STABLE AS $$
     SELECT oid FROM pg_proc
@@ -270,11 +281,12 @@ END;
 PERFORM set_config('search_path', target::text || ', pg_temp', true);
 
 SET LOCAL lock_timeout = '10s'; -- for all rounds together
--- Locks the views and tables that an update changes, while jobs go on. Errors: 55P03 after lock_timeout.
--- Invariant: it does not lock dist_lock, and no job waits for it long enough to be the victim of a deadlock.
+-- Locks the views and tables that an upgrade changes, while jobs keep running. Errors: 55P03 after lock_timeout.
+-- Invariant: it does not lock dist_lock, and no job waits for it long enough to become a deadlock victim.
 --
--- Each round takes all locks or none. It waits in the queue of each lock, so that open transactions end and new ones
--- wait. Jobs take these locks in different orders. So the next round begins with the lock at which this one has failed.
+-- Each round takes all locks or none, and is shorter than deadlock_timeout. It waits for each lock instead of using
+-- NOWAIT, because overlapping transactions might never leave a gap. Jobs take these locks in different orders, so the
+-- next round starts with the lock that this one could not get.
 
 DO $$
 DECLARE
@@ -290,7 +302,7 @@ BEGIN
     LOOP
         round_ends_at := LEAST(clock_timestamp() + round_time, gives_up_at);
         BEGIN
-            -- The table of the runs comes last, because a query locks a view before its table.
+            -- dist_lock_run comes last, because a query locks a view before its table.
             FOR relation IN
                 SELECT n.name, c.relowner::regrole AS owner
                   FROM pg_catalog.unnest(names) WITH ORDINALITY AS n (name, place)
@@ -299,7 +311,7 @@ BEGIN
             LOOP
                 PERFORM set_config('lock_timeout', pg_catalog.format('%ss',
                     GREATEST(date_part('epoch', round_ends_at - clock_timestamp()), 0.001)), true);
-                -- LOCK TABLE would follow a view into dist_lock.
+                -- This changes nothing, and locks only the relation itself. LOCK TABLE would recurse into dist_lock.
                 EXECUTE pg_catalog.format('ALTER TABLE %s OWNER TO %s', relation.name, relation.owner);
             END LOOP;
             EXIT;
@@ -309,7 +321,7 @@ BEGIN
             END IF;
         END;
         names := pg_catalog.array_prepend(relation.name, pg_catalog.array_remove(names, relation.name));
-        pause := LEAST(pause + interval '50 ms', interval '2 s'); -- beside a long transaction, the jobs get most of the time
+        pause := LEAST(pause + interval '50 ms', interval '2 s'); -- back off, so that jobs get their turn
         PERFORM pg_catalog.pg_sleep_for(LEAST(pause, gives_up_at - clock_timestamp()));
     END LOOP;
     PERFORM set_config('lock_timeout', lock_timeout, true);
@@ -379,21 +391,22 @@ IF installed IS NULL THEN
     CREATE TABLE IF NOT EXISTS dist_lock_note (name text COLLATE "C", token bigint, note text, PRIMARY KEY (name, token));
     COMMENT ON TABLE dist_lock_note IS 'The notes of lease_set_note().';
 
-    -- The functions reach both tables through views. So their search_path needs no schema in which other roles may
-    -- create objects. They always qualify these two views, because the functions outlive DROP TABLE .. CASCADE, and
-    -- would then find a caller's temporary view of the same name.
+    -- The functions reach both tables through views, so that their search_path needs no schema in which other roles may
+    -- create objects. They always qualify these views, because the functions outlive DROP TABLE .. CASCADE, and would
+    -- then find a caller's temporary view of the same name.
     CREATE VIEW lease_internal.lease_row AS SELECT * FROM ONLY dist_lock;
     CREATE VIEW lease_internal.note_row AS SELECT * FROM ONLY dist_lock_note;
 
-    -- Each start and end of a tenure writes this row, but no renewal: see gate.sql.
+    -- A lease's row here is updated when a tenure starts or ends, but not by a renewal. That lets share_gate() detect a
+    -- stale snapshot.
     CREATE TABLE lease_internal.gate (
         name       text COLLATE "C" PRIMARY KEY,
         last_token bigint NOT NULL DEFAULT 0,
-        handed_to  uuid, -- the ticket of the waiting call for which a holder has begun the last tenure
+        handed_to  uuid, -- the waiter's ticket, if the last tenure began with a hand-over
         secret     uuid NOT NULL DEFAULT pg_catalog.gen_random_uuid()
     ) WITH (fillfactor = 40, vacuum_truncate = off);
 
-    -- The largest token in this table is not smaller than that of any purged lease.
+    -- Keeps an upper bound of the tokens of all purged leases. With the random `id`, no purge waits for another.
     CREATE TABLE lease_internal.purged (
         token bigint,
         id    uuid DEFAULT pg_catalog.gen_random_uuid(),
@@ -412,15 +425,17 @@ IF installed IS NULL THEN
         ttl     interval NOT NULL
     ) WITH (fillfactor = 40, vacuum_truncate = off);
     CREATE INDEX ON lease_internal.queue (name, since);
-    -- A call that could not delete its row loses its place after three seconds, also if the clock is set back.
+    -- The live queue entries. One that its waiter has not refreshed for three seconds no longer counts, even if the
+    -- clock was set back.
     CREATE VIEW lease_internal.confirmed_place AS
     SELECT * FROM lease_internal.queue
      WHERE seen_at BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp() + interval '3 s';
 END IF;
 
--- The gate of version 1.1 is a row lock, which a new grant cannot see. Each call of that version reads lease_row before
--- it takes a gate, so the lock waits for all its fences and grants. A call that waits behind the lock continues in its
--- old function, and calls the new helpers. So these keep their names, arguments and results.
+-- In version 1.1, the gate was a row lock, which would not conflict with today's advisory lock. Every call of that
+-- version reads lease_row first, so locking this view waits for all its fences and acquisitions. Calls that queue
+-- behind the lock resume in their old function, but call the new helpers, which must therefore keep their names,
+-- arguments and results.
 IF installed OPERATOR(pg_catalog.=) '{1,1}' THEN
     LOCK TABLE lease_internal.lease_row;
     DROP TABLE lease_internal.entrance;
@@ -430,23 +445,24 @@ IF installed OPERATOR(pg_catalog.=) '{1,1}' THEN
 END IF;
 
 IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,2}' THEN
-    -- Returns the schema of the public objects. It returns a table, so that the planner puts it inline.
+    -- Returns the schema of the public objects. It is a table function, so that the planner can inline it.
     CREATE FUNCTION lease_internal.home() RETURNS TABLE (schema oid) STABLE
     RETURN (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = 'dist_lock'::regclass::oid);
 
-    -- The seed is random, so that no list of names with the same gate exists.
+    -- The hash seed is random, so that nobody can prepare names whose gates collide.
     EXECUTE pg_catalog.format('CREATE FUNCTION lease_internal.seed() RETURNS bigint IMMUTABLE RETURN bigint %L',
                               pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0));
 
-    -- See settings.sql. Several calls may note a new timeline, and none of them must wait for another.
+    -- See settings.sql. Several calls may record a new timeline at once, so its name is not unique, or they would wait
+    -- for each other.
     CREATE FUNCTION lease_internal.max_ttl() RETURNS interval STABLE RETURN interval '0';
     CREATE FUNCTION lease_internal.recovery_grace() RETURNS interval STABLE RETURN interval '0';
     CREATE TABLE lease_internal.timeline (name text COLLATE "C" NOT NULL, grants_from timestamptz NOT NULL);
 END IF;
 
 IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,4}' THEN
-    -- Replication needs a primary key. With the random `id`, no INSERT waits for another.
-    -- A restored table has a new OID, so `noted_in` tells the rows of a dump from the table's own.
+    -- Logical replication needs a primary key, and the random `id` keeps concurrent INSERTs from waiting on it. A
+    -- restored table has a new OID, so rows whose `noted_in` differs from it came from a dump.
     DROP INDEX IF EXISTS lease_internal.timeline_name_grants_from_idx;
     ALTER TABLE lease_internal.timeline
         ADD COLUMN id uuid DEFAULT pg_catalog.gen_random_uuid(),
@@ -454,8 +470,8 @@ IF installed IS NULL OR installed OPERATOR(pg_catalog.<) '{1,4}' THEN
         ADD PRIMARY KEY (name, grants_from, id);
 END IF;
 
--- Checks the arguments and the transaction of a call, with the errors of the extension.
--- Invariant: callers store checked texts in variables with the collation "C". So names are compared byte by byte.
+-- Validates the arguments and the transaction of a call, with the same errors as the extension.
+-- Invariant: callers keep validated strings in variables with the collation "C", so that names compare byte by byte.
 
 CREATE OR REPLACE FUNCTION lease_internal.checked_length(value text, what text, longest integer) RETURNS text
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -476,7 +492,7 @@ BEGIN
     RETURN value;
 END $$;
 
--- Returns a name or an owner.
+-- Validates a lease name or an owner.
 CREATE OR REPLACE FUNCTION lease_internal.checked_text(value text, what text) RETURNS text
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -487,7 +503,7 @@ BEGIN
     RAISE invalid_parameter_value USING MESSAGE = what || ' must not be empty';
 END $$;
 
--- Returns the names as an array with one dimension.
+-- Validates the names, and flattens them to one dimension.
 CREATE OR REPLACE FUNCTION lease_internal.checked_names(names text[]) RETURNS text[]
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -511,7 +527,8 @@ BEGIN
     RETURN value;
 END $$;
 
--- Returns a ttl or keep in hours, so that a day has 24 hours in every time zone. Returns NULL for NULL.
+-- Validates a TTL or `keep`, and converts its days to hours, so that a day has 24 hours in every time zone. Returns
+-- NULL for NULL.
 CREATE OR REPLACE FUNCTION lease_internal.checked_duration(value interval, what text) RETURNS interval
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -554,7 +571,7 @@ BEGIN
     RETURN start + duration;
 END $$;
 
--- Raises 25006 in a read-only transaction, also if the call would not have written.
+-- Raises 25006 in a read-only transaction, even if the call would not have written.
 CREATE OR REPLACE FUNCTION lease_internal.require_read_write(routine text) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -570,7 +587,7 @@ LANGUAGE sql STABLE AS $$
     SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
 $$;
 
--- Returns the checked ttl of a call for one lease, after all checks of that call.
+-- Runs all checks for a call on one lease, and returns the converted TTL.
 CREATE OR REPLACE FUNCTION lease_internal.checked_call(routine text, name text, owner text, ttl interval)
 RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -580,7 +597,8 @@ BEGIN
     RETURN ttl;
 END $$;
 
--- Returns true only if that function would neither fail nor change the ttl. The planner puts this one inline.
+-- Returns true only if checked_call() would neither fail nor convert the TTL, so that the caller can skip it. This test
+-- is much cheaper, because the planner inlines it.
 CREATE OR REPLACE FUNCTION lease_internal.is_plain_call(name text, owner text, ttl interval) RETURNS boolean
 LANGUAGE sql STABLE AS $$
     SELECT octet_length(name) <@ int4range(1, 256) AND octet_length(owner) <@ int4range(1, 256) AND ttl > '0'
@@ -589,19 +607,19 @@ LANGUAGE sql STABLE AS $$
        AND current_setting('lease.max_ttl', true) IS NULL AND current_setting('transaction_read_only') = 'off'
 $$;
 
--- The settings of the owner, and the recovery period.
--- Invariant: grants wait for the disk. So only a new timeline or a restored dump can have lost one, and a restart
--- begins no period.
+-- The installer's settings, and the recovery period.
+-- Invariant: acquisitions flush the WAL, so only a new timeline or a restored dump can have lost one. A restart starts
+-- no recovery period.
 
--- Returns the number of the timeline in eight digits, followed by the identifier of the system.
+-- Returns the timeline ID in eight hexadecimal digits, followed by the system identifier.
 CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
 LANGUAGE sql AS $$
     SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || (pg_control_system()).system_identifier::text
 $$;
 
 -- Sets 'max_ttl' or 'recovery_grace' for all sessions. Zero turns a setting off.
--- A setting is a function that the planner puts inline. So it costs a call nothing, and no session can change it.
--- It is not IMMUTABLE, because cached plans would then keep the old value.
+-- Each setting is stored as a function that the planner inlines, so reading it is free, and no session can override it.
+-- The function is not IMMUTABLE, because cached plans would then keep the old value.
 CREATE OR REPLACE PROCEDURE lease_internal.configure(setting text, value interval)
 LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
 DECLARE
@@ -619,9 +637,10 @@ BEGIN
                                   setting, extract(epoch FROM value))]);
 END $$;
 
--- Returns the earliest instant at which this copy of the leases is known to have accepted writes on a new timeline.
--- The server may be older than a restored dump. So its start counts only after a failover, and a checkpoint only if it
--- is younger than the restored rows. Without these times, the period would not end while each refused call rolls back.
+-- Returns the earliest time that is known to follow the failover or restore. The current time alone would not do,
+-- because the period would start again and again if each refused call rolled back. The WAL writer's start counts only
+-- after a failover, because a server can be older than a restored dump. For the same reason, a checkpoint counts after
+-- a restore only if it is newer than the restored rows.
 CREATE OR REPLACE FUNCTION lease_internal.recovery_start(here text) RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -634,7 +653,7 @@ BEGIN
             AND (is_failover OR age(split_part(next_xid, ':', 2)::xid) < (SELECT min(age(xmin)) FROM timeline))));
 END $$;
 
--- Returns the end of the recovery period, or NULL.
+-- Returns the end of the recovery period, or NULL outside one. The first call on a new timeline records it.
 CREATE OR REPLACE FUNCTION lease_internal.recovery_end() RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -665,15 +684,15 @@ LANGUAGE sql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_te
     SELECT recovery_end()
 $$;
 
--- The gate of a lease is an advisory lock of the transaction. A fence takes it in shared mode. A grant or release takes
--- it in exclusive mode.
+-- The gate of a lease is a transaction-level advisory lock. A fence holds it in shared mode, and an acquisition or
+-- release in exclusive mode, so no tenure starts or is released while a fenced transaction can still commit.
 -- Invariant: no lock outlives its transaction, so a pooler may give the connection to another client.
 --
--- Only a rollback releases a lock early. For this purpose, blocks raise and catch SQLSTATE LUNDO.
--- A lock that a cursor has taken ends if the cursor fails later. The end of an exception block gives the lock to the
--- transaction. So all calls take the gate in such a block.
+-- Always take the gate inside an exception block. Otherwise the lock could belong to a cursor, and be lost if that
+-- cursor failed later. Committing the block's subtransaction passes the lock on to the transaction.
 
--- The first 16 bits of all keys are 19525, so that gate_locks() finds them. The empty name stands for a purge.
+-- The top 16 bits of every key are 19525, so that gate_locks() can tell gates from other advisory locks. A purge
+-- announces itself with the key of the empty name.
 CREATE OR REPLACE FUNCTION lease_internal.gate_key(lease_name text) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
     SELECT (hashtextextended(lease_name COLLATE "C", lease_internal.seed()) >> 16) + ((2 * 19525 + 1)::bigint << 47)
@@ -698,7 +717,8 @@ LANGUAGE sql AS $$
     SELECT pg_advisory_xact_lock(lease_internal.gate_key(lease_name))
 $$;
 
--- Tries the gate after this transaction's own fence. Only a request that may wait overtakes those that wait for it.
+-- Upgrades this transaction's shared gate to exclusive mode. It uses a very short wait, because PostgreSQL lets a
+-- lock's holder pass the other waiters only if its request may wait.
 CREATE OR REPLACE FUNCTION lease_internal.try_own_gate(lease_name text) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
 BEGIN
@@ -708,8 +728,9 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RETURN false;
 END $$;
 
--- Waits for the gate in shared mode, within lock_timeout. Errors: 40001 if a tenure has started or ended after the
--- snapshot of the transaction. Each of these events writes the row in the table `gate`, and so sets its xmax.
+-- Waits for the gate in shared mode, within lock_timeout.
+-- Errors: 40001 if a tenure has started or ended since the transaction's snapshot. Both update the row in the table
+-- `gate`, so the visible version has an xmax, and locking it fails if that update has committed.
 CREATE OR REPLACE FUNCTION lease_internal.share_gate(lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -728,7 +749,7 @@ BEGIN
     END IF;
 END $$;
 
--- Raises 53200 before so many gates fill the lock table of all sessions. The limit is that of the extension.
+-- Raises 53200 if this many gates could fill the server's shared lock table. The extension has the same limit.
 CREATE OR REPLACE FUNCTION lease_internal.require_room_for_gates(wanted integer) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -745,8 +766,9 @@ BEGIN
     END IF;
 END $$;
 
--- A transaction remembers its fences and grants in a setting, which a rollback restores. Any role can change a
--- setting, so each entry is signed with the secret of the gate. The process ID and now() tie it to this transaction.
+-- A transaction records its fences, and its acquisitions under a fixed snapshot, in a local setting, so that a rollback
+-- forgets them. Any role can change that setting, so each entry is signed with the lease's secret. The process ID and
+-- now() keep an entry from being replayed in another transaction.
 CREATE OR REPLACE FUNCTION lease_internal.signature(event text, secret uuid) RETURNS text
 LANGUAGE sql STABLE AS $$
     SELECT encode(sha256(textsend(event) || int4send(pg_backend_pid()) || timestamptz_send(now()) || uuid_send(secret)),
@@ -775,8 +797,8 @@ BEGIN
     END LOOP;
 END $$;
 
--- Reads and locks the row of a lease, and checks its changes. A missing row has NULL in all fields.
--- Invariant: a call locks a row before it decides to change it, and reads the clock after the lock.
+-- Reads and locks a lease's row, and verifies writes to it. A missing row is returned with NULL in all fields.
+-- Invariant: a call locks a row before it decides to change it, and reads the clock after taking the lock.
 
 CREATE OR REPLACE FUNCTION lease_internal.find_row(lease_name text, OUT lease lease_internal.lease_row)
 LANGUAGE plpgsql AS $$
@@ -784,14 +806,15 @@ BEGIN
     SELECT * INTO lease FROM lease_internal.lease_row WHERE name = lease_name;
 END $$;
 
--- Locks the row and returns it. Returns no row if another transaction has locked it.
+-- Locks the row and returns it. A row that another transaction has locked looks like a missing one.
 CREATE OR REPLACE FUNCTION lease_internal.try_row(lease_name text, OUT lease lease_internal.lease_row)
 LANGUAGE plpgsql AS $$
 BEGIN
     SELECT * INTO lease FROM lease_internal.lease_row WHERE name = lease_name FOR NO KEY UPDATE SKIP LOCKED;
 END $$;
 
--- Waits for transactions that have locked the row, within lock_timeout. Keeps no lock.
+-- Waits for the transactions that have locked the row, and keeps no lock. Returns at `until` in any case, and fails if
+-- lock_timeout expires first.
 CREATE OR REPLACE FUNCTION lease_internal.wait_for_row(lease_name text, until timestamptz DEFAULT 'infinity')
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -812,9 +835,9 @@ EXCEPTION
         END IF;
 END $$;
 
--- Raises 40001 if the lease has changed after the snapshot of the transaction. Otherwise a call could tell a holder
--- that it has lost the lease, or wait for a change that it cannot see. ON CONFLICT finds the newest version of the row
--- without a lock, which would make other sessions' tries fail.
+-- Raises 40001 if the lease has changed since the transaction's snapshot. Otherwise a call could wrongly tell a holder
+-- that it has lost the lease, or wait for a change that it can never see. The probe is ON CONFLICT, which finds the
+-- newest row version without locking it. A row lock would make other sessions' attempts fail.
 CREATE OR REPLACE FUNCTION lease_internal.require_current_snapshot(lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -834,7 +857,7 @@ BEGIN
     EXCEPTION
         WHEN SQLSTATE 'LUNDO' THEN
         WHEN lock_not_available THEN
-            -- The uncommitted change may follow committed ones. Then a lock on the visible version raises 40001 at once.
+            -- Committed changes may precede the uncommitted one. If so, locking the visible version raises 40001.
             BEGIN
                 PERFORM try_row(lease_name);
                 RAISE SQLSTATE 'LUNDO';
@@ -843,15 +866,15 @@ BEGIN
     END;
 END $$;
 
--- Makes the commit wait for the disk and for synchronous standbys. Returns true.
+-- Makes the commit wait for the WAL flush and synchronous standbys. Returns true, so that it fits into an expression.
 CREATE OR REPLACE FUNCTION lease_internal.commit_durably() RETURNS boolean
 LANGUAGE sql AS $$
     SELECT CASE WHEN current_setting('synchronous_commit') IN ('on', 'remote_apply') THEN true
                 ELSE set_config('synchronous_commit', 'on', true) IS NOT NULL END
 $$;
 
--- Completes a change of rows. `checks` tells for each written row whether its owner, expiry and token are as intended.
--- Errors: 27000 if a trigger has changed the result.
+-- Verifies that no trigger or rule has altered or suppressed a write, and makes the commit durable. `checks` says for
+-- each written row whether its owner, expiry and token are as intended. Errors: 27000.
 CREATE OR REPLACE FUNCTION lease_internal.confirm_writes(checks boolean[], expected integer) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -866,13 +889,14 @@ END $$;
 -- Decides whether the caller holds a lease, and explains why not.
 -- Invariant: no message for the client names an owner.
 
--- Returns the role of the session. In these functions current_user is the owner of the tables.
--- A view of the runs calls it with the caller's search_path, so the body is bound when it is created.
+-- Returns the session's role, because current_user is the installer inside a SECURITY DEFINER function. The body is
+-- bound at creation, because a view calls it under the caller's search_path.
 CREATE OR REPLACE FUNCTION lease_internal.caller() RETURNS name STABLE
 RETURN COALESCE(NULLIF(current_setting('role'), 'none')::name, session_user);
 
--- Returns true in ANALYZE, REINDEX and the like. These run the code of a table's owner in the session of an
--- administrator or of autovacuum, so caller() is not the role that calls. The server refuses UNLISTEN there.
+-- Returns true in a security-restricted operation, such as ANALYZE or REINDEX. These run the code of a table's owner in
+-- the session of an administrator or of autovacuum, so caller() is not the real caller. SQL cannot ask for that state,
+-- but the server refuses UNLISTEN in it.
 CREATE OR REPLACE FUNCTION lease_internal.is_in_maintenance() RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -883,12 +907,13 @@ EXCEPTION
     WHEN insufficient_privilege THEN RETURN true;
 END $$;
 
--- Returns the caller of a view. In maintenance, that is the owner of the table.
+-- Is caller() for use in a view, where current_user reveals the table's owner during maintenance.
 CREATE OR REPLACE FUNCTION lease_internal.caller_of_view() RETURNS name
 RETURN CASE WHEN lease_internal.caller() = current_user OR lease_internal.is_in_maintenance() THEN current_user
             ELSE lease_internal.caller() END;
 
--- Only superusers act for a role that does not exist.
+-- Returns true if the caller may use this role's leases. Only superusers may use those of a role that no longer exists.
+-- During maintenance, neither memberships nor being a superuser count.
 CREATE OR REPLACE FUNCTION lease_internal.has_privileges_of(role text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -907,7 +932,7 @@ LANGUAGE sql STABLE AS $$
       FROM pg_namespace WHERE nspname = 'lease_internal'
 $$;
 
--- Protects the functions for administrators in that case.
+-- After such a restore, lets only the installer and its members break and purge leases.
 CREATE OR REPLACE FUNCTION lease_internal.require_intact_rights() RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -917,7 +942,8 @@ BEGIN
     END IF;
 END $$;
 
--- Raises 42501 unless the caller may call this routine. In maintenance the caller is unknown, and may be any role.
+-- Raises 42501 unless the caller may execute this public routine. That keeps batch functions and the helpers of
+-- procedures from bypassing a REVOKE. During maintenance the caller could be any role, so only PUBLIC's grants count.
 CREATE OR REPLACE FUNCTION lease_internal.require_execute(kind text, routine name) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -955,7 +981,8 @@ LANGUAGE sql STABLE AS $$
                   lease.granted_to, lease_internal.caller())
 $$;
 
--- Returns true if the holder's role may be another login of the caller, as with a rotation of passwords.
+-- Returns true if the holder's role shares a group with the caller, as two users do that alternate in password
+-- rotation.
 CREATE OR REPLACE FUNCTION lease_internal.is_held_by_other_login(lease lease_internal.lease_row) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -1019,10 +1046,11 @@ BEGIN
     RETURN token;
 END $$;
 
--- The queue has a row for each waiting call. The call knows its row by a random ticket, and confirms it every second.
+-- The queue is a table with one row for each waiting call, because a lock would not outlast the call's commits. A
+-- random ticket identifies the row, and the call refreshes it every second.
 -- Invariant: the queue only decides the order. A wrong or missing row never gives a lease two holders.
 
--- Returns the processes that wait for the lease before this ticket, or all of them for NULL. Some may have ended.
+-- Returns the PIDs of the waiters ahead of this ticket, or of all waiters if it is NULL. Some may have exited.
 CREATE OR REPLACE FUNCTION lease_internal.processes_before(lease_name text, own_ticket uuid) RETURNS integer[]
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -1039,7 +1067,7 @@ BEGIN
     RETURN ARRAY(SELECT pid FROM pg_stat_get_activity(NULL));
 END $$;
 
--- Returns true if another session has its turn first.
+-- Returns true if a living waiter is ahead of this ticket. A caller without a ticket is behind all waiters.
 CREATE OR REPLACE FUNCTION lease_internal.is_awaited(lease_name text, own_ticket uuid) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -1048,7 +1076,8 @@ BEGIN
     RETURN processes <> '{}' AND processes && living_processes();
 END $$;
 
--- Does not wait for an uncommitted hand-over, which has locked the row. The next session in a queue then deletes it.
+-- If an uncommitted hand-over has locked the entry, this only marks it as stale, so as not to wait. The next call that
+-- joins a queue deletes it.
 CREATE OR REPLACE FUNCTION lease_internal.leave_queue(own_ticket uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 BEGIN
@@ -1060,7 +1089,7 @@ BEGIN
     END IF;
 END $$;
 
--- Confirms the place of the ticket in the queue of this lease, or moves the ticket to the end of this queue.
+-- Refreshes the ticket's entry in this lease's queue. If it has none there, the ticket moves to the end of that queue.
 CREATE OR REPLACE FUNCTION lease_internal.stay_in_queue(lease_name text, own_ticket uuid, claimant text,
                                                         duration interval)
 RETURNS void LANGUAGE plpgsql AS $$
@@ -1079,11 +1108,11 @@ BEGIN
     END IF;
 END $$;
 
--- Extends tenures.
--- Invariant: the renewal of a current tenure does not take the gate, so it never waits for a fence.
+-- Renews leases.
+-- Invariant: renewing a current tenure does not take the gate, so it never waits for a fence.
 
--- Extends tenures and returns their tokens. Returns NULL for a tenure that has ended, or whose row another transaction
--- has locked. `tokens` may be NULL.
+-- Renews leases without waiting for a row, and returns their tokens. An element is NULL if the tenure has ended, or if
+-- another transaction has locked the row. With NULL for `tokens`, any token of the claimant matches.
 CREATE OR REPLACE FUNCTION lease_internal.extend_all(names text[], claimants text[], tokens bigint[], duration interval)
 RETURNS bigint[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -1102,7 +1131,7 @@ BEGIN
                                  FOR NO KEY UPDATE SKIP LOCKED) AS l ON true;
     IF token_of IS NOT NULL THEN
         names := ARRAY(SELECT jsonb_object_keys(token_of));
-        -- The lock precedes the clock, so that a wait for the table does not use up the TTL. The lease may expire
+        -- Lock the table before reading the clock, so that a wait for it does not use up the TTL. The lease may expire
         -- during that wait, but the row lock keeps other owners out, as for any uncommitted renewal.
         LOCK TABLE lease_internal.lease_row IN ROW EXCLUSIVE MODE;
         instant := clock_timestamp();
@@ -1125,8 +1154,8 @@ BEGIN
     RETURN (extend_all(ARRAY[lease_name], ARRAY[claimant], ARRAY[token], ttl))[1];
 END $$;
 
--- Tells why a tenure was not extended. Returns true if it has ended, and false if a lock was the reason.
--- Also ends a tenure that the token proves stale: see release.sql.
+-- After a failed renewal, returns true if the tenure has ended, and false if only a lock was in the way. Also ends a
+-- tenure that the token proves to be stale (see release.sql), waiting for its locks only if `waits` is true.
 CREATE OR REPLACE FUNCTION lease_internal.has_lost(lease_name text, claimant text, token bigint, waits boolean)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -1185,7 +1214,8 @@ DECLARE
     renewed pg_catalog.text[];
 BEGIN
     PERFORM require_read_write('lease_renew_all');
-    -- Renews all at once, or none. So the loop below waits for the rows in the order of their names.
+    -- The fast path renews all leases or none. If it kept some row locks, the loop below would not lock in name order,
+    -- and could deadlock.
     BEGIN
         IF cardinality(sorted(lease_names)) = cardinality(lease_names) THEN
             tokens := extend_all(lease_names, array_fill(claimant, ARRAY[cardinality(lease_names)]), NULL, duration);
@@ -1255,8 +1285,17 @@ END $$;
 
 -- Starts tenures.
 -- Invariant: a tenure starts only if the lease is available while the call holds the gate and has locked the row.
+--
+-- lock_available() followed by start_tenures() is the general path, which handles every case. It is slow, because
+-- PL/pgSQL sets up each statement again in every transaction. The fast paths need far fewer statements:
+--   grant_released()   one lease that was released
+--   grant_missing()    one name without a row
+--   grant_usual()      both cases for a batch, in batch.sql
+-- A fast path takes the same locks and writes the same row as the general path. If anything is unusual, such as an
+-- expired holder, a queue, a lock or a clock that was set back, it undoes its work and returns NULL. Its caller then
+-- takes the general path, so a fast path's NULL never means that the lease is unavailable.
 
--- Returns false for a token that was set manually, and is too large to be followed.
+-- Returns false for a manually set token that is so large that its successors could overflow.
 CREATE OR REPLACE FUNCTION lease_internal.has_next_token(token bigint) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$
     SELECT token IS NULL OR token < 9000000000000000000
@@ -1276,9 +1315,11 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 -- Starts tenures, and returns the token for each name. The caller holds the gates, and has locked the rows that exist.
--- A token is the clock in microseconds, so that it also rises after the loss of commits. It is above all earlier
--- tokens, so that it also rises if the clock is set back.
--- The statements have no join that a plan for small tables could turn into a scan.
+--
+-- A token is the clock in microseconds, so that tokens increase even if commits were lost. It is raised above the
+-- lease's earlier tokens, so that they also increase if the clock is set back. The statements avoid ordinary joins,
+-- which a plan that was cached for small tables could turn into full scans.
+--
 -- Errors: LUNDO, with the name as its message, if a manual INSERT, which takes no gate, has added one of the rows.
 CREATE OR REPLACE FUNCTION lease_internal.start_tenures(names text[], claimant text, role text, duration interval,
                                                         is_hand_over boolean, OUT token_of jsonb)
@@ -1295,7 +1336,7 @@ DECLARE
     obstacle pg_catalog.text;
     checks boolean[];
 BEGIN
-    -- The locks precede the clock, so that a wait for a table does not use up the TTL.
+    -- Lock the tables before reading the clock, so that a wait for them does not use up the TTL.
     LOCK TABLE gate, lease_internal.lease_row IN ROW EXCLUSIVE MODE;
     instant := clock_timestamp();
     until := instant_after(instant, duration, 'expiry');
@@ -1354,13 +1395,14 @@ BEGIN
         SELECT checks || ARRAY(TABLE written) INTO checks;
     END IF;
     PERFORM confirm_writes(checks, cardinality(names));
+    -- This snapshot may miss the previous holder's writes, so lease_fence() has to refuse it.
     IF has_fixed_snapshot() THEN
         PERFORM set_config('lease_internal.events', events() || string_agg(signature('grant', secret), ''), true)
            FROM gate WHERE name = ANY (names);
     END IF;
 END $$;
 
--- Waits up to a second for a purge that may have locked the row.
+-- Waits up to a second for a purge that may have locked the row, because every node could otherwise skip a job.
 CREATE OR REPLACE FUNCTION lease_internal.wait_for_purge(lease_name text) RETURNS void
 LANGUAGE plpgsql SET lock_timeout = 0 AS $$
 BEGIN
@@ -1368,7 +1410,8 @@ BEGIN
       WHERE EXISTS (SELECT FROM gate_locks() WHERE key = gate_key(''));
 END $$;
 
--- Takes the gates and locks the rows of distinct names. Returns NULL, or a lease that is locked or not available.
+-- Takes the gates and locks the rows of distinct names. Returns NULL on success, and otherwise a lease that is locked
+-- or unavailable. The caller then has to roll back to release the other locks.
 CREATE OR REPLACE FUNCTION lease_internal.lock_available(names text[], OUT obstacle text)
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -1392,7 +1435,8 @@ BEGIN
     END LOOP;
 END $$;
 
--- Starts a tenure and returns its token. Returns NULL and keeps no lock if the lease is locked or no longer available.
+-- The general path for one lease. Returns the token, or NULL without keeping a lock if the lease is locked or no longer
+-- available.
 CREATE OR REPLACE FUNCTION lease_internal.grant_available(lease_name text, claimant text, ttl interval) RETURNS bigint
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -1404,8 +1448,8 @@ EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
     RETURN NULL;
 END $$;
 
--- Does the same in two statements, for the usual case: a released lease whose queue is empty, unless the caller is the
--- first in it. Returns NULL in each other case. The caller has no fixed snapshot, and has checked may_grant().
+-- The fast path for a released lease whose queue is empty, or is headed by the caller (`is_first`). The caller must
+-- have no fixed snapshot, and have checked may_grant().
 CREATE OR REPLACE FUNCTION lease_internal.grant_released(lease_name text, claimant text, duration interval,
                                                          is_first boolean)
 RETURNS bigint LANGUAGE plpgsql AS $$
@@ -1437,7 +1481,7 @@ EXCEPTION WHEN SQLSTATE 'LUNDO' OR numeric_value_out_of_range OR datetime_field_
     RETURN NULL;
 END $$;
 
--- Is the counterpart of grant_released() for a new name, which has no row in any table, and no queue.
+-- The fast path for a name that has no row in any table, and no queue. It has the same preconditions.
 CREATE OR REPLACE FUNCTION lease_internal.grant_missing(lease_name text, claimant text, duration interval)
 RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
@@ -1447,7 +1491,7 @@ BEGIN
     INSERT INTO gate SELECT lease_name, granted
      WHERE CASE WHEN NOT EXISTS (SELECT FROM queue WHERE name = lease_name) THEN try_gate(lease_name) END
         ON CONFLICT DO NOTHING;
-    -- A separate statement has a snapshot that is newer than the gate, and so sees every purge of this name.
+    -- This is a separate statement, so that its snapshot is taken under the gate, and sees every purge of this name.
     IF FOUND THEN
         INSERT INTO lease_internal.lease_row
                (name, owner, expiry, token, granted_to, acquired_at, renewed_at, ttl, grants)
@@ -1464,10 +1508,10 @@ EXCEPTION WHEN SQLSTATE 'LUNDO' OR datetime_field_overflow THEN
     RETURN NULL;
 END $$;
 
--- Takes leases without waiting in a queue.
--- Invariant: a try of a lease that another owner holds only reads.
+-- Acquires leases without joining a queue.
+-- Invariant: an attempt on a lease that another owner holds only reads.
 
--- Looks at a lease without a lock. Returns 'own', 'available' or 'unavailable'.
+-- Reads a lease without locking it, and returns 'own', 'available' or 'unavailable'.
 CREATE OR REPLACE FUNCTION lease_internal.prospect(lease_name text, claimant text, ticket uuid) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -1482,7 +1526,8 @@ BEGIN
     RETURN CASE WHEN is_awaited(lease_name, ticket) THEN 'unavailable' ELSE 'available' END;
 END $$;
 
--- Takes or extends one lease. Waits only if the claimant holds it, and at most until the expiry.
+-- Acquires one lease by the general path, or renews it if the claimant holds it. A renewal waits for a locked row, at
+-- most until the expiry.
 CREATE OR REPLACE FUNCTION lease_internal.try(lease_name text, claimant text, ttl interval) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -1502,8 +1547,8 @@ BEGIN
     RETURN grant_available(lease_name, claimant, ttl) IS NOT NULL;
 END $$;
 
--- Takes or extends all leases, and returns their tokens. Or changes nothing, and returns a lease that prevents
--- this. With `only_new`, the claimant's own tenures prevent it, too.
+-- Acquires or renews all leases, and returns their tokens. If that is impossible, it changes nothing, and returns the
+-- name that is in the way as `obstacle`. With `only_new`, a lease that the claimant already holds is an obstacle too.
 CREATE OR REPLACE FUNCTION lease_internal.attempt_all(names text[], claimant text, ttl interval, only_new boolean,
                                                       ticket uuid, OUT tokens bigint[], OUT obstacle text)
 LANGUAGE plpgsql AS $$
@@ -1516,8 +1561,8 @@ BEGIN
         obstacle := wanted[1];
         RETURN;
     END IF;
-    -- Looks at all leases first, so that most failed calls write nothing. A held lease comes before one that only has a
-    -- queue. Otherwise calls for the same leases would drive each other from queue to queue.
+    -- Read all rows first, so that most failed calls write nothing. A held lease is reported in preference to one that
+    -- only has a queue. Otherwise waiters for the same set of leases would chase each other from queue to queue.
     SELECT min(name) FILTER (WHERE only_new OR NOT holds(l, claimant, NULL, '-infinity')), array_agg(name)
       INTO obstacle, own FROM lease_internal.lease_row AS l WHERE name = ANY (wanted) AND expiry > clock_timestamp();
     IF obstacle IS NOT NULL THEN
@@ -1525,7 +1570,7 @@ BEGIN
     ELSIF own IS NOT NULL THEN
         wanted := ARRAY(SELECT unnest(wanted) EXCEPT SELECT unnest(own) ORDER BY 1);
     END IF;
-    -- A call stays in its queue while the lease has an open fence or change, for the same reason.
+    -- For the same reason, a waiter stays in its queue while a transaction holds that lease's gate.
     SELECT q.name INTO obstacle FROM queue AS q
      WHERE cardinality(wanted) > 1 AND q.ticket = attempt_all.ticket
        AND gate_key(q.name) IN (SELECT key FROM gate_locks());
@@ -1569,6 +1614,7 @@ BEGIN
     IF until > clock_timestamp() AND holder IS DISTINCT FROM owner COLLATE "C" THEN
         RETURN false;
     END IF;
+    -- Try the fast paths of grant.sql first. FOUND still says whether the row exists.
     IF holder IS NULL AND NOT has_fixed_snapshot() THEN
         IF may_grant() THEN
             IF (CASE WHEN FOUND THEN grant_released(name COLLATE "C", owner, ttl, false)
@@ -1589,7 +1635,8 @@ DECLARE
     lease_name pg_catalog.text COLLATE pg_catalog."C";
 BEGIN
     PERFORM require_read_write('lease_try_any');
-    -- The first available lease depends on the owner, so that owners do not all compete for the same one.
+    -- Prefer a lease that the owner already holds. Otherwise start at a position that depends on the owner, so that
+    -- owners do not all compete for the same lease.
     FOR lease_name IN
         SELECT n FROM unnest(lease_names) WITH ORDINALITY AS given (n, i), prospect(n, claimant, NULL) AS outlook
          WHERE outlook <> 'unavailable'
@@ -1621,11 +1668,14 @@ BEGIN
     RETURN tokens;
 END $$;
 
--- The sessions to which a holder can hand its lease over: those that wait in lease_acquire.
--- Invariant: a session whose time is over either learns that it was chosen, or cannot be chosen any more.
+-- Hands a lease over to a candidate, which is a session that waits in lease_acquire. The holder starts a short tenure
+-- for it, and records its ticket in the table `gate`. The candidate accepts by renewing that tenure.
+-- Invariant: a waiter that times out either learns that it was chosen, or can no longer be chosen. The row lock on its
+-- queue entry decides that race.
 
--- Returns the place of the first candidate, or that of the successor if it waits with this role. Returns NULLs if
--- there is none. Skips sessions that are leaving. The lock still lets the chosen session confirm its place.
+-- Returns the queue entry of the first candidate, unless a waiter for several leases is ahead of it. With a successor,
+-- returns the entry of that owner and role. Returns NULLs if there is none. FOR KEY SHARE conflicts with a waiter that
+-- is leaving, which is skipped, but still lets the chosen one refresh its entry.
 CREATE OR REPLACE FUNCTION lease_internal.choose_candidate(lease_name text, successor text, successors_role text,
                                                            OUT place lease_internal.confirmed_place)
 LANGUAGE plpgsql AS $$
@@ -1659,7 +1709,8 @@ BEGIN
     END IF;
 END $$;
 
--- Extends a tenure that a holder has begun for this ticket, and returns its token. Returns NULL if there is none.
+-- If a holder has handed the lease to this ticket, renews it for the full TTL, and returns its token. Otherwise returns
+-- NULL.
 CREATE OR REPLACE FUNCTION lease_internal.accept_hand_over(lease_name text, own_ticket uuid, claimant text,
                                                            duration interval)
 RETURNS bigint LANGUAGE plpgsql AS $$
@@ -1686,13 +1737,13 @@ BEGIN
     RETURN EXISTS (SELECT FROM queue WHERE ticket = own_ticket);
 END $$;
 
--- Ends tenures and cooling times. The kinds of a release are:
---   release   ends the tenure of the claimant
---   to queue  does the same, and begins a tenure of the first waiting session
---   reopen    ends the cooling time after a tenure of the caller's role
---   break     ends any tenure or cooling time
---   stale     ends a tenure that a failover has brought back, as a larger token proves. Its holder works until it
---             notices, so the lease cools until the old expiry.
+-- Ends tenures and cooling periods. The argument `kind` is one of:
+--   release   ends the claimant's tenure, and starts one for the successor if there is one
+--   to queue  ends the claimant's tenure, and starts one for the first waiter
+--   reopen    ends the cooling period after a tenure of the caller's role
+--   break     ends any tenure or cooling period
+--   stale     ends a tenure that a failover has brought back, as the caller's larger token proves. Its holder may work
+--             until it notices, so the lease cools until the old expiry.
 -- Invariant: a release holds the gate, so that it commits after all fenced transactions of the tenure.
 
 CREATE OR REPLACE FUNCTION lease_internal.require_last_role(lease lease_internal.lease_row) RETURNS void
@@ -1707,7 +1758,7 @@ BEGIN
     END IF;
 END $$;
 
--- Returns true if the lease has a tenure or cooling time that this kind of release may end.
+-- Returns true if the lease has a tenure or cooling period that this kind of release may end.
 CREATE OR REPLACE FUNCTION lease_internal.may_release(kind text, lease lease_internal.lease_row, claimant text,
                                                       token bigint, instant timestamptz)
 RETURNS boolean LANGUAGE plpgsql AS $$
@@ -1748,14 +1799,16 @@ BEGIN
      WHERE name = lease.name
     RETURNING ARRAY[owner IS NULL AND expiry = lease.expiry AND token = lease.token] INTO checks;
     PERFORM confirm_writes(checks, 1);
-    -- A new row version makes the fences of older snapshots fail.
+    -- The new row version makes share_gate() fail under older snapshots.
     UPDATE gate SET last_token = last_token WHERE name = lease.name;
     IF NOT FOUND THEN
         INSERT INTO gate VALUES (lease.name);
     END IF;
 END $$;
 
--- Returns false if there was nothing to end. A claimant then gets a WARNING with the reason.
+-- The general path of all releases. Returns false if there was nothing to end, and then warns a claimant with the
+-- reason. It gives up the gate before waiting for a locked row, because the transaction that locked the row may need it
+-- next.
 CREATE OR REPLACE FUNCTION lease_internal.end_tenure(kind text, lease_name text, claimant text DEFAULT NULL,
     token bigint DEFAULT NULL, keep interval DEFAULT NULL, successor text DEFAULT NULL)
 RETURNS boolean LANGUAGE plpgsql AS $$
@@ -1808,7 +1861,8 @@ RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     is_intact boolean;
 BEGIN
-    -- The usual release takes two statements. Each other case is undone, and left to end_tenure().
+    -- This is a fast path like those in grant.sql. If anything is unusual, it undoes its work, and end_tenure()
+    -- decides.
     IF keep IS NULL THEN
         BEGIN
             UPDATE lease_internal.lease_row AS l
@@ -1902,16 +1956,16 @@ BEGIN
     RETURN end_tenure('break', lease_name);
 END $$;
 
--- Does the tries or releases of several owners in one call. It handles the usual cases as sets, and then each other
--- case alone. The answer NULL means that the call has left this lease as it was.
--- Invariant: no call waits for a gate or a row, so the names need no order. lock_timeout ends the waits that SQL cannot
--- skip, such as that of an INSERT for an uncommitted row.
+-- Acquires or releases the leases of several owners in one call. A set-based fast path handles the usual cases, and the
+-- remaining names take the general path one by one. A NULL result means that the lease was left as it was.
+-- Invariant: no call waits for a gate or a row, so the names need no lock order. A short lock_timeout ends the waits
+-- that SQL cannot skip, such as that of an INSERT for an uncommitted row.
 --
--- A session keeps plans that it made while the tables were small. So the functions for sets allow only index lookups.
--- Their joins use ANY, because a join with "=" could read a whole index.
+-- A session keeps the plans that it made while the tables were small, so the fast paths allow only index lookups. Their
+-- joins use ANY, because a join with "=" could read a whole index.
 
--- Checks a call for a batch, which needs the right to call the function `single`. Returns false if all answers are NULL.
--- With a fixed snapshot, a call would have to wait for a row to see whether that row is current.
+-- Validates a batch, which needs EXECUTE on the function `single`. Returns false if all results are NULL. That is so
+-- under a fixed snapshot, where finding out whether a row is current could mean waiting for it.
 CREATE OR REPLACE FUNCTION lease_internal.begin_batch(single name, names text[], owners text[], times interval[], what text)
 RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -1944,8 +1998,9 @@ BEGIN
     END IF;
 END $$;
 
--- Grants the leases that are released or have no row, and have no queue. Returns their tokens, and 0 for the leases
--- that another owner holds. Returns NULL for all others, and for a repeated name.
+-- The fast path for leases that are released or have no row, and have no queue. Returns their tokens, 0 for leases that
+-- are cooling or held by another owner, and NULL for repeated names and all others. If it has to undo its work, the
+-- whole array is NULL.
 CREATE OR REPLACE FUNCTION lease_internal.grant_usual(names text[], owners text[], ttls interval[], OUT answers bigint[])
 LANGUAGE plpgsql SET lock_timeout = '10ms' SET plan_cache_mode = force_generic_plan SET jit = off
 SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -1967,7 +2022,7 @@ BEGIN
                                WHERE name = names[i] OFFSET 0) AS l ON true
      WHERE is_plain_call(names[i], owners[i], ttls[i]) AND NOT EXISTS (SELECT FROM queue WHERE name = names[i] OFFSET 0);
 
-    -- Each of the next statements has a snapshot that is newer than its gates.
+    -- The gates are taken in separate statements, so that the writes use a snapshot that was taken under the gates.
     IF released IS NOT NULL THEN
         released := ARRAY(SELECT i FROM unnest(released) AS i WHERE try_gate(names[i]));
         WITH leases AS (
@@ -2017,7 +2072,8 @@ BEGIN
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR data_exception OR lock_not_available THEN
 END $$;
 
--- Returns the answer for one try.
+-- Acquires one lease by the general path. Returns its token, 0 if it is unavailable, and NULL if it is locked or an
+-- argument is invalid.
 CREATE OR REPLACE FUNCTION lease_internal.try_unless_locked(lease_name text, claimant text, ttl interval) RETURNS bigint
 LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 DECLARE
@@ -2062,8 +2118,8 @@ BEGIN
     RETURN answers;
 END $$;
 
--- Releases the leases that the caller's role holds, if they have no `keep`. Returns 1 for these, and NULL for all
--- others. Changes nothing if a release is repeated.
+-- The fast path for leases that the caller's own role holds, and that have no `keep`. Returns 1 for these, and NULL for
+-- all others. It undoes its work if a release is repeated, or a gate is busy.
 CREATE OR REPLACE FUNCTION lease_internal.release_usual(names text[], owners text[], keeps interval[], OUT answers bigint[])
 LANGUAGE plpgsql SET lock_timeout = '10ms' SET plan_cache_mode = force_generic_plan SET jit = off
 SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -2102,7 +2158,8 @@ BEGIN
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
 END $$;
 
--- Returns the answer for one release.
+-- Releases one lease by the general path. Returns 1, 0 if it was not held, and NULL if it is locked or an argument is
+-- invalid.
 CREATE OR REPLACE FUNCTION lease_internal.release_unless_locked(lease_name text, claimant text, keep interval)
 RETURNS bigint LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 BEGIN
@@ -2219,13 +2276,13 @@ DECLARE
     lease_name pg_catalog.text COLLATE pg_catalog."C" := name;
     lease lease_internal.lease_row;
 BEGIN
-    IF pg_is_in_recovery() THEN -- a lock on a standby stops no grant
+    IF pg_is_in_recovery() THEN -- a standby's locks do not block the primary
         RAISE read_only_sql_transaction USING MESSAGE = 'cannot execute lease_fence() during recovery';
     ELSIF events() <> '' THEN
         BEGIN
             PERFORM require_current_token(lease_name, token);
         EXCEPTION WHEN serialization_failure THEN
-            -- This transaction has held the gate since its first fence. So its snapshot can only lack renewals.
+            -- After an earlier fence, this transaction has held the gate, so its snapshot can only be missing renewals.
             lease := find_row(lease_name);
             IF NOT (remembers('fence', lease_name) AND holds(lease, lease.owner, token, '-infinity')) THEN
                 RAISE;
@@ -2240,7 +2297,8 @@ BEGIN
             RETURN;
         END IF;
     END IF;
-    -- Also checks the token before the gate, because a caller with an old token must not block other sessions.
+    -- The first check keeps a former holder from taking the gate and delaying the next one. The second catches a tenure
+    -- that ended during the wait.
     PERFORM require_current_token(lease_name, token), share_gate(lease_name),
             require_current_token(lease_name, token), remember('fence', lease_name);
 END $$;
@@ -2273,16 +2331,18 @@ BEGIN
     RETURN NEW;
 END $$;
 
--- Lets a call in a queue sleep until its turn. Each call holds a lock on its ticket during a round, and sleeps on the
--- ticket before it. Only the first call polls, because a holder keeps no lock on which it could sleep.
--- Invariant: a sleeping call has no lock on a table, and its round ends within a second.
+-- Lets a waiter sleep until its turn. During a round (see wait.sql), each waiter holds an advisory lock on its own
+-- ticket, and waits for that of the ticket ahead. Only the first waiter polls, because a holder keeps no lock to wait
+-- on.
+-- Invariant: a sleeping waiter has no lock on a table, and its round ends within a second.
 
--- Returns the lease for which the ticket waits, and the place before it except those of the `ignored` processes.
+-- Returns the state of the lease that the ticket waits for, and the nearest entry ahead whose PID is not `ignored`. It
+-- rolls back to release its table locks.
 CREATE OR REPLACE FUNCTION lease_internal.look_ahead(own_ticket uuid, ignored integer[], OUT is_in_use boolean,
     OUT holder text, OUT held_since timestamptz, OUT ticket_before uuid, OUT pid_before integer)
 LANGUAGE plpgsql AS $$
 BEGIN
-    LOCK TABLE lease_internal.lease_row IN ACCESS SHARE MODE; -- before the queue, as in a move
+    LOCK TABLE lease_internal.lease_row IN ACCESS SHARE MODE; -- same order as a move, to avoid a deadlock
     SELECT l.expiry > clock_timestamp(), l.owner, l.acquired_at, p.ticket, p.pid
       INTO is_in_use, holder, held_since, ticket_before, pid_before
       FROM queue AS q
@@ -2296,7 +2356,7 @@ BEGIN
 EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
 END $$;
 
--- Sleeps until the round of another call ends. Keeps no lock.
+-- Sleeps until that ticket's round ends, or for at most `longest`. Keeps no lock.
 CREATE OR REPLACE FUNCTION lease_internal.wait_for_ticket(ticket uuid, longest interval) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -2306,9 +2366,13 @@ BEGIN
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
 END $$;
 
--- Returns 'released' if the call is the first in the queue of a released lease, 'look' for other news or without a
--- place, and 'none' at the end of the round. The first call's rounds end those of the others. So lock_timeout seldom
--- fires, which could hide a cancel request at the same instant.
+-- Sleeps until an attempt is worthwhile, or the round is over. Returns:
+--   released   the caller heads the queue of a released lease
+--   look       the caller is not queued yet, the lease has expired or has no row, or the claimant holds it now
+--   none       nothing has changed
+--
+-- When the first waiter ends its round, the others wake up in turn and end theirs. They therefore rarely reach
+-- lock_timeout, whose error could swallow a simultaneous cancel request.
 CREATE OR REPLACE FUNCTION lease_internal.await_turn(own_ticket uuid, claimant text, time_left interval) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -2330,7 +2394,7 @@ BEGIN
         ELSIF waited < '0' OR waited >= LEAST(time_left, CASE WHEN ahead.ticket_before IS NULL THEN interval '400 ms'
                                                               ELSE '200 ms' END) THEN
             EXIT;
-        ELSIF ahead.ticket_before IS NULL THEN -- a young tenure is likely to end soon
+        ELSIF ahead.ticket_before IS NULL THEN -- poll faster while the tenure is new, and likely to end soon
             PERFORM pg_sleep(GREATEST(0.0005, LEAST(0.02,
                 (date_part('epoch', clock_timestamp()) - date_part('epoch', ahead.held_since)) / 10)));
         ELSIF nap > 0.004 AND ahead.pid_before <> ALL (living_processes()) THEN
@@ -2347,14 +2411,15 @@ BEGIN
     RETURN 'none';
 END $$;
 
--- The procedures that wait. They look at the lease in rounds, and sleep in between.
--- Invariant: a CALL commits only its own transaction. It then commits after each round, so that other sessions see its
--- place in the queue, and it keeps no snapshot.
+-- The procedures that wait. They check the lease in rounds, and sleep in between.
+-- Invariant: a CALL commits only a transaction that it has to itself. It then commits after each round, so that other
+-- sessions see its queue entry, and it holds no old snapshot.
 --
--- A procedure that commits can have neither SECURITY DEFINER nor a search_path. So these procedures qualify each name,
--- and call a function for each round. All roles can call these functions, which therefore check the caller's rights.
+-- A procedure that commits can have neither SECURITY DEFINER nor a SET clause. These procedures therefore qualify every
+-- name, and call a SECURITY DEFINER function for each round. Roles can also call those functions directly, so they
+-- check the privilege on the procedure themselves.
 
--- Returns the message of a COMMIT where the server allows none, in the language of the session.
+-- Returns the error message for a COMMIT in an atomic context, such as this function, in the session's language.
 CREATE OR REPLACE FUNCTION lease_internal.refusal_to_commit() RETURNS text
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -2363,18 +2428,21 @@ EXCEPTION WHEN invalid_transaction_termination THEN
     RETURN SQLERRM;
 END $$;
 
--- Finds out whether the calling procedure may commit, without a commit.
+-- Finds out whether the calling procedure may commit, without committing. PL/pgSQL cannot ask that directly, so this
+-- runs a COMMIT that always fails, because it is in an exception block. The server first checks for an atomic context,
+-- and only then for a subtransaction. Both errors have the same SQLSTATE, so only the message tells which check failed.
+-- That message depends on lc_messages, which is why it is compared with a second one, and not with a constant.
 CREATE OR REPLACE PROCEDURE lease_internal.may_commit(OUT may boolean)
 LANGUAGE plpgsql AS $$
 BEGIN
-    -- This fails because of the exception block. If it would fail anyway, the message is another one.
     COMMIT;
 EXCEPTION WHEN invalid_transaction_termination THEN
     may := SQLERRM OPERATOR(pg_catalog.<>) lease_internal.refusal_to_commit();
 END $$;
 
--- Finds out whether the client has sent the CALL outside of a transaction block, and its transaction has neither
--- written nor fenced, as an earlier statement of a pipeline may have. `context` is the call stack of that procedure.
+-- Finds out whether the CALL has its transaction to itself. The client must have sent it outside a transaction block,
+-- so `context`, the procedure's call stack, has one line. The transaction must also have neither written nor fenced, as
+-- the arguments or an earlier statement of a pipeline may have. A fence assigns no XID, so it needs its own test.
 CREATE OR REPLACE PROCEDURE lease_internal.owns_transaction(context text, OUT owns boolean)
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -2384,8 +2452,8 @@ BEGIN
         AND COALESCE(pg_catalog.current_setting('lease_internal.events', true), '') OPERATOR(pg_catalog.=) '';
 END $$;
 
--- Returns the seconds until the next round, or NULL if the time is over. The pause grows with the time that the call
--- has waited, and is `place` times as long at its limits.
+-- Returns the seconds to sleep before the next round, or NULL after the deadline. The pause grows with the time waited,
+-- from 2 ms to 50 ms, and `place` multiplies both bounds.
 CREATE OR REPLACE FUNCTION lease_internal.pause(lease_name text, began timestamptz, wait interval, place integer)
 RETURNS float8 LANGUAGE plpgsql AS $$
 DECLARE
@@ -2399,7 +2467,14 @@ BEGIN
     RETURN date_part('epoch', LEAST(wait, waited + length) - waited);
 END $$;
 
--- Tries to take all leases. Otherwise a call with a ticket waits in the queue of the first lease that prevents this.
+-- Runs one round of lease_acquire(), or of lease_acquire_all() if `is_joint`. A call that may commit has a ticket, and
+-- first sleeps in await_turn(), whose result is `news`. A call without a ticket only polls. The round ends in one of
+-- these states:
+--   acquired    `tokens` is set and `seconds` is NULL. The call has left the queue.
+--   waiting     `seconds` is the pause before the next round. The ticket is queued for the lease that is in the way.
+--   chosen      The deadline has passed, but a holder is handing the lease to this ticket. The call goes on waiting for
+--               up to a second, so that the lease does not go to a waiter that has left.
+--   timed out   Both results are NULL. The call has left the queue.
 CREATE OR REPLACE FUNCTION lease_internal.acquire_round(is_joint boolean, names text[], owner text, ttl interval,
     only_new boolean, began timestamptz, wait interval, ticket uuid, OUT tokens bigint[], OUT seconds float8)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -2427,6 +2502,7 @@ BEGIN
     IF ticket IS NOT NULL THEN
         news := await_turn(ticket, claimant, LEAST(wait, '36500 days') - (clock_timestamp() - began));
     END IF;
+    -- Try the fast paths of grant.sql, then the general path, and then look for a hand-over.
     IF news IS DISTINCT FROM 'none' AND NOT is_joint AND NOT has_fixed_snapshot() AND may_grant() THEN
         SELECT l.owner IS NULL INTO is_released FROM lease_internal.lease_row AS l WHERE l.name = lease_names[1];
         IF NOT FOUND THEN
@@ -2443,12 +2519,11 @@ BEGIN
         tokens := ARRAY[granted];
     ELSIF obstacle IS NOT NULL THEN
         seconds := pause(obstacle, began, wait, 1);
-        -- A session that a holder has chosen just before the deadline waits for the commit.
         IF seconds IS NULL THEN
             IF withdraw_candidacy(obstacle, ticket) THEN
                 seconds := pause(obstacle, began, wait + '1 s', 1);
             END IF;
-        ELSIF news = 'none' OR (ticket IS NOT NULL AND seconds < 0.003) THEN -- the next round sleeps by itself
+        ELSIF news = 'none' OR (ticket IS NOT NULL AND seconds < 0.003) THEN -- await_turn() will sleep instead
             seconds := 0;
         END IF;
     END IF;
@@ -2459,6 +2534,8 @@ BEGIN
     END IF;
 END $$;
 
+-- Runs rounds until the call has its leases or times out. After an error or a cancel request, it commits the removal of
+-- its queue entry, which would otherwise delay the next waiter.
 CREATE OR REPLACE PROCEDURE lease_internal.acquire(context text, is_joint boolean, names text[], owner text,
                                                    ttl interval, only_new boolean, wait interval, OUT tokens bigint[])
 LANGUAGE plpgsql AS $$
@@ -2512,6 +2589,7 @@ BEGIN
     CALL lease_internal.acquire(context, true, names, owner, ttl, false, wait, tokens);
 END $$;
 
+-- Runs one round of lease_watch(). `seconds` is NULL once the token differs from `known`, or the deadline has passed.
 CREATE OR REPLACE FUNCTION lease_internal.watch_round(name text, known bigint, began timestamptz, wait interval,
                                                       OUT token bigint, OUT seconds float8)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -2594,7 +2672,7 @@ BEGIN
         THEN clock_timestamp() - lease.expiry >= idle ELSE lease.expiry IS DISTINCT FROM 'infinity' END;
 END $$;
 
--- Purges those of these leases that are idle, and returns their number. Also deletes the gates of rows that were
+-- Purges the idle leases among these names, and returns their number. Also deletes the rows in `gate` whose lease was
 -- deleted manually.
 CREATE OR REPLACE FUNCTION lease_internal.purge_names(idle interval, given text[], OUT deleted bigint)
 LANGUAGE plpgsql AS $$
@@ -2603,8 +2681,9 @@ DECLARE
     names pg_catalog.text[] COLLATE pg_catalog."C" := given;
 BEGIN
     PERFORM require_intact_rights();
-    -- A purge takes no gates, which would fill the lock table. The next grant still has to wait for a fence.
-    PERFORM pg_advisory_xact_lock_shared(gate_key('')); -- tells a try why the row is locked
+    -- A purge takes no gates, which would fill the lock table. That is safe, because the next acquisition takes the
+    -- gate even for a name without a row.
+    PERFORM pg_advisory_xact_lock_shared(gate_key('')); -- see wait_for_purge()
     names := ARRAY(SELECT n FROM unnest(names) AS n
                     WHERE gate_key(n) NOT IN (SELECT key FROM gate_locks() WHERE pid IS DISTINCT FROM pg_backend_pid()));
     WITH gone AS (
@@ -2627,8 +2706,8 @@ BEGIN
     END IF;
 END $$;
 
--- Purges the next `size` leases after the name `after`. NULL stands for all of them. Returns the last name, or NULL at
--- the end of the table.
+-- Examines the next `size` names after `after`, or all if `size` is NULL. Sets `after` to the last of them, or to NULL
+-- at the end of the table.
 CREATE OR REPLACE FUNCTION lease_internal.purge(idle interval, size integer, INOUT after text, OUT deleted bigint)
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -2657,7 +2736,7 @@ BEGIN
     RETURN (purge(idle, NULL, '')).deleted;
 END $$;
 
--- A round of lease_purge_batches(), as in wait.sql.
+-- Purges one batch for lease_purge_batches(). wait.sql explains why a procedure needs such a function.
 CREATE OR REPLACE FUNCTION lease_internal.purge_round(idle interval, commits boolean, INOUT after text,
                                                       OUT deleted bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -2683,7 +2762,7 @@ BEGIN
     CALL lease_internal.may_commit(commits);
     deleted := 0;
     WHILE last_name IS NOT NULL LOOP
-        -- At a stricter level, a try of an old name would end the purge.
+        -- At a stricter isolation level, a concurrent acquisition of an idle lease would fail the purge with 40001.
         IF commits AND pg_catalog.current_setting('transaction_isolation') OPERATOR(pg_catalog.<>) 'read committed' THEN
             COMMIT;
             SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
@@ -2704,7 +2783,7 @@ BEGIN
         HINT = 'Use "leasectl run" or a client library, or call lease_renew() from a second connection.';
 END $$;
 
--- No lease is attached to the session.
+-- Always returns false, because no lease can be attached.
 CREATE OR REPLACE FUNCTION lease_detach(name text, owner text) RETURNS boolean
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 BEGIN
@@ -2715,7 +2794,8 @@ END $$;
 -- The views leases, lease_waiters and lease_recovery.
 -- Invariant: the views are defined as in the extension. Only the search for waiting sessions differs.
 
--- Names no lease for a fence or change. pg_locks has only a hash of the name, and a search would read the whole table.
+-- The name is NULL for a fence or an uncommitted change, because pg_locks has only its hash, and finding the name would
+-- mean reading the whole table.
 CREATE OR REPLACE FUNCTION lease_activity(OUT name text, OUT pid integer, OUT kind text, OUT waits_since timestamptz)
 RETURNS SETOF record
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -3541,7 +3621,7 @@ LANGUAGE sql STABLE AS $$
     SELECT oid FROM pg_roles WHERE rolname IN ('anon', 'anonymous', 'authenticated', 'web_anon')
 $$;
 
--- Returns the rights of other roles than the owner. `role` is the grantee as GRANT names it.
+-- Lists the privileges that roles other than the owner have on our objects. `role` is the grantee as GRANT spells it.
 CREATE OR REPLACE FUNCTION lease_internal.rights()
 RETURNS TABLE (kind text, object text, name text, privilege text, grantee oid, role text)
 LANGUAGE sql STABLE AS $$
@@ -3562,7 +3642,8 @@ BEGIN
     PERFORM set_config('citus.enable_ddl_propagation', 'on', true) WHERE propagation = 'on';
 END $$;
 
--- The procedures run with the rights of their caller: see wait.sql. The libraries call release_async().
+-- Grants the internal routines that callers execute with their own privileges: through the procedures of wait.sql,
+-- through the runs, or directly, as the libraries do with release_async(). Each must be safe under any search_path.
 CREATE OR REPLACE FUNCTION lease_internal.share_internals() RETURNS void
 LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(
@@ -3589,7 +3670,7 @@ BEGIN
     END IF;
 END $$;
 
--- Lets a role take and see leases, but not break or purge them. The name "public" stands for all roles.
+-- Lets a role acquire and see leases, but not break or purge them. The name "public" stands for all roles.
 CREATE OR REPLACE PROCEDURE lease_internal.admit(role name)
 LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
 BEGIN
@@ -3602,7 +3683,7 @@ BEGIN
     PERFORM share_internals();
 END $$;
 
--- Takes all rights from PUBLIC and from the roles of a web API. Errors: 55006 if a holder would lose its lease.
+-- Revokes everything from PUBLIC and the web API roles. Errors: 55006 if a holder could then no longer renew its lease.
 CREATE OR REPLACE PROCEDURE lease_internal.lock_down()
 LANGUAGE plpgsql SET search_path = lease_internal, pg_temp AS $$
 DECLARE
@@ -3628,7 +3709,7 @@ END $$;
 -- Completes the SET clauses of the routines, and records their search paths.
 -- Invariant: if an administrator changes the search_path of a routine, the next run of the script restores it.
 
--- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
+-- A session keeps the plans that it made while the tables were small, so even those must use the indexes.
 PERFORM lease_internal.run_each(ARRAY(
     SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
                   oid::regprocedure)
@@ -3642,7 +3723,7 @@ ALTER FUNCTION lease_internal.seed() RESET search_path;
 ALTER FUNCTION lease_internal.max_ttl() RESET search_path;
 ALTER FUNCTION lease_internal.recovery_grace() RESET search_path;
 
--- Returns the search_path of each routine that has one. It must work with any search_path of its own.
+-- Returns the search_path of each routine that has one. It must also work if an administrator has changed its own.
 CREATE OR REPLACE FUNCTION lease_internal.search_paths(schema regnamespace) RETURNS text[]
 LANGUAGE sql STABLE AS $$
     SELECT ARRAY(
@@ -3658,19 +3739,24 @@ EXECUTE format('CREATE FUNCTION lease_internal.installed_search_paths() RETURNS 
 
 END IF;
 
--- Sets the rights on new objects. A new installation has the rights of the extension, unless the server has roles of a
--- web API. Then only its owner has rights.
--- Invariant: a later run of the script keeps the rights that an administrator has given on public objects.
+-- Sets the privileges on new objects. A new installation gets those of the extension, unless the server has web API
+-- roles, in which case only the owner has access.
+-- Invariant: a later run keeps the privileges that an administrator has granted on public objects.
 
+-- Until here, old_objects is NULL if schema.sql found no installation. From here on, it lists the objects whose
+-- privileges stay, and '{}' means that all objects get their initial ones. With NULL, the comparisons below would
+-- select nothing. A restore without privileges has left none worth keeping, so it is treated like a new installation.
 IF old_objects IS NULL OR (installed IS NOT NULL AND lease_internal.has_lost_rights()) THEN
     old_objects := '{}';
 END IF;
 
--- Default privileges may have given each new object to other roles.
+-- Undo what default privileges have granted on new objects. Internal routines never count as old, so they lose their
+-- grants on every run, and share_internals() restores those that are needed.
 PERFORM lease_internal.run_each(ARRAY(
     SELECT DISTINCT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, object, role) FROM lease_internal.rights()
      WHERE COALESCE(name, object) <> ALL (old_objects)));
 
+-- In an upgrade, each new object is granted to the roles that may use its model in names.sql.
 DECLARE
     heir record;
 BEGIN
@@ -3684,11 +3770,11 @@ BEGIN
 END;
 
 PERFORM lease_internal.run_each(ARRAY(
-    -- With more than its listed privileges on such a view, a role could change the runs of other roles.
+    -- With more than the listed privileges on a writable view of the runs, a role could change other roles' runs.
     SELECT format('REVOKE %s ON %s FROM %s CASCADE', r.privilege, r.object, r.role)
       FROM lease_internal.rights() AS r JOIN lease_internal.public_objects() AS n USING (name)
      WHERE name LIKE 'dist_lock_%_run' AND r.kind = 'TABLE' AND r.privilege <> 'SELECT' AND strpos(n.privileges, r.privilege) = 0
-    UNION ALL -- a role that could dump the internal tables still can
+    UNION ALL -- A role that could dump the internal tables must be able to dump the new one.
     SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
       FROM lease_internal.rights() AS m, (VALUES ('lease_internal.timeline')) AS o (object)
      WHERE o.object <> ALL (old_objects) AND m.object = 'lease_internal.gate' AND m.privilege = 'SELECT'
@@ -3697,7 +3783,7 @@ PERFORM lease_internal.run_each(ARRAY(
       FROM lease_internal.objects(target) AS o JOIN lease_internal.public_objects() AS n USING (name)
      WHERE old_objects = '{}' AND n.privileges IS NOT NULL AND NOT EXISTS (SELECT FROM lease_internal.web_roles())));
 
--- With this right, the schema never looks as after a restore without privileges.
+-- This grant also keeps the schema's ACL from being NULL, which has_lost_rights() would take for a restore.
 GRANT USAGE ON SCHEMA lease_internal TO pg_monitor;
 PERFORM lease_internal.share_internals();
 

@@ -1,5 +1,5 @@
--- Checks the arguments and the transaction of a call, with the errors of the extension.
--- Invariant: callers store checked texts in variables with the collation "C". So names are compared byte by byte.
+-- Validates the arguments and the transaction of a call, with the same errors as the extension.
+-- Invariant: callers keep validated strings in variables with the collation "C", so that names compare byte by byte.
 
 CREATE OR REPLACE FUNCTION lease_internal.checked_length(value text, what text, longest integer) RETURNS text
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -20,7 +20,7 @@ BEGIN
     RETURN value;
 END $$;
 
--- Returns a name or an owner.
+-- Validates a lease name or an owner.
 CREATE OR REPLACE FUNCTION lease_internal.checked_text(value text, what text) RETURNS text
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -31,7 +31,7 @@ BEGIN
     RAISE invalid_parameter_value USING MESSAGE = what || ' must not be empty';
 END $$;
 
--- Returns the names as an array with one dimension.
+-- Validates the names, and flattens them to one dimension.
 CREATE OR REPLACE FUNCTION lease_internal.checked_names(names text[]) RETURNS text[]
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -55,7 +55,8 @@ BEGIN
     RETURN value;
 END $$;
 
--- Returns a ttl or keep in hours, so that a day has 24 hours in every time zone. Returns NULL for NULL.
+-- Validates a TTL or `keep`, and converts its days to hours, so that a day has 24 hours in every time zone. Returns
+-- NULL for NULL.
 CREATE OR REPLACE FUNCTION lease_internal.checked_duration(value interval, what text) RETURNS interval
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -98,7 +99,7 @@ BEGIN
     RETURN start + duration;
 END $$;
 
--- Raises 25006 in a read-only transaction, also if the call would not have written.
+-- Raises 25006 in a read-only transaction, even if the call would not have written.
 CREATE OR REPLACE FUNCTION lease_internal.require_read_write(routine text) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -114,7 +115,7 @@ LANGUAGE sql STABLE AS $$
     SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
 $$;
 
--- Returns the checked ttl of a call for one lease, after all checks of that call.
+-- Runs all checks for a call on one lease, and returns the converted TTL.
 CREATE OR REPLACE FUNCTION lease_internal.checked_call(routine text, name text, owner text, ttl interval)
 RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -124,7 +125,8 @@ BEGIN
     RETURN ttl;
 END $$;
 
--- Returns true only if that function would neither fail nor change the ttl. The planner puts this one inline.
+-- Returns true only if checked_call() would neither fail nor convert the TTL, so that the caller can skip it. This test
+-- is much cheaper, because the planner inlines it.
 CREATE OR REPLACE FUNCTION lease_internal.is_plain_call(name text, owner text, ttl interval) RETURNS boolean
 LANGUAGE sql STABLE AS $$
     SELECT octet_length(name) <@ int4range(1, 256) AND octet_length(owner) <@ int4range(1, 256) AND ttl > '0'

@@ -1,4 +1,4 @@
--- The script as the text of an extension, for pg_tle.
+-- The hosted script as an extension's install or update script, for pg_tle.
 \ir all.sql
 SET LOCAL search_path = pg_catalog, pg_temp;
 -- Otherwise pg_dump would leave out the rows of an extension's tables.

@@ -1,12 +1,12 @@
--- The gate of a lease is an advisory lock of the transaction. A fence takes it in shared mode. A grant or release takes
--- it in exclusive mode.
+-- The gate of a lease is a transaction-level advisory lock. A fence holds it in shared mode, and an acquisition or
+-- release in exclusive mode, so no tenure starts or is released while a fenced transaction can still commit.
 -- Invariant: no lock outlives its transaction, so a pooler may give the connection to another client.
 --
--- Only a rollback releases a lock early. For this purpose, blocks raise and catch SQLSTATE LUNDO.
--- A lock that a cursor has taken ends if the cursor fails later. The end of an exception block gives the lock to the
--- transaction. So all calls take the gate in such a block.
+-- Always take the gate inside an exception block. Otherwise the lock could belong to a cursor, and be lost if that
+-- cursor failed later. Committing the block's subtransaction passes the lock on to the transaction.
 
--- The first 16 bits of all keys are 19525, so that gate_locks() finds them. The empty name stands for a purge.
+-- The top 16 bits of every key are 19525, so that gate_locks() can tell gates from other advisory locks. A purge
+-- announces itself with the key of the empty name.
 CREATE OR REPLACE FUNCTION lease_internal.gate_key(lease_name text) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
     SELECT (hashtextextended(lease_name COLLATE "C", lease_internal.seed()) >> 16) + ((2 * 19525 + 1)::bigint << 47)
@@ -31,7 +31,8 @@ LANGUAGE sql AS $$
     SELECT pg_advisory_xact_lock(lease_internal.gate_key(lease_name))
 $$;
 
--- Tries the gate after this transaction's own fence. Only a request that may wait overtakes those that wait for it.
+-- Upgrades this transaction's shared gate to exclusive mode. It uses a very short wait, because PostgreSQL lets a
+-- lock's holder pass the other waiters only if its request may wait.
 CREATE OR REPLACE FUNCTION lease_internal.try_own_gate(lease_name text) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
 BEGIN
@@ -41,8 +42,9 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RETURN false;
 END $$;
 
--- Waits for the gate in shared mode, within lock_timeout. Errors: 40001 if a tenure has started or ended after the
--- snapshot of the transaction. Each of these events writes the row in the table `gate`, and so sets its xmax.
+-- Waits for the gate in shared mode, within lock_timeout.
+-- Errors: 40001 if a tenure has started or ended since the transaction's snapshot. Both update the row in the table
+-- `gate`, so the visible version has an xmax, and locking it fails if that update has committed.
 CREATE OR REPLACE FUNCTION lease_internal.share_gate(lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -61,7 +63,7 @@ BEGIN
     END IF;
 END $$;
 
--- Raises 53200 before so many gates fill the lock table of all sessions. The limit is that of the extension.
+-- Raises 53200 if this many gates could fill the server's shared lock table. The extension has the same limit.
 CREATE OR REPLACE FUNCTION lease_internal.require_room_for_gates(wanted integer) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -78,8 +80,9 @@ BEGIN
     END IF;
 END $$;
 
--- A transaction remembers its fences and grants in a setting, which a rollback restores. Any role can change a
--- setting, so each entry is signed with the secret of the gate. The process ID and now() tie it to this transaction.
+-- A transaction records its fences, and its acquisitions under a fixed snapshot, in a local setting, so that a rollback
+-- forgets them. Any role can change that setting, so each entry is signed with the lease's secret. The process ID and
+-- now() keep an entry from being replayed in another transaction.
 CREATE OR REPLACE FUNCTION lease_internal.signature(event text, secret uuid) RETURNS text
 LANGUAGE sql STABLE AS $$
     SELECT encode(sha256(textsend(event) || int4send(pg_backend_pid()) || timestamptz_send(now()) || uuid_send(secret)),

@@ -1,8 +1,9 @@
--- Locks the views and tables that an update changes, while jobs go on. Errors: 55P03 after lock_timeout.
--- Invariant: it does not lock dist_lock, and no job waits for it long enough to be the victim of a deadlock.
+-- Locks the views and tables that an upgrade changes, while jobs keep running. Errors: 55P03 after lock_timeout.
+-- Invariant: it does not lock dist_lock, and no job waits for it long enough to become a deadlock victim.
 --
--- Each round takes all locks or none. It waits in the queue of each lock, so that open transactions end and new ones
--- wait. Jobs take these locks in different orders. So the next round begins with the lock at which this one has failed.
+-- Each round takes all locks or none, and is shorter than deadlock_timeout. It waits for each lock instead of using
+-- NOWAIT, because overlapping transactions might never leave a gap. Jobs take these locks in different orders, so the
+-- next round starts with the lock that this one could not get.
 
 DO $$
 DECLARE
@@ -18,7 +19,7 @@ BEGIN
     LOOP
         round_ends_at := LEAST(clock_timestamp() + round_time, gives_up_at);
         BEGIN
-            -- The table of the runs comes last, because a query locks a view before its table.
+            -- dist_lock_run comes last, because a query locks a view before its table.
             FOR relation IN
                 SELECT n.name, c.relowner::regrole AS owner
                   FROM pg_catalog.unnest(names) WITH ORDINALITY AS n (name, place)
@@ -27,7 +28,7 @@ BEGIN
             LOOP
                 PERFORM set_config('lock_timeout', pg_catalog.format('%ss',
                     GREATEST(date_part('epoch', round_ends_at - clock_timestamp()), 0.001)), true);
-                -- LOCK TABLE would follow a view into dist_lock.
+                -- This changes nothing, and locks only the relation itself. LOCK TABLE would recurse into dist_lock.
                 EXECUTE pg_catalog.format('ALTER TABLE %s OWNER TO %s', relation.name, relation.owner);
             END LOOP;
             EXIT;
@@ -37,7 +38,7 @@ BEGIN
             END IF;
         END;
         names := pg_catalog.array_prepend(relation.name, pg_catalog.array_remove(names, relation.name));
-        pause := LEAST(pause + interval '50 ms', interval '2 s'); -- beside a long transaction, the jobs get most of the time
+        pause := LEAST(pause + interval '50 ms', interval '2 s'); -- back off, so that jobs get their turn
         PERFORM pg_catalog.pg_sleep_for(LEAST(pause, gives_up_at - clock_timestamp()));
     END LOOP;
     PERFORM set_config('lock_timeout', lock_timeout, true);

@@ -1,9 +1,11 @@
 -- Lists the routines, tables and views that users see.
 -- Invariant: a listed routine has the same argument types in every version, which drop.sql relies on.
 
--- `privileges` is what an application gets, and NULL for the objects of administrators. If an upgrade adds the object,
--- only the roles that may use `model` get these privileges. So a new object opens nothing that was closed.
--- A model stands before the objects that follow it. `arguments` is NULL for a table or view.
+-- Returns one row for each object, with:
+--   privileges   what an application is granted, or NULL if the object is for administrators
+--   model        an older object. If an upgrade adds this one, only the roles that may use the model get access, so that
+--                an upgrade never undoes a REVOKE. A model must be listed before any new object that copies it.
+--   arguments    the argument types, or NULL for a table or view
 CREATE OR REPLACE FUNCTION lease_internal.public_objects()
 RETURNS TABLE (name text, privileges text, model text, arguments text)
 LANGUAGE sql IMMUTABLE AS $$
@@ -75,7 +77,7 @@ LANGUAGE sql IMMUTABLE AS $$
             '{text, text, interval, interval, text, interval, integer, text}')
 $$;
 
--- Tells a routine of the script from one with the same name that the user has added.
+-- Returns false for a user's overload of one of our routines.
 CREATE OR REPLACE FUNCTION lease_internal.has_listed_signature(routine oid) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -3,7 +3,8 @@
 
 DROP FUNCTION IF EXISTS lease_internal.public_names(); -- the list of versions 1.2 to 1.5, without argument types
 
--- Returns the routines of this schema that names.sql lists. Each version has this function and the next.
+-- Returns the routines in this schema that names.sql lists. Later scripts call this function and the next one to
+-- inspect an installation, so every version must have both.
 CREATE OR REPLACE FUNCTION lease_internal.public_routines(schema regnamespace) RETURNS SETOF regprocedure
 LANGUAGE sql STABLE AS $$
     SELECT oid FROM pg_proc

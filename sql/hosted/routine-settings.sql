@@ -1,7 +1,7 @@
 -- Completes the SET clauses of the routines, and records their search paths.
 -- Invariant: if an administrator changes the search_path of a routine, the next run of the script restores it.
 
--- A session keeps the plans that it made while the tables were small. They have to use the indexes all the same.
+-- A session keeps the plans that it made while the tables were small, so even those must use the indexes.
 PERFORM lease_internal.run_each(ARRAY(
     SELECT format('ALTER FUNCTION %s SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan',
                   oid::regprocedure)
@@ -15,7 +15,7 @@ ALTER FUNCTION lease_internal.seed() RESET search_path;
 ALTER FUNCTION lease_internal.max_ttl() RESET search_path;
 ALTER FUNCTION lease_internal.recovery_grace() RESET search_path;
 
--- Returns the search_path of each routine that has one. It must work with any search_path of its own.
+-- Returns the search_path of each routine that has one. It must also work if an administrator has changed its own.
 CREATE OR REPLACE FUNCTION lease_internal.search_paths(schema regnamespace) RETURNS text[]
 LANGUAGE sql STABLE AS $$
     SELECT ARRAY(

@@ -1,5 +1,5 @@
--- Reads and locks the row of a lease, and checks its changes. A missing row has NULL in all fields.
--- Invariant: a call locks a row before it decides to change it, and reads the clock after the lock.
+-- Reads and locks a lease's row, and verifies writes to it. A missing row is returned with NULL in all fields.
+-- Invariant: a call locks a row before it decides to change it, and reads the clock after taking the lock.
 
 CREATE OR REPLACE FUNCTION lease_internal.find_row(lease_name text, OUT lease lease_internal.lease_row)
 LANGUAGE plpgsql AS $$
@@ -7,14 +7,15 @@ BEGIN
     SELECT * INTO lease FROM lease_internal.lease_row WHERE name = lease_name;
 END $$;
 
--- Locks the row and returns it. Returns no row if another transaction has locked it.
+-- Locks the row and returns it. A row that another transaction has locked looks like a missing one.
 CREATE OR REPLACE FUNCTION lease_internal.try_row(lease_name text, OUT lease lease_internal.lease_row)
 LANGUAGE plpgsql AS $$
 BEGIN
     SELECT * INTO lease FROM lease_internal.lease_row WHERE name = lease_name FOR NO KEY UPDATE SKIP LOCKED;
 END $$;
 
--- Waits for transactions that have locked the row, within lock_timeout. Keeps no lock.
+-- Waits for the transactions that have locked the row, and keeps no lock. Returns at `until` in any case, and fails if
+-- lock_timeout expires first.
 CREATE OR REPLACE FUNCTION lease_internal.wait_for_row(lease_name text, until timestamptz DEFAULT 'infinity')
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -35,9 +36,9 @@ EXCEPTION
         END IF;
 END $$;
 
--- Raises 40001 if the lease has changed after the snapshot of the transaction. Otherwise a call could tell a holder
--- that it has lost the lease, or wait for a change that it cannot see. ON CONFLICT finds the newest version of the row
--- without a lock, which would make other sessions' tries fail.
+-- Raises 40001 if the lease has changed since the transaction's snapshot. Otherwise a call could wrongly tell a holder
+-- that it has lost the lease, or wait for a change that it can never see. The probe is ON CONFLICT, which finds the
+-- newest row version without locking it. A row lock would make other sessions' attempts fail.
 CREATE OR REPLACE FUNCTION lease_internal.require_current_snapshot(lease_name text) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -57,7 +58,7 @@ BEGIN
     EXCEPTION
         WHEN SQLSTATE 'LUNDO' THEN
         WHEN lock_not_available THEN
-            -- The uncommitted change may follow committed ones. Then a lock on the visible version raises 40001 at once.
+            -- Committed changes may precede the uncommitted one. If so, locking the visible version raises 40001.
             BEGIN
                 PERFORM try_row(lease_name);
                 RAISE SQLSTATE 'LUNDO';
@@ -66,15 +67,15 @@ BEGIN
     END;
 END $$;
 
--- Makes the commit wait for the disk and for synchronous standbys. Returns true.
+-- Makes the commit wait for the WAL flush and synchronous standbys. Returns true, so that it fits into an expression.
 CREATE OR REPLACE FUNCTION lease_internal.commit_durably() RETURNS boolean
 LANGUAGE sql AS $$
     SELECT CASE WHEN current_setting('synchronous_commit') IN ('on', 'remote_apply') THEN true
                 ELSE set_config('synchronous_commit', 'on', true) IS NOT NULL END
 $$;
 
--- Completes a change of rows. `checks` tells for each written row whether its owner, expiry and token are as intended.
--- Errors: 27000 if a trigger has changed the result.
+-- Verifies that no trigger or rule has altered or suppressed a write, and makes the commit durable. `checks` says for
+-- each written row whether its owner, expiry and token are as intended. Errors: 27000.
 CREATE OR REPLACE FUNCTION lease_internal.confirm_writes(checks boolean[], expected integer) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN

@@ -8,7 +8,7 @@ BEGIN
         HINT = 'Use "leasectl run" or a client library, or call lease_renew() from a second connection.';
 END $$;
 
--- No lease is attached to the session.
+-- Always returns false, because no lease can be attached.
 CREATE OR REPLACE FUNCTION lease_detach(name text, owner text) RETURNS boolean
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 BEGIN

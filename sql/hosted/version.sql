@@ -4,13 +4,13 @@
 IF installed IS NULL THEN
     CREATE SCHEMA lease_internal;
 END IF;
--- leasectl reads the comment, which needs no rights.
+-- leasectl takes the version from the schema's comment, which every role can read.
 EXECUTE format($$
     CREATE OR REPLACE FUNCTION lease_internal.script_version() RETURNS text IMMUTABLE RETURN '%1$s';
     COMMENT ON SCHEMA lease_internal IS 'Used by lease_try() and the other functions of lease-hosted-plain.sql. Version %1$s.'
 $$, array_to_string(script_version, '.'));
 
--- The scripts of version 1.1 compare no versions, but each of them calls this function first.
+-- The scripts of version 1.1 do not check the version. They all call this function first, so it stops them.
 CREATE OR REPLACE FUNCTION lease_internal.public_schema() RETURNS regnamespace
 LANGUAGE plpgsql AS $$
 BEGIN

@@ -1,7 +1,8 @@
 -- The views leases, lease_waiters and lease_recovery.
 -- Invariant: the views are defined as in the extension. Only the search for waiting sessions differs.
 
--- Names no lease for a fence or change. pg_locks has only a hash of the name, and a search would read the whole table.
+-- The name is NULL for a fence or an uncommitted change, because pg_locks has only its hash, and finding the name would
+-- mean reading the whole table.
 CREATE OR REPLACE FUNCTION lease_activity(OUT name text, OUT pid integer, OUT kind text, OUT waits_since timestamptz)
 RETURNS SETOF record
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
