@@ -2,9 +2,8 @@
 // and returns the result.
 
 #include "entry/arguments.hpp"
-#include "entry/writing.hpp"
+#include "entry/open_for_writing.hpp"
 #include "keeper/attach.hpp"
-#include "lease/caller.hpp"
 #include "lease/fence.hpp"
 #include "lease/grant.hpp"
 #include "lease/note.hpp"
@@ -12,6 +11,7 @@
 #include "lease/recovery.hpp"
 #include "lease/release.hpp"
 #include "lease/renew.hpp"
+#include "session/caller.hpp"
 
 extern "C" {
 #pragma GCC visibility push(default)

@@ -2,9 +2,9 @@
 // Invariant: the caller needs the right to call lease_purge_batches(), as for lease_purge_all().
 
 #include "entry/arguments.hpp"
-#include "entry/writing.hpp"
-#include "lease/caller.hpp"
+#include "entry/open_for_writing.hpp"
 #include "lease/purge.hpp"
+#include "session/caller.hpp"
 
 extern "C" {
 #pragma GCC visibility push(default)

@@ -1,11 +1,11 @@
 #include "keeper/attach.hpp"
 
 #include "keeper/worker.hpp"
-#include "lease/client.hpp"
-#include "locks/session.hpp"
+#include "locks/session_lock.hpp"
 #include "locks/wake.hpp"
+#include "session/keepalive.hpp"
 #include "storage/row_write.hpp"
-#include "storage/trust.hpp"
+#include "storage/trigger_role.hpp"
 
 extern "C" {
 #include "storage/ipc.h"

@@ -1,10 +1,10 @@
 #include "lease/candidate.hpp"
 
-#include "lease/role.hpp"
 #include "locks/gate.hpp"
 #include "locks/shared_memory.hpp"
 #include "locks/subtransaction.hpp"
 #include "locks/wake.hpp"
+#include "session/role.hpp"
 
 extern "C" {
 #include "storage/spin.h"

@@ -1,6 +1,6 @@
 #include "lease/claim.hpp"
 
-#include "lease/role.hpp"
+#include "session/role.hpp"
 
 namespace lease {
 

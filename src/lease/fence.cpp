@@ -1,9 +1,9 @@
 #include "lease/fence.hpp"
 
-#include "lease/caller.hpp"
 #include "lease/claim.hpp"
 #include "lease/snapshot.hpp"
 #include "locks/gate.hpp"
+#include "session/caller.hpp"
 
 namespace lease {
 

@@ -2,11 +2,11 @@
 
 #include "lease/recovery.hpp"
 #include "lease/renew.hpp"
-#include "lease/role.hpp"
 #include "lease/snapshot.hpp"
 #include "lease/tokens.hpp"
 #include "locks/gate.hpp"
 #include "locks/wake.hpp"
+#include "session/role.hpp"
 #include "storage/durability.hpp"
 #include "storage/row_write.hpp"
 

@@ -2,8 +2,8 @@
 
 #include "lease/candidate.hpp"
 #include "lease/grant.hpp"
-#include "lease/role.hpp"
 #include "locks/wake.hpp"
+#include "session/role.hpp"
 #include "storage/durability.hpp"
 #include "storage/row_write.hpp"
 

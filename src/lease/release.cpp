@@ -1,12 +1,12 @@
 #include "lease/release.hpp"
 
-#include "lease/client.hpp"
 #include "lease/hand_over.hpp"
 #include "lease/recovery.hpp"
-#include "lease/role.hpp"
 #include "locks/gate.hpp"
-#include "locks/session.hpp"
+#include "locks/session_lock.hpp"
 #include "locks/wake.hpp"
+#include "session/keepalive.hpp"
+#include "session/role.hpp"
 #include "storage/durability.hpp"
 #include "storage/row_write.hpp"
 

@@ -3,9 +3,9 @@
 #include "lease/candidate.hpp"
 #include "lease/recovery.hpp"
 #include "lease/release.hpp"
-#include "lease/role.hpp"
-#include "locks/session.hpp"
+#include "locks/session_lock.hpp"
 #include "locks/wake.hpp"
+#include "session/role.hpp"
 #include "storage/durability.hpp"
 #include "storage/row_write.hpp"
 

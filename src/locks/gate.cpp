@@ -1,7 +1,7 @@
 #include "locks/gate.hpp"
 
-#include "locks/as_transaction.hpp"
 #include "locks/name_cache.hpp"
+#include "locks/resource_owner.hpp"
 
 extern "C" {
 #include "access/twophase.h"

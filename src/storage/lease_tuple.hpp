@@ -3,8 +3,8 @@
 #ifndef LEASE_STORAGE_LEASE_TUPLE_HPP
 #define LEASE_STORAGE_LEASE_TUPLE_HPP
 
+#include "storage/change_kind.hpp"
 #include "storage/row.hpp"
-#include "storage/step.hpp"
 
 namespace lease {
 

@@ -1,6 +1,6 @@
 #include "storage/row_lock.hpp"
 
-#include "locks/as_transaction.hpp"
+#include "locks/resource_owner.hpp"
 #include "storage/durability.hpp"
 
 namespace lease {

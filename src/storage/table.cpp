@@ -1,6 +1,6 @@
 #include "storage/table.hpp"
 
-#include "locks/as_transaction.hpp"
+#include "locks/resource_owner.hpp"
 #include "storage/definition.hpp"
 #include "storage/tid_cache.hpp"
 

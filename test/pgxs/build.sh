@@ -34,7 +34,7 @@ done
 ok 'make after a build does nothing' does_nothing
 ok 'a header of the core is a dependency' compiled_again src/lease/grant.o src/core/tenure.hpp
 leaves_object() { ! compiled_again "$@"; }
-ok 'a header that an object does not include is none' leaves_object src/lease/caller.o src/keeper/round.hpp
+ok 'a header that an object does not include is none' leaves_object src/session/caller.o src/keeper/round.hpp
 ok 'make install DESTDIR=' make install DESTDIR="$dir/dest-here"
 ok 'it installs these files' installed_in "$dir/dest-here"
 ok 'the manual page is there' grep -q 'leasectl' "$dir/dest-here$("$PG_CONFIG" --mandir)/man1/leasectl.1"

@@ -1,8 +1,8 @@
 // The loop of a call that waits for a lease or watches it: sleep, check the client, read the row.
 // Invariant: between two rounds, the call holds no buffer pin and no lock on the table, and no
 // snapshot except that of its caller.
-#ifndef LEASE_LEASE_WAIT_LOOP_HPP
-#define LEASE_LEASE_WAIT_LOOP_HPP
+#ifndef LEASE_WAITING_WAIT_LOOP_HPP
+#define LEASE_WAITING_WAIT_LOOP_HPP
 
 #include "locks/wait.hpp"
 #include "storage/table.hpp"

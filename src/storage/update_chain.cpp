@@ -1,4 +1,4 @@
-#include "storage/row_version.hpp"
+#include "storage/update_chain.hpp"
 
 namespace lease {
 

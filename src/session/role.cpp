@@ -1,6 +1,6 @@
 #include <optional>
 
-#include "lease/role.hpp"
+#include "session/role.hpp"
 
 namespace lease {
 

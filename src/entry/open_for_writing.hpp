@@ -1,6 +1,6 @@
 // Opens the table for a function that may write.
-#ifndef LEASE_ENTRY_WRITING_HPP
-#define LEASE_ENTRY_WRITING_HPP
+#ifndef LEASE_ENTRY_OPEN_FOR_WRITING_HPP
+#define LEASE_ENTRY_OPEN_FOR_WRITING_HPP
 
 #include "storage/table.hpp"
 

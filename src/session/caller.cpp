@@ -1,6 +1,6 @@
 #include <initializer_list>
 
-#include "lease/caller.hpp"
+#include "session/caller.hpp"
 
 extern "C" {
 #include "tcop/pquery.h"

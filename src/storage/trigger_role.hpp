@@ -2,8 +2,8 @@
 // Invariant: while another role may create triggers on a table, no trigger that it could have
 // created runs as the table's owner. The catalog does not record who created a trigger, and one
 // with a harmless function can still have a harmful WHEN clause or arguments.
-#ifndef LEASE_STORAGE_TRUST_HPP
-#define LEASE_STORAGE_TRUST_HPP
+#ifndef LEASE_STORAGE_TRIGGER_ROLE_HPP
+#define LEASE_STORAGE_TRIGGER_ROLE_HPP
 
 #include "server.hpp"
 

@@ -1,4 +1,4 @@
-#include "lease/grant_each.hpp"
+#include "lease/grant_batch.hpp"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "locks/session.hpp"
+#include "locks/session_lock.hpp"
 
 namespace lease {
 

@@ -1,6 +1,6 @@
 // The kinds of changes of a row: which columns they change, and what the table requires for them.
-#ifndef LEASE_STORAGE_STEP_HPP
-#define LEASE_STORAGE_STEP_HPP
+#ifndef LEASE_STORAGE_CHANGE_KIND_HPP
+#define LEASE_STORAGE_CHANGE_KIND_HPP
 
 #include <cstdint>
 

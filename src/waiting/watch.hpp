@@ -1,12 +1,12 @@
 // Waits for a change of the current tenure.
 // Invariant: a session that watches a lease holds its watch lock before it reads the row, so that
 // each later change wakes it. The gate cannot serve as this lock, because each try would then fail.
-#ifndef LEASE_LEASE_WATCH_HPP
-#define LEASE_LEASE_WATCH_HPP
+#ifndef LEASE_WAITING_WATCH_HPP
+#define LEASE_WAITING_WATCH_HPP
 
 #include <string_view>
 
-#include "lease/wait_loop.hpp"
+#include "waiting/wait_loop.hpp"
 
 namespace lease {
 

@@ -1,4 +1,4 @@
-#include "storage/step.hpp"
+#include "storage/change_kind.hpp"
 
 namespace lease {
 

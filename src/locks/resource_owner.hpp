@@ -1,7 +1,7 @@
 // Locks that belong to the current (sub)transaction.
 // Invariant: such a lock lasts until the (sub)transaction ends or is rolled back.
-#ifndef LEASE_LOCKS_AS_TRANSACTION_HPP
-#define LEASE_LOCKS_AS_TRANSACTION_HPP
+#ifndef LEASE_LOCKS_RESOURCE_OWNER_HPP
+#define LEASE_LOCKS_RESOURCE_OWNER_HPP
 
 #include "server.hpp"
 

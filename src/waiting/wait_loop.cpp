@@ -1,6 +1,6 @@
-#include "lease/wait_loop.hpp"
+#include "waiting/wait_loop.hpp"
 
-#include "lease/client.hpp"
+#include "session/keepalive.hpp"
 
 extern "C" {
 // Declared in libpq/libpq.h, which needs headers of Kerberos.

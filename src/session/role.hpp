@@ -1,6 +1,6 @@
 // Finds roles by name. The rows have names, because OIDs would not survive a dump.
-#ifndef LEASE_LEASE_ROLE_HPP
-#define LEASE_LEASE_ROLE_HPP
+#ifndef LEASE_SESSION_ROLE_HPP
+#define LEASE_SESSION_ROLE_HPP
 
 #include <string_view>
 

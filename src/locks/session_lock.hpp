@@ -1,7 +1,7 @@
 // How other processes see whether a session that has attached leases still exists.
 // Invariant: such a session holds a lock until it ends or runs DISCARD ALL.
-#ifndef LEASE_LOCKS_SESSION_HPP
-#define LEASE_LOCKS_SESSION_HPP
+#ifndef LEASE_LOCKS_SESSION_LOCK_HPP
+#define LEASE_LOCKS_SESSION_LOCK_HPP
 
 #include "locks/gate.hpp"
 

@@ -1,4 +1,4 @@
-#include "lease/client.hpp"
+#include "session/keepalive.hpp"
 
 extern "C" {
 #include <netinet/tcp.h>

@@ -1,7 +1,7 @@
 // Finds out who calls a function of the extension: a statement of the client or another function,
 // and with which rights.
-#ifndef LEASE_LEASE_CALLER_HPP
-#define LEASE_LEASE_CALLER_HPP
+#ifndef LEASE_SESSION_CALLER_HPP
+#define LEASE_SESSION_CALLER_HPP
 
 #include "server.hpp"
 

@@ -3,11 +3,11 @@
 // means that the call has left this lease as it was.
 
 #include "entry/arguments.hpp"
-#include "entry/writing.hpp"
-#include "lease/caller.hpp"
-#include "lease/grant_each.hpp"
+#include "entry/open_for_writing.hpp"
+#include "lease/grant_batch.hpp"
 #include "lease/release.hpp"
 #include "lease/renew.hpp"
+#include "session/caller.hpp"
 
 extern "C" {
 #pragma GCC visibility push(default)

@@ -1,8 +1,8 @@
-#include "lease/queue.hpp"
+#include "waiting/queue.hpp"
 
 #include "lease/candidate.hpp"
-#include "lease/client.hpp"
 #include "locks/gate.hpp"
+#include "session/keepalive.hpp"
 
 namespace lease {
 

@@ -1,8 +1,8 @@
 // Detects a client whose machine has lost power or network, which leaves its connection open.
 // Invariant: only tcp_keepalives_* settings of 0 (the operating system's default) are overridden,
 // except for at most 2 seconds in client_answers().
-#ifndef LEASE_LEASE_CLIENT_HPP
-#define LEASE_LEASE_CLIENT_HPP
+#ifndef LEASE_SESSION_KEEPALIVE_HPP
+#define LEASE_SESSION_KEEPALIVE_HPP
 
 #include "core/duration.hpp"
 

@@ -2,11 +2,11 @@
 // Invariants: only the first session in a queue attempts to get the lease. Between its last wait
 // and the grant, it checks that its client is still connected. A session waits in one queue at a
 // time, and holds none of the leases that it waits for.
-#ifndef LEASE_LEASE_QUEUE_HPP
-#define LEASE_LEASE_QUEUE_HPP
+#ifndef LEASE_WAITING_QUEUE_HPP
+#define LEASE_WAITING_QUEUE_HPP
 
 #include "lease/grant_all.hpp"
-#include "lease/wait_loop.hpp"
+#include "waiting/wait_loop.hpp"
 
 namespace lease {
 

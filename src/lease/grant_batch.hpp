@@ -1,7 +1,7 @@
 // Does the tries of several owners in one call.
 // Invariant: the results are those of single tries in this order. No try waits for a gate or a row.
-#ifndef LEASE_LEASE_GRANT_EACH_HPP
-#define LEASE_LEASE_GRANT_EACH_HPP
+#ifndef LEASE_LEASE_GRANT_BATCH_HPP
+#define LEASE_LEASE_GRANT_BATCH_HPP
 
 #include "lease/claim.hpp"
 

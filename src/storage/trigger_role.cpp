@@ -1,6 +1,6 @@
-#include "storage/trust.hpp"
+#include "storage/trigger_role.hpp"
 
-#include "storage/step.hpp"
+#include "storage/change_kind.hpp"
 
 namespace lease {
 

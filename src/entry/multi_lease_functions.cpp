@@ -1,11 +1,11 @@
 // The functions that SELECT calls for several leases of one owner.
 
 #include "entry/arguments.hpp"
-#include "entry/writing.hpp"
-#include "lease/caller.hpp"
+#include "entry/open_for_writing.hpp"
 #include "lease/grant_all.hpp"
 #include "lease/release_all.hpp"
 #include "lease/renew.hpp"
+#include "session/caller.hpp"
 
 extern "C" {
 #pragma GCC visibility push(default)

@@ -1,6 +1,6 @@
 // Finds the visible version of a row among its versions on one page.
-#ifndef LEASE_STORAGE_ROW_VERSION_HPP
-#define LEASE_STORAGE_ROW_VERSION_HPP
+#ifndef LEASE_STORAGE_UPDATE_CHAIN_HPP
+#define LEASE_STORAGE_UPDATE_CHAIN_HPP
 
 #include "server.hpp"
 

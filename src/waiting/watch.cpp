@@ -1,4 +1,4 @@
-#include "lease/watch.hpp"
+#include "waiting/watch.hpp"
 
 #include "lease/candidate.hpp"
 #include "locks/gate.hpp"
