@@ -7,51 +7,48 @@ use lib "$FindBin::Bin/../harness/lib";
 use Lease::Hosted;
 use Lease::Node;
 use Lease::Session;
+use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $node = Lease::Node::with_both_forms('move_privileges');
 $node->safe_psql('postgres', 'CREATE ROLE guest LOGIN');
 
-# The schema has the name of the trigger's row, so that its objects look like columns.
+# CREATE TRIGGER would run the trap, both for the domain in the condition and for the partition key.
 my $guests_objects = <<'SQL';
-CREATE FUNCTION trap(int) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING 'trap ran'; RETURN true; END $$;
-CREATE DOMAIN checked AS int CHECK (trap(VALUE));
-CREATE DOMAIN "it's ""odd" AS checked;
-CREATE OPERATOR ! (RIGHTARG = int, FUNCTION = trap);
-CREATE TABLE work (n checked, list checked[], "it's" text);
+CREATE FUNCTION trap() RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING 'trap ran'; RETURN 0; END $$;
+CREATE DOMAIN checked AS int CHECK (VALUE > trap());
+CREATE TABLE work (n int) PARTITION BY LIST ((n + trap()));
+CREATE TABLE part PARTITION OF work FOR VALUES IN (1);
+CREATE TRIGGER fenced BEFORE INSERT ON work FOR EACH ROW WHEN ('{1}'::checked[] IS NOT NULL) EXECUTE FUNCTION lease_fenced('job');
 SQL
-my @refused = (
-	q{'{1}'::checked[] IS NOT NULL},
-	q{new.list = '{1}'},
-	q{'(1,,)'::work IS NULL},
-	q{new."it's" = '"\' OR '{1}'::"it's ""odd"[] IS NULL OR new."it's" = ') EXECUTE FUNCTION "'},
-	q{trap(new.n)},
-	q{! new.n});
-my $built_in = q{new.n > 0 AND lower(new."it's") <> 'Jobs::Report.run(1)'};
+my $function = <<'SQL';
+SELECT pg_get_functiondef(oid), proowner, obj_description(oid, 'pg_proc'),
+       ARRAY(SELECT pg_describe_object(refclassid, refobjid, 0) FROM pg_depend WHERE objid = p.oid ORDER BY 1)
+  FROM pg_proc AS p WHERE proname ~ '^lease_fenced'
+SQL
+my %installed_function = map { $_ => $node->safe_psql($_, $function) } qw(extension hosted);
 
 for my $move ([qw(extension hosted)], [qw(hosted extension)])
 {
 	my ($from, $to) = @$move;
 	my $admin = Lease::Session->connect($node, database => $from);
-	$admin->must('CREATE SCHEMA new AUTHORIZATION guest; GRANT ALL ON dist_lock_note TO guest; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO tenant');
-	my $guest = Lease::Session->connect($node, database => $from, user => 'guest', search_path => 'new,public');
+	$admin->must('CREATE SCHEMA AUTHORIZATION guest; GRANT ALL ON dist_lock_note TO guest; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO tenant;
+		REVOKE ALL ON FUNCTION lease_fenced FROM PUBLIC; GRANT ALL ON FUNCTION lease_fenced TO guest');
+	my $guest = Lease::Session->connect($node, database => $from, user => 'guest');
 	$guest->must($guests_objects);
-	my $create = q{CREATE OR REPLACE TRIGGER fenced BEFORE INSERT ON work FOR EACH ROW WHEN (%s) EXECUTE FUNCTION lease_fenced('job')};
-	for my $condition (@refused)
-	{
-		$guest->must(sprintf $create, $condition);
-		my $before = $guest->must('TABLE pg_trigger');
-		my $output = Lease::Hosted::script($node, $from, "move-to-$to");
-		like($output, qr/not built in\nDETAIL: .* ON new\.work .*\nHINT: .*status 3$/s, "to $to: refuses WHEN ($condition)");
-		unlike($output, qr/trap ran/, "to $to: runs none of its code");
-		is($guest->must('TABLE pg_trigger'), $before, "to $to: leaves the trigger as it was");
-	}
+	my $token = $guest->must(q{CALL lease_acquire('job', 'a', '1 h')});
+	my $fenced_write = "INSERT INTO work SELECT 1 FROM lease_fence('job', $token) RETURNING n";
+	$guest->must($fenced_write);
+	my $triggers = $guest->must('TABLE pg_trigger');
 
-	$guest->must(sprintf $create, $built_in);
-	my $definition = 'SELECT pg_get_triggerdef(oid) FROM pg_trigger';
-	my $before = $guest->must($definition);
-	is(Lease::Hosted::script($node, $from, "move-to-$to"), '', "to $to: accepts a condition that is built in");
-	is($guest->must($definition), $before, "to $to: keeps that condition");
+	is(Lease::Hosted::script($node, $from, "move-to-$to"), '', "to $to: runs no code of the table's owner");
+	is($guest->must('TABLE pg_trigger'), $triggers, "to $to: leaves the triggers as they were");
+	is($guest->query('INSERT INTO work VALUES (1)'), 'LEASE', "to $to: an open session still needs a fence");
+	is($guest->query($fenced_write), 1, "to $to: it writes with one");
+	is($node->safe_psql($from, $function), $installed_function{$to}, "to $to: the trigger function is as in a new installation");
+	my ($dump) = run_command([ 'pg_dump', '--schema-only', $node->connstr($from) ]);
+	like($dump, qr/lease_fenced\(\) $_;/, "to $to: a dump has its privileges ($_)") for 'FROM PUBLIC', 'TO guest';
+
 	is($admin->must(q{SELECT relname, grantee::regrole, privilege_type FROM pg_class, aclexplode(relacl)
 		WHERE relnamespace = 'public'::regnamespace AND grantee <> relowner AND privilege_type IN ('REFERENCES', 'TRIGGER')}),
 		'', "to $to: only the new owner has REFERENCES or TRIGGER");

@@ -134,7 +134,8 @@ for my $form (qw(extension hosted))
 	no_decoy_runs($form, 'copy', "$form, restored without privileges");
 }
 
-# The tables of the extension cannot be dropped without its routines.
+# The tables of the extension cannot be dropped without its routines. The functions of the runs cannot qualify their
+# views, whose schema may be renamed, so SECURITY.md forbids dropping dist_lock_run.
 for my $table (qw(dist_lock dist_lock_note))
 {
 	$node->safe_psql(copy_of('hosted'), "DROP TABLE $table CASCADE");
